@@ -74,6 +74,7 @@ pub(crate) fn statuses() -> Vec<Piece> {
                         late: Duration::ZERO,
                         timeout: Duration::from_secs(2),
                         local: true,
+                        address: None,
                         latency: None,
                         cert_expiry: None,
                         detail: Some("connection refused".into()),

@@ -161,6 +161,7 @@ fn answer(now: Time, output: &Output) -> Option<Input> {
             late: Duration::ZERO,
             timeout: Duration::from_secs(1),
             local: true,
+            address: None,
             latency: None,
             cert_expiry: None,
             detail: None,

@@ -152,6 +152,7 @@ fn passed(check: Check) -> Probed {
         late: Duration::ZERO,
         timeout: Duration::from_secs(2),
         local: false,
+        address: None,
         latency: None,
         cert_expiry: None,
         detail: None,

@@ -109,6 +109,7 @@ fn hour(targets: u32, checks: u32) {
             let seen = Seen {
                 at: Wall(BEGIN + i64::from(second) * 1_000),
                 state: State::Up,
+                is_excused: false,
                 passed: Some(Duration::from_micros(u64::from(20_000 + check % 97 * 31))),
                 counts: true,
             };

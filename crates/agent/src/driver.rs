@@ -68,6 +68,8 @@ pub(crate) enum Message {
     Finished(Vec<Finished>),
     /// The result of a notification.
     Alerted(u64, health::alerting::Answer),
+    /// The result of a connection test.
+    Connected(Arc<str>, health::Connection),
     /// The disk has this batch and all before it.
     Persisted(Batch),
     /// A request from the API, the UI or discovery.
@@ -236,8 +238,7 @@ impl Driver {
             faults: Faults::default(),
         };
         driver.faults.secret_files = parts.secret_files;
-        let runs_programs = driver.handle.settings.load().runs_programs;
-        driver.shared.allow_programs(runs_programs);
+        driver.apply_node_settings();
         driver.update_wall_clock();
         driver.feed(Input::Restored(records));
         let unreadable = driver.node.tally().unreadable;
@@ -255,6 +256,13 @@ impl Driver {
         driver.apply_sections();
         driver.report_load(&[]);
         driver
+    }
+
+    /// Applies the keys of `node` that a reload can change.
+    fn apply_node_settings(&mut self) {
+        let settings = self.handle.settings.load_full();
+        self.shared.allow_programs(settings.runs_programs);
+        self.feed(Input::Uplink(settings.uplink.clone()));
     }
 
     /// Runs until [`Message::Stop`] or an [`ExitReason`], then flushes pending writes.
@@ -342,6 +350,7 @@ impl Driver {
         match message {
             Message::Finished(finished) => self.finished(finished),
             Message::Alerted(id, answer) => self.feed(Input::Alerted(id, answer)),
+            Message::Connected(server, result) => self.feed(Input::Connected(server, result)),
             Message::Persisted(batch) => self.persisted(batch),
             Message::Request(request) => self.handle_request(request),
             Message::Arrived(Arrival { from, way, bytes }) => {
@@ -398,6 +407,7 @@ impl Driver {
                 late: finished.late,
                 timeout: finished.timeout,
                 local: finished.local,
+                address: finished.outcome.address,
                 latency: Some(finished.outcome.phases.total()).filter(|took| !took.is_zero()),
                 cert_expiry: finished.outcome.cert_expiry,
                 detail: match finished.outcome.finding {

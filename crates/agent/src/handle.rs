@@ -24,7 +24,7 @@ use config::tls::ServerTls;
 use config::{Config, Metrics, ReadCredentials, Token};
 use config_reader::error::ConfigError;
 use config_reader::secret::Secret;
-use health::alerting::{self, Board, Kind, Patterns, Silence, Subject, Warning};
+use health::alerting::{self, AlertStatus, Kind, Patterns, Silence, Subject, Warning};
 use health::announcement::Change;
 use health::history::{LastRun, Slice};
 use health::{
@@ -86,7 +86,7 @@ pub struct NodeHandle {
     /// Active warnings by target.
     warnings: RwLock<HashMap<Arc<str>, Arc<[Warning]>>>,
     /// Silences, maintenance windows and the status of each sink.
-    pub board: ArcSwap<Board>,
+    pub board: ArcSwap<AlertStatus>,
     /// The cluster's `status_page` section.
     pub status_page: ArcSwap<StatusPage>,
     /// The uptime history.
@@ -136,6 +136,8 @@ pub struct Settings {
     pub url: Option<Arc<str>>,
     /// Whether programs are run for `exec` targets.
     pub runs_programs: bool,
+    /// The servers that prove the uplink.
+    pub uplink: Vec<Arc<str>>,
 }
 
 impl Settings {
@@ -151,6 +153,7 @@ impl Settings {
             modules: config.probe_modules.clone(),
             url: api.url.clone(),
             runs_programs: config.node.exec,
+            uplink: config.node.uplink.clone(),
         }
     }
 }
@@ -239,7 +242,9 @@ impl NodeContext for NodeHandle {
     }
 
     fn is_current(&self) -> bool {
-        Recency::new(&self.view(), self, self.clock.now()).is_current()
+        // The next process would read older states than this one shows.
+        self.meters.store_failing.get() == 0
+            && Recency::new(&self.view(), self, self.clock.now()).is_current()
     }
 }
 
@@ -532,6 +537,10 @@ impl Observer for NodeHandle {
 
     fn last_check(&self, slot: Slot) -> Option<Time> {
         self.statistics.checked_at(slot)
+    }
+
+    fn last_pass(&self, slot: Slot) -> Option<Time> {
+        self.statistics.passed_at(slot)
     }
 
     fn wall(&self) -> Wall {

@@ -93,6 +93,8 @@ pub struct Node {
     /// Whether the node runs `exec` targets. Default false, because write access to one node's
     /// config would otherwise allow running programs on every node.
     pub exec: bool,
+    /// The servers, as `HOST:PORT`, whose responses prove that the uplink works. Default: none.
+    pub uplink: Vec<Arc<str>>,
 }
 
 /// The settings of the HTTP API and web UI.
@@ -182,6 +184,7 @@ impl Default for Config {
                 zone: "".into(),
                 weight: 1,
                 exec: false,
+                uplink: Vec::new(),
             },
             api: Api {
                 listen: Api::LISTEN,

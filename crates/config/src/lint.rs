@@ -20,7 +20,10 @@ pub(crate) fn warnings(
 ) -> Vec<String> {
     let mut warnings = cycles(targets);
     warnings.extend(unused_keep_alive(targets));
-    let sinks = alerting.sinks.iter().filter(|route| route.sink.hears.down);
+    let sinks = alerting
+        .sinks
+        .iter()
+        .filter(|route| route.sink.subscriptions.down);
     let sinks: Vec<&SinkConfig> = sinks.collect();
     if !alerting.sinks.is_empty() {
         let is_routed = |target: &Arc<Definition>| {
@@ -78,14 +81,14 @@ fn ineffective(alerting: &Alerting, targets: &[Arc<Definition>]) -> Vec<String> 
     };
     let mut ineffective = Vec::new();
     for route in &alerting.sinks {
-        let (sink, hears) = (&route.sink, route.sink.hears);
+        let (sink, wants) = (&route.sink, route.sink.subscriptions);
         if !is_for_some(&sink.of) {
             ineffective.push(format!(
                 "'match' of sink '{}' selects no target in this config",
                 sink.name
             ));
         }
-        if hears.up && !hears.down && !hears.unknown && !hears.warning {
+        if wants.up && !wants.down && !wants.unknown && !wants.warning {
             let message = "receives no notifications because 'states' has only 'up'; add 'down', \
                  'warning' or 'unknown'";
             ineffective.push(format!("sink '{}' {message}", sink.name));

@@ -59,11 +59,55 @@ pub(crate) fn node(decoder: &mut Decoder<'_>, tree: Tree<'_>, node: &mut Node) {
     let zone = fields.read(decoder, "zone", node_name);
     let weight = fields.read(decoder, "weight", |r, k, n| r.integer(k, n, 1..=1_000));
     let exec = fields.read(decoder, "exec", Decoder::boolean);
+    if let Some(tree) = fields.take("uplink") {
+        node.uplink = uplink(decoder, tree);
+    }
     fields.finish(decoder, &[]);
     node.name = name.unwrap_or_else(|| Arc::clone(&node.name));
     node.zone = zone.unwrap_or_else(|| Arc::clone(&node.zone));
     node.weight = weight.map_or(node.weight, narrow);
     node.exec = exec.unwrap_or(node.exec);
+}
+
+/// Each server is tested every few seconds, so there should be few.
+const UPLINKS_MAX: usize = 8;
+
+fn uplink(decoder: &mut Decoder<'_>, tree: Tree<'_>) -> Vec<Arc<str>> {
+    let at = tree.at;
+    let items = decoder.one_or_more("uplink", tree).unwrap_or_default();
+    if items.len() > UPLINKS_MAX {
+        let count = items.len();
+        decoder.error(
+            at,
+            format!("'uplink' has {count} servers (limit: {UPLINKS_MAX})"),
+        );
+    }
+    let read = |item: &Tree<'_>| {
+        let text = decoder.expanded("uplink", item)?;
+        decoder.value(item.at, uplink_server(&text))
+    };
+    items.iter().filter_map(read).collect()
+}
+
+fn uplink_server(text: &str) -> Result<Arc<str>, String> {
+    let forms = [
+        text.to_owned(),
+        format!("{text}:443"),
+        format!("[{text}]:443"),
+    ];
+    let net::Endpoint { host, port } = (forms.iter().find_map(|it| net::parse_address(it)))
+        .ok_or_else(|| {
+            format!("invalid server '{text}' in 'uplink'; expected HOST or HOST:PORT")
+        })?;
+    match host {
+        net::Host::Ip(ip) if health::Scope::of(ip) != health::Scope::Local => {
+            Ok(std::net::SocketAddr::new(ip, port).to_string().into())
+        }
+        net::Host::Name(name) if &*name != "localhost" => Ok(format!("{name}:{port}").into()),
+        _ => Err(format!(
+            "'{text}' is on this machine; 'uplink' needs a server beyond the uplink"
+        )),
+    }
 }
 
 pub(crate) fn api(decoder: &mut Decoder<'_>, tree: Tree<'_>, api: &mut Api) {

@@ -7,10 +7,11 @@
 //! state (`due.rs`). One node sends to a sink; the next takes over if it fails (`sender.rs`).
 //! An alert passes through `due.rs`, `batching.rs`, `dispatch.rs`, `outcome.rs` and `retry.rs`.
 //!
-//! A *subject* is a target or a node, and a *trouble* is one thing that is wrong with it. Start
+//! A *subject* is a target or a node, and an *incident* is one thing that is wrong with it. Start
 //! reading at [`Alerts::turn`]. Does not know how a message looks or where it goes.
 
 mod able;
+pub(crate) mod absences;
 mod batching;
 mod delivery;
 mod dependencies;
@@ -24,6 +25,7 @@ mod message;
 mod outcome;
 mod plan;
 mod quiet;
+mod record;
 mod retention;
 mod retry;
 mod sender;
@@ -31,16 +33,17 @@ mod silences;
 mod subject;
 #[cfg(test)]
 mod tests;
-mod told;
 mod warning;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
 use ownership::Member;
 
 pub(crate) use able::Able;
+pub(crate) use absences::Absences;
 use delivery::Delivery;
 pub use dependencies::Graph;
 pub use faults::Fault;
@@ -49,27 +52,33 @@ pub(crate) use key::Key;
 pub(crate) use long_pauses::LongPauses;
 pub use matcher::{Matcher, Patterns, alert_name, label_name};
 pub use message::{Act, Answer, End, Item, Message};
-pub use plan::{Hears, Plan, Sink};
+pub use plan::{Plan, Sink, Subscriptions};
 pub use quiet::{Quiet, Quieting, Silence};
+pub(crate) use record::DeliveryRecord;
 use retry::Retries;
 pub use sender::Failure;
 use silences::Silences;
-pub use subject::{Kind, Subject, Trouble};
+pub use subject::{Incident, Kind, Subject};
 pub(crate) use subject::{after, is_node, node_as_zone, node_id, zone_as_node};
-use told::Told;
 pub(crate) use warning::FLAPS_FOR;
 pub use warning::{STEPS, Warning};
 
 use crate::defect::Defect;
 use crate::status::State;
+use crate::uplink::Avoided;
 
 /// After a stall, sending pauses this long so that the node learns what its peers have sent.
 const CATCH_UP: Duration = Duration::from_secs(4);
+/// After a partition, it pauses this long so that both sides know each other's nodes and messages.
+const MERGE: Duration = Duration::from_secs(2);
 /// The least time between two evaluations; it grows with the number of subjects.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 const LOOK_PER_SUBJECT: Duration = Duration::from_micros(40);
 /// The pause between two turns of silence matching, which leaves time for checks.
 const MATCH_EVERY: Duration = Duration::from_millis(10);
+
+/// The stored warnings, by target.
+pub(crate) type Warnings = BTreeMap<Arc<str>, Arc<[Warning]>>;
 
 /// What concerns alerts.
 #[derive(Clone, Debug)]
@@ -78,9 +87,9 @@ pub(crate) enum Input {
     Plan(Arc<Plan>),
     /// Who is here, each with the sinks that it knows.
     Members(Vec<(Member, Able)>),
-    /// How a subject is now; `None` when it is gone. Only what has troubles, or had, is of interest.
+    /// How a subject is now; `None` when it is gone. Only what has incidents, or had, is of interest.
     Subject(Arc<str>, Option<Arc<Subject>>),
-    /// Every subject with troubles has been given.
+    /// Every subject with incidents has been given.
     Complete,
     /// The live values under a store key; several if they were written concurrently.
     Stored(Key, Vec<Vec<u8>>),
@@ -88,8 +97,14 @@ pub(crate) enum Input {
     Safe(u64),
     /// What became of a message.
     Answered(u64, Answer),
+    /// The servers to avoid.
+    Avoid(Avoided),
     /// This process was stalled.
     StoodStill,
+    /// A node has returned, perhaps from the other side of a partition.
+    Reconnected,
+    /// The records come from a backup.
+    Restored,
 }
 
 /// What is to be done.
@@ -100,16 +115,25 @@ pub(crate) enum Output {
     /// Send this.
     Send(Box<Message>),
     /// The state shown to readers has changed.
-    Board(Arc<Board>),
+    AlertStatus(Arc<AlertStatus>),
 }
 
 /// The state of alerting as API and page show it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Board {
+pub struct AlertStatus {
     /// What holds alerts back.
     pub quiet: Arc<Quiet>,
     /// Every sink.
     pub sinks: Vec<Standing>,
+}
+
+impl AlertStatus {
+    /// Whether everything that is due has been delivered, or is about to be.
+    #[must_use]
+    pub fn is_delivered(&self) -> bool {
+        let works = |sink: &Standing| sink.failure.is_none() && sink.rejected.is_none();
+        self.sinks.iter().all(works)
+    }
 }
 
 /// The delivery state of a sink.
@@ -123,6 +147,8 @@ pub struct Standing {
     pub failure: Option<Failure>,
     /// The latest error of a pending message that the sink does not accept.
     pub rejected: Option<Failure>,
+    /// This node cannot reach it, or has only just reconnected and does not know yet what is due.
+    pub is_avoided: bool,
 }
 
 /// One node's alerting state; see the module documentation.
@@ -139,7 +165,10 @@ pub(crate) struct Alerts {
     /// When this process received each silence.
     silences_received: BTreeMap<Arc<str>, Time>,
     deliveries: BTreeMap<Arc<str>, Delivery>,
+    avoided: Avoided,
     is_complete: bool,
+    /// The records come from a backup, and have not been examined yet.
+    is_restored: bool,
     /// Some target has `from`, so members of older releases must not send.
     pub(crate) needs_zones: bool,
     hold_until: Time,
@@ -152,7 +181,7 @@ pub(crate) struct Alerts {
     /// When one of the node's targets was last seen to be failing without a verdict.
     failing: Option<Time>,
     last: u64,
-    board: Arc<Board>,
+    board: Arc<AlertStatus>,
     outputs: VecDeque<Output>,
     defect: Option<Defect>,
 }
@@ -172,7 +201,9 @@ impl Alerts {
             silences: Silences::new(patterns),
             silences_received: BTreeMap::new(),
             deliveries: BTreeMap::new(),
+            avoided: Avoided::default(),
             is_complete: false,
+            is_restored: false,
             needs_zones: false,
             hold_until: Time::ZERO,
             is_news: false,
@@ -194,47 +225,47 @@ impl Alerts {
             .any(|delivery| delivery.sink.is_some())
     }
 
-    /// Whether a subject is tracked: it is in trouble, or a sink has a delivery record for it.
+    /// Whether a subject is tracked: it has an incident, or a sink has a delivery record for it.
     pub(crate) fn knows(&self, id: &str) -> bool {
         let mut deliveries = self.deliveries.values();
-        self.subjects.contains_key(id) || deliveries.any(|delivery| delivery.told.contains_key(id))
-    }
-
-    /// Whether a subject is known to be in trouble.
-    pub(crate) fn is_in_trouble(&self, id: &str) -> bool {
-        let subject = self.subjects.get(id);
-        subject.is_some_and(|subject| !subject.troubles.is_empty())
-    }
-
-    pub(crate) fn has_subject(&self, id: &str) -> bool {
         self.subjects.contains_key(id)
+            || deliveries.any(|delivery| delivery.records.contains_key(id))
     }
 
     /// Whether a subject has an outage, or a sink may have been notified of one.
     pub(crate) fn is_out(&self, id: &str) -> bool {
         let subject = self.subjects.get(id);
         let mut records = self.deliveries.values().flat_map(|it| it.records(id));
-        subject.is_some_and(|subject| subject.trouble(Kind::Outage).is_some())
-            || records.any(|told| told.kind == Kind::Outage)
+        subject.is_some_and(|subject| subject.incident(Kind::Outage).is_some())
+            || records.any(|record| record.kind == Kind::Outage)
     }
 
-    /// Ids of nodes that have a delivery record but no local subject.
-    pub(crate) fn unknown_nodes(&self) -> BTreeSet<Arc<str>> {
-        let told = self
-            .deliveries
-            .values()
-            .flat_map(|delivery| delivery.told.keys());
-        let nodes = told.filter(|id| is_node(id) && !self.subjects.contains_key(*id));
-        nodes.cloned().collect()
+    /// The start of the latest outage of a subject that a sink may have been notified of.
+    pub(crate) fn outage_began(&self, id: &str) -> Option<Wall> {
+        let records = self.deliveries.values().flat_map(|it| it.records(id));
+        let outages = records.filter(|record| record.kind == Kind::Outage);
+        outages.map(|record| record.began).max()
+    }
+
+    /// The ids of the nodes and zones with an incident, or with a record of one that nobody has
+    /// ended yet.
+    pub(crate) fn nodes_with_incidents(&self) -> BTreeSet<Arc<str>> {
+        let nodes = (Bound::Included("\u{1}"), Bound::Excluded("\u{2}"));
+        let records = self.deliveries.values();
+        let records = records.flat_map(|it| it.records.range::<str, _>(nodes).map(|(id, _)| id));
+        let unknown = records.filter(|id| !self.subjects.contains_key(*id));
+        let subjects = self.subjects.range::<str, _>(nodes);
+        let open = subjects.filter(|(_, it)| !it.incidents.is_empty());
+        open.map(|(id, _)| id).chain(unknown).cloned().collect()
     }
 
     /// The ids of all tracked subjects, possibly repeated.
     pub(crate) fn ids(&self) -> impl Iterator<Item = &Arc<str>> {
-        let told = self
+        let record = self
             .deliveries
             .values()
-            .flat_map(|delivery| delivery.told.keys());
-        self.subjects.keys().chain(told)
+            .flat_map(|delivery| delivery.records.keys());
+        self.subjects.keys().chain(record)
     }
 
     /// Takes in what happened.
@@ -247,11 +278,21 @@ impl Alerts {
                 self.seat(wall);
             }
             Input::Subject(id, subject) => self.subject(now, wall, id, subject),
-            Input::Complete => self.is_complete = true,
+            Input::Complete => {
+                self.is_complete = true;
+                if std::mem::take(&mut self.is_restored) {
+                    self.doubt_deliveries(wall);
+                }
+            }
             Input::Stored(key, entries) => self.stored(now, key, &entries),
             Input::Safe(write) => self.safe(now, write),
             Input::Answered(id, answer) => self.answered(now, wall, id, &answer),
+            Input::Avoid(servers) => self.avoid(servers),
+            Input::Restored => self.is_restored = true,
             Input::StoodStill => self.hold_until = now + CATCH_UP,
+            // A node that comes and goes must not stop all notifications.
+            Input::Reconnected if now < self.hold_until + MERGE / 2 => {}
+            Input::Reconnected => self.hold_until = now + MERGE,
         }
     }
 
@@ -272,25 +313,25 @@ impl Alerts {
             }
             let calm = Arc::make_mut(subject);
             calm.look_at = None;
-            let mut troubles = std::mem::take(&mut calm.troubles).into_vec();
-            troubles.retain(|trouble| trouble.kind != Kind::Flapping);
-            calm.troubles = troubles.into();
+            let mut incidents = std::mem::take(&mut calm.incidents).into_vec();
+            incidents.retain(|incident| incident.kind != Kind::Flapping);
+            calm.incidents = incidents.into();
         }
         if let Some(next) = next {
             self.wake_at(now, wall, next);
         }
     }
 
-    /// Drops subjects that have neither a trouble nor a delivery record.
+    /// Drops subjects that have neither an incident nor a delivery record.
     fn forget_the_well(&mut self) {
         let deliveries = &self.deliveries;
         self.subjects.retain(|id, subject| {
-            let is_told = || {
+            let has_record = || {
                 deliveries
                     .values()
-                    .any(|delivery| delivery.told.contains_key(id))
+                    .any(|delivery| delivery.records.contains_key(id))
             };
-            let is_kept = !subject.troubles.is_empty() || is_told();
+            let is_kept = !subject.incidents.is_empty() || has_record();
             if !is_kept {
                 self.silences.forget(id);
             }
@@ -316,14 +357,17 @@ impl Alerts {
                 sender: failures.sender(order).cloned(),
                 failure: failure.cloned(),
                 rejected: failures.get(sender::REJECTED).cloned(),
+                is_avoided: (delivery.sink.as_ref()).is_some_and(|sink| {
+                    sink.error(&self.avoided).is_some() || sink.is_lossy(&self.avoided)
+                }),
             }
         });
         let sinks: Vec<Standing> = sinks.collect();
         if self.board.sinks != sinks || !Arc::ptr_eq(&self.board.quiet, &self.quiet) {
             let quiet = Arc::clone(&self.quiet);
-            self.board = Arc::new(Board { quiet, sinks });
+            self.board = Arc::new(AlertStatus { quiet, sinks });
             self.outputs
-                .push_back(Output::Board(Arc::clone(&self.board)));
+                .push_back(Output::AlertStatus(Arc::clone(&self.board)));
         }
     }
 
@@ -375,6 +419,18 @@ impl Alerts {
         self.seat(wall);
     }
 
+    fn avoid(&mut self, servers: Avoided) {
+        let before = std::mem::replace(&mut self.avoided, servers);
+        for delivery in self.deliveries.values_mut() {
+            let sink = delivery.sink.as_ref();
+            if sink
+                .is_some_and(|it| it.error(&before).is_some() && it.error(&self.avoided).is_none())
+            {
+                delivery.retries = Retries::default();
+            }
+        }
+    }
+
     fn seat(&mut self, wall: Wall) {
         let mut deliveries = std::mem::take(&mut self.deliveries);
         for (name, delivery) in &mut deliveries {
@@ -415,28 +471,28 @@ impl Alerts {
 
     fn subject(&mut self, now: Time, wall: Wall, id: Arc<str>, subject: Option<Arc<Subject>>) {
         let before = self.subjects.get(&id);
-        let was_out = before.is_some_and(|before| before.trouble(Kind::Outage).is_some());
-        let is_told = self
+        let was_out = before.is_some_and(|before| before.incident(Kind::Outage).is_some());
+        let has_record = self
             .deliveries
             .values()
-            .any(|delivery| delivery.told.contains_key(&id));
+            .any(|delivery| delivery.records.contains_key(&id));
         let subject = match (subject, before) {
             (Some(subject), _) => Some(subject),
             (None, Some(before)) => Some(Arc::new(Subject::clone(before).gone(wall))),
             (None, None) => None,
         };
-        let is_out = |subject: &Arc<Subject>| subject.trouble(Kind::Outage).is_some();
+        let is_out = |subject: &Arc<Subject>| subject.incident(Kind::Outage).is_some();
         let has_returned = was_out && !subject.as_ref().is_some_and(is_out);
         let mut flaps = subject
             .as_ref()
-            .is_some_and(|s| s.trouble(Kind::Flapping).is_some());
+            .is_some_and(|s| s.incident(Kind::Flapping).is_some());
         for delivery in self.deliveries.values_mut().filter(|d| d.sink.is_some()) {
             delivery.invalidate(&id);
             let records = delivery.records(&id);
-            flaps |= records.iter().any(|told| told.kind == Kind::Flapping);
+            flaps |= records.iter().any(|record| record.kind == Kind::Flapping);
             let was_notified = records
                 .iter()
-                .any(|told| told.kind == Kind::Outage && told.is_heard);
+                .any(|record| record.kind == Kind::Outage && record.is_delivered);
             if has_returned && (was_notified || delivery.explained.contains(&id)) {
                 delivery.returned.insert(Arc::clone(&id), now);
             }
@@ -452,7 +508,7 @@ impl Alerts {
         if before != subject.as_ref() {
             self.silences.forget(&id);
         }
-        match subject.filter(|subject| is_told || !subject.troubles.is_empty()) {
+        match subject.filter(|subject| has_record || !subject.incidents.is_empty()) {
             Some(subject) => drop(self.subjects.insert(id, subject)),
             None => {
                 self.subjects.remove(&id);
@@ -464,14 +520,14 @@ impl Alerts {
     fn stored(&mut self, now: Time, key: Key, entries: &[Vec<u8>]) {
         let newest = entries.last();
         match key {
-            Key::Told(sink, id) => {
-                let told = Told::decode_all(entries.iter().map(Vec::as_slice));
+            Key::Delivery(sink, id) => {
+                let record = DeliveryRecord::decode_all(entries.iter().map(Vec::as_slice));
                 let delivery = self.deliveries.entry(sink).or_default();
                 delivery.invalidate(&id);
-                if told.is_empty() {
-                    delivery.told.remove(&id);
+                if record.is_empty() {
+                    delivery.records.remove(&id);
                 } else {
-                    delivery.told.insert(id, told);
+                    delivery.records.insert(id, record);
                 }
             }
             Key::Failure(sink, node) => {
@@ -503,6 +559,7 @@ impl Alerts {
             Key::Warnings(_)
             | Key::Heartbeat(_)
             | Key::Isolation(_)
+            | Key::Dropped(_)
             | Key::Able(_)
             | Key::Faults(_) => {}
         }

@@ -22,6 +22,7 @@ mod reading;
 mod revision;
 mod roster;
 mod rounds;
+mod statuses;
 mod votes;
 mod watermarks;
 mod wire;
@@ -82,6 +83,8 @@ pub(crate) struct Cluster {
     pub(crate) name: Arc<str>,
     /// The node runs alone and its data directory has never been part of a cluster.
     pub(crate) is_sole: bool,
+    /// When anything last arrived from a peer.
+    pub(crate) last_packet: Time,
     pub(crate) membership: Membership,
     pub(crate) store: Store,
     pub(crate) ownership: Ownership,
@@ -107,10 +110,6 @@ pub(crate) struct Cluster {
     /// The peers of the first sync, while it runs.
     sources: Sources,
     is_draining: bool,
-    /// This node cannot reach targets that its peers can, and has given its own away.
-    is_isolated: bool,
-    /// The start of a suspected uplink failure; a quorum must be heard after it.
-    pub(crate) wanted: Option<Time>,
     has_company: bool,
     /// Addresses to join, contacted from the first tick on.
     join: Vec<SocketAddr>,
@@ -196,6 +195,7 @@ impl Cluster {
         let mut cluster = Self {
             me,
             name: Arc::clone(&config.name),
+            last_packet: Time::ZERO,
             is_sole,
             membership,
             store,
@@ -218,8 +218,6 @@ impl Cluster {
             is_alone: config.is_alone,
             sources,
             is_draining: false,
-            is_isolated: false,
-            wanted: None,
             has_company,
             join,
             resolved: BTreeSet::new(),
@@ -311,7 +309,7 @@ impl Cluster {
     /// A packet came.
     pub(crate) fn received(&mut self, now: Time, from: SocketAddr, way: Way, bytes: &[u8]) {
         self.turn(now);
-        self.now = now;
+        (self.now, self.last_packet) = (now, now);
         let (sender, sections) = match unpack(self.peer_versions.newest(), bytes) {
             Ok(packet) => packet,
             Err(PacketError::TooNew(version)) => {

@@ -96,8 +96,14 @@ pub enum Defect {
     LostZoneIsSilent,
     /// An overall outage is written before the other zones have reported.
     FirstZoneDecides,
-    /// A site without a connection to the outside counts its failures of public targets.
-    OfflineSiteDecides,
+    /// A timeout counts although nothing proves that the uplink works.
+    TimeoutNeedsNoWitness,
+    /// A target that no node can check raises no alert.
+    GapsAreSilent,
+    /// An incident begins and ends without a result that confirms it.
+    IncidentsNeedNoEvidence,
+    /// The record of an alert stays although the sink has certainly not received it.
+    UnsentAlertsRecover,
     /// The other zones write statuses for a target whose zones have no live node.
     MaskIsStored,
     /// A target that every node has yielded has no owner until a yield expires.

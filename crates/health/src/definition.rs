@@ -56,6 +56,11 @@ pub struct Definition {
 }
 
 impl Definition {
+    /// How long failures can follow a passed check while the target is still up.
+    pub(crate) fn verdict_time(&self) -> Duration {
+        self.interval * u32::from(self.rule.of.max(self.rule.fall))
+    }
+
     /// The shortest interval: 100 ms.
     pub const INTERVAL_MIN: Duration = Duration::from_millis(100);
     /// The longest interval: one day.

@@ -100,8 +100,6 @@ impl Carried {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AcceptedWatermark {
     pub(crate) at: Dated,
-    /// The owner's last watermark for this interval whose time precedes this node's start.
-    pub(crate) before_start: Option<Dated>,
     pub(crate) epoch: u32,
     pub(crate) except: Vec<u64>,
 }
@@ -123,6 +121,11 @@ pub(crate) struct Owned {
 }
 
 impl Owned {
+    /// Whether the owner's watermark with this epoch and these exceptions covers the target.
+    pub(crate) fn is_covered(self, name: &str, epoch: u32, except: &[u64]) -> bool {
+        self.epoch <= epoch && !self.is_fallback && !except.contains(&hash64(name.as_bytes()))
+    }
+
     /// Notes the arrival of a status that the owner wrote before a restart and may have lost.
     pub(crate) fn anew(&mut self, now: Time) {
         self.since = u32::try_from(now.0.div_ceil(TENTH)).unwrap_or(u32::MAX);
@@ -252,9 +255,7 @@ impl Fleet {
     /// The time of the owner's watermark, if it covers this target.
     pub(crate) fn covered(&self, owned: Owned, name: &str, interval: Duration) -> Option<Dated> {
         let watermark = self.watermark_of(owned.three[0], interval)?;
-        let holds = owned.epoch <= watermark.epoch
-            && !owned.is_fallback
-            && !watermark.except.contains(&hash64(name.as_bytes()));
+        let holds = owned.is_covered(name, watermark.epoch, &watermark.except);
         holds.then_some(watermark.at)
     }
 

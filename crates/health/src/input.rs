@@ -15,7 +15,7 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Slot, Ticket, Time, Version, Wall, Way};
 
 use crate::account::{Account, Findings, Missing};
-use crate::alerts::{self, Board, Fault, Message, Plan, Silence, Warning};
+use crate::alerts::{self, AlertStatus, Fault, Message, Plan, Silence, Warning};
 use crate::cluster::Notice;
 use crate::definition::Definition;
 use crate::definition::Source;
@@ -26,6 +26,7 @@ use crate::outcome::{Finding, Outcome};
 use crate::pause::{Pause, Selector};
 use crate::section::{Changes, Section};
 pub use crate::status::Event;
+use crate::uplink::Connection;
 use crate::view::View;
 
 /// What happens to a node.
@@ -79,6 +80,10 @@ pub enum Input {
     Alerting(Arc<Plan>),
     /// What became of the message with this number.
     Alerted(u64, alerts::Answer),
+    /// The servers of `node.uplink`, as `HOST:PORT`.
+    Uplink(Vec<Arc<str>>),
+    /// The result of an [`Output::Connect`].
+    Connected(Arc<str>, Connection),
     /// Silence alerts; a silence with the same id is replaced, and ended if it is over.
     Silence(Request, Box<Silence>),
     /// A `push` target sent a heartbeat.
@@ -145,13 +150,15 @@ pub enum Output {
     Notice(Box<Notice>),
     /// Tell a sink this, and say what became of it: [`Input::Alerted`].
     Alert(Box<Message>),
+    /// Test the connection to this `HOST:PORT`, and always return [`Input::Connected`].
+    Connect(Arc<str>),
     /// The node has checked a `push` target itself. Record the outcome like that of a probe, and
     /// return it at once with [`Input::Probed`].
     Heartbeat(Check, Box<Outcome>),
     /// A target's current warnings, whichever node found them; empty if there are none.
     Warned(Arc<str>, Arc<[Warning]>),
     /// What holds alerts back, and how it stands with each sink.
-    Board(Arc<Board>),
+    AlertStatus(Arc<AlertStatus>),
     /// Another live node has this node's name; this process must end.
     Refused {
         /// The name.

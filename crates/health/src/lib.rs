@@ -6,17 +6,21 @@
 //! Does not know YAML, HTTP or how a probe is made.
 
 mod account;
+mod active_checks;
 mod alerts;
 pub mod announcement;
 mod catalogue;
 mod clock;
 mod cluster;
+mod context;
 mod defect;
 pub mod definition;
 mod file;
 mod fleet;
+mod gaps;
 mod heartbeat;
 pub mod history;
+mod incidents;
 mod input;
 mod node;
 mod outcome;
@@ -38,6 +42,7 @@ mod status_entry;
 mod testing;
 mod uplink;
 mod verdict;
+mod verdicts;
 mod view;
 
 /// What nodes send each other, for those who account for it.
@@ -54,9 +59,9 @@ pub use account::{Account, Explanation, Findings, Missing, Past};
 /// Who is told of what.
 pub mod alerting {
     pub use crate::alerts::{
-        Act, Answer, Board, End, Failure, Fault, Graph, Hears, Item, Kind, Matcher, Message,
-        Patterns, Plan, Quiet, Quieting, STEPS, Silence, Sink, Standing, Subject, Trouble, Warning,
-        alert_name, label_name,
+        Act, AlertStatus, Answer, End, Failure, Fault, Graph, Incident, Item, Kind, Matcher,
+        Message, Patterns, Plan, Quiet, Quieting, STEPS, Silence, Sink, Standing, Subject,
+        Subscriptions, Warning, alert_name, label_name,
     };
 }
 pub use cluster::{
@@ -83,4 +88,5 @@ pub use record::count_on_under;
 pub use recorder::Recorder;
 pub use row::{OpenRow, Row};
 pub use status::{State, Status, Transition};
+pub use uplink::{Connection, Scope};
 pub use view::{Counts, Observer, Recency, View};

@@ -8,46 +8,39 @@
 //! arrays indexed by slot, so the work per outcome and per beat (a target's due time) does not grow
 //! with their number. Does not know sockets, disks, YAML or HTTP.
 
-mod active_checks;
-mod alerting;
 mod announcements;
 mod checks;
-mod confirm;
-mod confirmation_probes;
+mod components;
 mod definitions;
 mod effects;
 mod file;
 mod handing_over;
 mod heartbeats;
 mod inquire;
-mod isolation;
 mod leaving;
 mod leftovers;
 mod notices;
-mod offline;
 mod older;
 mod origins;
-mod otherwise;
-mod overall;
 mod ownership;
 mod pauses;
 mod readers;
 mod restore;
 mod sections;
+mod statuses;
 mod streaks;
 mod targets;
 mod told;
-mod warnings;
-mod yielding;
 mod zones;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use base::{Duration, Origin, Slot, Time, Version};
 use thiserror::Error;
 
 use crate::account::Explanation;
+use crate::active_checks::{ActiveChecks, Role};
 use crate::alerts::Patterns;
 use crate::announcement::Ledger;
 use crate::catalogue::Catalogue;
@@ -56,38 +49,31 @@ use crate::cluster::{Cluster, ClusterConfig, ClusterError, Dropped, Known};
 use crate::defect::Defect;
 use crate::definition::ProbeKinds;
 use crate::heartbeat::Calendar;
+use crate::incidents::Incidents;
 use crate::input::{Answer, Input, Output, Request};
-use crate::outcome::Reason;
 use crate::pace::Pace;
 use crate::row::Row;
 use crate::rows::Rows;
 use crate::schedule::Schedule;
 use crate::staging::Staging;
 use crate::status::State;
-use crate::uplink::Uplink;
+use crate::uplink::{self, Witness};
+use crate::verdicts::Verdicts;
 use crate::view::{Counts, View};
-use active_checks::{ActiveChecks, Role};
-use alerting::Alerting;
-use confirm::Verdicts;
-use confirmation_probes::ConfirmationProbes;
 use definitions::Revisions;
 use effects::Flushes;
 use file::OwnFile;
 use handing_over::HandingOver;
 use heartbeats::Heartbeats;
 use inquire::Inquiries;
-use isolation::Isolation;
 use leftovers::Leftovers;
 use notices::Untold;
-use offline::Outside;
 use origins::Origins;
-use overall::Overalls;
 use pauses::Pausing;
 use readers::Readers;
 use sections::Sections;
+use statuses::Orphans;
 use streaks::Streaks;
-use warnings::Thresholds;
-use yielding::Yielding;
 use zones::Zoning;
 
 /// Settings that are fixed for the lifetime of a node.
@@ -183,7 +169,6 @@ pub struct Node {
     // The checks made here.
     schedule: Schedule,
     pace: Pace,
-    uplink: Uplink,
     active: ActiveChecks,
     /// Slots whose counters have changed since the last `flush_counters`.
     dirty: Vec<Slot>,
@@ -196,8 +181,6 @@ pub struct Node {
     missed: Vec<(NodeTime, Slot)>,
     /// When the node clock last jumped.
     jumped: Time,
-    /// Down targets that now fail for a different reason, with the count of such checks in a row.
-    otherwise: BTreeMap<Slot, (Reason, u16)>,
 
     // Cluster state; a lone node has it too.
     cluster: Cluster,
@@ -205,17 +188,13 @@ pub struct Node {
     streaks: Streaks,
     /// Targets that have a new owner but are still checked here until a deadline.
     handing_over: HandingOver,
-    yielding: Yielding,
+    orphans: Orphans,
+    /// How far the targets were searched for those that older members cannot probe.
+    spoken_for: usize,
     zoning: Zoning,
     pausing: Pausing,
-    outside: Outside,
-    overalls: Overalls,
     /// Members under suspicion.
     suspects: BTreeSet<Arc<str>>,
-    /// Probes that other owners have requested, queued or running.
-    confirmation_probes: ConfirmationProbes,
-    /// Whether this node is cut off from its targets.
-    isolation: Isolation,
     /// This node's config file among those of the others.
     own_file: OwnFile,
     sections: Sections,
@@ -224,10 +203,9 @@ pub struct Node {
     origins: Origins,
     /// Pending requests to other owners for a target's recent outcomes.
     inquiries: Inquiries,
-    alerting: Box<Alerting>,
+    incidents: Box<Incidents>,
     announcements: Ledger,
     heartbeats: Heartbeats,
-    thresholds: Thresholds,
     leftovers: Leftovers,
     flushes: Flushes,
     readers: Readers,
@@ -266,7 +244,7 @@ impl Node {
             seq: 0,
         };
         let me = Arc::clone(&config.cluster.name);
-        let alerting = Alerting::new(me, config.patterns, config.defect);
+        let incidents = Incidents::new(me, config.patterns, config.probes, config.defect);
         Ok(Self {
             now: Time::ZERO,
             clock: NodeClock::default(),
@@ -279,7 +257,6 @@ impl Node {
             view_at: Time::ZERO,
             schedule: Schedule::default(),
             pace: Pace::new(config.in_flight_max),
-            uplink: Uplink::default(),
             active: ActiveChecks::default(),
             dirty: Vec::new(),
             flush_at: Time::ZERO,
@@ -287,28 +264,23 @@ impl Node {
             on_beat: Vec::new(),
             missed: Vec::new(),
             jumped: Time::ZERO,
-            otherwise: BTreeMap::new(),
             cluster,
             verdicts: Verdicts::default(),
             streaks: Streaks::default(),
             handing_over: HandingOver::default(),
-            yielding: Yielding::default(),
+            orphans: Orphans::default(),
+            spoken_for: 0,
             zoning: Zoning::default(),
             pausing: Pausing::default(),
-            outside: Outside::default(),
-            overalls: Overalls::default(),
             suspects: BTreeSet::new(),
-            confirmation_probes: ConfirmationProbes::default(),
-            isolation: Isolation::default(),
             own_file: OwnFile::default(),
             sections: Sections::default(),
             revisions: Revisions::default(),
             origins: Origins::default(),
             inquiries: Inquiries::default(),
-            alerting: Box::new(alerting),
+            incidents: Box::new(incidents),
             announcements: Ledger::default(),
             heartbeats: Heartbeats::default(),
-            thresholds: Thresholds::default(),
             leftovers: Leftovers::default(),
             flushes: Flushes::default(),
             readers: Readers::default(),
@@ -365,12 +337,21 @@ impl Node {
             Input::Announce(request, change) => self.announce(request, change),
             Input::Alerting(plan) => self.plan_alerts(plan),
             Input::Alerted(id, answer) => self.alerted(id, answer),
+            Input::Uplink(servers) => self
+                .verdicts
+                .update_uplink(self.now, uplink::Input::Configured(servers)),
+            Input::Connected(server, connection) => {
+                let input = uplink::Input::Tested(Witness::Server(server), connection);
+                self.verdicts.update_uplink(self.now, input);
+            }
             Input::Silence(request, silence) => self.silence(request, &silence),
             Input::Heartbeat(request, target, heartbeat) => {
                 self.take_heartbeat(request, target, *heartbeat);
             }
             Input::RequestsRefused => self.heartbeats_refused(),
-            Input::Fault(fault, text) => self.report_fault(fault, text.as_deref()),
+            Input::Fault(fault, text) => {
+                self.incidents(|it, cx| it.report_fault(cx, fault, text.as_deref()))
+            }
             Input::Tick => {}
             Input::Stop => self.stop(),
         }
@@ -428,13 +409,12 @@ impl Node {
         or(Some(self.housekeeping_at));
         or(self.handing_over.deadline());
         or(self.readers.deadline());
-        or(self.confirmation_probes.deadline());
+        or(self.verdicts.deadline(self.now));
         or(self.cluster.revisions.deadline());
         or(self.own_file.deadline());
         or(self.inquiries.deadline());
-        or(self.alerting.deadline());
+        or(self.incidents.deadline());
         or(self.pausing.is_due().then_some(self.now));
-        or(self.overalls.is_due().then_some(self.now));
         first
     }
 

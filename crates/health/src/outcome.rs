@@ -318,6 +318,12 @@ impl Reason {
         )
     }
 
+    /// Whether lost packets alone can cause this failure.
+    #[must_use]
+    pub const fn is_timeout(self) -> bool {
+        self.is_silent() || matches!(self, Self::Timeout(_))
+    }
+
     /// Whether it is another kind of failure: a timeout in another phase, or another status, is the
     /// same kind.
     #[must_use]
@@ -429,7 +435,7 @@ pub enum Doubt {
     Descriptors,
     /// No local port or socket memory was left.
     Ports,
-    /// Nothing at all answers: the checker itself is probably cut off.
+    /// There was no response, and nothing proves that this node could have received one.
     NothingAnswers,
     /// This node lacks what the probe needs: a secret, a file, an environment variable.
     Unable,
@@ -481,6 +487,8 @@ pub struct Probed {
     pub timeout: Duration,
     /// The target's address is on this machine: no uplink can be at fault.
     pub local: bool,
+    /// The address that was probed, if there was one.
+    pub address: Option<IpAddr>,
     /// How long the target took to respond, if that is known.
     pub latency: Option<Duration>,
     /// When the certificate expires, if the probe saw one.

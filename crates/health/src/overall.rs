@@ -50,7 +50,7 @@ pub(crate) fn by_fresh(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State
 }
 
 /// The overall state if every awaited zone confirms its last state, or reports `up` as its first.
-pub(crate) fn by_last(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
+fn by_last(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
     let counted = zones
         .iter()
         .filter(|zone| zone.data != Data::Missing && !zone.is_unconfirmed());
@@ -62,6 +62,15 @@ pub(crate) fn by_last(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State>
 /// after a restart or a partition, and the first zone must not decide for all.
 pub(crate) fn decide(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
     by_fresh(down_if, zones).filter(|state| Some(*state) == by_last(down_if, zones))
+}
+
+/// Whether an outage lasts, counting the zones that saw it and have no data any more.
+pub(crate) fn lasts(down_if: DownIf, zones: &[ZoneState<'_>]) -> bool {
+    let up = zones.iter().filter(|zone| zone.is_fresh(State::Up));
+    let down = zones.iter().filter(|zone| zone.state == State::Down);
+    let (up, down) = (up.count(), down.count());
+    let has_lost = |zone: &ZoneState<'_>| zone.state == State::Down && zone.data == Data::Missing;
+    zones.iter().any(has_lost) && apply(down_if, up, down) == Some(State::Down)
 }
 
 fn apply(down_if: DownIf, up: usize, down: usize) -> Option<State> {

@@ -90,16 +90,21 @@ impl Recorder {
         if self.moved.remove(&slot) || self.owned.get(&slot).is_some_and(|(was, _)| !was) {
             self.follow_owner(node, slot, at, &is_maintained);
         }
-        let Some(row) = node.view().row(slot) else {
+        // The view may still show a deleted target in this slot.
+        let is_same = |row: &&Row| {
+            node.latest_row(slot)
+                .is_some_and(|it| it.name() == row.name())
+        };
+        let Some(row) = node.view().row(slot).filter(is_same) else {
             return;
         };
-        let is_maintained = is_maintained(row);
+        let is_excused = is_maintained(row) || row.awaits_first_heartbeat();
         let seen = Seen {
             at,
             state: counted(row.state(), row.is_outage()),
             passed: (finding == Finding::Passed).then_some(took),
-            counts: !matches!(finding, Finding::Inconclusive(_)) && !is_maintained,
-            is_excused: is_maintained || row.awaits_first_heartbeat(),
+            counts: !matches!(finding, Finding::Inconclusive(_)) && !is_excused,
+            is_excused,
         };
         self.notes.push(Note::Seen(slot, seen));
     }
@@ -146,6 +151,10 @@ impl Recorder {
                 since: row.since(),
                 is_excused: is_maintained(row) || row.awaits_first_heartbeat(),
             });
+            // A target can go from node to node faster than any of them would notice a gap.
+            if node.is_passed_around(row) && !is_maintained(row) {
+                self.notes.push(Note::Unchecked(slot));
+            }
         }
     }
 

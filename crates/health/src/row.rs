@@ -313,7 +313,7 @@ impl Row {
     /// Whether it is a `push` target whose job has never reported, and is not late yet.
     #[must_use]
     pub fn awaits_first_heartbeat(&self) -> bool {
-        self.state == State::Unknown
+        matches!(self.state, State::Up | State::Unknown)
             && self.probe_tag() == crate::Push::TAG
             && (self.transition() == 0 || self.status().detail.as_deref() == Some(FIRST_HEARTBEAT))
     }

@@ -23,3 +23,9 @@ pub(crate) fn definition(name: &str) -> Arc<Definition> {
         from: None,
     })
 }
+
+/// A different address in the network `a.b.0.0/16` for each target.
+pub(crate) fn host(slot: base::Slot, [a, b]: [u8; 2]) -> std::net::IpAddr {
+    let [.., c, d] = slot.0.to_be_bytes();
+    [a, b, c, d].into()
+}

@@ -1,333 +1,369 @@
-//! Whether it is the targets that are silent, or this node that is cut off.
+//! Decides whether a timeout is evidence against its target, or may be this node's own fault.
 //!
-//! Drive it with every outcome ([`Uplink::weigh`]). Does not know targets, votes or members.
+//! A timeout counts only if a *witness* beyond the uplink responds after the check has started.
+//! `uplink/witnesses.rs` ranks and tests the witnesses. A target that has kept responding while
+//! they were silent does not depend on the uplink, and needs none. Start reading at
+//! [`Uplink::judge`]; `docs/internals/evidence.md` has the reasons. Does not know statuses or votes.
 
-use base::{Duration, Slot, Time};
+mod scope;
+#[cfg(test)]
+mod tests;
+mod witnesses;
 
-use crate::outcome::{Doubt, Finding, Probed, Reason};
+use std::collections::VecDeque;
+use std::net::IpAddr;
+use std::sync::Arc;
 
-/// Detects that no target responds any more, which suggests that this node is cut off.
-///
-/// It counts the targets that have fallen silent since anything last responded. Silence becomes
-/// inconclusive once there are ten, and either they are a quarter of all that are up or nothing has
-/// responded for a whole interval of the current target. (The latter matters when a few targets are
-/// checked often and many rarely.) Checks that started before the uplink came back stay
-/// inconclusive. A cut therefore costs each target at most one failure, and a real outage is
-/// delayed only while nothing at all responds. Targets on this machine are ignored.
-///
-/// In a cluster, the first [`Uplink::AT_LEAST`] silent targets are *samples*; one that can no
-/// longer be voted on is replaced. Their failures still count, so they are put to the vote. If the
-/// peers see them fail too, the outage is real ([`Uplink::believe`]) and the withheld failures
-/// count.
+use base::{Duration, Time};
+
+pub(crate) use scope::Location;
+pub use scope::{Connection, Scope};
+pub(crate) use witnesses::{Avoided, Witness};
+use witnesses::{Rank, Witnesses};
+
+/// A restored uplink must work for this long before a check starts, or the check proves nothing.
+const STEADY: Duration = Duration::from_secs(2);
+/// This many responses in a row while the witnesses are silent cannot be luck on a lossy link.
+const RESPONSES_MIN: i8 = 4;
+/// How long the witnesses must have been silent for that, and how long if a server has
+/// responded slowly or not at all since the start.
+const SILENCE_MIN: Duration = Duration::from_secs(10);
+const AFTER_SLOW: Duration = Duration::from_mins(1);
+/// After a timeout it takes this many more, because a lossy link gets many tries.
+const RESPONSES_AGAIN: i8 = 8;
+
+/// After this many targets whose timeouts peers contradict, and no response between them, the route to the
+/// targets is broken even if the witnesses respond.
+const OUTVOTED_MAX: u8 = 5;
+
+/// What concerns the uplink.
+#[derive(Debug)]
+pub(crate) enum Input {
+    /// The servers of `node.uplink`.
+    Configured(Vec<Arc<str>>),
+    /// The servers of all sinks.
+    Sinks(Vec<Arc<str>>),
+    /// Whether the cluster has other members, and whether it has some in other zones.
+    Peers { any: bool, other_zones: bool },
+    /// Something suggests that the uplink may be lost.
+    Suspicion,
+    /// Peers have reached a target that timed out here.
+    Outvoted,
+    /// The result of an [`Output::Test`].
+    Tested(Witness, Connection),
+    /// The deadline has come.
+    Tick,
+}
+
+/// What is to be done.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Output {
+    /// Contact this witness. Peers that do not respond need no [`Input::Tested`].
+    Test(Witness),
+    /// A test has finished, so a pending timeout may be decided now.
+    Progress,
+    /// The path to the targets was lost (`true`) or restored.
+    Lost(bool),
+    /// The servers of sinks to avoid have changed.
+    Avoid(Avoided),
+}
+
+/// One check of a target on another machine.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Attempt {
+    pub(crate) started: Time,
+    pub(crate) location: Location,
+    /// `None` if the check got no address.
+    pub(crate) address: Option<IpAddr>,
+    pub(crate) interval: Duration,
+    /// The target was up before.
+    pub(crate) is_up: bool,
+}
+
+/// How often a target has responded during the witnesses' current silence; kept with the target.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Responses {
+    silence: u16,
+    count: i8,
+}
+
+/// Whether a timeout is evidence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Proof {
+    /// The uplink worked, or does not matter.
+    Given,
+    /// No witness has been tested since the check started.
+    Pending,
+    /// The uplink may have been the cause.
+    Missing,
+}
+
+/// The path to the targets of one location.
 #[derive(Debug, Default)]
-pub(crate) struct Uplink {
-    newly_silent: usize,
-    /// The first of those that fell silent since anything last answered.
-    samples: Vec<Slot>,
-    /// Peers have confirmed that the samples are down.
-    is_real: bool,
-    /// When anything last answered.
-    heard: Time,
-    /// A silence was held to be inconclusive, and nothing has answered since.
-    is_cut: bool,
-    /// When that began.
-    cut_at: Time,
-    /// When something answered after a cut.
+struct Path {
+    /// No witness is prompt.
+    is_lost: bool,
+    /// Since when no witness responds at all.
+    silent_since: Option<Time>,
+    /// Until when it may be lossy instead of dead.
+    lossy_until: Time,
+    /// Numbers the periods in which it is lost; 0 until a witness has responded.
+    silence: u16,
+    /// When it was last found to work again.
+    restored: Option<Time>,
+    /// The start of the latest prompt test.
+    proven: Option<Time>,
+    /// The lowest rank of witness that counts.
+    needed: Option<Rank>,
+    hosts: Hosts,
+}
+
+/// The targets as each other's witnesses, for a node that has no better ones.
+#[derive(Debug, Default)]
+struct Hosts {
+    responded: Time,
+    /// The first host that has stopped responding since then, and whether another has too.
+    silent: Option<(Option<IpAddr>, bool)>,
+    is_lost: bool,
     restored: Time,
 }
 
-/// What an outcome is weighed against.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Balance {
-    pub(crate) now: Time,
-    /// When the check started.
-    pub(crate) started: Time,
-    pub(crate) interval: Duration,
-    /// It is up.
-    pub(crate) is_up: bool,
-    /// The target answered last time.
-    pub(crate) answered: bool,
-    /// It failed before a restart, and this is its first outcome since.
-    pub(crate) resumed: bool,
-    /// How many targets are up.
-    pub(crate) up: usize,
-    /// Its failures would be put to a vote, and a quorum is reachable.
-    pub(crate) asks: bool,
-    /// No other node may vote on it, and packets from peers prove that this node is connected.
-    pub(crate) is_sole_witness: bool,
+impl Hosts {
+    const fn responded(&mut self, now: Time) {
+        if self.is_lost {
+            self.restored = now;
+        }
+        (self.responded, self.silent, self.is_lost) = (now, None, false);
+    }
+
+    /// Whether several hosts have stopped responding, and none has responded for an interval.
+    fn explain(&mut self, now: Time, attempt: &Attempt) -> bool {
+        if attempt.is_up {
+            let (first, several) = self.silent.get_or_insert((attempt.address, false));
+            *several |= *first != attempt.address;
+        }
+        let several = self.silent.is_some_and(|(_, several)| several);
+        self.is_lost |= several && now.since(self.responded) >= attempt.interval;
+        self.is_lost || attempt.started < self.restored
+    }
+}
+
+/// This node's connection to the outside; see the module documentation.
+#[derive(Debug, Default)]
+pub(crate) struct Uplink {
+    configured: Vec<Arc<str>>,
+    sinks: Vec<Arc<str>>,
+    peers: Vec<(Witness, Rank)>,
+    witnesses: Witnesses,
+    /// By [`Location`].
+    paths: [Path; 3],
+    /// The number of [`Input::Outvoted`] since any target has responded.
+    outvoted: u8,
+    is_reported_lost: bool,
+    avoided: Avoided,
+    deadline: Option<Time>,
+    outputs: VecDeque<Output>,
 }
 
 impl Uplink {
-    /// So many silent ones are a cut at least, and so many are samples.
-    pub(crate) const AT_LEAST: usize = 10;
-
-    /// Since when nothing answers; `None` while something does.
-    pub(crate) fn cut_since(&self) -> Option<Time> {
-        self.is_cut.then_some(self.cut_at)
+    pub(crate) fn handle(&mut self, now: Time, input: Input) {
+        let has_changed = !matches!(input, Input::Suspicion | Input::Tick);
+        let has_new_witnesses =
+            has_changed && !matches!(input, Input::Tested(..) | Input::Outvoted);
+        match input {
+            Input::Configured(servers) => self.configured = servers,
+            Input::Sinks(servers) => self.sinks = servers,
+            Input::Peers { any, other_zones } => {
+                let peers = [
+                    any.then_some((Witness::Peer, Rank::Peer)),
+                    any.then_some((Witness::Quorum, Rank::Quorum)),
+                    other_zones.then_some((Witness::OtherZone, Rank::OtherZone)),
+                ];
+                self.peers = peers.into_iter().flatten().collect();
+            }
+            Input::Suspicion => self.witnesses.request(),
+            Input::Outvoted => self.outvoted = self.outvoted.saturating_add(1),
+            Input::Tested(witness, connection) => self.witnesses.finish(now, &witness, connection),
+            Input::Tick => {}
+        }
+        if has_new_witnesses {
+            // A sink counts as public until a test has found its address.
+            let sinks = self.sinks.iter().map(|it| (it, Rank::PublicSink));
+            let servers = sinks.chain(self.configured.iter().map(|it| (it, Rank::Configured)));
+            let servers = servers.map(|(it, rank)| (Witness::Server(Arc::clone(it)), rank));
+            self.witnesses
+                .replace(servers.chain(self.peers.clone()).collect());
+        }
+        if self.witnesses.expire(now) || has_changed {
+            self.update(now);
+        }
+        let started = self.witnesses.start(now);
+        self.outputs.extend(started.into_iter().map(Output::Test));
+        self.deadline = self.witnesses.deadline();
     }
 
-    /// When anything beyond this machine last answered.
-    pub(crate) const fn heard(&self) -> Time {
-        self.heard
+    pub(crate) fn poll(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
     }
 
-    /// Whether what others see of this target tells of this node's uplink.
-    pub(crate) fn is_sample(&self, slot: Slot) -> bool {
-        self.is_cut && self.samples.contains(&slot)
+    pub(crate) const fn deadline(&self) -> Option<Time> {
+        self.deadline
     }
 
-    /// Whose votes tell whether this node is cut off; at most [`Self::AT_LEAST`].
-    pub(crate) fn samples(&self) -> &[Slot] {
-        &self.samples
+    /// Whether no witness of the path to public targets is prompt.
+    pub(crate) const fn is_lost(&self) -> bool {
+        self.public().is_lost
     }
 
-    /// Keeps only these samples; other silent targets fill the free places.
-    pub(crate) fn keep(&mut self, samples: Vec<Slot>) {
-        self.samples = samples;
+    /// The start of the test of `witness` that is in progress.
+    pub(crate) fn testing_since(&self, witness: &Witness) -> Option<Time> {
+        self.witnesses.running(witness)
     }
 
-    /// Whether others see the same silence: then it is the targets', until something answers.
-    pub(crate) const fn believe(&mut self, is_real: bool) {
-        self.is_real = is_real;
+    fn update(&mut self, now: Time) {
+        for (location, path) in Location::ALL.into_iter().zip(&mut self.paths) {
+            path.needed = self.witnesses.needed(location);
+            let tests = self.witnesses.of(location);
+            let mut results = tests.clone().map(|tests| tests.last.as_ref());
+            let is_lost = results.clone().next().is_some()
+                && (results.clone()).all(|it| !matches!(it, None | Some(Connection::Prompt(_))));
+            if results.any(|it| matches!(it, Some(Connection::Prompt(_) | Connection::Slow(_)))) {
+                path.silent_since = None;
+                path.lossy_until = if is_lost { now + AFTER_SLOW } else { now };
+                if path.is_lost && !is_lost || path.silence == 0 {
+                    path.silence = path.silence.wrapping_add(1).max(1);
+                }
+            } else if is_lost && path.silent_since.is_none() {
+                path.silent_since = Some(now);
+                let wait = match path.silence {
+                    _ if !path.has_servers() => Duration::ZERO,
+                    0 => AFTER_SLOW,
+                    _ => SILENCE_MIN,
+                };
+                path.lossy_until = path.lossy_until.max(now + wait);
+            }
+            if std::mem::replace(&mut path.is_lost, is_lost) && !is_lost {
+                path.restored = Some(now);
+            }
+            path.proven = tests.filter_map(|tests| tests.proven).max();
+        }
+        self.report();
+        let avoided = self.witnesses.avoided(now);
+        if avoided != self.avoided {
+            self.avoided.clone_from(&avoided);
+            self.outputs.push_back(Output::Avoid(avoided));
+        }
+        self.outputs.push_back(Output::Progress);
     }
 
-    /// Something answers.
-    pub(crate) fn answered(&mut self, now: Time) {
-        (self.newly_silent, self.heard, self.is_real) = (0, now, false);
-        self.samples.clear();
-        if std::mem::take(&mut self.is_cut) {
-            self.restored = now;
+    fn report(&mut self) {
+        let is_lost = self.is_lost() || self.is_contradicted();
+        if std::mem::replace(&mut self.is_reported_lost, is_lost) != is_lost {
+            self.outputs.push_back(Output::Lost(is_lost));
         }
     }
 
-    /// Whether the target's withheld failures count along with this one, because peers have
-    /// confirmed the outage.
-    pub(crate) fn gives_back(&self, probed: &Probed, reason: Reason) -> bool {
-        self.is_cut && self.is_real && reason.is_silent() && !probed.local
+    /// Whether this node is disconnected according to servers that used to respond. Silent peers
+    /// alone may be dead instead.
+    pub(crate) fn is_disconnected(&self) -> bool {
+        let path = self.public();
+        path.is_lost && path.silence > 0 && path.has_servers()
     }
 
-    /// Looks at one outcome.
-    pub(crate) fn weigh(&mut self, probed: &Probed, judged: Finding, b: Balance) -> Finding {
-        let silent = match judged {
-            _ if probed.local => return judged,
-            Finding::Inconclusive(_) => return judged,
-            Finding::Passed => false,
-            Finding::Failed(reason) if reason.is_silent() => true,
-            // The target responded at first, perhaps before the cut, so this proves nothing either
-            // way.
-            Finding::Failed(Reason::Timeout(_)) => return judged,
-            Finding::Failed(_) => false,
+    /// Whether peers reach the targets and this node reaches none.
+    pub(crate) const fn is_contradicted(&self) -> bool {
+        self.outvoted >= OUTVOTED_MAX
+    }
+
+    const fn public(&self) -> &Path {
+        &self.paths[Location::Public as usize]
+    }
+
+    /// Notes that a target on another machine has responded.
+    pub(crate) fn responded(&mut self, now: Time, location: Location, so_far: &mut Responses) {
+        if std::mem::take(&mut self.outvoted) > 0 {
+            self.report();
+        }
+        // A response also proves the paths to what is nearer.
+        for path in &mut self.paths[..=location as usize] {
+            path.hosts.responded(now);
+        }
+        let path = &self.paths[location as usize];
+        let count = match so_far.silence == path.silence {
+            _ if !path.is_lost && path.silence > 0 => 0,
+            true => so_far.count.saturating_add(1),
+            // Another node may have had its timeouts.
+            false => 1 - path.penalty(),
         };
-        if !silent {
-            self.answered(b.now);
-            return judged;
-        }
-        let many = self.newly_silent >= Self::AT_LEAST;
-        let long = self.newly_silent >= b.up / 4 || b.now.since(self.heard) >= b.interval;
-        if many && long && !self.is_cut {
-            (self.is_cut, self.cut_at) = (true, b.now);
-        }
-        if self.is_cut && b.asks && b.is_up {
-            self.sample(probed.slot);
-        }
-        let counts =
-            self.is_real || b.is_sole_witness || b.asks && self.samples.contains(&probed.slot);
-        if self.is_cut && !counts || b.started < self.restored {
-            return Finding::Inconclusive(Doubt::NothingAnswers);
-        }
-        if !self.is_cut && (b.answered || b.resumed) {
-            self.newly_silent += 1;
-            self.sample(probed.slot);
-        }
-        // A streak from before a restart goes on only once the uplink has been seen to work,
-        // or with the next outcome: the restart may have come in the middle of a cut.
-        if b.resumed && self.heard == Time::ZERO {
-            return Finding::Inconclusive(Doubt::NothingAnswers);
-        }
-        judged
+        (so_far.silence, so_far.count) = (path.silence, count);
     }
 
-    fn sample(&mut self, slot: Slot) {
-        if self.samples.len() < Self::AT_LEAST && !self.samples.contains(&slot) {
-            self.samples.push(slot);
+    /// Whether a timeout counts. After [`Proof::Pending`], pass [`Input::Suspicion`] and judge it
+    /// again at each [`Output::Progress`].
+    pub(crate) fn judge(
+        &mut self,
+        now: Time,
+        attempt: &Attempt,
+        responses: &mut Responses,
+    ) -> Proof {
+        if self.is_contradicted() {
+            return Proof::Missing;
         }
+        let path = &mut self.paths[attempt.location as usize];
+        // Witnesses that have never responded are probably behind a firewall.
+        let enough = if path.silence == 0 { 1 } else { RESPONSES_MIN };
+        let is_independent = responses.silence == path.silence && responses.count >= enough;
+        if !is_independent && path.is_lost && path.silence > 0 {
+            (responses.silence, responses.count) = (path.silence, -path.penalty());
+        }
+        let is_independent = is_independent && now >= path.lossy_until;
+        // Other nodes may well share this one's uplink, even those of other zones.
+        let is_public = attempt.location == Location::Public;
+        let is_weak = path.needed.is_none()
+            || is_public && !path.has_servers()
+            || is_independent && path.silent_since.is_some();
+        if is_weak && path.hosts.explain(now, attempt) {
+            return Proof::Missing;
+        }
+        path.prove(attempt.started, is_independent)
+    }
+
+    /// Whether a heartbeat that was due at `due` could have arrived. The previous one arrived at
+    /// `previous`, if that was since this process started.
+    pub(crate) fn judge_heartbeat(&self, due: Time, previous: Option<Time>) -> Proof {
+        let path = self.public();
+        let is_independent =
+            previous.is_some() && (path.silence == 0 || previous > path.silent_since);
+        path.prove(due, is_independent)
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::outcome::Phase;
-    use base::Ticket;
+impl Path {
+    /// Whether servers are among the witnesses. Only their tests fail on a lossy link.
+    const fn has_servers(&self) -> bool {
+        matches!(
+            self.needed,
+            Some(Rank::PrivateSink | Rank::PublicSink | Rank::Configured)
+        )
+    }
 
-    const SILENT: Finding = Finding::Failed(Reason::Timeout(Phase::Connect));
-
-    fn probed(finding: Finding, late_ms: u64, local: bool) -> Probed {
-        Probed {
-            slot: Slot(0),
-            ticket: Ticket(0),
-            finding,
-            late: Duration::from_millis(late_ms),
-            timeout: Duration::from_secs(1),
-            local,
-            latency: None,
-            cert_expiry: None,
-            detail: None,
+    const fn penalty(&self) -> i8 {
+        if self.has_servers() {
+            RESPONSES_AGAIN
+        } else {
+            0
         }
     }
 
-    /// An outcome among so many that are up, half a second after the start.
-    const fn among(up: usize) -> Balance {
-        Balance {
-            now: Time(500_000),
-            started: Time(500_000),
-            interval: Duration::from_secs(1),
-            is_up: true,
-            answered: true,
-            resumed: false,
-            up,
-            asks: false,
-            is_sole_witness: false,
+    fn prove(&self, started: Time, is_independent: bool) -> Proof {
+        if self.needed.is_none() || is_independent && self.silent_since.is_some() {
+            Proof::Given
+        } else if self.is_lost || self.restored.is_some_and(|at| started < at + STEADY) {
+            Proof::Missing
+        } else if self.proven >= Some(started) {
+            Proof::Given
+        } else {
+            Proof::Pending
         }
-    }
-
-    #[test]
-    fn checks_that_started_in_a_cut_are_in_doubt_even_after_it() {
-        let mut uplink = Uplink::default();
-        let silent = probed(SILENT, 0, false);
-        for _ in 0..11 {
-            uplink.weigh(&silent, SILENT, among(40));
-        }
-        let after = Balance {
-            now: Time(900_000),
-            ..among(40)
-        };
-        uplink.weigh(&probed(Finding::Passed, 0, false), Finding::Passed, after);
-        assert_ne!(uplink.weigh(&silent, SILENT, after), SILENT);
-        let fresh = Balance {
-            started: after.now,
-            ..after
-        };
-        assert_eq!(uplink.weigh(&silent, SILENT, fresh), SILENT);
-    }
-
-    #[test]
-    fn ten_that_are_silent_for_a_whole_interval_are_a_cut_among_however_many() {
-        let mut uplink = Uplink::default();
-        let silent = probed(SILENT, 0, false);
-        for _ in 0..10 {
-            assert_eq!(uplink.weigh(&silent, SILENT, among(10_000)), SILENT);
-        }
-        assert_eq!(uplink.weigh(&silent, SILENT, among(10_000)), SILENT);
-        let later = Balance {
-            now: Time(1_500_000),
-            answered: false,
-            ..among(10_000)
-        };
-        assert_ne!(uplink.weigh(&silent, SILENT, later), SILENT);
-    }
-
-    #[test]
-    fn a_cut_uplink_is_noticed_after_a_quarter_of_the_targets() {
-        let mut uplink = Uplink::default();
-        let held = (0..100)
-            .filter(|_| uplink.weigh(&probed(SILENT, 0, false), SILENT, among(100)) != SILENT)
-            .count();
-        assert_eq!(held, 75);
-        let passed = probed(Finding::Passed, 0, false);
-        uplink.weigh(&passed, Finding::Passed, among(100));
-        assert_eq!(
-            uplink.weigh(&probed(SILENT, 0, false), SILENT, among(100)),
-            SILENT
-        );
-    }
-
-    #[test]
-    fn targets_that_are_silent_already_and_targets_on_this_machine_say_nothing_about_the_uplink() {
-        let mut uplink = Uplink::default();
-        let long_silent = Balance {
-            answered: false,
-            ..among(40)
-        };
-        for _ in 0..1_000 {
-            assert_eq!(
-                uplink.weigh(&probed(SILENT, 0, false), SILENT, long_silent),
-                SILENT
-            );
-            assert_eq!(
-                uplink.weigh(&probed(SILENT, 0, true), SILENT, among(40)),
-                SILENT
-            );
-        }
-    }
-
-    #[test]
-    fn a_timeout_after_the_connect_does_not_prove_that_anything_answers_now() {
-        let mut uplink = Uplink::default();
-        let silent = probed(SILENT, 0, false);
-        let half = Finding::Failed(Reason::Timeout(Phase::Processing));
-        for _ in 0..10 {
-            uplink.weigh(&silent, SILENT, among(40));
-            assert_eq!(uplink.weigh(&probed(half, 0, false), half, among(40)), half);
-        }
-        assert_ne!(uplink.weigh(&silent, SILENT, among(40)), SILENT);
-    }
-
-    #[test]
-    fn a_refusal_is_an_answer() {
-        let mut uplink = Uplink::default();
-        let refused = Finding::Failed(Reason::Refused);
-        for i in 0..1_000 {
-            let finding = if i % 9 == 0 { refused } else { SILENT };
-            assert_eq!(
-                uplink.weigh(&probed(finding, 0, false), finding, among(40)),
-                finding
-            );
-        }
-    }
-
-    #[test]
-    fn the_first_silent_ones_go_on_counting_where_others_can_be_asked_and_all_once_those_agree() {
-        let of = |slot: u32| Probed {
-            slot: Slot(slot),
-            ..probed(SILENT, 0, false)
-        };
-        let mut uplink = Uplink::default();
-        for slot in 0..20 {
-            uplink.weigh(&of(slot), SILENT, among(20));
-        }
-        assert_eq!(uplink.cut_since(), Some(Time(500_000)));
-        let asking = Balance {
-            now: Time(3_600_000),
-            started: Time(3_500_000),
-            asks: true,
-            is_sole_witness: false,
-            answered: false,
-            ..among(20)
-        };
-        let counted = |uplink: &mut Uplink, b| {
-            let slots = (0..20).filter(|slot| uplink.weigh(&of(*slot), SILENT, b) == SILENT);
-            slots.count()
-        };
-        assert_eq!(counted(&mut uplink, asking), 10);
-        assert!(uplink.is_sample(Slot(0)) && !uplink.is_sample(Slot(19)));
-        let alone = Balance {
-            asks: false,
-            is_sole_witness: false,
-            ..asking
-        };
-        assert_eq!(counted(&mut uplink, alone), 0);
-        let timeout = Reason::Timeout(Phase::Connect);
-        let silent = of(0);
-        assert!(!uplink.gives_back(&silent, timeout), "is it real?");
-        uplink.believe(true);
-        assert_eq!(counted(&mut uplink, alone), 20);
-        assert!(uplink.gives_back(&silent, timeout));
-        let local = probed(SILENT, 0, true);
-        assert!(!uplink.gives_back(&local, timeout), "it was never held");
-        assert!(!uplink.gives_back(&silent, Reason::Refused), "nor was this");
-        uplink.weigh(&of(3), Finding::Passed, asking);
-        assert!(!uplink.gives_back(&silent, timeout));
-        assert!(!uplink.is_sample(Slot(0)));
     }
 }

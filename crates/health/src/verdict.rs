@@ -55,17 +55,6 @@ impl Counters {
         self
     }
 
-    /// Counts failures that were held back, as far as they make no verdict by themselves.
-    pub(crate) fn fail_before(&mut self, rule: Rule, held: u32) {
-        if matches!(self.state, State::Unknown | State::Up) {
-            let room = rule.fall.saturating_sub(1 + self.failures);
-            for _ in 0..held.min(u32::from(room)) {
-                self.failures += 1;
-                self.window = window(self.window, rule, false);
-            }
-        }
-    }
-
     /// Whether no verdict is in the making.
     pub(crate) const fn is_at_rest(self) -> bool {
         self.failures == 0 && self.successes == 0
@@ -88,7 +77,8 @@ impl Counters {
             || windowed && self.window.count_ones() >= u32::from(rule.fall);
         match (self.state, passed) {
             (State::Unknown, true) => Some(State::Up),
-            _ if fell => Some(State::Down),
+            // An inherited window may be full, but a verdict needs a failure on this node.
+            (_, false) if fell => Some(State::Down),
             _ => None,
         }
     }
@@ -231,6 +221,7 @@ mod tests {
             late: Duration::from_millis(late_ms),
             timeout: Duration::from_secs(1),
             local,
+            address: None,
             latency: None,
             cert_expiry: None,
             detail: None,

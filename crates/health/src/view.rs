@@ -218,8 +218,7 @@ impl View {
             });
         }
         // A target that has no status yet has not been checked, whatever its owner's watermark says.
-        // A push target is the exception: it has none while its first heartbeat is not yet due.
-        let is_known = row.transition() > 0 || row.probe_tag() == crate::Push::TAG;
+        let is_known = row.transition() > 0;
         let mut checked = fleet
             .checked(owned, row.name(), interval)
             .filter(|_| is_known);

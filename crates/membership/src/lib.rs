@@ -184,6 +184,12 @@ impl Membership {
         self.table.get(id).map(|record| &record.member)
     }
 
+    /// Whether a member was forgotten on request, and not merely dropped after a long death.
+    #[must_use]
+    pub fn is_forgotten(&self, id: NodeId) -> bool {
+        self.table.tombstone(id).is_some()
+    }
+
     /// This node as it describes itself.
     #[must_use]
     pub const fn me(&self) -> &Member {

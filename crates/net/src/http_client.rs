@@ -3,10 +3,13 @@
 //! Errors distinguish requests that were never sent from those that may have arrived. Resolved
 //! addresses are remembered, because an outage may include the name server.
 
+mod connection_test;
 pub mod route;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 
 use base::Duration;
@@ -64,22 +67,47 @@ pub struct HttpRequest {
 pub struct HttpClient {
     tls: Arc<ClientConfig>,
     /// The last known addresses of each host.
-    known: Mutex<HashMap<(String, u16), Vec<SocketAddr>>>,
+    known: Arc<Mutex<Addresses>>,
+    may_have_sent: AtomicBool,
 }
+
+type Addresses = HashMap<(String, u16), Vec<SocketAddr>>;
 
 impl HttpClient {
     /// Loads the system's trusted roots.
     pub fn new() -> Self {
         Self {
             tls: tls::trust::machine_trust(),
-            known: Mutex::default(),
+            known: Arc::default(),
+            may_have_sent: AtomicBool::new(false),
         }
+    }
+
+    /// A client for one delivery, which shares this one's roots and addresses.
+    #[must_use]
+    pub fn for_delivery(&self) -> Self {
+        Self {
+            tls: Arc::clone(&self.tls),
+            known: Arc::clone(&self.known),
+            may_have_sent: AtomicBool::new(false),
+        }
+    }
+
+    /// Notes that from now on the receiver may get the notification.
+    pub fn begin_sending(&self) {
+        self.may_have_sent.store(true, Relaxed);
+    }
+
+    /// Whether a delivery that was interrupted may have reached its receiver.
+    pub fn may_have_sent(&self) -> bool {
+        self.may_have_sent.load(Relaxed)
     }
 
     /// A sink's response, or whether the request may have arrived. The caller enforces the timeout.
     pub async fn send(&self, outgoing: &HttpRequest) -> Result<(Parts, Vec<u8>), Answer> {
         let begun = self.begin(outgoing).await;
         let (stream, request) = begun.map_err(|why| Answer::Refused(why.into()))?;
+        self.begin_sending();
         let response = exchange(stream, request, RESPONSE_MAX, BODY_WAIT).await;
         response.map_err(|why| Answer::Lost(why.into()))
     }

@@ -8,7 +8,7 @@ use base::Duration;
 use config_reader::decode::{Decoder, one_of};
 use config_reader::error::quote;
 use config_reader::yaml::Node;
-use health::alerting::{Hears, Matcher, Sink};
+use health::alerting::{Matcher, Sink, Subscriptions};
 
 use crate::SinkConfig;
 use crate::kind::Parser;
@@ -17,7 +17,7 @@ use crate::sinks::KINDS;
 
 const SINKS_MAX: usize = 100;
 
-pub(crate) const NO_STATES: Hears = Hears {
+pub(crate) const NO_STATES: Subscriptions = Subscriptions {
     down: false,
     unknown: false,
     up: false,
@@ -56,7 +56,7 @@ fn sink(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<SinkConfig> {
     let mut sink = Sink::new(name.as_deref().unwrap_or("unnamed"));
     let timeout = fields.read(decoder, "timeout", Decoder::duration);
     if let Some(node) = fields.take("states") {
-        sink.hears = states(decoder, node);
+        sink.subscriptions = states(decoder, node);
     }
     if let Some(after) = fields.read(decoder, "after", duration_or_zero) {
         sink.after = after;
@@ -107,7 +107,7 @@ fn duration_or_zero(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Op
     }
 }
 
-fn states(decoder: &mut Decoder<'_>, node: Node<'_>) -> Hears {
+fn states(decoder: &mut Decoder<'_>, node: Node<'_>) -> Subscriptions {
     let mut states = NO_STATES;
     let choices = ["down", "unknown", "up", "warning"].map(|state| (state, state));
     for item in decoder.one_or_more("states", node).unwrap_or_default() {

@@ -103,7 +103,13 @@ impl Endpoint {
         let parsed = parsed.map_err(|missing| format!("'{kind}' needs {missing}"));
         let (endpoint, rest) = decoder.value(parser.at, parsed)?;
         decoder.value(parser.at, endpoint.check_headers())?;
+        parser.connects_to(&endpoint);
         Some((endpoint, rest))
+    }
+
+    /// The `HOST:PORT` that requests connect to.
+    pub(crate) fn server(&self) -> Option<String> {
+        self.route.server_for(&self.url)
     }
 
     fn check_headers(&self) -> Result<(), String> {
@@ -183,7 +189,7 @@ pub(crate) async fn send(
     };
     let why = || response.describe(secrets).into();
     match classify(&response).unwrap_or(response.status) {
-        200..=299 => Answer::Heard,
+        200..=299 => Answer::Delivered,
         429 => Answer::Later(response.retry_after(), why()),
         503 if response.headers.contains_key(header::RETRY_AFTER) => {
             Answer::Later(response.retry_after(), why())

@@ -9,6 +9,7 @@ use config_reader::yaml::Node;
 use health::alerting::{Answer, Message, Sink};
 use net::http_client::{HttpClient, Route};
 
+use crate::endpoint::Endpoint;
 use crate::{Channel, Origin};
 
 /// A kind of sink, implemented by the type that holds its settings.
@@ -42,6 +43,13 @@ pub(crate) struct Parser<'a, 'e> {
     /// The keys `proxy` and `tls`, if either is set. A kind must use or reject them.
     pub(crate) route: Option<Route>,
     pub(crate) every: Option<Duration>,
+}
+
+impl Parser<'_, '_> {
+    /// Notes that the sink is reached through `endpoint`.
+    pub(crate) fn connects_to(&mut self, endpoint: &Endpoint) {
+        self.sink.servers.extend(endpoint.server().map(Arc::from));
+    }
 }
 
 /// The static parts of a [`SinkKind`], for lookups by name.

@@ -96,6 +96,7 @@ impl<S: Service> SinkKind for ServiceSink<S> {
             let mut endpoint =
                 Endpoint::new(url.expect("a key needs a default URL"), &parser.route);
             endpoint.redacted.push(key.clone());
+            parser.connects_to(&endpoint);
             return Some(Self(endpoint, from_key(key)));
         }
         let (endpoint, service) = Endpoint::parse(parser, node, url, S::parse)?;
@@ -105,7 +106,7 @@ impl<S: Service> SinkKind for ServiceSink<S> {
     async fn send(&self, delivery: Delivery<'_>) -> Answer {
         let content = Content::new(delivery.message, delivery.origin);
         let Some(request) = self.1.request(&self.0, &content) else {
-            return Answer::Heard;
+            return Answer::Delivered;
         };
         endpoint::send(delivery.client, &request, &self.0.secrets(), classify::<S>).await
     }

@@ -135,7 +135,10 @@ fn a_program_receives_the_message_and_its_exit_status_is_the_result() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("message.json");
     let script = format!("cat > {}; test \"$ROUNDSMAN_STATE\" = down", file.display());
-    assert_eq!(send(&format!("exec: [sh, -c, '{script}']")), Answer::Heard);
+    assert_eq!(
+        send(&format!("exec: [sh, -c, '{script}']")),
+        Answer::Delivered
+    );
     let message: Value = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
     assert_eq!(message["items"][0]["name"], "roundsman test");
     for keys in ["exec: ['false']", "timeout: 100ms, exec: [sleep, '60']"] {
@@ -229,7 +232,7 @@ fn a_flapping_target_that_is_down_is_reported_as_down_with_the_reason() {
     let all = of_every_state("s");
     let flaps = |m: &&Message| m.items[0].kind == Kind::Flapping;
     let mut message = all.iter().find(flaps).cloned().unwrap();
-    Arc::make_mut(&mut message.items[0].subject).troubles = Box::default();
+    Arc::make_mut(&mut message.items[0].subject).incidents = Box::default();
     assert_eq!(state(&message.items[0]), "warning");
     message.items[0].subject = Arc::new(Subject::example("web", State::Down, "refused"));
     assert_eq!(state(&message.items[0]), "down");
@@ -303,10 +306,10 @@ fn a_sink_with_a_private_ca_is_reached_through_a_proxy() {
     let sent = |more: &str| send(&format!("webhook: 'https://{address}/x'{more}"));
     assert!(matches!(sent(""), Answer::Refused(why) if why.starts_with("TLS")));
     let tls = format!(", tls: {{ ca_file: '{}' }}", file.path().display());
-    assert_eq!(sent(&tls), Answer::Heard);
+    assert_eq!(sent(&tls), Answer::Delivered);
     assert!(requests.lock().unwrap().is_empty());
     let both = format!("{tls}, proxy: 'http://ops:secret@{proxy}'");
-    assert_eq!(sent(&both), Answer::Heard);
+    assert_eq!(sent(&both), Answer::Delivered);
     let head = requests.lock().unwrap().remove(0).to_lowercase();
     assert!(head.starts_with(&format!("connect {address} ")), "{head}");
     assert!(
@@ -319,7 +322,7 @@ fn a_sink_with_a_private_ca_is_reached_through_a_proxy() {
 fn a_proxy_receives_the_absolute_url_and_its_refusal_is_reported() {
     let (address, seen) = server(OK);
     let keys = format!("webhook: 'http://hooks.example:81/x?y=1', proxy: 'http://{address}'");
-    assert_eq!(send(&keys), Answer::Heard);
+    assert_eq!(send(&keys), Answer::Delivered);
     let (first, headers, _) = seen.lock().unwrap().remove(0);
     assert_eq!(first, "POST http://hooks.example:81/x?y=1 HTTP/1.1");
     assert!(headers.contains("host: hooks.example:81"), "{headers}");

@@ -122,7 +122,7 @@ pub(crate) fn state(item: &Item) -> &'static str {
 
 /// Whether the target is currently down, regardless of the kind of alert.
 fn is_down(item: &Item) -> bool {
-    item.subject.state == State::Down && item.subject.trouble(Kind::Outage).is_some()
+    item.subject.state == State::Down && item.subject.incident(Kind::Outage).is_some()
 }
 
 /// When the alert began. A certificate alert holds the expiry time, which may be in the future.
@@ -204,7 +204,7 @@ fn predicate(item: &Item) -> &'static str {
         (Some(_), _) if item.subject.is_zone => "are reachable again",
         (None, _) if item.subject.is_zone && item.times > 0 => "are still unreachable",
         (None, _) if item.subject.is_zone => "are unreachable",
-        (None, Kind::Outage) if is_unchecked(item) => "can no longer be checked",
+        (None, Kind::Outage) if item.subject.is_unchecked => "cannot be checked",
         (Some(_), Kind::Outage) => "are up again",
         (Some(_), Kind::Flapping) => "stopped flapping",
         (Some(_), Kind::Certificate) => "have new certificates",
@@ -237,11 +237,6 @@ pub(crate) fn names(items: &[&Item], limit: usize) -> String {
         list.push_str(&item.subject.name);
     }
     list
-}
-
-/// Whether the target's zones have lost their last node, so that its present state is unknown.
-fn is_unchecked(item: &Item) -> bool {
-    item.subject.state == State::Unknown && *item.subject.reason == Reason::NoLiveNode.words()
 }
 
 /// The states from each zone, such as `down from ap (refused), up from eu`, if they form the headline.
@@ -337,8 +332,8 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
                 noun(&item.subject)
             )
         }
-        Kind::Outage if is_unchecked(item) => {
-            format!("{name} was down and can no longer be checked{reminder}")
+        Kind::Outage if item.subject.is_unchecked => {
+            format!("{name} {still}cannot be checked{reminder}")
         }
         Kind::Outage if item.subject.state == State::Unknown => {
             format!("{name} is {still}failing (unconfirmed){reminder}")
@@ -430,7 +425,10 @@ pub(crate) fn cause(items: &[Item]) -> Option<String> {
     for item in items {
         let subject = &item.subject;
         let mut add = |rank, property: String| *shared.entry((rank, property)).or_default() += 1;
-        for parent in &subject.depends_on {
+        if subject.is_unchecked && item.ended.is_none() {
+            add(0, format!("cannot be checked: {}", subject.reason));
+        }
+        for parent in subject.dependencies() {
             add(0, format!("depend on {parent}"));
         }
         if let Some(host) = host(&subject.address) {
@@ -443,7 +441,12 @@ pub(crate) fn cause(items: &[Item]) -> Option<String> {
             add(3, format!("are in group {group}"));
         }
         if !subject.reason.is_empty() && item.ended.is_none() {
-            add(4, format!("fail with: {}", subject.reason));
+            // The cause of a denial is the config, not the host.
+            let is_denied = *subject.reason == *Reason::Denied.words();
+            add(
+                if is_denied { 0 } else { 4 },
+                format!("fail with: {}", subject.reason),
+            );
         }
     }
     let nearly_all = items.len() - items.len() / 10;

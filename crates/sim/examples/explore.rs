@@ -39,10 +39,9 @@ fn main() -> Result<()> {
         bail!("expected run|trace|search|survey|minimize|logs, a scenario and an optional defect");
     };
     let defect = rest.first().map(|name| defect(name)).transpose()?;
-    let mut known = known::parse(&std::fs::read_to_string(concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/known_failures.txt"
-    ))?);
+    let list = concat!(env!("CARGO_MANIFEST_DIR"), "/known_failures.txt");
+    let list = std::env::var("KNOWN").unwrap_or_else(|_| list.to_owned());
+    let mut known = known::parse(&std::fs::read_to_string(list)?);
     let scenarios = load(subject)?;
     let mut surveyed = BTreeSet::new();
     let started = Instant::now();
@@ -226,7 +225,11 @@ fn minimized(
                 .iter()
                 .all(|it| it.invariant != invariant)
     };
-    let least = sim::minimize(scenario, |it| find(it).is_some() && is_sound(it));
+    // Without a witness of the uplink, the violation would have another, unavoidable cause.
+    let has_witness = |it: &Scenario| it.sinks.iter().any(|sink| sink.site.is_empty());
+    let least = sim::minimize(scenario, |it| {
+        has_witness(it) == has_witness(scenario) && find(it).is_some() && is_sound(it)
+    });
     let name = format!(
         "{}/{}",
         json!(invariant).as_str().unwrap_or_default(),

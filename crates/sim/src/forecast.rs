@@ -231,14 +231,12 @@ impl Simulation {
                 .then(|| self.target())
                 .into_iter()
                 .collect(),
-            sinks: self
-                .zones
-                .iter()
-                .map(|_| Sink {
-                    name: "sink".into(),
-                    ..Sink::default()
-                })
-                .collect(),
+            // A sink is also the nodes' witness of their uplink.
+            sinks: vec![Sink {
+                name: "sink".into(),
+                alive: self.zones.is_none(),
+                ..Sink::default()
+            }],
             steps: self
                 .faults()
                 .into_iter()

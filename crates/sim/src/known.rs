@@ -104,7 +104,11 @@ impl KnownFailure {
                     .any(|it| it.slowness > 1 || it.disk > Node::default().disk)
             },
         ];
-        let is_same_kind = |it| env.original(it).is_job() == own.targets.iter().any(Target::is_job);
+        let is_same_kind = |it| {
+            own.targets
+                .iter()
+                .any(|own| own.is_job() == env.original(it).is_job())
+        };
         self.invariants.contains(&violation.invariant)
             && conditions.iter().all(|has| !has(own) || has(other))
             && features.iter().all(|feature| !has(own, feature) || has(other, feature))

@@ -35,8 +35,13 @@ fn scenario(nodes: u32, targets: u32, is_rich: bool) -> Scenario {
         true => "frontend.shop.eu-central.cloud1.host team=payments path=60",
         false => "host",
     };
+    // The targets come after the nodes have met. Otherwise the order of their starts would decide
+    // how many each owns for a moment, and keeps the capacity for.
+    let name = target.split(' ').next().expect("a name");
     let text = format!(
-        "seed 1\ndetail minimal\nnode n count={nodes} join=n1,n2,n3,n4,n5\ntarget {target} count={targets} interval=10s"
+        "seed 1\ndetail minimal\nnode n count={nodes} join=n1,n2,n3,n4,n5 file=first\n\
+         target {target} count={targets} interval=10s\ntarget first\n\
+         10s reload n1 targets={name}*\n30s reload * targets={name}*"
     );
     text.parse().expect("a valid scenario")
 }

@@ -473,6 +473,14 @@ impl Store {
         })
     }
 
+    /// Like [`Self::is_satisfied`], counting only what is on disk.
+    #[must_use]
+    pub fn claims(&self, version: Version) -> bool {
+        let slot = self.slots.get(&version.origin);
+        slot.is_some_and(|&slot| self.claim(&self.known[usize::from(slot)]).has(version.seq))
+            || self.claims_all_up_to(version)
+    }
+
     /// Like [`Self::has_all_up_to`], counting only what is on disk.
     #[must_use]
     pub fn claims_all_up_to(&self, version: Version) -> bool {

@@ -60,6 +60,12 @@ impl Driver {
         let _ = reply.send(Some(Answer::Refused(error.into())));
     }
 
+    pub(super) fn test_connection(&self, server: Arc<str>) {
+        let (name, queue) = (Arc::clone(&server), self.queue.clone());
+        let done = move |result| drop(queue.send(Message::Connected(name, result)));
+        self.dispatcher.test_connection(server, done);
+    }
+
     pub(super) fn alert(&self, alert: Box<Alert>) {
         let (id, queue) = (alert.id, self.queue.clone());
         // A full queue blocks only the delivery's thread, never a check.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use base::{Duration, Wall};
+use health::Connection;
 use health::alerting::{Answer, Message};
 use net::http_client::HttpClient;
 use notify::{Alerting, Origin, recovery_of, test_message};
@@ -29,10 +30,11 @@ type Delivery = (Box<Message>, Done);
 type Done = Box<dyn FnOnce(Answer) + Send>;
 
 /// The thread that sends alerts.
-#[derive(Debug)]
 pub(crate) struct Dispatcher {
     deliveries: UnboundedSender<Delivery>,
     config: Arc<ArcSwap<Alerting>>,
+    client: Arc<HttpClient>,
+    runtime: tokio::runtime::Handle,
 }
 
 impl Dispatcher {
@@ -41,19 +43,26 @@ impl Dispatcher {
         // The node limits the messages in flight, which bounds this queue.
         let (deliveries, inbox) = unbounded_channel();
         let config = Arc::new(ArcSwap::from_pointee(Alerting::default()));
+        let client = Arc::new(HttpClient::new());
         let worker = Worker {
             handle: Arc::clone(handle),
             config: Arc::clone(&config),
-            client: Arc::new(HttpClient::new()),
+            client: Arc::clone(&client),
         };
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .thread_name("alerts")
             .max_blocking_threads(THREADS_MAX)
             .build()?;
+        let dispatcher = Self {
+            deliveries,
+            config,
+            client,
+            runtime: runtime.handle().clone(),
+        };
         let thread = std::thread::Builder::new().name("alerts".into());
         thread.spawn(move || runtime.block_on(Arc::new(worker).work(inbox)))?;
-        Ok(Self { deliveries, config })
+        Ok(dispatcher)
     }
 
     pub(crate) fn configure(&self, alerting: Alerting) {
@@ -71,6 +80,19 @@ impl Dispatcher {
         let _ = self.deliveries.send((message, done));
     }
 
+    /// Tests whether a server responds. `done` may block.
+    pub(crate) fn test_connection(
+        &self,
+        server: Arc<str>,
+        done: impl FnOnce(Connection) + Send + 'static,
+    ) {
+        let client = Arc::clone(&self.client);
+        self.runtime.spawn(async move {
+            let result = client.test(&server).await;
+            tokio::task::spawn_blocking(move || done(result));
+        });
+    }
+
     /// Sends a test notification. Replies `None` if the sink does not exist.
     pub(crate) fn test(&self, sink: &str, now: Wall, reply: oneshot::Sender<Option<Answer>>) {
         let known = self.config.load();
@@ -82,7 +104,9 @@ impl Dispatcher {
         let over = way.channel.keeps_open().then(|| recovery_of(&test));
         let deliveries = self.deliveries.clone();
         let done = move |answer| {
-            if let Some(over) = over.filter(|_| matches!(answer, Answer::Heard | Answer::Lost(_))) {
+            if let Some(over) =
+                over.filter(|_| matches!(answer, Answer::Delivered | Answer::Lost(_)))
+            {
                 let (message, done): Delivery = (Box::new(over), Box::new(|_| ()));
                 let _ = deliveries.send((message, done));
             }
@@ -125,7 +149,7 @@ struct Call {
 impl Call {
     fn is_due(&mut self, now: Instant, every: Duration) -> bool {
         match self.result.try_recv() {
-            Ok(Answer::Heard) | Err(_) => {}
+            Ok(Answer::Delivered) | Err(_) => {}
             Ok(Answer::Later(wait, _)) => self.retry_after = wait,
             Ok(_) => self.retry_after = RETRY,
         }
@@ -157,9 +181,9 @@ impl Worker {
             .find(|way| way.sink.name == message.sink)
             .cloned();
         let timeout = way.as_ref().map_or(Duration::MAX, |way| way.sink.deadline);
-        let (origin, client) = (self.origin(), Arc::clone(&self.client));
+        let (origin, client) = (self.origin(), Arc::new(self.client.for_delivery()));
         let (worker, message) = (Arc::clone(self), Arc::new(message));
-        let sent = Arc::clone(&message);
+        let (sent, progress) = (Arc::clone(&message), Arc::clone(&client));
         let delivery = async move {
             match way {
                 Some(way) => way.channel.deliver(&sent, &origin, &client).await,
@@ -167,6 +191,10 @@ impl Worker {
             }
         };
         dispatch(delivery, timeout, move |answer| {
+            let answer = match answer {
+                Answer::Lost(why) if !progress.may_have_sent() => Answer::Refused(why),
+                other => other,
+            };
             worker.record(&message, &answer);
             done(answer);
         });
@@ -184,7 +212,7 @@ impl Worker {
         let sink = &*message.sink;
         let count = message.items.len();
         let (result, why) = match answer {
-            Answer::Heard => ("heard", None),
+            Answer::Delivered => ("heard", None),
             Answer::Refused(why) => ("refused", Some(why)),
             Answer::Rejected(why) => ("rejected", Some(why)),
             Answer::Partial(_, why) => ("partial", Some(why)),
@@ -215,19 +243,19 @@ impl Worker {
         }
     }
 
-    /// Calls the dead man's switches that are assigned to this node, while it is ready and no sink
-    /// is failing.
+    /// Calls the dead man's switches that are assigned to this node, while it is ready and all
+    /// that is due has been delivered.
     fn call_switches(self: &Arc<Self>, now: Instant, calls: &mut BTreeMap<Arc<str>, Call>) {
         let config = self.config.load();
         let board = self.handle.board.load();
-        let is_healthy =
-            board.sinks.iter().all(|sink| sink.failure.is_none()) && self.handle.is_ready();
+        let is_healthy = board.is_delivered() && self.handle.is_ready();
         calls.retain(|name, _| config.sinks.iter().any(|way| way.sink.name == *name));
         for way in &config.sinks {
             let Some(every) = way.every else {
                 continue;
             };
             let status = board.sinks.iter().find(|s| s.name == way.sink.name);
+            let is_healthy = is_healthy && status.is_some_and(|status| !status.is_avoided);
             let is_mine = status.is_some_and(|status| {
                 let sender = status.sender.as_deref();
                 self.handle.view.load().fleet().is_none()
@@ -274,14 +302,14 @@ mod tests {
         for _ in 0..2 {
             assert!(matches!(results.recv().await, Some(Answer::Lost(_))));
         }
-        release.send(Answer::Heard).unwrap();
-        assert_eq!(results.recv().await, Some(Answer::Heard));
+        release.send(Answer::Delivered).unwrap();
+        assert_eq!(results.recv().await, Some(Answer::Delivered));
     }
 
     #[test]
     fn a_failed_call_to_a_dead_mans_switch_is_repeated_early() {
         let (at, every) = (Instant::now(), Duration::from_hours(1));
-        for (answer, due) in [(Answer::Heard, every), (Answer::Lost("".into()), RETRY)] {
+        for (answer, due) in [(Answer::Delivered, every), (Answer::Lost("".into()), RETRY)] {
             let (reply, result) = oneshot::channel();
             reply.send(answer).unwrap();
             let mut call = Call {

@@ -34,11 +34,12 @@ impl Driver {
             }
             Output::Notice(notice) => notices::log(&notice),
             Output::Alert(message) => self.alert(message),
+            Output::Connect(server) => self.test_connection(server),
             Output::Heartbeat(check, outcome) => {
                 self.complete_locally(check, *outcome, Duration::ZERO)
             }
             Output::Warned(target, warnings) => self.handle.set_warnings(target, warnings),
-            Output::Board(board) => self.handle.board.store(board),
+            Output::AlertStatus(board) => self.handle.board.store(board),
             Output::Refused { name, at } => {
                 self.exit_reason
                     .get_or_insert(ExitReason::Refused { name, at });

@@ -115,13 +115,12 @@ impl Driver {
                 self.warn_about_restart_settings(&config);
                 let file = config.take_file(cause);
                 let settings = Settings::of(&config);
-                let runs_programs = settings.runs_programs;
                 self.load_sections(LocalFile::of(&config));
                 self.rekey(config.cluster.keyring);
                 if self.config_path.is_some() {
                     self.handle.settings.store(Arc::new(settings));
                     self.guard = guard(&self.handle);
-                    self.shared.allow_programs(runs_programs);
+                    self.apply_node_settings();
                 }
                 self.refresh_outside();
                 self.feed(Input::Load(file));

@@ -156,15 +156,14 @@ pub(crate) fn log(notice: &Notice) {
             silent,
             unmet,
         } => lacking(*members, silent, *unmet),
-        Notice::Isolation { span } => tracing::warn!(
+        Notice::Uplink { is_lost: true } => tracing::warn!(
             event = "node_isolated",
-            seconds = span.as_secs(),
-            "node is isolated from its targets; peers check them until connectivity returns"
+            "timeouts are inconclusive: no sink, peer or 'node.uplink' server responds, \
+             or only other nodes reach the targets"
         ),
-        Notice::Sees => tracing::info!(
-            event = "node_isolation_ended",
-            "node can reach its targets again"
-        ),
+        Notice::Uplink { is_lost: false } => {
+            tracing::info!(event = "node_isolation_ended", "the uplink works again");
+        }
         Notice::Collapsed { target } => {
             tracing::info!(
                 event = "statuses_merged",

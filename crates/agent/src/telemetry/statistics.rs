@@ -49,6 +49,7 @@ pub struct Reading {
 #[derive(Debug, Default)]
 struct Entry {
     checked_at: AtomicU64,
+    passed_at: AtomicU64,
     written: AtomicU32,
     http_status: AtomicU16,
     phases: [AtomicU32; 5],
@@ -125,6 +126,13 @@ impl Statistics {
         (at > 0).then_some(Time(at))
     }
 
+    /// The time of the last passed check of `slot`.
+    #[must_use]
+    pub fn passed_at(&self, slot: Slot) -> Option<Time> {
+        let at = self.with(slot, |entry| entry.passed_at.load(Relaxed))?;
+        (at > 0).then_some(Time(at))
+    }
+
     /// The last outcomes of `slot`, oldest first.
     #[must_use]
     pub fn recent(&self, slot: Slot) -> Vec<Past> {
@@ -150,6 +158,9 @@ impl From<&Findings> for Reading {
 
 impl Entry {
     fn record(&self, at: Time, wall: Wall, finding: Finding, outcome: &Outcome) {
+        if finding == Finding::Passed {
+            self.passed_at.store(at.0, Relaxed);
+        }
         if !matches!(finding, Finding::Inconclusive(_)) {
             self.checked_at.store(at.0, Relaxed);
         }

@@ -7,7 +7,7 @@ use base::{Duration, Origin, Slot, Time, Version, Wall};
 use config_reader::error::ConfigError;
 use config_reader::secret::Secret;
 use health::ProbeSpec;
-use health::alerting::{Board, Silence};
+use health::alerting::{AlertStatus, Silence};
 use health::announcement::{Change, Ledger};
 use health::{
     Account, Answer, Definition, Diff, Doubt, Event, Explanation, Finding, Missing, OpenRow,
@@ -296,7 +296,7 @@ impl Driver {
 
     fn silence(&self, silence: Silence) {
         let handle = self.handle();
-        let mut board = Board::clone(&handle.board.load());
+        let mut board = AlertStatus::clone(&handle.board.load());
         let silences = &mut Arc::make_mut(&mut board.quiet).silences;
         silences.insert(Arc::clone(&silence.id), Arc::new(silence));
         handle.board.store(Arc::new(board));

@@ -9,7 +9,7 @@ use base::Wall;
 use config::ReadCredentials;
 use config::status_page::{Logo, StatusPage};
 use config_reader::secret::Secret;
-use health::alerting::{Board, Matcher, Quieting, Silence};
+use health::alerting::{AlertStatus, Matcher, Quieting, Silence};
 use health::{Reason, State};
 use roundsman_agent::handle::{NodeHandle, Settings};
 use roundsman_agent::web;
@@ -301,7 +301,7 @@ async fn groups_come_from_the_config_and_from_labels_with_outages_first() {
 fn schedule(handle: &NodeHandle, windows: &[(&str, i64, i64)]) -> impl Fn(i64) -> Wall + use<> {
     let hour = handle.clock.wall().0 / 3_600_000;
     let at = move |hours: i64| Wall((hour + hours) * 3_600_000);
-    let mut board = Board::default();
+    let mut board = AlertStatus::default();
     let windows = windows.iter().map(|&(target, from, until)| Silence {
         id: format!("secret-{target}").into(),
         of: [Matcher::equal("target", target)].into(),

@@ -61,7 +61,7 @@ pub(crate) struct Course {
     pub(crate) fleet: Fleet,
     pub(crate) report: Report,
     machine: Machine,
-    watch: Watch,
+    pub(crate) watch: Watch,
     writer: Writer,
     fallen: Fallen,
     size: Size,

@@ -14,12 +14,14 @@ fn kill_some(course: &mut Course, nodes: usize) {
     for nth in 0..nodes {
         let outage = course.outage(Some(nth));
         let from = Instant::now();
+        course.watch.require_results(true);
         course.fleet.nodes[nth].kill();
         let others: Vec<usize> = (0..NODES).filter(|other| *other != nth).collect();
         course.shown("its owner is killed", outage, &others, DETECTION);
         course.rest((DETECTION + INTERVAL).saturating_sub(from.elapsed()));
         course.sees(others[0], &others);
         course.gap(&format!("kill -9 of n{nth}"), from, DETECTION + INTERVAL);
+        course.watch.require_results(false);
         course.fleet.start_one(nth, &[]);
         course.fleet.nodes[nth].wait_ready();
         let back = Instant::now();

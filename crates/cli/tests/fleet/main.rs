@@ -19,6 +19,7 @@ mod sites;
 mod storm;
 mod targets;
 mod upgrade;
+mod uplink;
 mod versions;
 mod watch;
 mod webhook;

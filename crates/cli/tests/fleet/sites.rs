@@ -37,8 +37,6 @@ struct Cluster {
     public: Targets,
     printers: [Targets; 3],
     inbox: Inbox,
-    /// The prefix of an alert that may arrive, but need not.
-    tolerated: Option<String>,
     report: Report,
     started: Instant,
 }
@@ -116,7 +114,6 @@ impl Cluster {
             public,
             printers,
             inbox,
-            tolerated: None,
             report: Report::default(),
             started: Instant::now(),
         };
@@ -256,9 +253,6 @@ impl Cluster {
 
         self.part(&format!("{zone} returns"));
         self.internet.router().disconnected = None;
-        // An alert whose request timed out may have been delivered, so its recovery may follow.
-        // Both sides of the partition may send it.
-        self.tolerated = Some(format!("public up: {printer} is up again"));
         self.expect(
             &[format!("public up: zone {zone} is reachable again")],
             LATE_ALERTS,
@@ -335,9 +329,7 @@ impl Cluster {
                 self.report
                     .note(&format!("after {:.1?}: {alert}", start.elapsed()));
                 let Some(at) = missing.iter().position(|it| alert.starts_with(it)) else {
-                    if !self.tolerated.iter().any(|it| alert.starts_with(it)) {
-                        unexpected.push(alert);
-                    }
+                    unexpected.push(alert);
                     continue;
                 };
                 missing.remove(at);

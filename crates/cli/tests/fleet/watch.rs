@@ -22,6 +22,7 @@ pub(crate) struct Watch {
     alarms: Arc<Mutex<Vec<String>>>,
     answers: Arc<Mutex<u64>>,
     is_over: Arc<AtomicBool>,
+    has_results: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -31,6 +32,7 @@ impl Watch {
             alarms: Arc::default(),
             answers: Arc::default(),
             is_over: Arc::default(),
+            has_results: Arc::default(),
             threads: Vec::new(),
         };
         let zero = Instant::now();
@@ -38,14 +40,14 @@ impl Watch {
             let door = node.door.clone();
             let (alarms, answers) = (Arc::clone(&watch.alarms), Arc::clone(&watch.answers));
             let is_over = Arc::clone(&watch.is_over);
-            let fallen = Arc::clone(fallen);
+            let (fallen, has_results) = (Arc::clone(fallen), Arc::clone(&watch.has_results));
             watch.threads.push(std::thread::spawn(move || {
                 while !is_over.load(Relaxed) {
                     std::thread::sleep(EVERY);
                     if !door.is_open.load(Relaxed) {
                         continue;
                     }
-                    let Some(found) = false_alarms(&door, &fallen) else {
+                    let Some(found) = false_alarms(&door, &fallen, &has_results) else {
                         continue;
                     };
                     *answers.lock().expect("nobody panics") += 1;
@@ -56,6 +58,12 @@ impl Watch {
             }));
         }
         watch
+    }
+
+    /// Sets whether every node must have recent results. One that was disconnected, suspended or
+    /// restarted has none at first, and rightly shows targets as unchecked.
+    pub(crate) fn require_results(&self, is_required: bool) {
+        self.has_results.store(is_required, Relaxed);
     }
 
     /// Stops polling, and returns every false alarm and the number of requests.
@@ -72,7 +80,7 @@ impl Watch {
 
 /// The healthy targets from the config file that a node reports as down or unknown. Empty if the
 /// node does not respond.
-fn false_alarms(door: &Door, fallen: &Fallen) -> Option<Vec<String>> {
+fn false_alarms(door: &Door, fallen: &Fallen, has_results: &AtomicBool) -> Option<Vec<String>> {
     let mut found = Vec::new();
     for state in ["down", "unknown"] {
         for target in door.targets(&format!("&state={state}"))? {
@@ -80,8 +88,12 @@ fn false_alarms(door: &Door, fallen: &Fallen) -> Option<Vec<String>> {
             let number = name.strip_prefix('t').and_then(|n| n.parse().ok());
             // A target that has never been checked is not a false alarm.
             let is_new = state == "unknown" && target["transition"] == 0;
+            // A result may have arrived while the node built its response.
+            let is_excused = target["state"] == "up"
+                || is_new
+                || target["reason"] == "unchecked" && !has_results.load(Relaxed);
             let may_be = |nth| is_ill(nth) || fallen.lock().expect("nobody panics").contains(&nth);
-            if number.is_some_and(|nth: usize| !may_be(nth)) && !is_new {
+            if number.is_some_and(|nth: usize| !may_be(nth)) && !is_excused {
                 let (reason, votes) = (&target["reason"], &target["votes"]);
                 found.push(format!(
                     "{} calls {name} {state}: {reason} {votes}",

@@ -94,6 +94,28 @@ fn sender(node: &Node) -> String {
 }
 
 #[test]
+fn targets_that_no_node_can_check_make_one_message_for_their_team() {
+    let (judge, hook) = Judge::start();
+    let mut config = format!(
+        "alerts: [{{ name: judge, webhook: 'http://{hook}/', match: {{ team: pay }} }}]\n\
+         defaults: {{ interval: 1s, timeout: 1s }}\ntargets:\n"
+    );
+    for nth in 0..6 {
+        // No node has `node.exec`.
+        config += &format!("- {{ name: plugin{nth}, exec: /bin/true, labels: {{ team: pay }} }}\n");
+    }
+    let fleet = Fleet::start(3, &config);
+    let messages = || judge.messages.lock().expect("nobody panics here").clone();
+    // The gaps must last for half a minute first.
+    std::thread::sleep(std::time::Duration::from_secs(25));
+    fleet.wait_until("the sink is notified", |_| !messages().is_empty());
+    let message = &messages()[0];
+    assert_eq!(message["count"], 6, "{message}");
+    assert_eq!(message["state"], "unknown");
+    assert_eq!(message["cause"], "All cannot be checked: unable to probe.");
+}
+
+#[test]
 fn every_outage_and_its_end_are_told_though_each_sender_is_killed() {
     let (targets, (judge, hook)) = (Targets::start(), Judge::start());
     let mut fleet = Fleet::start(3, &with_hook(&targets, 12, hook));

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 
 use serde_json::Value;
 
+use crate::alerts::Judge;
 use crate::cluster::Fleet;
 use crate::support::Node;
 
@@ -179,4 +180,25 @@ fn a_node_restored_beside_others_takes_from_them_what_changed_since() {
     // Deleted targets do not reappear in later rounds either.
     std::thread::sleep(std::time::Duration::from_secs(3));
     assert!(fleet.nodes.iter().all(|node| names(node).len() == 5));
+}
+
+/// The sink may have received the recovery since the backup.
+#[test]
+fn a_restored_node_notifies_an_open_outage_again() {
+    let (judge, hook) = Judge::start();
+    let mut node = Node::start(&format!(
+        "alerts: [{{ name: judge, webhook: 'http://{hook}/' }}]\n\
+         targets: [{{ name: db, tcp: '127.0.0.1:9', interval: 1s, timeout: 1s }}]\n"
+    ));
+    let count = || judge.messages.lock().expect("nobody panics here").len();
+    node.wait("the outage is notified", || count() == 1);
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    let file = backup(&node);
+    node.kill();
+    lose(&node);
+    // A notification of the last minute is not repeated.
+    std::thread::sleep(std::time::Duration::from_secs(60));
+    assert!(restore(&node, &file, &[]).status.success());
+    node.spawn();
+    node.wait("it is notified again", || count() == 2);
 }

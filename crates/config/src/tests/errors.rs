@@ -199,6 +199,16 @@ fn the_sections_of_a_node_are_checked() {
             &["1:15: a node name or zone must not contain whitespace"],
         ),
         (
+            "node: { uplink: 'https://example.org/' }",
+            &[
+                "1:17: invalid server 'https://example.org/' in 'uplink'; expected HOST or HOST:PORT",
+            ],
+        ),
+        (
+            "node: { uplink: [192.0.2.1, '2001:db8::1', 'example.org:53', '127.0.0.1:80'] }",
+            &["1:62: '127.0.0.1:80' is on this machine"],
+        ),
+        (
             "node: { weight: 1.5 }",
             &["1:17: 'weight' must be an integer from 1 to 1000"],
         ),

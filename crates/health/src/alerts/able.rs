@@ -20,12 +20,18 @@ pub(crate) struct Able {
     life: u64,
     /// By the hashes of their names.
     sinks: BTreeSet<u64>,
+    /// It notifies gaps. An older release would take their records for ended outages.
+    pub(crate) knows_gaps: bool,
 }
 
 impl Able {
     pub(crate) fn new<'a>(life: u64, sinks: impl Iterator<Item = &'a str>) -> Self {
         let sinks = sinks.map(|name| hash64(name.as_bytes())).collect();
-        Self { life, sinks }
+        Self {
+            life,
+            sinks,
+            knows_gaps: true,
+        }
     }
 
     /// Whether this was said by the process that has this incarnation now.
@@ -36,7 +42,7 @@ impl Able {
     /// Whether it lists the same sinks and is far from expiring.
     pub(crate) fn says(&self, wanted: &Self) -> bool {
         let is_fresh = self.life <= wanted.life && wanted.life - self.life < ONE_LIFE / 2;
-        is_fresh && self.sinks == wanted.sinks
+        is_fresh && self.sinks == wanted.sinks && self.knows_gaps
     }
 
     pub(crate) fn knows(&self, sink: &str) -> bool {
@@ -49,6 +55,7 @@ impl Able {
         for sink in &self.sinks {
             w.field_number(2, *sink);
         }
+        w.field_number(3, self.knows_gaps.into());
         w.finish()
     }
 
@@ -58,6 +65,7 @@ impl Able {
             match tag {
                 1 => able.life = field.number()?,
                 2 => drop(able.sinks.insert(field.number()?)),
+                3 => able.knows_gaps = field.number()? > 0,
                 _ => {}
             }
         }

@@ -80,8 +80,16 @@ impl Alerts {
             due: Due::default(),
         };
         let mut due = sight.compare(delivery);
+        if sink.is_lossy(&self.avoided) {
+            let lacks_uplink = |id: &str| self.subjects.get(id).is_some_and(|it| it.lacks_uplink());
+            due.alerts
+                .retain(|it| it.act != Act::Begins || !lacks_uplink(&it.id));
+        }
         if let Some(next) = due.next {
             self.wake_at(now, wall, next);
+        }
+        for alert in due.alerts.iter_mut().filter(|alert| alert.is_first) {
+            alert.record.group = delivery.retries.get(alert).map_or(0, |retry| retry.group);
         }
         self.drop_needless_recoveries(sink, delivery, &mut due.alerts);
         if !due.is_incomplete {
@@ -93,11 +101,13 @@ impl Alerts {
         self.enqueue(sink, delivery, due, (now, wall), fails);
     }
 
-    /// An older release cannot see targets with `from`, and as a sender it would drop their alerts.
+    /// An older release cannot see gaps or targets with `from`, and as a sender it would end their alerts.
     /// The first newer node records a failure in its name, which makes it leave the sink to others.
     fn pass_over_older(&mut self, sink: &Sink, delivery: &mut Delivery, (now, wall): (Time, Wall)) {
-        let members = self.members.iter().flatten().filter(|_| self.needs_zones);
-        let older = members.filter(|(member, _)| !member.supports_zones);
+        let members = self.members.iter().flatten();
+        let older = members.filter(|(member, able)| {
+            !able.knows_gaps || self.needs_zones && !member.supports_zones
+        });
         let older: Vec<_> = older.map(|(member, _)| Arc::clone(&member.name)).collect();
         if delivery.order.iter().find(|node| !older.contains(node)) != Some(&self.me) {
             return;
@@ -106,7 +116,8 @@ impl Alerts {
             if delivery.failures.get(&node).is_none() {
                 let failure = Failure {
                     at: wall,
-                    why: format!("node '{node}' does not support 'from'; upgrade it").into(),
+                    why: format!("node '{node}' runs a release that would omit alerts; upgrade it")
+                        .into(),
                     times: 1,
                     is_partial: true,
                 };
@@ -142,20 +153,17 @@ impl Alerts {
         delivery: &mut Delivery,
         alerts: &mut Vec<Alert>,
     ) {
-        delivery
-            .unseen
-            .retain(|group| delivery.groups.contains_key(group));
-        let in_flight: BTreeSet<u64> = delivery.in_flight().map(|a| a.told.group).collect();
         alerts.retain(|alert| {
-            let Alert { id, act, told } = alert;
+            let Alert {
+                id, act, record, ..
+            } = alert;
             let is_needless = *act == Act::Ends
-                && (!sink.hears.up
-                    || delivery.unseen.contains(&told.group) && !in_flight.contains(&told.group)
+                && (!sink.subscriptions.up
                     || delivery.retries.is_exhausted(sink, alert)
-                    || !told.is_heard && Defect::OnlyTheHeardHearTheEnd.is_in(self.defect));
+                    || !record.is_delivered && Defect::OnlyTheHeardHearTheEnd.is_in(self.defect));
             if is_needless {
-                delivery.take(id, told);
-                self.write_told(sink, delivery, id);
+                delivery.take(id, record);
+                self.write_records(sink, delivery, id);
             }
             !is_needless
         });
@@ -177,11 +185,11 @@ impl Alerts {
         let (begins, ends) = (new(Act::Begins), new(Act::Ends));
         // Faults have their own timer, so that waiting for other nodes never delays an outage.
         let (faults, begins): (Vec<_>, Vec<_>) =
-            begins.into_iter().partition(|a| a.told.kind.is_fault());
+            begins.into_iter().partition(|a| a.record.kind.is_fault());
         let faults_wait = waited(&mut delivery.faults_since, &faults, now)
             .is_some_and(|waited| self.members.is_some() && waited < GATHER);
         let begins_wait = waited(&mut delivery.begins_since, &begins, now).is_some_and(|waited| {
-            // With an `after` delay, it is known which troubles are about to become due.
+            // With an `after` delay, it is known which incidents are about to become due.
             let is_soon =
                 |next| !sink.after.is_zero() && next <= after(wall, BATCH_WAIT_MAX - waited);
             due.is_incomplete
@@ -192,7 +200,7 @@ impl Alerts {
             ends.iter().any(|end| {
                 let is_open = delivery
                     .groups
-                    .get(&end.told.group)
+                    .get(&end.record.group)
                     .is_some_and(Option::is_some);
                 is_open
                     && self
@@ -205,29 +213,32 @@ impl Alerts {
             self.wake(now + WATCH);
         }
         // A subject's old recovery gets one attempt ahead of its new problem, to keep their order.
-        let trouble = |alert: &Alert| (Arc::clone(&alert.id), alert.told.kind);
-        let ending: BTreeSet<_> = ends.into_iter().map(trouble).collect();
-        let blocked = begins.into_iter().map(trouble);
+        let incident = |alert: &Alert| (Arc::clone(&alert.id), alert.record.kind);
+        let ending: BTreeSet<_> = ends.into_iter().map(incident).collect();
+        let blocked = begins.into_iter().map(incident);
         let blocked: BTreeSet<_> = blocked.filter(|one| ending.contains(one)).collect();
 
         let is_keyed = sink.is_keyed && !Defect::GroupsShareAMessage.is_in(self.defect);
         let mut batches: BTreeMap<_, Vec<Alert>> = BTreeMap::new();
         for alert in due.alerts {
-            let (retry, told) = (delivery.retries.get(&alert), &alert.told);
+            let (retry, record) = (delivery.retries.get(&alert), &alert.record);
             if let Some(retry) = retry.filter(|retry| retry.not_before > now) {
                 self.wake(retry.not_before);
                 continue;
             }
             let is_new = retry.is_none() && !was_attempted(&alert);
-            let is_blocked = is_new && blocked.contains(&trouble(&alert));
-            let waits = if told.kind.is_fault() {
+            let is_blocked = is_new && blocked.contains(&incident(&alert));
+            let waits = if record.kind.is_fault() {
                 faults_wait
             } else {
                 begins_wait
             };
             let priority = match alert.act {
                 Act::Begins if is_blocked || is_new && waits => continue,
-                Act::Begins if told.kind == Kind::Outage && (told.times == 0 || !told.is_heard) => {
+                Act::Begins
+                    if record.kind == Kind::Outage
+                        && (record.times == 0 || !record.is_delivered) =>
+                {
                     Priority::Outage
                 }
                 Act::Ends if is_blocked => Priority::BlockingRecovery,
@@ -238,9 +249,9 @@ impl Alerts {
             let attempt = (!is_new, retry.map(|retry| retry.batch));
             let content = (
                 alert.act,
-                told.kind,
-                is_keyed.then_some(told.group),
-                told.reached.clone(),
+                record.kind,
+                is_keyed.then_some(record.group),
+                record.reached.clone(),
             );
             let key = (
                 priority,
@@ -276,8 +287,8 @@ impl Alerts {
         (now, wall): (Time, Wall),
         fails: &dyn Fn() -> bool,
     ) -> bool {
-        let fresh = begins.iter().filter(|Alert { told, .. }| {
-            told.kind == Kind::Outage && after(told.began, BATCH_WAIT_MAX) > wall
+        let fresh = begins.iter().filter(|Alert { record, .. }| {
+            record.kind == Kind::Outage && after(record.began, BATCH_WAIT_MAX) > wall
         });
         let mut fresh = fresh.filter_map(|alert| self.subjects.get(&alert.id));
         if fresh.clone().nth(1).is_some() && fresh.any(|subject| waited < subject.falls_in) {
@@ -291,8 +302,8 @@ impl Alerts {
 }
 
 /// Whether the record shows an earlier attempt, possibly by another node.
-fn was_attempted(Alert { act, told, .. }: &Alert) -> bool {
-    !told.reached.is_empty() || *act == Act::Begins && told.group != 0 && !told.is_heard
+fn was_attempted(Alert { act, record, .. }: &Alert) -> bool {
+    !record.reached.is_empty() || *act == Act::Begins && record.group != 0 && !record.is_delivered
 }
 
 /// Updates a batching timer. Returns how long the alerts have waited, if they may wait longer.

@@ -7,10 +7,10 @@ use base::{Time, Wall};
 
 use super::message::{Act, Message};
 use super::plan::Sink;
+use super::record::DeliveryRecord;
 use super::retry::Retries;
 use super::sender::{Failure, Failures};
 use super::subject::Kind;
-use super::told::Told;
 
 /// One sink, as this node sees it.
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ pub(super) struct Delivery {
     /// The candidate senders, best first.
     pub(super) order: Vec<Arc<str>>,
     /// The delivery records, by subject.
-    pub(super) told: BTreeMap<Arc<str>, Vec<Told>>,
+    pub(super) records: BTreeMap<Arc<str>, Vec<DeliveryRecord>>,
     pub(super) failures: Failures,
     pub(super) retries: Retries,
     /// The sink has requested a pause until this time.
@@ -36,13 +36,11 @@ pub(super) struct Delivery {
     pub(super) queue: VecDeque<Batch>,
     /// Subjects that have changed since then, and whose queued alerts are void.
     pub(super) outdated: BTreeSet<Arc<str>>,
-    /// Every recorded group, with the most severe kind of trouble that is still open in it.
+    /// Every recorded group, with the most severe kind of incident that is still open in it.
     pub(super) groups: BTreeMap<u64, Option<Kind>>,
     pub(super) attempts: Vec<Attempt>,
     /// Attempts that timed out but whose response may still arrive.
     pub(super) late: VecDeque<Attempt>,
-    /// Groups that the receiver has certainly never seen.
-    pub(super) unseen: BTreeSet<u64>,
 
     /// The silence that last suppressed each subject.
     pub(super) held: BTreeMap<Arc<str>, Arc<str>>,
@@ -59,12 +57,14 @@ pub(super) struct Delivery {
     pub(super) repeated: BTreeSet<(Arc<str>, Kind)>,
 }
 
-/// One notification about one trouble.
+/// One notification about one incident.
 #[derive(Clone, Debug)]
 pub(super) struct Alert {
     pub(super) id: Arc<str>,
     pub(super) act: Act,
-    pub(super) told: Told,
+    pub(super) record: DeliveryRecord,
+    /// It had no record before this attempt, so no earlier one can have reached the sink.
+    pub(super) is_first: bool,
 }
 
 /// Identifies an [`Alert`] across attempts.
@@ -72,7 +72,10 @@ pub(super) type AlertKey = (Arc<str>, Act, (Kind, Wall, u64));
 
 impl Alert {
     pub(super) fn key(&self) -> AlertKey {
-        (Arc::clone(&self.id), self.act, self.told.key())
+        let (kind, began, group) = self.record.key();
+        // A problem has no group between attempts that certainly failed.
+        let group = if self.act == Act::Begins { 0 } else { group };
+        (Arc::clone(&self.id), self.act, (kind, began, group))
     }
 }
 
@@ -111,30 +114,30 @@ pub(super) struct Attempt {
 }
 
 impl Delivery {
-    pub(super) fn records(&self, id: &str) -> &[Told] {
-        self.told.get(id).map_or(&[], Vec::as_slice)
+    pub(super) fn records(&self, id: &str) -> &[DeliveryRecord] {
+        self.records.get(id).map_or(&[], Vec::as_slice)
     }
 
     /// The current record of an alert.
-    pub(super) fn record(&self, alert: &Alert) -> Option<&Told> {
+    pub(super) fn record(&self, alert: &Alert) -> Option<&DeliveryRecord> {
         let mut records = self.records(&alert.id).iter();
-        records.find(|told| told.key() == alert.told.key())
+        records.find(|record| record.key() == alert.record.key())
     }
 
     /// Inserts or replaces a record.
-    pub(super) fn put(&mut self, id: &Arc<str>, told: Told) {
-        let all = self.told.entry(Arc::clone(id)).or_default();
-        all.retain(|one| one.key() != told.key());
+    pub(super) fn put(&mut self, id: &Arc<str>, record: DeliveryRecord) {
+        let all = self.records.entry(Arc::clone(id)).or_default();
+        all.retain(|one| one.key() != record.key());
         all.reserve_exact(1);
-        all.push(told);
+        all.push(record);
     }
 
     /// Removes a record.
-    pub(super) fn take(&mut self, id: &Arc<str>, told: &Told) {
-        if let Some(all) = self.told.get_mut(id) {
-            all.retain(|one| one.key() != told.key());
+    pub(super) fn take(&mut self, id: &Arc<str>, record: &DeliveryRecord) {
+        if let Some(all) = self.records.get_mut(id) {
+            all.retain(|one| one.key() != record.key());
             if all.is_empty() {
-                self.told.remove(id);
+                self.records.remove(id);
             }
         }
     }

@@ -45,7 +45,14 @@ impl Alerts {
             self.is_news = true;
         }
         if let Some(batch) = self.next_batch(sink, delivery, now) {
-            self.start(sink, delivery, (now, wall), batch);
+            // An attempt that succeeds as the uplink returns would carry outdated alerts.
+            if let Some(error) = sink.error(&self.avoided) {
+                delivery.retries.started(&batch);
+                self.conclude(sink, delivery, (now, wall), &batch, &Answer::Refused(error));
+                self.is_news = true;
+            } else {
+                self.start(sink, delivery, (now, wall), batch);
+            }
             self.dispatch_at(now + SLOW);
         }
         for attempt in &mut delivery.attempts {
@@ -77,12 +84,12 @@ impl Alerts {
         if delivery.retries.not_before > now {
             self.dispatch_at(delivery.retries.not_before);
         }
-        // Concurrent requests about one trouble or one incident could arrive in the wrong order.
-        let trouble = |alert: &Alert| (Arc::clone(&alert.id), alert.told.kind);
-        let troubles: BTreeSet<_> = delivery.in_flight().map(trouble).collect();
-        let incidents = delivery.in_flight().filter(|_| sink.is_keyed);
-        let incidents: BTreeSet<_> = incidents
-            .map(|a| (a.told.group, a.act == Act::Ends))
+        // Concurrent requests about one incident or one group could arrive in the wrong order.
+        let incident = |alert: &Alert| (Arc::clone(&alert.id), alert.record.kind);
+        let incidents: BTreeSet<_> = delivery.in_flight().map(incident).collect();
+        let groups = delivery.in_flight().filter(|_| sink.is_keyed);
+        let groups: BTreeSet<_> = groups
+            .map(|a| (a.record.group, a.act == Act::Ends))
             .collect();
         loop {
             let mut allowed = delivery.queue.iter().enumerate().filter(|(_, batch)| {
@@ -95,8 +102,8 @@ impl Alerts {
             let mut batch = delivery.queue.remove(at)?;
             batch.alerts.retain(|alert| {
                 !delivery.outdated.contains(&alert.id)
-                    && !troubles.contains(&trouble(alert))
-                    && !incidents.contains(&(alert.told.group, alert.act != Act::Ends))
+                    && !incidents.contains(&incident(alert))
+                    && !groups.contains(&(alert.record.group, alert.act != Act::Ends))
             });
             if !batch.alerts.is_empty() {
                 return Some(batch);
@@ -104,7 +111,7 @@ impl Alerts {
         }
     }
 
-    /// Builds a message and writes delivery records for the troubles that are new.
+    /// Builds a message and writes delivery records for the incidents that are new.
     fn start(
         &mut self,
         sink: &Sink,
@@ -123,19 +130,17 @@ impl Alerts {
             }
         }
         let (mut waits, mut group) = (BTreeSet::new(), None);
-        // A trouble keeps its first group however it is batched later.
-        for alert in batch.alerts.iter_mut().filter(|a| a.told.group == 0) {
-            alert.told.group = *group.get_or_insert_with(|| group_key(sink, alert));
+        // An incident keeps its first group however it is batched later.
+        for alert in batch.alerts.iter_mut().filter(|a| a.is_first) {
+            if alert.record.group == 0 {
+                alert.record.group = *group.get_or_insert_with(|| group_key(sink, alert));
+            }
             if !Defect::TellsBeforeWriting.is_in(self.defect) {
                 // Record before sending: if this node dies, its successor must send the recovery.
-                delivery.put(&alert.id, alert.told.clone());
-                waits.insert(self.write_told(sink, delivery, &alert.id));
+                delivery.put(&alert.id, alert.record.clone());
+                waits.insert(self.write_records(sink, delivery, &alert.id));
             }
         }
-        // In a cluster, another node may send the group without this one knowing.
-        let is_unseen =
-            |group: &u64| self.members.is_none() && !delivery.groups.contains_key(group);
-        delivery.unseen.extend(group.filter(is_unseen));
 
         let items = batch
             .alerts
@@ -149,7 +154,7 @@ impl Alerts {
             sink: Arc::clone(&sink.name),
             act,
             items,
-            reached: batch.alerts[0].told.reached.clone(),
+            reached: batch.alerts[0].record.reached.clone(),
         };
         delivery.attempts.push(Attempt {
             id: message.id,
@@ -161,7 +166,14 @@ impl Alerts {
         });
     }
 
-    fn item(&self, delivery: &mut Delivery, Alert { id, act, told }: &Alert, wall: Wall) -> Item {
+    fn item(
+        &self,
+        delivery: &mut Delivery,
+        Alert {
+            id, act, record, ..
+        }: &Alert,
+        wall: Wall,
+    ) -> Item {
         let known = self.subjects.get(id).cloned();
         let subject = known.unwrap_or_else(|| Arc::new(Subject::forgotten(id, wall)));
         let end = match subject.state {
@@ -169,16 +181,18 @@ impl Alerts {
             State::Paused => End::Paused,
             _ => End::Well,
         };
-        let is_outage = told.kind == Kind::Outage;
-        let at = if is_outage { subject.since } else { wall };
+        let is_outage = record.kind == Kind::Outage;
+        // A gap ends without a transition.
+        let has_turned = is_outage && subject.since >= record.began;
+        let at = if has_turned { subject.since } else { wall };
         // Older releases put warnings into the groups of outages. They must not keep those open.
-        let open = delivery.groups.get(&told.group).copied().flatten();
+        let open = delivery.groups.get(&record.group).copied().flatten();
         let is_last = open.is_none_or(|open| is_outage && open != Kind::Outage);
         Item {
-            kind: told.kind,
-            began: told.began,
-            times: told.times,
-            group: told.group,
+            kind: record.kind,
+            began: record.began,
+            times: record.times,
+            group: record.group,
             closes_group: *act == Act::Ends && is_last,
             ended: (*act == Act::Ends).then_some((at, end)),
             held_by: (*act == Act::Begins)
@@ -199,12 +213,12 @@ const fn in_flight_max(batch: &Batch) -> usize {
 }
 
 /// The key of a new group. Two nodes that send the same message compute the same key.
-fn group_key(sink: &Sink, Alert { id, told, .. }: &Alert) -> u64 {
+fn group_key(sink: &Sink, Alert { id, record, .. }: &Alert) -> u64 {
     let text = format!(
         "{}\0{id}\0{}\0{}",
         sink.name,
-        told.kind.name(),
-        told.began.0
+        record.kind.name(),
+        record.began.0
     );
     hash64(text.as_bytes()).max(1)
 }

@@ -11,10 +11,10 @@ use super::delivery::{Alert, Delivery};
 use super::dependencies::Graph;
 use super::message::Act;
 use super::plan::Sink;
+use super::record::DeliveryRecord;
 use super::retry::Retry;
 use super::silences::{Coverage, Silences};
-use super::subject::{CERTAIN, Kind, Subject, Trouble, after, is_node};
-use super::told::Told;
+use super::subject::{CERTAIN, Incident, Kind, PENDING, Subject, after, is_node};
 use super::warning::{FLAPS, STEPS};
 use crate::defect::Defect;
 
@@ -41,16 +41,16 @@ pub(super) struct Due {
     pub(super) alerts: Vec<Alert>,
     /// When more becomes due without further input.
     pub(super) next: Option<Wall>,
-    /// Some troubles have not been matched against the silences yet.
+    /// Some incidents have not been matched against the silences yet.
     pub(super) is_incomplete: bool,
 }
 
 impl Sight<'_> {
     pub(super) fn compare(mut self, delivery: &mut Delivery) -> Due {
         for (id, subject) in self.subjects {
-            for trouble in &subject.troubles {
-                if let Some(told) = self.problem(delivery, id, subject, trouble) {
-                    self.push(id, Act::Begins, told);
+            for incident in &subject.incidents {
+                if let Some(record) = self.problem(delivery, id, subject, incident) {
+                    self.push(id, Act::Begins, record);
                 }
             }
         }
@@ -59,9 +59,15 @@ impl Sight<'_> {
         self.due
     }
 
-    fn push(&mut self, id: &Arc<str>, act: Act, told: Told) {
+    fn push(&mut self, id: &Arc<str>, act: Act, record: DeliveryRecord) {
         let id = Arc::clone(id);
-        self.due.alerts.push(Alert { id, act, told });
+        let is_first = record.group == 0;
+        self.due.alerts.push(Alert {
+            id,
+            act,
+            record,
+            is_first,
+        });
     }
 
     /// Whether a time has come. If not, another evaluation is scheduled for it.
@@ -76,10 +82,10 @@ impl Sight<'_> {
         span.is_zero() || since > after(self.wall, AHEAD) || self.is_due(after(since, span))
     }
 
-    fn is_for_sink(&self, subject: &Subject, trouble: &Trouble) -> bool {
+    fn is_for_sink(&self, subject: &Subject, incident: &Incident) -> bool {
         let mut matchers = self.sink.of.iter();
-        hears(self.sink, subject, trouble)
-            && matchers.all(|m| m.holds(subject, trouble.kind, self.silences.patterns))
+        is_subscribed(self.sink, subject, incident)
+            && matchers.all(|m| m.holds(subject, incident.kind, self.silences.patterns))
     }
 
     fn coverage(
@@ -94,27 +100,30 @@ impl Sight<'_> {
         coverage
     }
 
-    /// The record to send for a trouble, if a notification is due and not silenced.
+    /// The record to send for an incident, if a notification is due and not silenced.
     fn problem(
         &mut self,
         delivery: &mut Delivery,
         id: &Arc<str>,
         subject: &Subject,
-        trouble: &Trouble,
-    ) -> Option<Told> {
+        incident: &Incident,
+    ) -> Option<DeliveryRecord> {
         // Both sides of a partition may have left a record; use the most advanced.
-        let known = delivery.records(id).iter().filter(|told| told.is(trouble));
-        let known = known.max_by_key(|told| (told.is_heard, told.level, told.at));
-        if !self.is_for_sink(subject, trouble) {
+        let known = delivery
+            .records(id)
+            .iter()
+            .filter(|record| record.is(incident));
+        let known = known.max_by_key(|record| (record.is_delivered, record.level, record.at));
+        if incident.level == PENDING || !self.is_for_sink(subject, incident) {
             return None;
         }
-        let told = match known {
-            Some(known) => self.again(known, trouble)?,
-            None => self.first(trouble)?,
+        let record = match known {
+            Some(known) => self.again(known, incident)?,
+            None => self.first(incident)?,
         };
-        let is_withheld = match trouble.kind {
+        let is_withheld = match incident.kind {
             Kind::Outage => {
-                self.flaps(delivery, id, subject) && !self.has_lasted(trouble.began, STAYS)
+                self.flaps(delivery, id, subject) && !self.has_lasted(incident.began, STAYS)
             }
             Kind::Flapping => !self.flaps(delivery, id, subject),
             Kind::Certificate
@@ -129,9 +138,9 @@ impl Sight<'_> {
         if is_withheld {
             return None;
         }
-        match self.coverage(id, subject, trouble.kind, None) {
-            Coverage::Clear => Some(told),
-            Coverage::Silenced(title) if !told.is_heard => {
+        match self.coverage(id, subject, incident.kind, None) {
+            Coverage::Clear => Some(record),
+            Coverage::Silenced(title) if !record.is_delivered => {
                 delivery.held.insert(Arc::clone(id), title);
                 None
             }
@@ -139,10 +148,10 @@ impl Sight<'_> {
         }
     }
 
-    fn first(&mut self, trouble: &Trouble) -> Option<Told> {
+    fn first(&mut self, incident: &Incident) -> Option<DeliveryRecord> {
         let delay = self.sink.after;
-        let is_due = match trouble.kind {
-            Kind::Certificate => delay.is_zero() || self.is_due(after(step(trouble), delay)),
+        let is_due = match incident.kind {
+            Kind::Certificate => delay.is_zero() || self.is_due(after(step(incident), delay)),
             Kind::Outage
             | Kind::Flapping
             | Kind::Slow
@@ -151,25 +160,27 @@ impl Sight<'_> {
             | Kind::Disk
             | Kind::Discovery
             | Kind::Secret
-            | Kind::Reload => self.has_lasted(trouble.began, delay),
+            | Kind::Reload => self.has_lasted(incident.began, delay),
         };
-        is_due.then(|| Told::new(trouble, self.wall))
+        is_due.then(|| DeliveryRecord::new(incident, self.wall))
     }
 
     /// A retry, an escalation or a reminder.
-    fn again(&mut self, known: &Told, trouble: &Trouble) -> Option<Told> {
-        let is_worse = trouble.level > known.level;
+    fn again(&mut self, known: &DeliveryRecord, incident: &Incident) -> Option<DeliveryRecord> {
+        let is_worse = incident.level > known.level;
         // Certificates have their own reminder schedule, `STEPS`.
         let remind = self
             .sink
             .remind
-            .filter(|_| trouble.kind != Kind::Certificate);
-        if !known.is_heard || is_worse || remind.is_some_and(|span| self.has_lasted(known.at, span))
+            .filter(|_| incident.kind != Kind::Certificate);
+        if !known.is_delivered
+            || is_worse
+            || remind.is_some_and(|span| self.has_lasted(known.at, span))
         {
             // The confirmation of an outage is not a reminder.
-            let is_confirmed = is_worse && trouble.kind == Kind::Outage;
-            return Some(Told {
-                level: trouble.level,
+            let is_confirmed = is_worse && incident.kind == Kind::Outage;
+            return Some(DeliveryRecord {
+                level: incident.level,
                 times: if is_confirmed { 0 } else { known.times },
                 reached: Vec::new(),
                 is_ending: false,
@@ -177,7 +188,7 @@ impl Sight<'_> {
             });
         }
         // The last message again, for the recipients that missed it.
-        (!known.reached.is_empty()).then(|| Told {
+        (!known.reached.is_empty()).then(|| DeliveryRecord {
             times: known.times.saturating_sub(1),
             ..known.clone()
         })
@@ -185,11 +196,14 @@ impl Sight<'_> {
 
     /// Whether the sink is notified that a subject flaps, instead of each of its outages.
     fn flaps(&mut self, delivery: &Delivery, id: &Arc<str>, subject: &Subject) -> bool {
-        let Some(trouble) = subject.trouble(Kind::Flapping) else {
+        let Some(incident) = subject.incident(Kind::Flapping) else {
             return false;
         };
         let mut is_clear = |kind, at| self.coverage(id, subject, kind, at) == Coverage::Clear;
-        let counts = delivery.records(id).iter().any(|told| told.is(trouble))
+        let counts = delivery
+            .records(id)
+            .iter()
+            .any(|record| record.is(incident))
             || is_clear(Kind::Flapping, None) && {
                 let downs = subject.downs.iter();
                 downs
@@ -197,7 +211,7 @@ impl Sight<'_> {
                     .count()
                     >= FLAPS
             };
-        counts && self.is_for_sink(subject, trouble)
+        counts && self.is_for_sink(subject, incident)
     }
 
     /// Removes the outages whose cause this sink has received or is about to receive.
@@ -211,13 +225,13 @@ impl Sight<'_> {
             .due
             .alerts
             .iter()
-            .filter(|a| a.told.kind == Kind::Outage);
+            .filter(|a| a.record.kind == Kind::Outage);
         let is_stuck = |alert: &Alert| delivery.retries.get(alert).is_some_and(Retry::is_stuck);
         let sending: BTreeSet<&Arc<str>> =
             outages.filter(|a| !is_stuck(a)).map(|a| &a.id).collect();
         let down = subjects
             .iter()
-            .filter_map(|(id, s)| Some((id, s, s.trouble(Kind::Outage)?)));
+            .filter_map(|(id, s)| Some((id, s, s.incident(Kind::Outage)?)));
         let down: Vec<_> = down.collect();
         let is_notified = |&node: &usize| {
             let (id, _, outage) = down[node];
@@ -225,7 +239,7 @@ impl Sight<'_> {
                 || delivery
                     .records(id)
                     .iter()
-                    .any(|told| told.is_heard && told.is(outage))
+                    .any(|record| record.is_delivered && record.is(outage))
                 || Defect::UnnotifiedCauseSuppresses.is_in(self.defect)
         };
         let graph = Graph::new(down.iter().map(|(id, s, _)| (&***id, &*s.depends_on)));
@@ -257,51 +271,49 @@ impl Sight<'_> {
         }
         self.due
             .alerts
-            .retain(|a| a.told.kind != Kind::Outage || !delivery.explained.contains(&a.id));
+            .retain(|a| a.record.kind != Kind::Outage || !delivery.explained.contains(&a.id));
     }
 
     fn recoveries_and_repeats(&mut self, delivery: &mut Delivery) {
         let mut groups = BTreeMap::new();
-        for (id, records) in &delivery.told {
-            for told in records {
-                let open: &mut Option<Kind> = groups.entry(told.group).or_default();
-                if !self.lasts(delivery, id, told) {
-                    let mut told = told.clone();
-                    if !told.is_ending {
-                        told.reached.clear();
+        for (id, records) in &delivery.records {
+            for record in records {
+                let open: &mut Option<Kind> = groups.entry(record.group).or_default();
+                if !self.lasts(id, record) {
+                    let mut record = record.clone();
+                    if !record.is_ending {
+                        record.reached.clear();
                     }
-                    self.push(id, Act::Ends, told);
+                    self.push(id, Act::Ends, record);
                     continue;
                 }
                 // An undeliverable alert must not hold the incident open. A retry reopens it.
-                if told.times > 0 {
-                    *open = Some(open.map_or(told.kind, |open| open.min(told.kind)));
+                if record.times > 0 {
+                    *open = Some(open.map_or(record.kind, |open| open.min(record.kind)));
                 }
-                let repeats = self.sink.repeat.is_some() && told.is_heard;
-                if repeats && !delivery.repeated.contains(&(Arc::clone(id), told.kind)) {
-                    self.push(id, Act::Repeats, told.clone());
+                let repeats = self.sink.repeat.is_some() && record.is_delivered;
+                if repeats && !delivery.repeated.contains(&(Arc::clone(id), record.kind)) {
+                    self.push(id, Act::Repeats, record.clone());
                 }
             }
         }
         delivery.groups = groups;
     }
 
-    /// Whether the trouble of a record is still open.
-    fn lasts(&mut self, delivery: &Delivery, id: &Arc<str>, told: &Told) -> bool {
+    /// Whether the incident of a record is still open.
+    fn lasts(&self, id: &Arc<str>, record: &DeliveryRecord) -> bool {
         let Some(subject) = self.subjects.get(id) else {
             // A node that has just started does not know yet which nodes are missing.
             return is_node(id);
         };
-        subject.troubles.iter().any(|trouble| told.is(trouble))
-            || match told.kind {
-                Kind::Outage => {
-                    after(told.began, STAYS) > subject.since && self.flaps(delivery, id, subject)
-                }
+        subject.incidents.iter().any(|incident| record.is(incident))
+            || match record.kind {
                 // A target that stays down has not recovered from flapping.
                 Kind::Flapping => {
-                    subject.trouble(Kind::Outage).is_some() || self.unsettled.contains_key(id)
+                    subject.incident(Kind::Outage).is_some() || self.unsettled.contains_key(id)
                 }
-                Kind::Certificate
+                Kind::Outage
+                | Kind::Certificate
                 | Kind::Slow
                 | Kind::Partial
                 | Kind::LongPause
@@ -313,26 +325,26 @@ impl Sight<'_> {
     }
 }
 
-/// When the trouble of a certificate came to its present level: so many days before the certificate
+/// When the incident of a certificate came to its present level: so many days before the certificate
 /// ends. The first level begins on a day that the target chooses and that is not known here; it is
 /// taken to begin with the second.
-fn step(trouble: &Trouble) -> Wall {
-    let passed = usize::from(trouble.level).saturating_sub(2);
+fn step(incident: &Incident) -> Wall {
+    let passed = usize::from(incident.level).saturating_sub(2);
     let days = STEPS[passed.min(STEPS.len() - 1)];
     Wall(
-        trouble
+        incident
             .began
             .0
             .saturating_sub(i64::try_from(days * 86_400_000).unwrap_or(i64::MAX)),
     )
 }
 
-const fn hears(sink: &Sink, subject: &Subject, trouble: &Trouble) -> bool {
-    let hears = sink.hears;
-    match trouble.kind {
-        Kind::Outage if subject.is_node => hears.unknown,
-        Kind::Outage if trouble.level >= CERTAIN => hears.down,
-        Kind::Outage => hears.unknown,
+const fn is_subscribed(sink: &Sink, subject: &Subject, incident: &Incident) -> bool {
+    let wants = sink.subscriptions;
+    match incident.kind {
+        Kind::Outage if subject.is_node => wants.unknown,
+        Kind::Outage if incident.level >= CERTAIN => wants.down,
+        Kind::Outage => wants.unknown,
         Kind::Flapping
         | Kind::Certificate
         | Kind::Slow
@@ -341,6 +353,6 @@ const fn hears(sink: &Sink, subject: &Subject, trouble: &Trouble) -> bool {
         | Kind::Disk
         | Kind::Discovery
         | Kind::Secret
-        | Kind::Reload => hears.warning,
+        | Kind::Reload => wants.warning,
     }
 }

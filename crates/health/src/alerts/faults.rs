@@ -11,7 +11,7 @@ use std::sync::Arc;
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Time, Wall};
 
-use super::subject::{Kind, Subject, Trouble};
+use super::subject::{Incident, Kind, Subject};
 use crate::status::State;
 
 /// How long a fault must last to raise a warning, and how long it must be absent to end one.
@@ -195,7 +195,7 @@ fn failing(node: &Arc<str>, fault: Fault, began: Wall, text: &Arc<str>) -> Subje
     Subject {
         state: State::Up,
         detail: Some(Arc::clone(text)),
-        troubles: [Trouble::warning(fault.kind(), began)].into(),
+        incidents: [Incident::warning(fault.kind(), began)].into(),
         ..Subject::lost_node(node, began, "")
     }
 }

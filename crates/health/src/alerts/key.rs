@@ -8,6 +8,7 @@
 //! | `w`, target | the warnings that its owner found |
 //! | `h`, target | the last heartbeat that it sent |
 //! | `b`, node | this node reaches no target |
+//! | `d`, node | this node is dead, and membership has dropped it |
 //! | `k`, node | the sinks that this node knows |
 //! | `f`, node | the faults of this node |
 
@@ -16,12 +17,13 @@ use std::sync::Arc;
 /// What a key stands for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Key {
-    Told(Arc<str>, Arc<str>),
+    Delivery(Arc<str>, Arc<str>),
     Failure(Arc<str>, Arc<str>),
     Silence(Arc<str>),
     Warnings(Arc<str>),
     Heartbeat(Arc<str>),
     Isolation(Arc<str>),
+    Dropped(Arc<str>),
     Able(Arc<str>),
     Faults(Arc<str>),
 }
@@ -30,12 +32,13 @@ impl Key {
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let pair = |a: &str, b: &str| [a.as_bytes(), &[0], b.as_bytes()].concat();
         let (kind, rest) = match self {
-            Self::Told(sink, subject) => (b't', pair(sink, subject)),
+            Self::Delivery(sink, subject) => (b't', pair(sink, subject)),
             Self::Failure(sink, node) => (b'u', pair(sink, node)),
             Self::Silence(id) => (b's', id.as_bytes().to_vec()),
             Self::Warnings(target) => (b'w', target.as_bytes().to_vec()),
             Self::Heartbeat(target) => (b'h', target.as_bytes().to_vec()),
             Self::Isolation(node) => (b'b', node.as_bytes().to_vec()),
+            Self::Dropped(node) => (b'd', node.as_bytes().to_vec()),
             Self::Able(node) => (b'k', node.as_bytes().to_vec()),
             Self::Faults(node) => (b'f', node.as_bytes().to_vec()),
         };
@@ -51,12 +54,13 @@ impl Key {
             Some((a.into(), b.into()))
         };
         match kind {
-            b't' => pair().map(|(sink, subject)| Self::Told(sink, subject)),
+            b't' => pair().map(|(sink, subject)| Self::Delivery(sink, subject)),
             b'u' => pair().map(|(sink, node)| Self::Failure(sink, node)),
             b's' => Some(Self::Silence(text.into())),
             b'w' => Some(Self::Warnings(text.into())),
             b'h' => Some(Self::Heartbeat(text.into())),
             b'b' => Some(Self::Isolation(text.into())),
+            b'd' => Some(Self::Dropped(text.into())),
             b'k' => Some(Self::Able(text.into())),
             b'f' => Some(Self::Faults(text.into())),
             _ => None,
@@ -72,12 +76,13 @@ mod tests {
     fn every_key_is_read_as_it_was_made() {
         let (a, b) = (|| Arc::from("a b"), || Arc::from("\u{1}ü"));
         let keys = [
-            Key::Told(a(), b()),
+            Key::Delivery(a(), b()),
             Key::Failure(a(), b()),
             Key::Silence(a()),
             Key::Warnings(b()),
             Key::Heartbeat(a()),
             Key::Isolation(a()),
+            Key::Dropped(a()),
             Key::Able(b()),
             Key::Faults(a()),
         ];

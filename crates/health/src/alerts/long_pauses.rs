@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::{Duration, Wall};
 
-use super::subject::{Kind, Subject, Trouble, after};
+use super::subject::{Incident, Kind, Subject, after};
 use crate::pause::{Pause, Pauses};
 use crate::row::Row;
 
@@ -38,8 +38,8 @@ impl Subject {
         let all = pauses.of(row).map(|(_, pause)| pause);
         let old = all.filter(|pause| is_too_long(pause, wall));
         if let Some(pause) = old.min_by_key(|pause| pause.since) {
-            let trouble = Trouble::warning(Kind::LongPause, pause.since);
-            self.troubles = self.troubles.into_iter().chain([trouble]).collect();
+            let incident = Incident::warning(Kind::LongPause, pause.since);
+            self.incidents = self.incidents.into_iter().chain([incident]).collect();
             let parts = [&*pause.by, &*pause.comment].into_iter();
             let text = Vec::from_iter(parts.filter(|part| !part.is_empty())).join(": ");
             self.detail = (!text.is_empty()).then(|| text.into());

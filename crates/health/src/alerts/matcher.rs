@@ -94,13 +94,13 @@ impl Matcher {
         }
     }
 
-    /// Whether it matches a trouble of a subject. A missing label counts as empty.
+    /// Whether it matches an incident of a subject. A missing label counts as empty.
     #[must_use]
     pub fn holds(&self, subject: &Subject, kind: Kind, patterns: Patterns) -> bool {
         self.matches(Labels::of(subject, kind), patterns)
     }
 
-    /// Whether it would match a trouble of this target.
+    /// Whether it would match an incident of this target.
     #[must_use]
     pub fn selects(&self, target: &Definition, kind: Kind, patterns: Patterns) -> bool {
         let labels = Labels {

@@ -1,4 +1,4 @@
-//! What a sink is told: the troubles that began or ended together.
+//! What a sink receives: the incidents that began or ended together.
 
 use std::sync::Arc;
 
@@ -28,11 +28,11 @@ pub enum Act {
     Begins,
     /// Something is well again.
     Ends,
-    /// All current troubles, for a sink that expires alerts unless they are repeated.
+    /// All current incidents, for a sink that expires alerts unless they are repeated.
     Repeats,
 }
 
-/// One trouble of one subject.
+/// One incident of one subject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Item {
     /// Of what.
@@ -41,7 +41,7 @@ pub struct Item {
     pub kind: Kind,
     /// Since when; of a certificate, until when it holds.
     pub began: Wall,
-    /// How often this was told before.
+    /// How often this was sent before.
     pub times: u16,
     /// Identifies the message that first reported it.
     pub group: u64,
@@ -54,7 +54,7 @@ pub struct Item {
 }
 
 impl Item {
-    /// The same for this trouble in every message, whoever sends it.
+    /// The same for this incident in every message, whoever sends it.
     #[must_use]
     pub fn key(&self) -> String {
         let of = match &*self.subject {
@@ -67,7 +67,7 @@ impl Item {
     }
 }
 
-/// How a trouble ended.
+/// How an incident ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     /// It is well again.
@@ -94,7 +94,7 @@ impl End {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// Delivered.
-    Heard,
+    Delivered,
     /// Delivered to these recipients only. The others are retried.
     Partial(Vec<u64>, Arc<str>),
     /// Not delivered because of a permanent error: the same request would fail again.

@@ -2,16 +2,20 @@
 
 use std::sync::Arc;
 
-use base::{Time, Wall};
+use base::{Duration, Time, Wall};
 
 use super::delivery::{Alert, Batch, Delivery};
 use super::message::{Act, Answer};
 use super::plan::Sink;
+use super::record::DeliveryRecord;
 use super::retry::Diagnosis;
 use super::sender::{Failure, REJECTED, THROTTLED};
-use super::told::Told;
+use super::subject::after;
 use super::{Alerts, Key, Output};
 use crate::defect::Defect;
+
+/// After a restore, an incident that was sent more recently than this is not sent again.
+const RECENT: Duration = Duration::from_mins(1);
 
 impl Alerts {
     pub(super) fn answered(&mut self, now: Time, wall: Wall, id: u64, answer: &Answer) {
@@ -26,7 +30,7 @@ impl Alerts {
             {
                 // A failure was already counted when the attempt timed out.
                 match answer {
-                    Answer::Heard => {
+                    Answer::Delivered => {
                         this.conclude(sink, delivery, (now, wall), &attempt.batch, answer)
                     }
                     _ => this.record(sink, delivery, wall, &attempt.batch, answer),
@@ -44,24 +48,26 @@ impl Alerts {
         answer: &Answer,
     ) {
         self.record(sink, delivery, wall, batch, answer);
-        if delivery.retries.streak > 0 || *answer != Answer::Heard {
+        if delivery.retries.streak > 0 || *answer != Answer::Delivered {
             // The retries are about to be regrouped.
             delivery.queue.retain(|batch| batch.failures.is_none());
         }
         delivery.postponed.take_if(|(until, _)| *until <= now);
-        if delivery.postponed.is_none() && !matches!(answer, Answer::Later(..)) {
+        // The dead man's switch must also wait for the alerts that were throttled with these.
+        let is_last = delivery.retries.count() <= batch.alerts.len();
+        if is_last && delivery.postponed.is_none() && !matches!(answer, Answer::Later(..)) {
             self.set_failure(sink, delivery, now, THROTTLED.into(), None);
         }
         let me = Arc::clone(&self.me);
         let why = match answer {
-            Answer::Heard => {
+            Answer::Delivered => {
                 delivery.retries.succeeded(&batch.alerts);
                 return self.set_failure(sink, delivery, now, me, None);
             }
             Answer::Partial(reached, why) => {
                 if reached
                     .iter()
-                    .any(|one| !batch.alerts[0].told.reached.contains(one))
+                    .any(|one| !batch.alerts[0].record.reached.contains(one))
                 {
                     delivery.retries.succeeded(&[]);
                 }
@@ -74,7 +80,7 @@ impl Alerts {
         };
         // The recipients that were left over must not make the whole sink fail or pause.
         let leftover = Answer::Partial(Vec::new(), Arc::clone(why));
-        let answer = if batch.alerts[0].told.reached.is_empty() {
+        let answer = if batch.alerts[0].record.reached.is_empty() {
             answer
         } else {
             &leftover
@@ -121,51 +127,77 @@ impl Alerts {
         for alert in &batch.alerts {
             delivery.invalidate(&alert.id);
             let known = delivery.record(alert);
-            let record = match answer {
-                Answer::Heard => delivered(alert, known, &[], wall),
+            let updated = match answer {
+                Answer::Delivered => delivered(alert, known, &[], wall),
                 Answer::Partial(reached, _) if !reached.is_empty() => {
                     delivered(alert, known, reached, wall)
                 }
                 Answer::Lost(_) | Answer::Partial(..) => possibly_delivered(alert, known),
-                Answer::Rejected(_) | Answer::Refused(_) | Answer::Later(..) => continue,
+                // The sink must not receive the recovery of an alert that never reached it.
+                Answer::Rejected(_) | Answer::Refused(_) | Answer::Later(..) => {
+                    let is_unsent = alert.is_first && known == Some(&alert.record);
+                    if !is_unsent || Defect::UnsentAlertsRecover.is_in(self.defect) {
+                        continue;
+                    }
+                    None
+                }
             };
-            let mut has_changed = record.as_ref() != known;
-            delivery.unseen.remove(&alert.told.group);
-            if alert.act == Act::Begins && *answer == Answer::Heard {
+            let mut has_changed = updated.as_ref() != known;
+            if alert.act == Act::Begins && *answer == Answer::Delivered {
                 // A queued recovery must not close the incident that this alert has just joined.
                 delivery
                     .groups
-                    .entry(alert.told.group)
+                    .entry(alert.record.group)
                     .or_default()
-                    .get_or_insert(alert.told.kind);
+                    .get_or_insert(alert.record.kind);
             }
-            match record {
-                Some(told) => delivery.put(&alert.id, told),
-                None => delivery.take(&alert.id, &alert.told),
+            match updated {
+                Some(record) => delivery.put(&alert.id, record),
+                None => delivery.take(&alert.id, &alert.record),
             }
-            if *answer == Answer::Heard && alert.act == Act::Ends {
+            if *answer == Answer::Delivered && alert.act == Act::Ends {
                 has_changed |= self.resend_newer(delivery, alert);
-            } else if *answer == Answer::Heard && sink.repeat.is_some() {
+            } else if *answer == Answer::Delivered && sink.repeat.is_some() {
                 delivery
                     .repeated
-                    .insert((Arc::clone(&alert.id), alert.told.kind));
+                    .insert((Arc::clone(&alert.id), alert.record.kind));
             }
             if has_changed {
-                self.write_told(sink, delivery, &alert.id);
+                self.write_records(sink, delivery, &alert.id);
             }
         }
     }
 
-    /// After a recovery is delivered, resends other troubles of the same kind and subject: the
+    /// After a recovery is delivered, resends other incidents of the same kind and subject: the
     /// receiver may have applied the recovery to them. Returns whether there are any.
     fn resend_newer(&self, delivery: &mut Delivery, ended: &Alert) -> bool {
         let mut found = false;
-        for told in delivery.told.get_mut(&ended.id).into_iter().flatten() {
-            if told.kind == ended.told.kind && !Defect::LateAnswersAreForgotten.is_in(self.defect) {
-                found |= std::mem::take(&mut told.is_heard);
+        for record in delivery.records.get_mut(&ended.id).into_iter().flatten() {
+            if record.kind == ended.record.kind
+                && !Defect::LateAnswersAreForgotten.is_in(self.defect)
+            {
+                found |= std::mem::take(&mut record.is_delivered);
             }
         }
         found
+    }
+
+    /// Has the open incidents sent again: sinks may have received their recoveries since a backup.
+    pub(super) fn doubt_deliveries(&mut self, wall: Wall) {
+        let mut writes = Vec::new();
+        for (sink, delivery) in &mut self.deliveries {
+            for (id, records) in &mut delivery.records {
+                if records.iter().any(|it| after(it.at, RECENT) > wall) {
+                    continue;
+                }
+                records.iter_mut().for_each(|it| it.is_delivered = false);
+                let key = Key::Delivery(Arc::clone(sink), Arc::clone(id));
+                writes.push((key, DeliveryRecord::encode_all(records)));
+            }
+        }
+        for (key, value) in writes {
+            self.write(key, Some(value));
+        }
     }
 
     /// Publishes or deletes a failure record.
@@ -194,55 +226,63 @@ impl Alerts {
     }
 
     /// Writes a subject's delivery records for this sink to the store.
-    pub(super) fn write_told(&mut self, sink: &Sink, delivery: &Delivery, id: &Arc<str>) -> u64 {
-        let told = delivery.told.get(id).map(|all| Told::encode_all(all));
-        let key = Key::Told(Arc::clone(&sink.name), Arc::clone(id));
-        self.write(key, told)
+    pub(super) fn write_records(&mut self, sink: &Sink, delivery: &Delivery, id: &Arc<str>) -> u64 {
+        let record = delivery
+            .records
+            .get(id)
+            .map(|all| DeliveryRecord::encode_all(all));
+        let key = Key::Delivery(Arc::clone(&sink.name), Arc::clone(id));
+        self.write(key, record)
     }
 }
 
 /// The record after a delivery to all recipients or, if `only` is not empty, to those.
-fn delivered(alert: &Alert, known: Option<&Told>, only: &[u64], wall: Wall) -> Option<Told> {
-    let mut told = alert.told.clone();
-    told.reached.extend(only);
-    told.reached.sort_unstable();
-    told.reached.dedup();
+fn delivered(
+    alert: &Alert,
+    known: Option<&DeliveryRecord>,
+    only: &[u64],
+    wall: Wall,
+) -> Option<DeliveryRecord> {
+    let mut record = alert.record.clone();
+    record.reached.extend(only);
+    record.reached.sort_unstable();
+    record.reached.dedup();
     if only.is_empty() {
-        told.reached.clear();
+        record.reached.clear();
     }
     match alert.act {
         Act::Ends if only.is_empty() => None,
-        Act::Ends => Some(Told {
-            is_heard: false,
+        Act::Ends => Some(DeliveryRecord {
+            is_delivered: false,
             is_ending: true,
-            ..told
+            ..record
         }),
         // Routine repeats cause no store writes.
         Act::Repeats if known.is_some() => known.cloned(),
         // If another node has sent the recovery meanwhile, this message arrived after it. Restoring
         // the record sends the recovery again.
-        Act::Begins | Act::Repeats => Some(Told {
-            is_heard: true,
+        Act::Begins | Act::Repeats => Some(DeliveryRecord {
+            is_delivered: true,
             // A retry for leftover recipients does not postpone the next reminder.
-            at: if alert.told.reached.is_empty() {
+            at: if alert.record.reached.is_empty() {
                 wall
             } else {
-                told.at
+                record.at
             },
-            times: told.times.saturating_add(1),
-            ..told
+            times: record.times.saturating_add(1),
+            ..record
         }),
     }
 }
 
 /// The record after a request with an unknown result.
-fn possibly_delivered(alert: &Alert, known: Option<&Told>) -> Option<Told> {
+fn possibly_delivered(alert: &Alert, known: Option<&DeliveryRecord>) -> Option<DeliveryRecord> {
     match alert.act {
-        // If the trouble resumes, the receiver must be notified again.
-        Act::Ends => known.map(|told| Told {
-            is_heard: false,
-            ..told.clone()
+        // If the incident resumes, the receiver must be notified again.
+        Act::Ends => known.map(|record| DeliveryRecord {
+            is_delivered: false,
+            ..record.clone()
         }),
-        Act::Begins | Act::Repeats => Some(known.unwrap_or(&alert.told).clone()),
+        Act::Begins | Act::Repeats => Some(known.unwrap_or(&alert.record).clone()),
     }
 }

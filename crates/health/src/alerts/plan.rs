@@ -1,4 +1,4 @@
-//! What the config says of alerts, as far as it decides who hears what when.
+//! What the config says of alerts, as far as it decides which sink receives what, and when.
 //!
 //! Where a message goes and how it looks is the agent's. Times of maintenance windows come as
 //! moments: the agent knows calendars and time zones.
@@ -9,6 +9,7 @@ use base::Duration;
 
 use super::matcher::Matcher;
 use super::quiet::Silence;
+use crate::uplink::Avoided;
 
 /// The `alerts` and `maintenance` of the config in effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,13 +29,13 @@ pub struct Plan {
 pub struct Sink {
     /// Unique; 1 to [`Sink::NAME_MAX`] bytes, no control characters.
     pub name: Arc<str>,
-    /// What it hears of.
-    pub hears: Hears,
+    /// Which kinds of alerts it receives.
+    pub subscriptions: Subscriptions,
     /// Of which targets; empty means all.
     pub of: Box<[Matcher]>,
-    /// An outage is told once it has lasted for so long. Default 0.
+    /// An outage is notified once it has lasted for so long. Default 0.
     pub after: Duration,
-    /// What still lasts is told again after this. Default never.
+    /// What still lasts is notified again after this. Default never.
     pub remind: Option<Duration>,
     /// All that lasts is repeated so often, as Alertmanager wants it. Default never.
     pub repeat: Option<Duration>,
@@ -42,31 +43,44 @@ pub struct Sink {
     pub deadline: Duration,
     /// The receiver tracks incidents by group key, so all items of a message must share one.
     pub is_keyed: bool,
+    /// The `HOST:PORT` of each server or proxy that its requests connect to.
+    pub servers: Vec<Arc<str>>,
 }
 
 impl Sink {
     /// The longest name, in bytes: it stands in a key beside a target's.
     pub const NAME_MAX: usize = 100;
 
-    /// A sink that hears everything at once.
+    /// Why the sink cannot be reached, if none of its servers can.
+    pub(super) fn error(&self, avoided: &Avoided) -> Option<Arc<str>> {
+        let errors = self.servers.iter().map(|it| avoided.unreachable.get(it));
+        errors.collect::<Option<Vec<_>>>()?.pop().cloned()
+    }
+
+    pub(super) fn is_lossy(&self, avoided: &Avoided) -> bool {
+        self.servers.iter().any(|it| avoided.lossy.contains(it))
+    }
+
+    /// A sink that receives everything at once.
     #[must_use]
     pub fn new(name: &str) -> Self {
         Self {
             name: name.into(),
-            hears: Hears::default(),
+            subscriptions: Subscriptions::default(),
             of: Box::default(),
             after: Duration::ZERO,
             remind: None,
             repeat: None,
             deadline: Duration::from_secs(10),
             is_keyed: false,
+            servers: Vec::new(),
         }
     }
 }
 
-/// What a sink hears of.
+/// The kinds of alerts that a sink receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Hears {
+pub struct Subscriptions {
     /// Targets that are down.
     pub down: bool,
     /// Targets of which nobody can tell, and nodes that are gone.
@@ -77,7 +91,7 @@ pub struct Hears {
     pub warning: bool,
 }
 
-impl Default for Hears {
+impl Default for Subscriptions {
     fn default() -> Self {
         Self {
             down: true,

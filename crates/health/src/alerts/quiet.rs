@@ -66,15 +66,15 @@ impl Silence {
         self.from <= now && now < self.until
     }
 
-    /// Whether it holds back what is told of this trouble now.
+    /// Whether it holds back notifications of this incident now.
     #[must_use]
     pub fn covers(&self, subject: &Subject, kind: Kind, now: Wall, patterns: Patterns) -> bool {
         let is_its_outage = match self.kind {
             Quieting::Acknowledgement(outage) => {
-                let trouble = subject.trouble(Kind::Outage);
+                let incident = subject.incident(Kind::Outage);
                 // Another target may have a `target` label with this value.
                 let is_named = self.of.iter().any(|m| *m.value == *subject.name);
-                is_named && trouble.is_some_and(|trouble| outage >= trouble.floor)
+                is_named && incident.is_some_and(|incident| outage >= incident.floor)
             }
             Quieting::Silence | Quieting::Window(_) => true,
         };
@@ -153,7 +153,7 @@ pub struct Quiet {
 }
 
 impl Quiet {
-    /// The silence that suppresses this trouble now; of several, the one that ends last.
+    /// The silence that suppresses this incident now; of several, the one that ends last.
     #[must_use]
     pub fn over(&self, subject: &Subject, kind: Kind, now: Wall) -> Option<&Arc<Silence>> {
         let all = self.silences.values().chain(&self.windows);

@@ -32,6 +32,8 @@ const REJECTIONS_UNTIL_EXPIRY: u32 = 5;
 pub(super) struct Retry {
     /// Alerts with the same number are retried in one message.
     pub(super) batch: u64,
+    /// The group of its first attempt, which it keeps even while it has no delivery record.
+    pub(super) group: u64,
     pub(super) failures: u32,
     pub(super) not_before: Time,
     /// How often it was rejected on its own.
@@ -84,6 +86,11 @@ impl Retries {
             .map_or(REJECTIONS_MAX, |_| REJECTIONS_UNTIL_EXPIRY);
         self.get(alert)
             .is_some_and(|retry| retry.rejections >= limit)
+    }
+
+    /// The number of alerts that have failed and are still due.
+    pub(super) fn count(&self) -> usize {
+        self.alerts.len()
     }
 
     pub(super) fn blame_sink(&self) -> bool {
@@ -180,8 +187,10 @@ impl Retries {
         for part in batch.alerts.chunks(size) {
             self.last_batch += 1;
             retry.batch = self.last_batch;
-            self.alerts
-                .extend(part.iter().map(|alert| (alert.key(), retry)));
+            for alert in part {
+                let group = alert.record.group;
+                self.alerts.insert(alert.key(), Retry { group, ..retry });
+            }
         }
         diagnosis
     }

@@ -1,4 +1,4 @@
-//! Matches many troubles against many silences without stalling the node.
+//! Matches many incidents against many silences without stalling the node.
 //!
 //! Silences are indexed by a piece of text that a label must contain. Results are cached, and a
 //! cached result is checked only against silences that started later. Work beyond a fixed budget
@@ -19,7 +19,7 @@ pub(super) const BUDGET: usize = 50_000;
 /// Up to this many rules are cheaper to evaluate than to look up.
 const FEW: u64 = 16;
 
-/// Whether a trouble is silenced.
+/// Whether an incident is silenced.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Coverage {
     Clear,
@@ -29,7 +29,7 @@ pub(super) enum Coverage {
     Unknown,
 }
 
-/// A kind of trouble, at a past time or else now.
+/// A kind of incident, at a past time or else now.
 type Query = (Kind, Option<Wall>);
 /// A silence, and whether it is still active.
 type Rule = (Arc<Silence>, bool);

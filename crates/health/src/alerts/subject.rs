@@ -1,6 +1,6 @@
-//! Subjects of alerts (targets and nodes) and their current troubles.
+//! Subjects of alerts (targets and nodes) and their current incidents.
 //!
-//! A trouble is identified by its kind and start time, so it has the same key whichever node sends
+//! An incident is identified by its kind and start time, so it has the same key whichever node sends
 //! it. Does not know what was delivered.
 
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use base::{Duration, Wall};
 use super::faults::node_of_fault;
 use super::warning::{FLAPS_FOR, Warning, flaps};
 use crate::definition::ProbeKinds;
+use crate::gaps::{self, Cause};
 use crate::outcome::Reason;
 use crate::row::OpenRow;
 use crate::status::{State, Status, Transition};
@@ -25,6 +26,8 @@ pub struct Subject {
     pub is_zone: bool,
     /// Whether it is checked from several zones; then `detail` has the state from each.
     pub is_overall: bool,
+    /// Whether no node can check it; then `reason` and `detail` give the cause.
+    pub is_unchecked: bool,
     /// Its group.
     pub group: Option<Arc<str>>,
     /// Its labels.
@@ -44,7 +47,7 @@ pub struct Subject {
     /// How slow it is, and how slow it may be, while it is too slow.
     pub slow: Option<(Duration, Duration)>,
     /// What is wrong with it, the worst first.
-    pub troubles: Box<[Trouble]>,
+    pub incidents: Box<[Incident]>,
     /// Targets that fail from the same cause are detected within this: an interval plus a probe.
     pub(crate) falls_in: Duration,
     /// How long it takes to be up again once it is reachable.
@@ -59,18 +62,18 @@ pub struct Subject {
 
 /// Something that is wrong.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Trouble {
+pub struct Incident {
     /// What kind.
     pub kind: Kind,
     /// Since when; of a certificate, until when it holds.
     pub began: Wall,
     /// Severity. A rise is sent as a new message.
     pub level: u8,
-    /// Delivery records of this kind that began earlier belong to another trouble.
+    /// Delivery records of this kind that began earlier belong to another incident.
     pub(crate) floor: Wall,
 }
 
-impl Trouble {
+impl Incident {
     /// A warning that lasts until its cause ends, even if its start is revised meanwhile.
     pub(super) const fn warning(kind: Kind, began: Wall) -> Self {
         Self {
@@ -82,7 +85,7 @@ impl Trouble {
     }
 }
 
-/// Kinds of trouble; their numbers are stored.
+/// Kinds of incident; their numbers are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
     /// It does not answer, or nobody can tell.
@@ -153,6 +156,8 @@ impl Kind {
     }
 }
 
+/// The level of an incident that is neither notified nor ended until there is evidence.
+pub(crate) const PENDING: u8 = 0;
 /// The level of an outage that nobody can confirm, and of one that is certain.
 pub(crate) const UNCERTAIN: u8 = 1;
 pub(crate) const CERTAIN: u8 = 2;
@@ -168,15 +173,15 @@ impl Subject {
     pub(crate) fn of(row: &OpenRow, warnings: &[Warning], now: Wall, probes: ProbeKinds) -> Self {
         let (definition, status) = (&row.definition, &row.status);
         let alerting = definition.alerting.as_deref();
-        let mut troubles: Vec<Trouble> = outage(status).into_iter().collect();
+        let mut incidents: Vec<Incident> = outage(status).into_iter().collect();
         let downs = flaps(&status.recent, now).unwrap_or_default();
         let flaps = downs.first().copied();
         let is_asked = status.state != State::Paused;
         if let Some(began) = flaps.filter(|_| is_asked) {
-            troubles.push(Trouble::warning(Kind::Flapping, began));
+            incidents.push(Incident::warning(Kind::Flapping, began));
         }
         if is_asked {
-            troubles.extend(warnings.iter().map(Warning::trouble));
+            incidents.extend(warnings.iter().map(Warning::incident));
         }
         let last = status.recent.last().map_or(status.since, |last| last.at);
         let rises = definition.interval * u32::from(definition.rule.rise);
@@ -185,6 +190,7 @@ impl Subject {
             is_node: false,
             is_zone: false,
             is_overall: definition.is_overall(),
+            is_unchecked: status.reason == Reason::NoLiveNode,
             group: definition.group.clone(),
             labels: definition.labels.clone(),
             depends_on: alerting.map_or_else(Box::default, |a| a.depends_on.clone()),
@@ -200,7 +206,7 @@ impl Subject {
                 Warning::Slow(_, took, most) => Some((took, most)),
                 Warning::Certificate(..) | Warning::Partial(_) => None,
             }),
-            troubles: troubles.into(),
+            incidents: incidents.into(),
             falls_in: definition.interval + definition.timeout + Duration::from_secs(1),
             rises_in: rises + definition.timeout + Duration::from_secs(1),
             downs: downs.into(),
@@ -209,9 +215,72 @@ impl Subject {
         }
     }
 
-    /// A node that is in trouble since then.
+    /// This target, which no node has been able to check since `began`. The incidents of `zones`
+    /// explain that to the sinks that receive them.
+    pub(crate) fn unchecked(
+        self,
+        (began, floor): (Wall, Wall),
+        cause: Cause,
+        zones: &[Arc<str>],
+    ) -> Self {
+        let outage = Incident {
+            kind: Kind::Outage,
+            began: began.max(floor),
+            level: UNCERTAIN,
+            floor,
+        };
+        let zones = zones.iter().map(|zone| node_id(&zone_as_node(zone)));
+        Self {
+            is_unchecked: true,
+            is_overall: false,
+            state: State::Unknown,
+            since: outage.began,
+            reason: cause.reason,
+            detail: cause.detail,
+            depends_on: self.depends_on.into_iter().chain(zones).collect(),
+            incidents: [outage].into_iter().chain(self.incidents).collect(),
+            ..self
+        }
+    }
+
+    /// This target while the zone in which its outage `began` has not seen it recover.
+    pub(crate) fn still_down(self, began: Wall, reason: Reason) -> Self {
+        let outage = Incident {
+            level: PENDING,
+            ..Incident::warning(Kind::Outage, began)
+        };
+        Self {
+            state: State::Down,
+            since: began,
+            reason: reason.words().into(),
+            incidents: [outage].into_iter().chain(self.incidents).collect(),
+            ..self
+        }
+    }
+
+    /// This subject while its outage is [`PENDING`].
+    pub(crate) fn pending(mut self) -> Self {
+        let outages = self
+            .incidents
+            .iter_mut()
+            .filter(|it| it.kind == Kind::Outage);
+        outages.for_each(|outage| outage.level = PENDING);
+        self
+    }
+
+    /// Whether a lost uplink keeps it from being checked.
+    pub(super) fn lacks_uplink(&self) -> bool {
+        self.is_unchecked && *self.reason == *gaps::NO_UPLINK
+    }
+
+    /// The targets that it depends on.
+    pub fn dependencies(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.depends_on.iter().filter(|id| !is_node(id))
+    }
+
+    /// A node that has an incident since then.
     pub(crate) fn lost_node(name: &Arc<str>, since: Wall, why: &str) -> Self {
-        let trouble = Trouble {
+        let incident = Incident {
             kind: Kind::Outage,
             began: since,
             level: CERTAIN,
@@ -223,6 +292,7 @@ impl Subject {
             is_node: true,
             is_zone: zone.is_some(),
             is_overall: false,
+            is_unchecked: false,
             group: None,
             labels: Box::default(),
             depends_on: Box::default(),
@@ -232,7 +302,7 @@ impl Subject {
             reason: why.into(),
             detail: None,
             slow: None,
-            troubles: [trouble].into(),
+            incidents: [incident].into(),
             falls_in: Duration::ZERO,
             rises_in: Duration::ZERO,
             downs: Box::default(),
@@ -245,7 +315,7 @@ impl Subject {
     pub(crate) fn returned_node(name: &Arc<str>, now: Wall) -> Self {
         Self {
             state: State::Up,
-            troubles: Box::default(),
+            incidents: Box::default(),
             ..Self::lost_node(name, now, "")
         }
     }
@@ -263,7 +333,7 @@ impl Subject {
     /// This subject after its definition was deleted.
     pub(crate) fn gone(self, now: Wall) -> Self {
         Self {
-            troubles: Box::default(),
+            incidents: Box::default(),
             since: now,
             look_at: None,
             is_gone: true,
@@ -284,10 +354,10 @@ impl Subject {
         }
     }
 
-    /// The trouble of this kind.
+    /// The incident of this kind.
     #[must_use]
-    pub fn trouble(&self, kind: Kind) -> Option<&Trouble> {
-        self.troubles.iter().find(|trouble| trouble.kind == kind)
+    pub fn incident(&self, kind: Kind) -> Option<&Incident> {
+        self.incidents.iter().find(|incident| incident.kind == kind)
     }
 }
 
@@ -323,7 +393,7 @@ pub(crate) fn after(at: Wall, span: Duration) -> Wall {
 const TOGETHER: i64 = 10 * 60_000;
 
 /// The current outage, if any. It spans all consecutive `down` and unconfirmed statuses.
-pub(super) fn outage(status: &Status) -> Option<Trouble> {
+pub(super) fn outage(status: &Status) -> Option<Incident> {
     let is_out = |t: &Transition| match t.to {
         State::Down => true,
         State::Unknown => t.reason != Reason::None,
@@ -335,14 +405,16 @@ pub(super) fn outage(status: &Status) -> Option<Trouble> {
         .rposition(|t| !is_out(t))
         .map_or(0, |at| at + 1);
     let first = recent.get(began)?;
-    let floor = match began.checked_sub(1) {
-        Some(well) => recent[well].at,
+    // A wait for a result does not end a gap, whose incident this outage then continues.
+    let well = recent[..began].iter().rfind(|t| t.to != State::Unknown);
+    let floor = match well {
+        Some(well) => well.at,
         // Two nodes may have written the first status concurrently, with different clocks.
         None if first.number == 1 => Wall(first.at.0.saturating_sub(TOGETHER)),
         // The outage is older than the stored transitions, so any earlier record belongs to it.
         None => Wall(i64::MIN),
     };
-    Some(Trouble {
+    Some(Incident {
         kind: Kind::Outage,
         // A clock that was set back could put the start before the floor.
         began: first.at.max(floor),

@@ -41,7 +41,7 @@ impl Office {
             entries: BTreeMap::new(),
             plan,
             subjects: BTreeMap::new(),
-            answer: Answer::Heard,
+            answer: Answer::Delivered,
             deaf: None,
             respond: |_, answer| Some(answer),
             attempted: Vec::new(),
@@ -101,13 +101,13 @@ impl Office {
                     let Some(answer) = (self.respond)(&message, answer) else {
                         continue;
                     };
-                    if answer == Answer::Heard {
+                    if answer == Answer::Delivered {
                         self.heard.push(*message);
                     }
                     self.core
                         .handle(self.now, wall, Input::Answered(id, answer));
                 }
-                Output::Board(_) => {}
+                Output::AlertStatus(_) => {}
             }
         }
     }
@@ -135,8 +135,8 @@ impl Office {
         let mut subject = Subject::example(name, state, "refused");
         subject.since = wall;
         subject.rises_in = Duration::from_secs(5);
-        subject.troubles = match state {
-            State::Down => [Trouble {
+        subject.incidents = match state {
+            State::Down => [Incident {
                 kind: Kind::Outage,
                 began: wall,
                 level: subject::CERTAIN,
@@ -168,7 +168,7 @@ impl Office {
         self.give(Input::Stored(key, vec![value]));
     }
 
-    /// What was heard, in short: the act, how often it was told before, and of whom.
+    /// What was delivered, in short: the act, how often it was sent before, and of whom.
     fn heard(&mut self) -> Vec<String> {
         let short = |message: &Message| {
             let names: Vec<&str> = message.items.iter().map(|i| &*i.subject.name).collect();
@@ -196,18 +196,18 @@ fn pain_1_a_restart_repeats_nothing_and_loses_no_end() {
     office.boot();
     office.pass(1);
     assert_eq!(office.heard(), ["Ends 1 web"]);
-    assert!(office.entries.is_empty(), "nothing is left to be told");
+    assert!(office.entries.is_empty(), "nothing is left to be record");
 }
 
 #[test]
-fn pain_5_what_a_sink_missed_is_told_once_it_is_back_and_as_it_is_then() {
+fn pain_5_what_a_sink_missed_has_record_once_it_is_back_and_as_it_is_then() {
     let mut office = Office::new();
     office.answer = Answer::Refused("refused".into());
     office.is("web", State::Down);
     office.is("db", State::Down);
     office.pass(10);
     office.is("db", State::Up);
-    office.answer = Answer::Heard;
+    office.answer = Answer::Delivered;
     office.pass(2);
     // Nobody heard that db was down: its end is no news.
     assert_eq!(office.heard(), ["Begins 0 web"]);
@@ -215,7 +215,7 @@ fn pain_5_what_a_sink_missed_is_told_once_it_is_back_and_as_it_is_then() {
     office.answer = Answer::Lost("no answer".into());
     office.is("db", State::Down);
     office.pass(1);
-    office.answer = Answer::Heard;
+    office.answer = Answer::Delivered;
     office.is("db", State::Up);
     office.pass(2);
     assert_eq!(office.heard(), ["Ends 0 db"]);
@@ -269,7 +269,7 @@ fn pain_9_what_follows_two_within_one_interval_is_in_their_message() {
         office.now += Duration::from_secs(after);
         let wall = office.wall();
         let mut subject = Subject::example(name, State::Down, "refused");
-        subject.troubles[0].began = wall;
+        subject.incidents[0].began = wall;
         beats(&mut subject);
         let subject = Arc::new(subject);
         let input = Input::Subject(name.into(), Some(subject));
@@ -319,7 +319,7 @@ fn pain_12_who_has_it_in_hand_hears_no_more_until_the_next_outage() {
     });
     office.is("web", State::Down);
     office.pass(1);
-    let outage = office.subjects["web"].troubles[0].began;
+    let outage = office.subjects["web"].incidents[0].began;
     office.silence("web", 10_000, Quieting::Acknowledgement(outage));
     office.pass(60);
     assert_eq!(office.heard(), ["Begins 0 web"]);
@@ -331,7 +331,7 @@ fn pain_12_who_has_it_in_hand_hears_no_more_until_the_next_outage() {
 }
 
 #[test]
-fn pain_13_what_is_still_down_after_a_silence_is_told_at_once_and_says_so() {
+fn pain_13_what_is_still_down_after_a_silence_has_record_at_once_and_says_so() {
     let mut office = Office::new();
     office.silence("web", 30, Quieting::Silence);
     office.is("web", State::Down);
@@ -344,7 +344,7 @@ fn pain_13_what_is_still_down_after_a_silence_is_told_at_once_and_says_so() {
 }
 
 #[test]
-fn pain_14_a_recovery_during_a_silence_is_told_to_whoever_heard_of_the_outage() {
+fn pain_14_a_recovery_during_a_silence_has_record_to_whoever_heard_of_the_outage() {
     let mut office = Office::new();
     office.is("web", State::Down);
     office.pass(1);
@@ -380,7 +380,7 @@ fn pain_15_a_maintenance_window_holds_back_what_a_silence_would() {
 }
 
 #[test]
-fn pain_16_after_a_window_nothing_is_told_again_that_was_told_before() {
+fn pain_16_after_a_window_nothing_has_record_again_that_was_told_before() {
     let mut office = Office::new();
     office.is("web", State::Down);
     office.is("db", State::Down);
@@ -391,7 +391,7 @@ fn pain_16_after_a_window_nothing_is_told_again_that_was_told_before() {
 }
 
 #[test]
-fn pain_17_a_certificate_is_told_of_once_at_each_step() {
+fn pain_17_a_certificate_has_record_of_once_at_each_step() {
     let mut office = Office::new();
     let ends = Wall(office.wall().0 + 20 * 24 * 60 * MINUTE);
     for days_left in (0..20).rev() {
@@ -399,7 +399,7 @@ fn pain_17_a_certificate_is_told_of_once_at_each_step() {
         let valid_for = Duration::from_hours(21 * 24);
         let warning = Warning::of_certificate(ends, now, valid_for).unwrap();
         office.becomes("web", State::Up, |web| {
-            web.troubles = [warning.trouble()].into()
+            web.incidents = [warning.incident()].into()
         });
         office.pass(5);
     }
@@ -413,14 +413,14 @@ fn pain_17_a_certificate_is_told_of_once_at_each_step() {
 fn pain_18_who_flaps_is_one_message_and_one_when_it_is_calm() {
     let mut office = Office::new();
     let flaps = |subject: &mut Subject| {
-        let mut troubles = std::mem::take(&mut subject.troubles).into_vec();
-        troubles.push(Trouble {
+        let mut incidents = std::mem::take(&mut subject.incidents).into_vec();
+        incidents.push(Incident {
             kind: Kind::Flapping,
             began: Wall(1_000),
             level: 1,
             floor: Wall(i64::MIN),
         });
-        subject.troubles = troubles.into();
+        subject.incidents = incidents.into();
         subject.downs = [subject.since; 3].into();
         subject.look_at = Some(after(subject.since, FLAPS_FOR));
     };
@@ -451,34 +451,34 @@ fn pain_20_several_sinks_are_an_escalation() {
 }
 
 #[test]
-fn what_others_answered_late_is_told_anew() {
+fn an_alert_that_arrives_after_its_recovery_is_ended_again() {
     let mut office = Office::new();
     office.answer = Answer::Lost("no answer".into());
     office.is("web", State::Down);
     office.pass(1);
-    // Somebody else has told the end meanwhile, and this node's first message arrives after that.
-    let key = Key::Told("oncall".into(), "web".into());
+    // Somebody else has sent the recovery meanwhile, and this node's first message arrives after that.
+    let key = Key::Delivery("oncall".into(), "web".into());
     office.entries.remove(&key);
     office.subjects.remove("web");
-    office.answer = Answer::Heard;
+    office.answer = Answer::Delivered;
     office.is("web", State::Up);
     office.pass(2);
     assert_eq!(office.heard(), ["Ends 0 web"]);
 }
 
 #[test]
-fn pain_18_who_flaps_and_stays_down_is_told_of_as_down() {
+fn pain_18_who_flaps_and_stays_down_has_record_of_as_down() {
     let mut office = Office::new();
-    let flapping = Trouble {
+    let flapping = Incident {
         kind: Kind::Flapping,
         began: office.wall(),
         level: 1,
         floor: Wall(i64::MIN),
     };
     office.becomes("web", State::Down, |subject| {
-        let mut troubles = subject.troubles.to_vec();
-        troubles.push(flapping);
-        subject.troubles = troubles.into();
+        let mut incidents = subject.incidents.to_vec();
+        incidents.push(flapping);
+        subject.incidents = incidents.into();
         subject.downs = [subject.since; 3].into();
     });
     office.pass(1);
@@ -509,7 +509,7 @@ fn pain_17_a_certificate_is_no_reminder_and_no_emergency() {
         let mut office = Office::with(sink);
         let ends = Wall(office.wall().0 + days * day);
         office.becomes("web", State::Up, |subject| {
-            subject.troubles = [Trouble {
+            subject.incidents = [Incident {
                 kind: Kind::Certificate,
                 began: ends,
                 level,
@@ -530,16 +530,16 @@ fn pain_17_a_certificate_is_no_reminder_and_no_emergency() {
 }
 
 #[test]
-fn an_outage_of_a_clock_that_was_hours_ahead_is_told_to_who_hears_late() {
+fn an_outage_dated_hours_ahead_reaches_a_sink_with_a_delay() {
     let mut late = Sink::new("boss");
     late.after = Duration::from_mins(5);
     let mut office = Office::with(late);
     let ahead = Wall(office.wall().0 + 120 * MINUTE);
     office.becomes("web", State::Down, |web| {
         web.since = ahead;
-        let mut troubles = std::mem::take(&mut web.troubles).into_vec();
-        troubles[0].began = ahead;
-        web.troubles = troubles.into();
+        let mut incidents = std::mem::take(&mut web.incidents).into_vec();
+        incidents[0].began = ahead;
+        web.incidents = incidents.into();
     });
     office.pass(1);
     assert_eq!(office.heard.len(), 1);
@@ -556,7 +556,7 @@ fn an_outage_that_is_dated_anew_is_the_same() {
     let now = office.wall();
     for at in [now.0, now.0 + 900, now.0 - 400] {
         office.becomes("web", State::Down, |subject| {
-            subject.troubles = subject::outage(&outage(at)).into_iter().collect();
+            subject.incidents = subject::outage(&outage(at)).into_iter().collect();
         });
         office.pass(1);
     }
@@ -566,28 +566,28 @@ fn an_outage_that_is_dated_anew_is_the_same() {
     assert_eq!(office.heard(), ["Ends 1 web"]);
 }
 
-/// One side of a cut told that it is down, the other that nobody can confirm it.
+/// One side of a partition notified that it is down, the other that nobody can confirm it.
 #[test]
 fn what_both_sides_of_a_cut_have_told_is_not_told_again() {
     let mut office = Office::new();
     let now = office.wall();
-    let told = |began, level| Told {
+    let record = |began, level| DeliveryRecord {
         kind: Kind::Outage,
         began: Wall(now.0 + began),
         level,
-        is_heard: true,
+        is_delivered: true,
         at: now,
         times: 1,
         group: 7,
         reached: Vec::new(),
         is_ending: false,
     };
-    let key = Key::Told("oncall".into(), "web".into());
-    let sides = [told(0, subject::UNCERTAIN), told(300, subject::CERTAIN)];
-    office.give(Input::Stored(key, vec![Told::encode_all(&sides)]));
-    // Of this one only the side has told that was in doubt.
-    let key = Key::Told("oncall".into(), "db".into());
-    let side = Told::encode_all(&[told(0, subject::UNCERTAIN)]);
+    let key = Key::Delivery("oncall".into(), "web".into());
+    let sides = [record(0, subject::UNCERTAIN), record(300, subject::CERTAIN)];
+    office.give(Input::Stored(key, vec![DeliveryRecord::encode_all(&sides)]));
+    // Of this one only the side without a quorum has notified.
+    let key = Key::Delivery("oncall".into(), "db".into());
+    let side = DeliveryRecord::encode_all(&[record(0, subject::UNCERTAIN)]);
     office.give(Input::Stored(key, vec![side]));
     office.is("web", State::Down);
     office.is("db", State::Down);

@@ -3,12 +3,13 @@
 //! Only the owner knows certificate and latency, and writes those warnings to the store when they
 //! change. Every node derives flapping from the status.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Wall};
 
-use super::subject::{Kind, Trouble};
+use super::subject::{Incident, Kind};
 use crate::status::{State, Transition};
 
 /// A warning that a target's owner has found.
@@ -31,6 +32,15 @@ pub(super) const FLAPS: usize = 3;
 pub(crate) const FLAPS_FOR: Duration = Duration::from_mins(10);
 
 impl Warning {
+    /// Decodes concurrent values. One side of a partition must not end the other's warning.
+    pub(crate) fn merge(values: &[Vec<u8>]) -> Option<Arc<[Self]>> {
+        let mut all = BTreeMap::new();
+        for value in values.iter().filter_map(|it| Self::decode_all(it).ok()) {
+            all.extend(value.iter().map(|it| (it.incident().kind, it.clone())));
+        }
+        (!all.is_empty()).then(|| all.into_values().collect())
+    }
+
     /// The warning for a certificate that expires at `ends`, if that is less than `valid_for` away.
     #[must_use]
     pub fn of_certificate(ends: Wall, now: Wall, valid_for: Duration) -> Option<Self> {
@@ -41,15 +51,15 @@ impl Warning {
         is_soon.then_some(Self::Certificate(ends, passed))
     }
 
-    pub(crate) fn trouble(&self) -> Trouble {
+    pub(crate) fn incident(&self) -> Incident {
         match *self {
-            Self::Certificate(ends, passed) => Trouble {
+            Self::Certificate(ends, passed) => Incident {
                 kind: Kind::Certificate,
                 began: ends,
                 level: passed + 1,
                 floor: ends,
             },
-            Self::Slow(since, ..) | Self::Partial(since) => Trouble {
+            Self::Slow(since, ..) | Self::Partial(since) => Incident {
                 kind: match self {
                     Self::Partial(_) => Kind::Partial,
                     _ => Kind::Slow,
@@ -139,7 +149,7 @@ mod tests {
         let valid_for = Duration::from_hours(21 * 24);
         let level = |days: i64| {
             let warning = Warning::of_certificate(Wall(days * DAY), Wall(0), valid_for);
-            warning.map_or(0, |warning| warning.trouble().level)
+            warning.map_or(0, |warning| warning.incident().level)
         };
         let levels = [22, 21, 20, 15, 14, 8, 7, 4, 3, 2, 1, 0, -5].map(level);
         assert_eq!(levels, [0, 0, 1, 1, 2, 2, 3, 3, 4, 4, 5, 5, 5]);

@@ -123,14 +123,6 @@ impl Cluster {
         self.drain();
     }
 
-    /// Advertises this node as draining while it is isolated.
-    pub(crate) fn isolation(&mut self, now: Time, is_isolated: bool) {
-        self.now = now;
-        self.is_isolated = is_isolated;
-        self.describe();
-        self.drain();
-    }
-
     /// Whether any member is not draining.
     pub(crate) fn is_anybody_usable(&self) -> bool {
         let usable = |m: &ownership::Member| m.standing == ownership::Standing::Usable;
@@ -171,7 +163,7 @@ impl Cluster {
     /// Advertises whether this node accepts targets, if that has changed.
     pub(super) fn describe(&mut self) {
         let mut meta = self.membership.me().meta.clone();
-        meta.standing = if self.is_ready && !self.is_draining && !self.is_isolated {
+        meta.standing = if self.is_ready && !self.is_draining {
             Standing::Usable
         } else {
             Standing::Draining
@@ -224,6 +216,8 @@ impl Cluster {
             Output::Changed(member) => self.member_changed(&member),
             Output::Forgotten(id) => {
                 let of = self.peers.name(id);
+                let dropped = of.clone().filter(|_| !self.membership.is_forgotten(id));
+                self.effects.extend(dropped.map(Effect::Dropped));
                 if let Some((name, bearer)) = self.peers.gone(id) {
                     self.seat(name, bearer);
                 }
@@ -350,6 +344,19 @@ impl Cluster {
         member.state != State::Left && !is_over
     }
 
+    /// The name and zone of each member that is dead, or has not been seen since this node started.
+    pub(crate) fn missing(&self) -> impl Iterator<Item = (&Arc<str>, Option<&Arc<str>>)> {
+        let members = self.membership.members();
+        let dead = members.filter(|m| m.state == State::Dead && self.counts(m));
+        let dead = dead.map(|m| (&m.name, Some(&m.meta.zone)));
+        let unseen = self
+            .peers
+            .remembered()
+            .map(|it| (&it.name, it.zone.as_ref()));
+        dead.chain(unseen)
+            .filter(|(name, _)| self.living(name).is_none())
+    }
+
     /// Tells the quorum and the store who counts.
     pub(super) fn count_members(&mut self) {
         let known: Vec<NodeId> = self
@@ -381,7 +388,7 @@ impl Cluster {
 
     /// Calls silent members while a quorum is needed and not met.
     pub(super) fn call_the_silent(&mut self) {
-        let Some(since) = self.vote_rounds.quorum_needed_since().max(self.wanted) else {
+        let Some(since) = self.vote_rounds.quorum_needed_since() else {
             return;
         };
         if self.now < self.call_at {

@@ -45,6 +45,8 @@ pub(crate) enum Effect {
     Ready,
     /// This member, of this name, is out for good.
     Forgotten(NodeId, Arc<str>),
+    /// This member was forgotten only because it has been dead for long.
+    Dropped(Arc<str>),
     /// Another live node has this name; this one must end.
     Refused(Arc<str>, SocketAddr),
     /// The leave is complete.
@@ -172,13 +174,11 @@ pub enum Notice {
         /// How many are only known as addresses to join, and never answered.
         unmet: usize,
     },
-    /// This node cannot reach targets that its peers can, and gives its targets away.
-    Isolation {
-        /// The minimum duration.
-        span: Duration,
+    /// This node's uplink was lost or restored.
+    Uplink {
+        /// No witness beyond it responds.
+        is_lost: bool,
     },
-    /// The isolation has ended.
-    Sees,
     /// Concurrent status writes were collapsed into one.
     Collapsed {
         /// The target.

@@ -129,6 +129,16 @@ impl Rounds {
             .collect()
     }
 
+    /// Advances the watermarks that have only exceptions, so that their owner does not look late.
+    pub(crate) fn advance_idle(&mut self, now: Time) {
+        for (interval, class) in &mut self.classes {
+            let is_idle = class.behind.len() == class.total && class.total <= EXCEPTIONS_MAX;
+            if is_idle && now.since(class.began) > *interval {
+                (class.watermark, class.began) = (Some(class.began), now);
+            }
+        }
+    }
+
     /// The targets of an interval that are exceptions.
     pub(crate) fn behind(&self, interval: Duration) -> BTreeSet<Slot> {
         let class = self.classes.get(&interval);

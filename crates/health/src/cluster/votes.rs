@@ -32,7 +32,7 @@ pub(crate) enum Ruling {
     Outvoted,
     /// Neither, and the deadline has passed.
     Unconfirmed,
-    /// The other member of a pair is gone, and this node's uplink is known to work.
+    /// The other member of a pair is gone.
     Alone,
 }
 
@@ -75,10 +75,6 @@ pub(crate) struct VoteRound {
     pub(crate) until: Time,
     pub(crate) reason: Reason,
     pub(crate) detail: Option<Arc<str>>,
-    /// When the check began whose failure opened it.
-    pub(crate) checked: Time,
-    /// That failure was an answer (a refusal, a status), or no uplink lies between.
-    pub(crate) is_answered: bool,
     /// Who was asked, what they found, and when that was heard.
     pub(crate) voters: BTreeMap<NodeId, Option<(Finding, Time)>>,
     /// The number of voters there should be, even if fewer are alive.
@@ -262,11 +258,9 @@ impl VoteRounds {
         ruled
     }
 
-    /// The rounds whose failure the uplink cannot explain: the target responded, or another remote
-    /// target did (at `heard`) after the failing check started.
-    pub(crate) fn undeniable(&self, heard: Time) -> impl Iterator<Item = &VoteRound> {
-        let open = self.open.values();
-        open.filter(move |vote_round| vote_round.is_answered || heard > vote_round.checked)
+    /// All open rounds.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &VoteRound> {
+        self.open.values()
     }
 
     /// Rounds that have used a third of their time and whose requests should be repeated.
@@ -390,6 +384,11 @@ impl Quorum {
         self.unmet
     }
 
+    /// The other members that count.
+    pub(crate) fn known(&self) -> impl Iterator<Item = NodeId> {
+        self.known.iter().copied()
+    }
+
     /// How many others count.
     pub(crate) fn others(&self) -> usize {
         self.known.len() + self.unmet
@@ -445,8 +444,6 @@ mod tests {
             until: Time(1_000),
             reason: Reason::Refused,
             detail: None,
-            checked: Time(1),
-            is_answered: false,
             voters: voters.iter().map(|&id| (NodeId(id), None)).collect(),
             seats,
             members: 0,

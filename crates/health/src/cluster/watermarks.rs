@@ -18,8 +18,6 @@ const WATERMARKS_MAX: usize = 16_384;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Held {
     pub(crate) at: Dated,
-    /// The last one whose time precedes this node's start.
-    pub(crate) before_start: Option<Dated>,
     /// It covers targets whose assignment has not changed after this epoch.
     pub(crate) epoch: u32,
     pub(crate) except: Vec<u64>,
@@ -205,13 +203,8 @@ impl Watermarks {
             self.unsettled.remove(place);
             self.fresh.insert(*place);
             any = true;
-            let before_start = match waiting.at.time() {
-                Some(_) => self.held.get(place).and_then(|held| held.before_start),
-                None => Some(waiting.at),
-            };
             let held = Held {
                 at: waiting.at,
-                before_start,
                 epoch,
                 except: waiting.except.clone(),
             };
@@ -236,6 +229,10 @@ impl Watermarks {
     /// All accepted watermarks.
     pub(crate) fn held(&self) -> impl Iterator<Item = (&Place, &Held)> {
         self.held.iter()
+    }
+
+    pub(crate) fn get(&self, owner: NodeId, interval: Duration) -> Option<&Held> {
+        self.held.get(&(owner, interval))
     }
 
     /// Whether an owner writes under this origin now, as its watermarks say.

@@ -1,16 +1,20 @@
 //! The members of each zone, and the quorum of a target that is restricted to zones.
 
 use std::borrow::Cow;
-use std::cmp::Ordering;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::{NodeId, Time};
 use membership::{Member, State};
 
-use super::{Cluster, Quorum};
+use super::{Cluster, Quorum, Section};
 use crate::defect::Defect;
 use crate::definition::{Locations, Zones};
+use crate::uplink::Witness;
+
+/// How many members one test of the uplink contacts.
+const CALLED_MAX: usize = 3;
 
 /// Every known zone with the members that count for its quorum: alive, suspect and dead ones. A
 /// zone whose members have all left stays, without members, until they are forgotten.
@@ -65,45 +69,33 @@ impl Cluster {
         members.filter(|member| member.is_eligible(zones)).count()
     }
 
-    /// The members of each zone that has any.
-    pub(crate) fn populated_zones(&self) -> impl Iterator<Item = &Vec<NodeId>> + Clone {
-        self.zones.values().filter(|members| !members.is_empty())
+    /// The members, dead ones included, that a kind of witness stands for.
+    pub(crate) fn witnesses(&self, kind: &Witness) -> impl Iterator<Item = NodeId> {
+        let (mine, is_any) = (&self.membership.me().meta.zone, *kind != Witness::OtherZone);
+        let others = self
+            .zones
+            .iter()
+            .filter(move |(zone, _)| !is_any && *zone != mine);
+        let others = others.flat_map(|(_, members)| members).copied();
+        others.chain(self.quorum.known().filter(move |_| is_any))
     }
 
-    /// Whether other zones have members, and no packet has arrived from any of them since then.
-    pub(crate) fn are_other_zones_silent(&self, since: Time) -> bool {
-        let mine = &self.membership.me().meta.zone;
-        let others = self.zones.iter().filter(|(zone, _)| *zone != mine);
-        let mut others = others.flat_map(|(_, members)| members).peekable();
-        others.peek().is_some() && others.all(|id| self.peers.heard_from(*id) < Some(since))
+    /// Whether a packet has arrived from such a member since then.
+    pub(crate) fn has_heard(&self, kind: &Witness, since: Time) -> bool {
+        if *kind == Witness::Quorum {
+            return self.quorum.is_met(since, 0);
+        }
+        let mut members = self.witnesses(kind);
+        members.any(|id| self.peers.heard_from(id) >= Some(since))
     }
 
-    /// Whether there are two zones and this node's has more members. It can then confirm outages
-    /// alone, and must keep doing so when the other zone is lost.
-    pub(crate) fn is_larger_of_two_zones(&self) -> bool {
-        let mine = self.zones.get(&self.membership.me().meta.zone);
-        self.populated_zones().count() == 2 && mine.map_or(0, Vec::len) * 2 > self.total
-    }
-
-    /// Whether fewer than half of the members are alive, as on the small side of a partition.
-    pub(crate) fn sees_few_nodes(&self) -> bool {
-        self.membership.living() * 2 < self.total + self.quorum.unmet()
-    }
-
-    /// Whether this node is probably the one that is cut off. Zones count before nodes, because
-    /// the largest site can be disconnected too.
-    pub(crate) fn is_minority(&self) -> bool {
-        let lives = |id: &NodeId| {
-            let member = self.membership.member(*id);
-            member.is_some_and(|it| matches!(it.state, State::Alive | State::Suspect))
-        };
-        let zones = self.populated_zones();
-        let live = zones.clone().filter(|it| it.iter().any(lives)).count();
-        match (live * 2).cmp(&zones.count()) {
-            Ordering::Less => true,
-            // A node that has not met its peers does not know their zones.
-            Ordering::Greater if live > 1 => false,
-            _ => self.sees_few_nodes(),
+    /// Requests a response from enough such members, starting with those heard last.
+    pub(crate) fn call(&mut self, kind: &Witness) {
+        let mut members: Vec<NodeId> = self.witnesses(kind).collect();
+        members.sort_by_key(|id| Reverse(self.peers.heard_from(*id)));
+        let more = usize::from(*kind == Witness::Quorum) * self.quorum.others() / 2;
+        for id in members.into_iter().take(CALLED_MAX + more) {
+            self.say(id, &Section::Call);
         }
     }
 }

@@ -161,6 +161,18 @@ impl Job {
         self.due
     }
 
+    /// When the last heartbeat arrived, if the monotonic clock reaches back that far.
+    pub(crate) fn arrived(&self, now: Now) -> Option<Time> {
+        let age = crate::clock::micros(self.age(now));
+        now.time.0.checked_sub(age).map(Time)
+    }
+
+    /// Whether the next heartbeat may have been sent. The first one may be sent at any time.
+    pub(crate) fn is_due(&mut self, push: &Push, now: Now) -> bool {
+        let is_first = self.record.last.is_none() && push.schedule.is_none();
+        is_first || self.due(push, now).is_some_and(|due| self.age(now) >= due)
+    }
+
     /// How long ago the grace period ended; zero if it has not.
     pub(crate) fn overdue(&mut self, push: &Push, now: Now) -> Duration {
         let due = self.due(push, now).unwrap_or(Duration::MAX);
@@ -174,8 +186,11 @@ impl Job {
     /// that keeps restarting still reports the job.
     pub(crate) fn extend(&mut self, push: &Push, now: Now, is_restart: bool) -> bool {
         let (age, extension) = (self.age(now), self.record.extension);
-        let is_due = self.due(push, now).is_some_and(|due| age + JITTER >= due);
-        let may_renew = !is_restart || self.is_awaited_run_due(push, now);
+        let is_due =
+            self.is_due(push, now) || self.due(push, now).is_some_and(|due| age + JITTER >= due);
+        // The rhythm of a job that has never reported is unknown, so any downtime may hide a run.
+        let is_new = self.record.last.is_none() && self.overdue(push, now) < push.every;
+        let may_renew = !is_restart || is_new || self.is_awaited_run_due(push, now);
         let renews = may_renew && self.overdue(push, now) < EXTENSION_MAX;
         if !is_due || self.record.is_missed || !(extension.is_zero() || renews) {
             return false;
@@ -216,13 +231,9 @@ impl Job {
         let stays_down = self.record.is_missed && status.state != State::Up
             || self.record.last.is_none() && status.is_outage();
         if !stays_down && self.overdue(push, now).is_zero() {
-            return match &self.record.last {
-                Some(last) => (Finding::Passed, last.words.to_string()),
-                None => (
-                    Finding::Inconclusive(Doubt::Waiting),
-                    FIRST_HEARTBEAT.to_owned(),
-                ),
-            };
+            let last = self.record.last.as_ref();
+            let words = last.map_or(FIRST_HEARTBEAT, |last| &last.words);
+            return (Finding::Passed, words.to_owned());
         }
         if !stays_down && let Some(why) = self.reason_to_wait(push, status, now) {
             let why = self.record.last.as_ref().map_or(FIRST_HEARTBEAT, |_| why);

@@ -46,6 +46,12 @@ pub(super) struct Gaps {
     /// When this node was last stopped or asleep. It is kept until `settled_at`.
     absence: Option<(Wall, Wall)>,
     settled_at: Time,
+    /// When a peer last returned, or this node. Others cannot have covered a gap of this node.
+    returned_at: Wall,
+    /// The period in which this node, with a new file, began to record without any peer.
+    began_alone: Option<u32>,
+    /// The file is new, and this node has had neither a peer nor a result.
+    is_new: bool,
 }
 
 impl Gaps {
@@ -56,7 +62,14 @@ impl Gaps {
             elsewhere: BTreeMap::new(),
             absence: Some((stopped, now)),
             settled_at: Time::ZERO + SETTLE,
+            returned_at: now,
+            began_alone: None,
+            is_new: stopped == Wall::default(),
         }
+    }
+
+    pub(super) const fn peer_returned(&mut self, at: Wall) {
+        (self.returned_at, self.is_new) = (at, false);
     }
 
     /// Waits again for peers, because they have changed.
@@ -73,8 +86,8 @@ impl Gaps {
 
     /// Removes a target's gap if peers have recorded that time, and returns whether it did. Only
     /// the periods from `first` on are compared: a peer that was recording then has marked its own
-    /// earlier gaps.
-    fn close_if_covered(&mut self, name: u64, first: u32) -> bool {
+    /// earlier gaps. If another node owns the target, what it has recorded until `now` does not cover the gap.
+    fn close_if_covered(&mut self, name: u64, first: u32, now: Option<Wall>) -> bool {
         let (Some(gap), Some(periods)) = (self.pending.get(&name), self.elsewhere.get(&name))
         else {
             return false;
@@ -82,8 +95,9 @@ impl Gaps {
         let periods = periods.iter().flatten().filter(|it| it.period >= first);
         let recorded: u64 = periods.map(|it| it.total.saturating_sub(it.shared)).sum();
         let from = gap.checked.max(Ring::Minutes.start(first));
-        let needed = (gap.until.0 - from.0 - gap.good_for.as_millis() as i64 - TAKEOVER).max(1_000);
-        let is_covered = recorded >= needed.unsigned_abs();
+        let until = now.unwrap_or(gap.until);
+        let needed = (until.0 - from.0 - gap.good_for.as_millis() as i64 - TAKEOVER).max(1_000);
+        let is_covered = recorded >= needed.unsigned_abs() && self.returned_at >= gap.checked;
         if is_covered {
             self.pending.remove(&name);
             self.elsewhere.remove(&name);
@@ -104,7 +118,10 @@ impl Gaps {
     }
 
     /// Notes a valid result. Only what peers record from now on can cover a later gap.
-    pub(super) fn checked(&mut self, name: u64) {
+    pub(super) fn checked(&mut self, name: u64, period: u32) {
+        if std::mem::take(&mut self.is_new) {
+            self.began_alone = Some(period);
+        }
         if !self.elsewhere.is_empty() && !self.pending.contains_key(&name) {
             self.elsewhere.remove(&name);
         }
@@ -123,7 +140,7 @@ impl History {
         } else if silence > ASLEEP {
             let earlier = gaps.absence.map_or(0, |(from, until)| until.0 - from.0);
             let from = Wall(wall.0 - silence.as_millis() as i64 - earlier.max(0));
-            gaps.absence = Some((from, wall));
+            (gaps.absence, gaps.returned_at) = (Some((from, wall)), wall);
             gaps.elsewhere.clear();
             gaps.unsettle(self.now);
         } else if self.now >= gaps.settled_at {
@@ -151,9 +168,9 @@ impl History {
 
     fn close_gap_if_covered(&mut self, name: u64) {
         let wall = self.wall;
-        if self
-            .gaps
-            .close_if_covered(name, self.period.saturating_sub(1))
+        let is_owner = self.running_of(name).is_some_and(|it| it.is_owner());
+        let (first, now) = (self.period.saturating_sub(1), (!is_owner).then_some(wall));
+        if self.gaps.close_if_covered(name, first, now)
             && let Some(running) = self.running_of(name)
         {
             running.renew(wall);
@@ -171,6 +188,11 @@ impl History {
     /// Counts the time that a peer has recorded. Call it before the record is stored.
     pub(super) fn note_recorded_elsewhere(&mut self, place: Place, record: &Record) {
         let (name, period) = (record.name, record.period);
+        // The target was new to this node, so nobody has marked the time since its previous owner.
+        let began = self.gaps.began_alone;
+        if let Some(began) = began.filter(|it| record.ring == Ring::Minutes && period < *it) {
+            self.mark_gap(name, began);
+        }
         let is_recent = (self.period.saturating_sub(1)..=self.period).contains(&period);
         if record.ring != Ring::Minutes || !is_recent || self.is_settled() {
             return;
@@ -190,6 +212,15 @@ impl History {
             total: record.cell.seen_ms().max(known.map_or(0, |it| it.total)),
         });
         self.close_gap_if_covered(name);
+    }
+
+    /// Whether this node's last absence may have left a gap that is not stored yet.
+    pub(super) fn has_unstored_absence(&self) -> bool {
+        let is_long = |(from, until): (Wall, Wall)| until.0 - from.0 > TAKEOVER;
+        self.gaps.absence.is_some_and(is_long)
+            && (!self.gaps.pending.is_empty()
+                || !self.replication.layout.is_joined
+                || self.by_name.is_empty())
     }
 
     /// Whether a target has a gap that peers may still turn out to have covered.
@@ -223,15 +254,19 @@ impl History {
         let due = due.filter(|(name, _)| is_alone || layout.is_mine(*name));
         for (name, gap) in due.collect::<Vec<_>>() {
             let period = Ring::Minutes.period_at(gap.until).min(self.period);
-            let mark = Cell {
-                is_partial: true,
-                ..Cell::default()
-            };
-            if let Some(place) = self.shelf.place(name)
-                && self.shelf.put(place, Ring::Minutes, period, mark)
-            {
-                self.replicate(place, name, period);
-            }
+            self.mark_gap(name, period);
+        }
+    }
+
+    pub(super) fn mark_gap(&mut self, name: u64, period: u32) {
+        let mark = Cell {
+            is_partial: true,
+            ..Cell::default()
+        };
+        if let Some(place) = self.shelf.place(name)
+            && self.shelf.put(place, Ring::Minutes, period, mark)
+        {
+            self.replicate(place, name, period);
         }
     }
 }

@@ -30,6 +30,8 @@ pub enum Note {
         /// See [`Seen::is_excused`].
         is_excused: bool,
     },
+    /// The previous owners of the target have had no valid result for some time.
+    Unchecked(Slot),
     /// The target with this name's hash changed its state.
     Turned(u64, Wall, State),
     /// This node no longer owns the target.
@@ -55,7 +57,7 @@ impl History {
                     .filter(|_| seen.counts)
                     .map(|it| it.terms.name)
                 {
-                    self.gaps.checked(name);
+                    self.gaps.checked(name, self.period);
                 }
             }
             Note::Resumed {
@@ -70,6 +72,11 @@ impl History {
                     running.resume(checked, is_excused);
                 }
                 self.find_gap(slot, at);
+            }
+            Note::Unchecked(slot) => {
+                if let Some(name) = self.at(slot).map(|it| it.terms.name) {
+                    self.mark_gap(name, self.period);
+                }
             }
             Note::Trusted(slot, at, state, span) => {
                 let at = self.date(at);

@@ -158,6 +158,7 @@ impl History {
         if this.layout.peers.len() > old.peers.len() {
             // A peer that returns needs the period in progress to judge its gaps.
             self.checkpoint_at = self.now;
+            self.gaps.peer_returned(self.wall);
         }
         this.links
             .retain(|peer, _| this.layout.peers.binary_search(peer).is_ok());

@@ -127,7 +127,9 @@ impl Running {
         self.account(seen.at);
         (self.is_owner, self.is_excluded, self.inherited) = (true, !seen.counts, None);
         self.enter(seen.state);
-        if seen.counts || seen.is_excused || self.checked.is_none() {
+        // Results that lead to no state add nothing to the uptime either.
+        if seen.counts && seen.state != State::Unknown || seen.is_excused || self.checked.is_none()
+        {
             self.expect(seen.at, seen.is_excused);
         }
         if !seen.counts {
@@ -210,6 +212,10 @@ impl Running {
             (self.is_owner, self.is_excluded, self.state) = (true, false, state);
             self.inherited = Some(Wall(at.0.saturating_add(millis(span))));
         }
+    }
+
+    pub(super) const fn is_owner(&self) -> bool {
+        self.is_owner
     }
 
     pub(super) const fn is_waiting(&self) -> bool {

@@ -18,11 +18,14 @@ pub enum Key {
     Store(Vec<u8>),
     /// An event that readers were told, by its place in a ring.
     Event(u64),
-    /// What a node alone kept of alerts in releases before this one.
+    /// What a node alone kept of alerts in releases before this one, or [`Self::RESTORED`].
     Alert(Vec<u8>),
 }
 
 impl Key {
+    /// Marks a store that was restored from a backup. Any release deletes the mark at its start.
+    pub const RESTORED: Self = Self::Alert(Vec::new());
+
     /// The key in the store file: a letter for the kind, then the name. These never change.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {

@@ -1,19 +1,15 @@
 //! Starts checks and counts their outcomes.
 //!
 //! A beat from the schedule starts a check, or queues it if the node is at its limit. The outcome
-//! is matched to the check by a ticket. `confirm.rs` turns counters into statuses.
+//! is matched to the check by a ticket. `verdicts.rs` turns results into statuses.
 
 use base::{Duration, Slot, Time, Wall};
 
 use super::Node;
-use super::active_checks::{ActiveCheck, Role};
-use super::yielding::Unable;
-use crate::input::{Check, Output, Probed};
-use crate::outcome::{Doubt, Finding, Reason};
+use crate::active_checks::{ActiveCheck, Role};
+use crate::input::{Check, Probed};
 use crate::schedule::{Next, Schedule, TOO_LATE};
 use crate::status::State;
-use crate::uplink::Balance;
-use crate::verdict;
 
 /// How long a change of counters may wait for the disk when nothing else is written.
 const FLUSH_AFTER: Duration = Duration::from_secs(1);
@@ -87,14 +83,18 @@ impl Node {
     }
 
     pub(super) fn start(&mut self, slot: Slot, due: Time) {
-        if self.overalls.contains(slot) {
-            return self.check_overall(slot);
+        if self.verdicts.overalls().contains(slot) {
+            return self.with(|it| {
+                it.verdicts
+                    .check_overall(&mut it.cx, slot, it.incidents.warnings())
+            });
         }
         let active = &mut self.active[slot.index()];
         active.ticket.0 = active.ticket.0.wrapping_add(1);
         active.in_flight = true;
         active.owed = false;
         active.was_checked = true;
+        active.has_result = active.has_recent_result(self.now);
         active.last_start = self.now;
         self.pace.started(self.now);
         self.tally.started += 1;
@@ -105,7 +105,7 @@ impl Node {
     pub(super) fn probed(&mut self, probed: Probed) {
         let slot = probed.slot;
         self.pace.ended();
-        if self.is_opinion(&probed) {
+        if self.verdicts(|it, cx| it.take_confirmation(cx, &probed)) {
             return;
         }
         self.count(probed);
@@ -132,84 +132,27 @@ impl Node {
     }
 
     fn count(&mut self, probed: Probed) {
-        let asks = self.is_heard(probed.slot);
-        let is_sole_witness =
-            probed.finding != Finding::Passed && self.is_sole_witness(probed.slot);
-        let active = &mut self.active[probed.slot.index()];
+        let slot = probed.slot;
+        let active = &mut self.active[slot.index()];
         if !active.is_live || active.ticket != probed.ticket || !active.in_flight {
             // The target was removed or redefined while the probe ran.
             self.tally.dropped += 1;
             return;
         }
         active.in_flight = false;
-        self.update_warnings(&probed);
-        let judged = verdict::judge(&probed);
-        if self.withhold_if_offline(&probed, judged) {
-            let withheld = Finding::Inconclusive(Doubt::NothingAnswers);
-            return self
-                .outputs
-                .push_back(Output::Judged(probed.slot, withheld));
+        self.with(|it| {
+            it.incidents.update_warnings(&mut it.cx, &probed);
+            it.cx.active[slot.index()].was_heard = true;
+            it.verdicts.count(&mut it.cx, probed);
+        });
+    }
+
+    /// Checks a target ahead of its schedule, as soon as the rate limit allows.
+    pub(super) fn check_soon(&mut self, slot: Slot) {
+        let active = &mut self.active[slot.index()];
+        if active.role != Role::None && !std::mem::replace(&mut active.waits, true) {
+            self.pace.wait(slot, None);
         }
-        let active = &mut self.active[probed.slot.index()];
-        let was_silent = active.is_silent;
-        match judged {
-            Finding::Inconclusive(_) => {}
-            Finding::Passed => active.is_silent = false,
-            Finding::Failed(reason) => active.is_silent = reason.is_silent(),
-        }
-        let is_up = active.counters.state == State::Up;
-        let answered = is_up && active.counters.failures == 0 && !was_silent;
-        let is_first = !std::mem::replace(&mut active.was_heard, true);
-        let balance = Balance {
-            now: self.now,
-            started: active.last_start,
-            interval: active.interval,
-            is_up,
-            answered,
-            resumed: is_first && is_up && active.counters.failures > 0,
-            up: self.counts.up,
-            asks,
-            is_sole_witness,
-        };
-        let finding = self.uplink.weigh(&probed, judged, balance);
-        self.outputs.push_back(Output::Judged(probed.slot, finding));
-        let (passed, reason) = match finding {
-            Finding::Passed => (true, Reason::None),
-            Finding::Failed(reason) => (false, reason),
-            Finding::Inconclusive(Doubt::Unable | Doubt::NameServer) => {
-                // The cause is local, so another node may be able to probe the target.
-                return self.say_unable(probed.slot, Unable::CannotProbe);
-            }
-            Finding::Inconclusive(Doubt::Waiting) => {
-                // A wait counts for the watermark, but is no evidence that a job is up.
-                if self.row(probed.slot).state() != State::Up {
-                    self.rest(probed.slot);
-                }
-                return;
-            }
-            Finding::Inconclusive(doubt) => {
-                active.held += u8::from(doubt == Doubt::NothingAnswers && active.held < u8::MAX);
-                return;
-            }
-        };
-        self.end_yield_if_able(probed.slot);
-        let active = &mut self.active[probed.slot.index()];
-        let before = active.counters;
-        let held = std::mem::take(&mut active.held);
-        if !passed && held > 0 && self.uplink.gives_back(&probed, reason) {
-            // The outage is real, so the failures withheld for a suspect uplink count after all.
-            active.counters.fail_before(active.rule, held.into());
-        }
-        let next = active.counters.step(active.rule, passed);
-        if !passed && next.is_none() && self.fails_otherwise(probed.slot, reason) {
-            return self.tell_otherwise(probed.slot, reason, probed.detail);
-        }
-        if passed && !self.otherwise.is_empty() {
-            self.otherwise.remove(&probed.slot);
-        }
-        let is_answered = probed.local || !reason.is_silent();
-        let why = (reason, probed.detail);
-        self.conclude(probed.slot, (before, next), why, is_answered);
     }
 
     /// Counters changed: they are written within a second.

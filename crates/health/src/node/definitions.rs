@@ -303,8 +303,8 @@ impl Node {
 
     /// Cancels the expiry of an orphaned status whose definition has now arrived.
     fn unmark_orphan(&mut self, name: &str) {
-        if self.verdicts.undefined.contains_key(name) && self.known(name).is_some() {
-            self.verdicts.undefined.remove(name);
+        if self.orphans.undefined.contains_key(name) && self.known(name).is_some() {
+            self.orphans.undefined.remove(name);
         }
     }
 
@@ -364,7 +364,7 @@ impl Node {
             Some((false, _)) => self.answer(request, Answer::FromFile),
             Some((true, in_file)) => {
                 // If the file defines the name too, the target lives on and keeps its status.
-                let has_status = !in_file && self.held_status(name).0.is_some();
+                let has_status = !in_file && self.cluster.held_status(name).0.is_some();
                 let key = definition_key(Source::Api, name);
                 let version = self.cluster.write(now, key, None);
                 if has_status {

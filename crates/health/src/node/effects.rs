@@ -1,7 +1,7 @@
 //! The step after every input: advances the cluster and executes its effects.
 //!
 //! Start reading at `Node::turn`, and at `Node::carry`, where each effect is one line. Ownership is
-//! in `ownership.rs`, verdicts in `confirm.rs`, definitions in `definitions.rs`.
+//! in `ownership.rs`, components in `components.rs`, definitions in `definitions.rs`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -9,9 +9,11 @@ use std::net::SocketAddr;
 use base::{Duration, Time, Version, Way};
 
 use super::Node;
+use crate::alerts;
 use crate::cluster::{Effect, Kind, Notice, kind_of};
 use crate::input::{Answer, Batch, Diff, Key, Output, Request, Write};
 use crate::record;
+use crate::verdicts::Verdicts;
 
 /// How often housekeeping runs.
 const HOUSEKEEPING_EVERY: Duration = Duration::from_secs(1);
@@ -37,8 +39,8 @@ pub(super) struct Flushes {
 
 impl Node {
     pub(super) fn received(&mut self, from: SocketAddr, way: Way, bytes: &[u8]) {
-        self.heartbeats.last_packet = self.now;
         self.cluster.received(self.now, from, way, bytes);
+        self.verdicts(Verdicts::packet_received);
     }
 
     pub(super) fn join(&mut self, addresses: Vec<SocketAddr>) {
@@ -68,10 +70,14 @@ impl Node {
         }
         self.carry_all();
         self.after_a_pause(away);
-        self.mind_a_pause(away);
+        self.incidents(|it, cx| it.note_stall(cx, away));
         self.allow_for_restart();
-        self.rule();
-        self.make_confirmation_probes();
+        self.verdicts(Verdicts::turn_uplink);
+        self.verdicts(Verdicts::decide_votes);
+        if !self.is_stopping {
+            let rate = self.pace.per_second();
+            self.verdicts(|it, cx| it.make_confirmation_probes(cx, rate));
+        }
         self.ask_again();
         self.end_handovers();
         if !self.cluster.is_sole {
@@ -89,6 +95,8 @@ impl Node {
         }
         self.apply_pauses();
         self.turn_zones();
+        // The steps above may have requested tests of the uplink.
+        self.verdicts(Verdicts::turn_uplink);
         self.turn_alerts();
         // The steps above write to the store, which produces further effects.
         self.carry_all();
@@ -132,15 +140,15 @@ impl Node {
             }
             Effect::Stored(key) => self.stored(&key),
             Effect::Confirmed(version) => self.confirmed(version),
-            Effect::Ask(from, ask) => self.asked(from, ask),
+            Effect::Ask(from, ask) => self.verdicts(|it, cx| it.vote_requested(cx, from, ask)),
             Effect::Streak(streak) => self.hear_streak(streak),
             Effect::Inquire(from, inquire) => self.inquired(from, &inquire),
             Effect::Tell(from, tell) => self.told(from, &tell),
             Effect::History(from, bytes) => self.posted(from, bytes),
-            Effect::Seated(name) => self.seated(&name),
+            Effect::Seated(name) => self.verdicts(|it, cx| it.member_returned(cx, &name)),
             Effect::Suspect(name, is_suspect) => self.suspect(&name, is_suspect),
             Effect::Members => {
-                self.alerting.members_are_old();
+                self.incidents.members_are_old();
                 self.zoning.members_changed();
                 self.readers.are_seats_old = true;
                 self.readers.is_old = true;
@@ -157,9 +165,10 @@ impl Node {
             Effect::Ready => {
                 self.zoning.members_changed();
                 self.ready();
-                self.complete_alerts();
+                self.alert(alerts::Input::Complete);
             }
             Effect::Forgotten(id, name) => self.forgotten(id, &name),
+            Effect::Dropped(name) => self.incidents(|it, cx| it.keep_absence(cx, &name)),
             Effect::Refused(name, at) => self.outputs.push_back(Output::Refused { name, at }),
             Effect::Left => self.outputs.push_back(Output::Left),
             Effect::Notice(notice) => self.say(notice),
@@ -195,11 +204,13 @@ impl Node {
             Some(Kind::Chunk(sum, index)) => self.chunk_stored(sum, index),
             Some(Kind::Update(id, update)) => self.update_stored(&id, update, key),
             Some(Kind::Reading(node)) => self.reading_stored(node, key),
-            Some(Kind::Unable(node, target)) => self.unable_stored(&node, &target, key),
+            Some(Kind::Unable(node, target)) => {
+                self.verdicts(|it, cx| it.yield_stored(cx, &node, &target, key))
+            }
             Some(Kind::Pause(selector)) => self.pause_stored(selector),
             Some(Kind::Origins(node)) => self.origins_stored(node, key),
             Some(Kind::Gone(node)) => self.gone_stored(node, key),
-            Some(Kind::Alerts(key)) => self.alerts_stored(key),
+            Some(Kind::Alerts(key)) => self.incidents(|it, cx| it.entry_stored(cx, key)),
             None => {}
         }
     }
@@ -216,7 +227,7 @@ impl Node {
     }
 
     fn confirmed(&mut self, version: Version) {
-        self.alerts_safe(version);
+        self.incidents(|it, cx| it.write_confirmed(cx, version));
         let loaded = self.flushes.loaded.remove(&version);
         self.staging.open.loaded.extend(loaded);
         if let Some((_, request, answer)) = self.flushes.acks.remove(&version) {
@@ -251,8 +262,9 @@ impl Node {
         if !self.cluster.is_sole {
             self.cluster_housekeeping();
         }
-        self.overalls.retry();
-        self.mind_the_nodes();
+        self.verdicts(Verdicts::retry);
+        self.update_absences();
+        self.with(|it| it.incidents.review(&mut it.cx, it.verdicts));
         self.leave_the_hanging_behind();
         self.retire_earlier_origins();
         self.forget_old_streaks();
@@ -261,22 +273,24 @@ impl Node {
         self.sweep_leftovers();
         self.stamp_jobs();
         self.expire_pauses();
-        self.update_own_warnings();
+        self.with(|it| {
+            it.incidents
+                .update_own_warnings(&mut it.cx, it.verdicts.uplink(), it.pauses)
+        });
         self.answer_the_late();
         self.go_when_nothing_is_left();
     }
 
     /// Housekeeping that only a node with present or past peers needs.
     fn cluster_housekeeping(&mut self) {
-        self.decide_alone();
+        self.verdicts(Verdicts::decide_alone);
         // Must precede the watermarks, which make receivers wait for this write.
         self.publish_origins();
-        self.publish_alert_state();
+        self.with(|it| it.incidents.publish_sinks(&mut it.cx, it.verdicts.uplink()));
         self.publish_watermarks();
         self.flush_notices();
-        self.expire_yields();
+        self.verdicts(Verdicts::expire_yields);
         self.speak_for_older();
-        self.probe_while_isolated();
         self.finish_retirements();
         self.delete_former_identities();
         self.describe_the_cluster();

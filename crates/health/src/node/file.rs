@@ -162,7 +162,7 @@ impl Node {
         }
         self.files_changed();
         if !is_boot {
-            self.try_all_again();
+            self.verdicts(|it, cx| it.try_all_again(cx));
         }
     }
 

@@ -9,14 +9,15 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Version, hash64};
 
-use super::active_checks::Role;
 use super::{Defect, Node};
+use crate::active_checks::Role;
 use crate::alerts::Key;
 use crate::definition::{Definition, Push};
 use crate::heartbeat::{FIRST_HEARTBEAT, Heartbeat, Job, Now, Record};
 use crate::input::{Answer, Check, Output, Request};
 use crate::outcome::{Doubt, Finding, Outcome, Phase, Reason};
 use crate::status::{State, Status};
+use crate::uplink::{self, Proof};
 
 /// The least time between two stored successes of one job.
 const WRITTEN_EVERY: Duration = Duration::from_millis(500);
@@ -29,9 +30,10 @@ const LONG_STALL: Duration = Duration::from_secs(10);
 const CATCH_UP: Duration = Duration::from_secs(4);
 /// How long a peer that was unreachable may still deliver old heartbeats.
 const REJOIN: Duration = Duration::from_secs(10);
-/// How long a node that hears no peer assumes a partition, in which they receive the heartbeats.
-/// The limit is short because the node may be the only survivor.
-const ISOLATION_MAX: Duration = Duration::from_secs(20);
+/// How long a missing member may be beyond a partition, and receive the heartbeats of any job.
+const PARTITION_MAX: Duration = Duration::from_mins(10);
+/// The longest time between two tests of the uplink while a heartbeat is due.
+const TEST_EVERY_MAX: Duration = Duration::from_mins(1);
 /// How long a failed run keeps its target down: at least until all senders have seen it, and at
 /// most until the longest batching delay of notifications has passed.
 const HOLD_MIN: Duration = Duration::from_secs(2);
@@ -45,7 +47,7 @@ pub(super) struct Heartbeats {
     slots: BTreeSet<Slot>,
     /// Jobs whose stamps have not been compared with this node's clock yet.
     unstamped: BTreeSet<Arc<str>>,
-    /// Jobs that were read from disk, until the node is ready.
+    /// Jobs that were read at the start, until the node is ready.
     restored: Vec<Arc<str>>,
     /// Since when each living member has been reachable, by the hash of its name.
     reachable: BTreeMap<u64, Time>,
@@ -53,8 +55,10 @@ pub(super) struct Heartbeats {
     catching_up_until: Time,
     /// Until this time, a heartbeat may still be waiting in a socket or on a peer.
     draining_until: Time,
-    /// When anything last arrived from a peer.
-    pub(super) last_packet: Time,
+    /// When a heartbeat that was due last caused a test of the uplink.
+    tested_at: Time,
+    /// The members that are out of reach and since when, by the hash of their name.
+    missing: BTreeMap<u64, (Arc<str>, Time)>,
 }
 
 impl Heartbeats {
@@ -104,7 +108,11 @@ impl Node {
     }
 
     fn check_job(&mut self, slot: Slot, push: &Push) -> Outcome {
-        let (name, status, now) = (self.row(slot).title(), self.newest(slot), self.clocks());
+        let (name, status, now) = (
+            self.row(slot).title(),
+            self.verdicts.newest_of(self.row(slot), &self.cluster),
+            self.clocks(),
+        );
         let role = self.active[slot.index()].role;
         let writes = matches!(role, Role::Owner | Role::HandingOver);
         self.refresh_job(&name);
@@ -115,6 +123,11 @@ impl Node {
         if writes {
             self.settle_failure(slot, &name, status.is_outage());
         }
+        let proof = match writes && !status.is_outage() {
+            true => self.prove_reachable(slot, &name, push),
+            false => Proof::Given,
+        };
+        let obstacle = self.obstacle(&name).filter(|_| !status.is_outage());
         let waiting = Outcome::new(Finding::Inconclusive(Doubt::Waiting));
         let Some(job) = self.heartbeats.jobs.get_mut(&name) else {
             return waiting;
@@ -132,38 +145,91 @@ impl Node {
             if self.now < self.heartbeats.draining_until {
                 return waiting;
             }
+            if proof == Proof::Pending {
+                self.verdicts.retry_soon(self.now, slot);
+                return waiting;
+            }
+            if proof == Proof::Missing || obstacle.is_some() {
+                let finding = Finding::Inconclusive(Doubt::NothingAnswers);
+                (outcome.finding, outcome.detail) = (finding, obstacle);
+                return outcome;
+            }
             if writes {
                 job.record.is_missed = true;
                 self.store_job(&name);
             }
+        } else if finding == waiting.finding
+            && proof == Proof::Missing
+            && !job.overdue(push, now).is_zero()
+        {
+            // The deadline is extended, but nobody knows whether the job still runs.
+            return Outcome::new(Finding::Inconclusive(Doubt::NothingAnswers));
         } else if writes && job.is_awaited_run_due(push, now) {
             job.record.is_extension_used = true;
             self.store_job(&name);
         }
-        if writes && finding == waiting.finding {
-            self.show_wait(slot, status, outcome.detail.clone());
+        if writes {
+            self.show_wait(slot, status, &outcome);
         }
         outcome
     }
 
-    /// Makes a job `unknown` while it is awaited without a recent heartbeat. Older releases wrote
-    /// `up` for a job that had never reported.
-    fn show_wait(&mut self, slot: Slot, status: Status, detail: Option<Arc<str>>) {
-        let is_first = detail.as_deref() == Some(FIRST_HEARTBEAT);
+    /// Whether a heartbeat that is due could get through the uplink. If not, waits for the next run.
+    fn prove_reachable(&mut self, slot: Slot, name: &Arc<str>, push: &Push) -> Proof {
+        let now = self.clocks();
+        let Some(job) = self.heartbeats.jobs.get_mut(name) else {
+            return Proof::Given;
+        };
+        if !job.is_due(push, now) || Defect::TimeoutNeedsNoWitness.is_in(self.config.defect) {
+            return Proof::Given;
+        }
+        let previous = job.arrived(now).filter(|at| *at >= self.cluster.began());
+        let since = self.now - self.active[slot.index()].interval - Duration::from_secs(1);
+        let proof = self.verdicts.uplink().judge_heartbeat(since, previous);
+        // Many jobs spend long in their grace period, or before their first heartbeat.
+        let is_overdue = !job.overdue(push, now).is_zero();
+        let pause = (push.every / 20).min(TEST_EVERY_MAX);
+        let is_test_due = is_overdue || self.now.since(self.heartbeats.tested_at) >= pause;
+        if proof == Proof::Missing && job.extend(push, now, false) {
+            self.store_job(name);
+        }
+        if is_test_due {
+            self.heartbeats.tested_at = self.now;
+            self.verdicts
+                .update_uplink(self.now, uplink::Input::Suspicion);
+        }
+        proof
+    }
+
+    /// Why a job's heartbeat may have gone to a node that is out of reach.
+    fn obstacle(&self, name: &str) -> Option<Arc<str>> {
+        let missing = &self.heartbeats.missing;
+        let receiver = self.heartbeats.jobs.get(name)?.record.receiver;
+        let is_recent = |(_, since): &&(Arc<str>, Time)| self.now.since(*since) < PARTITION_MAX;
+        let (node, _) = (receiver.and_then(|it| missing.get(&it)))
+            .or_else(|| missing.values().find(is_recent))?;
+        Some(format!("the heartbeat is late, unless it was sent to node {node}").into())
+    }
+
+    /// Makes the status say whether a job has never reported, and makes the job `unknown` while its
+    /// deadline is extended.
+    fn show_wait(&mut self, slot: Slot, status: Status, outcome: &Outcome) {
+        let is_first = |detail: &Option<Arc<str>>| detail.as_deref() == Some(FIRST_HEARTBEAT);
+        let detail = outcome.detail.clone();
         // A heartbeat may still be in a socket or on a peer. The target becomes stale meanwhile.
         let heartbeats = &self.heartbeats;
-        if !is_first && self.now <= heartbeats.draining_until.max(heartbeats.catching_up_until) {
-            return;
-        }
-        if status.state == State::Up {
-            // With a reason, every release would take it for an outage.
-            self.declare(slot, State::Unknown, Reason::None, detail);
-        } else if is_first
-            && status.state == State::Unknown
-            && status.transition > 0
-            && status.detail != detail
-        {
-            self.write_entry(slot, Status { detail, ..status }, None);
+        let is_settled = self.now > heartbeats.draining_until.max(heartbeats.catching_up_until);
+        match outcome.finding {
+            _ if status.state != State::Up => {}
+            Finding::Inconclusive(Doubt::Waiting) if is_settled => {
+                // With a reason, every release would take it for an outage.
+                self.declare(slot, State::Unknown, Reason::None, detail);
+            }
+            Finding::Passed if is_first(&detail) != is_first(&status.detail) => {
+                let status = Status { detail, ..status };
+                self.verdicts(|it, cx| it.write_entry(cx, slot, status, None));
+            }
+            _ => {}
         }
     }
 
@@ -184,14 +250,14 @@ impl Node {
         };
         job.down_since = is_outage.then(|| job.down_since.unwrap_or(self.now));
         job.is_notified &= is_outage;
-        let hold = match (self.alerting.is_watching, job.is_notified) {
+        let hold = match (self.incidents.is_watching(), job.is_notified) {
             (false, _) => Duration::ZERO,
             (true, true) => HOLD_MIN,
             (true, false) => HOLD_MAX,
         };
         let is_shown = job.down_since.is_some_and(|at| self.now.since(at) >= hold);
         // Voters of an older release see only the success, and would never confirm the failure.
-        let is_outvoted = self.verdicts.outvoted.get(&slot).is_some_and(|n| *n > 1);
+        let is_outvoted = self.verdicts.times_outvoted(slot) > 1;
         if job.record.pending_failure().is_some() && (is_shown || is_outvoted) {
             job.record.settle_failure();
             self.store_job(name);
@@ -239,7 +305,9 @@ impl Node {
         };
         self.set_job(target, record, self.is_in_contact());
         self.heartbeats.unstamped.insert(Arc::clone(target));
-        if self.is_booting {
+        // What a starting node gets from peers may have been stamped by a wrong clock.
+        let is_starting = !self.is_alone() && self.now.since(self.cluster.began()) < REJOIN;
+        if self.is_booting || is_starting {
             self.heartbeats.restored.push(Arc::clone(target));
         }
     }
@@ -249,7 +317,7 @@ impl Node {
     fn refresh_job(&mut self, target: &Arc<str>) {
         let key = Key::Heartbeat(Arc::clone(target)).to_bytes();
         let known = self.heartbeats.jobs.get(target);
-        if known.is_none() && self.alerting.ahead.contains_key(&key) {
+        if known.is_none() && self.incidents.is_writing(&key) {
             // The store still holds a record that this node has deleted.
             return;
         }
@@ -325,7 +393,9 @@ impl Node {
         }
         if away > STALL {
             self.heartbeats.catching_up_until = self.now + CATCH_UP;
-            self.heartbeats.draining_until = self.now + STALL;
+            // It takes longer to notice that a peer, which may have the heartbeat, is gone.
+            let wait = if self.is_alone() { STALL } else { CATCH_UP };
+            self.heartbeats.draining_until = self.now + wait;
         }
         if away > LONG_STALL {
             self.heartbeats_refused();
@@ -336,6 +406,13 @@ impl Node {
     pub(super) fn allow_for_restart(&mut self) {
         if self.is_booting || !self.cluster.is_ready() {
             self.heartbeats.catching_up_until = self.now + CATCH_UP;
+            return;
+        }
+        // The API accepts a job's heartbeats only once the view shows the job.
+        let is_hidden =
+            |name: &Arc<str>| self.known(name).is_some() && self.view().get(name).is_none();
+        if self.heartbeats.restored.first().is_some_and(is_hidden) {
+            self.heartbeats.draining_until = self.now + STALL;
             return;
         }
         for name in std::mem::take(&mut self.heartbeats.restored) {
@@ -368,7 +445,7 @@ impl Node {
             true if job.record.last.is_some() => {
                 reports_here || job.overdue(&push, now) > row.pace().0 + CATCH_UP
             }
-            true => false,
+            true => is_alone || job.overdue(&push, now) > row.pace().0 + CATCH_UP,
             // Nothing suggests that a job which has never reported uses this node.
             false => reports_here && (is_alone || job.record.last.is_some()),
         };
@@ -380,20 +457,30 @@ impl Node {
 
     /// Tracks which peers can deliver heartbeats promptly.
     fn track_contact(&mut self) {
-        let silence = self.now.since(self.heartbeats.last_packet);
-        if self.cluster.others() > 1 && (STALL..ISOLATION_MAX).contains(&silence) {
-            self.heartbeats.draining_until = self.now + STALL;
+        let (now, living) = (self.now, self.cluster.membership.living());
+        let heartbeats = &mut self.heartbeats;
+        if living * 2 <= self.cluster.others() + 1 {
+            heartbeats.catching_up_until = now + CATCH_UP;
         }
-        if self.cluster.membership.living() * 2 <= self.cluster.others() + 1 {
-            self.heartbeats.catching_up_until = self.now + CATCH_UP;
+        let before = std::mem::take(&mut heartbeats.reachable);
+        if heartbeats.slots.is_empty() {
+            return;
         }
-        let before = std::mem::take(&mut self.heartbeats.reachable);
-        if !self.heartbeats.slots.is_empty() {
-            for member in self.cluster.living_members() {
-                let node = hash64(member.name.as_bytes());
-                let since = before.get(&node).copied().unwrap_or(self.now);
-                self.heartbeats.reachable.insert(node, since);
-            }
+        let key = |name: &str| hash64(name.as_bytes());
+        let missing = self.cluster.missing().map(|(name, _)| name);
+        let missing = missing.chain(&self.suspects);
+        let since = |name| heartbeats.missing.get(&key(name)).map_or(now, |it| it.1);
+        let missing = missing.map(|it| (key(it), (Arc::clone(it), since(it))));
+        heartbeats.missing = missing.collect();
+        for member in self.cluster.living_members() {
+            let since = before.get(&key(&member.name)).copied();
+            let reachable = &mut heartbeats.reachable;
+            reachable.insert(key(&member.name), since.unwrap_or(now));
+        }
+        // Peers that have just gone silent or have just returned may hold heartbeats.
+        let is_silent = living > 1 && now.since(self.cluster.last_packet) > STALL;
+        if is_silent || !before.is_empty() && heartbeats.reachable.len() > before.len() {
+            heartbeats.draining_until = now + CATCH_UP;
         }
     }
 

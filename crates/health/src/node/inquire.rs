@@ -11,8 +11,8 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Slot, Time};
 
 use super::Node;
-use super::active_checks::Role;
 use crate::account::{Account, Findings, Missing};
+use crate::active_checks::Role;
 use crate::cluster::{Cluster, Inquire, Section, Tell};
 use crate::input::{Asker, Inquiry, Output, Request};
 
@@ -130,6 +130,15 @@ impl Node {
         self.rows.get(slot)
     }
 
+    /// Whether some node has yielded a target, and no watermark has covered it for too long.
+    pub(crate) fn is_passed_around(&self, row: &crate::Row) -> bool {
+        let is_stale = || {
+            let carried = self.staging.owned(row.slot).carried.get();
+            carried.is_some_and(|at| self.view().is_stale(row, Some(at.age(self.now))))
+        };
+        self.verdicts.yields().nodes(row.name()).next().is_some() && is_stale()
+    }
+
     fn ask_owner(
         &mut self,
         request: Request,
@@ -217,8 +226,8 @@ impl Node {
 
     /// The nodes that have currently yielded this target.
     fn unable_for(&self, slot: Slot) -> Vec<Arc<str>> {
-        let nodes = self.yielding.unable.get(self.row(slot).name());
-        nodes.into_iter().flatten().cloned().collect()
+        let nodes = self.verdicts.yields().nodes(self.row(slot).name());
+        nodes.cloned().collect()
     }
 
     fn own_name(&self) -> Arc<str> {

@@ -3,7 +3,7 @@
 use base::{Duration, Slot};
 
 use super::Node;
-use super::active_checks::{ActiveCheck, Role};
+use crate::active_checks::{ActiveCheck, Role};
 use crate::input::{Answer, Output, Request};
 
 /// How long a node that leaves waits for anybody who could take its targets.
@@ -30,7 +30,7 @@ impl Node {
             return self.answer(request, Answer::NoCluster);
         }
         let ids = self.cluster.forget(self.now, name);
-        let answer = if ids.is_empty() {
+        let answer = if !self.incidents(|it, cx| it.end_absence(cx, name)) && ids.is_empty() {
             Answer::NotFound
         } else {
             Answer::Accepted

@@ -27,7 +27,7 @@ impl Node {
         if self.heartbeats.has_record(name) && !is_push() {
             keys.push(Key::Heartbeat(Arc::clone(name)));
         }
-        if self.alerting.warnings.contains_key(name) && slot().is_none() {
+        if self.incidents.warnings().contains_key(name) && slot().is_none() {
             keys.push(Key::Warnings(Arc::clone(name)));
         }
         keys

@@ -81,13 +81,12 @@ impl Node {
     fn why_moved(&self, owner: &Arc<str>, slot: Slot) -> &'static str {
         let mut members = self.cluster.ownership.members();
         let row = self.rows.get(slot);
-        let unable = row.and_then(|row| self.yielding.unable.get(row.name()));
+        let has_yielded =
+            row.is_some_and(|it| self.verdicts.yields().has_yielded(owner, it.name()));
         match members.find(|member| member.name == *owner) {
             None => "the owner left or failed",
             Some(member) if member.standing == Standing::Draining => "the owner is draining",
-            _ if unable.is_some_and(|nodes| nodes.contains(owner)) => {
-                "the owner cannot probe the target or was outvoted"
-            }
+            _ if has_yielded => "the owner cannot probe the target or was outvoted",
             Some(_) => "the new owner has a higher priority for the target",
         }
     }

@@ -4,7 +4,6 @@
 //! name yields the target on its behalf. The member removes those entries when it restarts
 //! (`restore.rs`).
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::Slot;
@@ -34,9 +33,9 @@ impl Node {
             return;
         }
         let room = self.rows.room();
-        let from = self.yielding.spoken_for % room.max(1);
-        self.yielding.spoken_for = from + LOOKED_AT.min(room);
-        for nth in from..self.yielding.spoken_for {
+        let from = self.spoken_for % room.max(1);
+        self.spoken_for = from + LOOKED_AT.min(room);
+        for nth in from..self.spoken_for {
             let slot = Slot(u32::try_from(nth % room).expect("slots are numbered in 32 bits"));
             let Some(row) = self.rows.get(slot) else {
                 continue;
@@ -46,9 +45,7 @@ impl Node {
             let Some(older) = older.filter(|older| !older.is_empty()) else {
                 continue;
             };
-            let said = self.yielding.unable.get(row.name());
-            let is_said =
-                |node: &Arc<str>| said.is_some_and(|nodes: &BTreeSet<_>| nodes.contains(node));
+            let is_said = |node: &Arc<str>| self.verdicts.yields().has_yielded(node, row.name());
             let unsaid: Vec<&Arc<str>> = older.iter().filter(|node| !is_said(node)).collect();
             for node in unsaid {
                 let key = unable_key(node, row.name());

@@ -171,10 +171,9 @@ impl Node {
             // The entries are keyed by name, and another member still has this one.
             return;
         }
-        self.delete_faults_of(name);
-        let unable = self.yielding.unable.iter();
-        let of_it = unable.filter(|(_, nodes)| nodes.contains(name));
-        let keys: Vec<Vec<u8>> = of_it.map(|(target, _)| unable_key(name, target)).collect();
+        self.incidents(|it, cx| it.delete_faults_of(cx, name));
+        let yielded = self.verdicts.yields().targets(name);
+        let keys: Vec<Vec<u8>> = yielded.map(|target| unable_key(name, target)).collect();
         for key in keys {
             self.cluster.write(now, key, None);
         }

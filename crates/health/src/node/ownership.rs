@@ -10,13 +10,14 @@ use std::sync::Arc;
 use base::{Duration, Slot, Time};
 use ownership::Change;
 
-use super::active_checks::{ActiveCheck, Role};
 use super::{Defect, Node};
+use crate::active_checks::{ActiveCheck, Role};
 use crate::clock::{NodeTime, micros};
 use crate::cluster::{OwnWatermark, Stamp};
 use crate::definition::Definition;
 use crate::fleet::{Dated, NOBODY, Owned};
 use crate::input::Output;
+use crate::row::Row;
 use crate::schedule::{Schedule, phase};
 use crate::status::State;
 use crate::verdict::Counters;
@@ -82,12 +83,28 @@ impl Node {
         }
         self.count_assignment(slot);
         if is_live {
+            if before.is_fallback
+                || change.is_fallback
+                || self.verdicts.yields().cause(slot).is_some()
+            {
+                self.incidents.touch(slot);
+            }
             self.mask(slot);
             self.note_move(change);
             if self.is_left_alone(change) || !self.is_concerned(slot) {
                 return;
             }
-            let lapse = self.lapse_of(change.before.first());
+            let mut lapse = self.lapse_of(change.before.first());
+            let (yields, target) = (self.verdicts.yields(), self.row(slot).name());
+            let has_yielded = |node: &Arc<str>| yields.has_yielded(node, target);
+            if change.before.first().is_some_and(has_yielded)
+                && !has_yielded(&self.cluster.name)
+                && (self.row(slot).pace().0 > AWAY || yields.nodes(target).count() > 2)
+            {
+                // The previous owner's last check had no result. The next one may be far off, or
+                // the target may have to pass through many nodes before its gap is known.
+                (lapse.from, lapse.until) = (NodeTime(0), self.clock.node(self.now));
+            }
             self.update_role(slot, Some(lapse));
         }
     }
@@ -96,14 +113,25 @@ impl Node {
     /// definition ends that watermark's coverage.
     pub(super) fn carry_freshness(&self, slot: Slot) -> Owned {
         let mut owned = self.staging.owned(slot);
-        if let (Some(fleet), Some(row)) = (self.view().cluster(), self.rows.get(slot))
-            && let Some(at) = fleet.covered(owned, row.name(), row.pace().0)
+        if let Some(row) = self.rows.get(slot)
+            && let Some(at) = self.covered(owned, row)
         {
-            // A watermark is the start of a round, and lags the target's last check by an interval.
-            let checked = at.plus(row.pace().0);
+            // A watermark lags the last check by an interval, and by more while a verdict is pending.
+            let checked = at.plus(row.definition().verdict_time());
             owned.carried.raise(checked.min(Dated::of(self.now)));
         }
         owned
+    }
+
+    /// The time for which an owner's watermark vouches. The view may not show it yet.
+    fn covered(&self, owned: Owned, row: &Row) -> Option<Dated> {
+        let (cluster, interval) = (&self.cluster, row.pace().0);
+        let shown = self.view().cluster();
+        let shown = shown.and_then(|fleet| fleet.covered(owned, row.name(), interval));
+        let owner = cluster.assignments.names().get(usize::from(owned.three[0]));
+        let held = owner.and_then(|it| cluster.watermarks.get(cluster.living(it)?, interval));
+        let held = held.filter(|it| owned.is_covered(row.name(), it.epoch, &it.except));
+        shown.max(held.map(|it| it.at))
     }
 
     /// Whether this node checks the target, must retry it, or is among its first two owners. In a
@@ -113,7 +141,7 @@ impl Node {
         let me = self.cluster.assignments.place(&me);
         let [first, second, _] = self.staging.owned(slot).three;
         let is_checked = self.active[slot.index()].role != Role::None;
-        first == me || second == me || is_checked || self.must_retry(slot)
+        first == me || second == me || is_checked || self.verdicts(|it, cx| it.must_retry(cx, slot))
     }
 
     /// A planted defect: targets of the dead are nobody's.
@@ -167,7 +195,7 @@ impl Node {
             && suspects
                 .iter()
                 .any(|name| self.cluster.assignments.place(name) == first)
-            || self.must_retry(slot);
+            || self.verdicts(|it, cx| it.must_retry(cx, slot));
         let role = self.active[slot.index()].role;
         let interval = self.active[slot.index()].interval;
         match role {
@@ -244,8 +272,8 @@ impl Node {
             self.own_again(slot);
             self.pause_or_resume(slot);
             // Only the owner collapses siblings, so some may be left from before the takeover.
-            self.collapse(slot);
-            self.overalls.touch(slot);
+            self.verdicts(|it, cx| it.collapse(cx, slot));
+            self.verdicts.touch_overall(slot);
             let begins_anew = Defect::TakeoverBeginsAnew.is_in(self.config.defect);
             if begins_anew && self.active[slot.index()].was_checked {
                 self.declare(slot, State::Unknown, crate::outcome::Reason::None, None);
@@ -387,13 +415,14 @@ impl Node {
         if was == Role::Owner {
             self.disown(slot);
         } else {
-            self.drop_vote_round(slot);
+            self.verdicts(|it, cx| it.drop_vote_round(cx, slot));
         }
         let definition = self.row(slot).scheduled();
         self.leave_beat(slot, &definition);
         self.active.deactivate(slot);
+        self.verdicts.stop_checking(slot);
         // A running confirmation probe still needs the definition and removes it when it ends.
-        if !self.is_probed_for_others(slot) {
+        if !self.verdicts.is_probed_for_others(slot) {
             self.outputs.push_back(Output::Undefine(slot));
         }
     }
@@ -401,9 +430,7 @@ impl Node {
     /// What only an owner keeps of a target is dropped.
     pub(super) fn disown(&mut self, slot: Slot) {
         self.leave_rounds(slot);
-        self.cluster.vote_rounds.drop(slot);
-        self.verdicts.outvoted.remove(&slot);
-        self.verdicts.awaited.remove(&slot);
+        self.verdicts(|it, cx| it.disown(cx, slot));
     }
 
     /// Stops checking targets whose handover period has ended.
@@ -427,7 +454,7 @@ impl Node {
         let key = ownership::KeyHash::of(name);
         let cluster = &mut self.cluster;
         cluster.own_target(now, ownership::Input::Defined(slot, key));
-        for node in self.yielding.unable.get(name).into_iter().flatten() {
+        for node in self.verdicts.yields().nodes(name) {
             let unable = ownership::Input::Unable(slot, Arc::clone(node), true);
             cluster.own_target(now, unable);
         }
@@ -436,6 +463,7 @@ impl Node {
     /// Lets overdue watermark rounds complete by listing their hanging targets as exceptions.
     pub(super) fn leave_the_hanging_behind(&mut self) {
         let now = self.now;
+        self.cluster.rounds.advance_idle(now);
         let overdue = self.cluster.rounds.overdue(now);
         // A pending verdict is excepted earlier, or one failure would make all other targets stale.
         let mut expiring = self.cluster.rounds.expiring(now);

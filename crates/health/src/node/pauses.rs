@@ -191,7 +191,7 @@ impl Node {
             };
             if let Some(entry) = self.known(&name) {
                 slots.push(entry.slot);
-                slots.extend(self.overalls.zone_checks(entry.slot));
+                slots.extend(self.verdicts.overalls().zone_checks(entry.slot));
             }
         }
         for slot in slots {

@@ -83,7 +83,6 @@ impl Readers {
             let place = cluster.assignments.place(&name);
             let watermark = AcceptedWatermark {
                 at: held.at,
-                before_start: held.before_start,
                 epoch: held.epoch,
                 except: held.except,
             };

@@ -125,7 +125,7 @@ impl Node {
     /// The oldest `since` of any status: how long this node has been checking on its own.
     fn oldest_status(&self, earlier: &BTreeMap<Arc<str>, (Status, Counters)>) -> Option<Wall> {
         let held = self.cluster.names_with_status();
-        let held = held.filter_map(|name| self.held_status(&name).0);
+        let held = held.filter_map(|name| self.cluster.held_status(&name).0);
         let held = held.map(|entry| entry.status.since);
         let earlier = earlier.values().map(|(status, _)| status);
         let earlier = earlier.filter(|status| status.transition > 0);
@@ -139,7 +139,7 @@ impl Node {
             let write = Write::Remove(Key::Status(Arc::clone(&name)));
             self.staging.open.writes.push(write);
         }
-        if status.transition == 0 || self.held_status(&name).0.is_some() {
+        if status.transition == 0 || self.cluster.held_status(&name).0.is_some() {
             return;
         }
         let entry = StatusEntry {
@@ -150,7 +150,7 @@ impl Node {
         };
         let key = status_key(&name);
         self.cluster.write(self.now, key, Some(entry.encode()));
-        self.verdicts.earlier.insert(name, status);
+        self.orphans.earlier.insert(name, status);
     }
 
     /// Takes in what the store holds, and the definitions that an earlier release kept beside it.
@@ -171,14 +171,14 @@ impl Node {
                 Some(Kind::Update(id, update)) => self.update_stored(&id, update, &key),
                 Some(Kind::Reading(node)) => self.reading_stored(node, &key),
                 Some(Kind::Unable(node, target)) => {
-                    self.unable_stored(&node, &target, &key);
+                    self.verdicts(|it, cx| it.yield_stored(cx, &node, &target, &key));
                     // The restart may have fixed the cause.
-                    self.try_again(&target);
+                    self.verdicts(|it, cx| it.take_back_target(cx, &target));
                 }
                 Some(Kind::Pause(selector)) => self.pause_stored(selector),
                 Some(Kind::Gone(node)) => self.gone_stored(node, &key),
                 Some(Kind::Origins(node)) => self.origins_stored(node, &key),
-                Some(Kind::Alerts(key)) => self.alerts_stored(key),
+                Some(Kind::Alerts(key)) => self.incidents(|it, cx| it.entry_stored(cx, key)),
                 Some(Kind::Status(_)) | None => {}
             }
         }
@@ -204,11 +204,11 @@ impl Node {
                 self.pause_or_resume(slot);
             }
             self.drop_counters_of_the_gone();
-            self.verdicts.earlier.clear();
+            self.orphans.earlier.clear();
             let names = self.cluster.names_with_status();
             let undefined = names.filter(|name| self.known(name).is_none());
             for name in undefined.collect::<Vec<_>>() {
-                if let Some(entry) = self.held_status(&name).0 {
+                if let Some(entry) = self.cluster.held_status(&name).0 {
                     self.mark_emitted(name, &entry.status);
                 }
             }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use base::{Duration, Slot, Time};
 
 use super::Node;
-use super::active_checks::Role;
+use crate::active_checks::Role;
 use crate::cluster::Streak;
 use crate::input::{Key, Write};
 use crate::record;
@@ -134,7 +134,10 @@ impl Node {
             // An outdated streak on disk could cause a false verdict after a crash.
             return self.drop_counters(&name);
         }
-        let value = record::encode_status(&self.newest(slot), &counters);
+        let value = record::encode_status(
+            &self.verdicts.newest_of(self.row(slot), &self.cluster),
+            &counters,
+        );
         self.streaks.kept.insert(Arc::clone(&name));
         let write = Write::Set(Key::Status(name), value);
         self.staging.open.writes.push(write);

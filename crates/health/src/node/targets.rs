@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use base::Slot;
 
-use super::active_checks::{ActiveCheck, Role};
 use super::{Beat, Node};
+use crate::active_checks::{ActiveCheck, Role};
 use crate::catalogue::{Entry, Winner};
 use crate::cluster::{definition_key, status_key};
 use crate::definition::Source;
@@ -95,15 +95,15 @@ impl Node {
 
     fn undefined_statuses(&self) -> BTreeSet<Arc<str>> {
         let held = self.cluster.names_with_status();
-        let names = held.chain(self.verdicts.earlier.keys().cloned());
+        let names = held.chain(self.orphans.earlier.keys().cloned());
         names.filter(|name| self.known(name).is_none()).collect()
     }
 
     /// Deletes statuses without a definition. A sole node need not wait for one to arrive.
     fn drop_statuses(&mut self, names: BTreeSet<Arc<str>>) {
         for name in names {
-            let held = self.held_status(&name).0.map(|entry| entry.status);
-            let status = held.or_else(|| self.verdicts.earlier.remove(&name));
+            let held = self.cluster.held_status(&name).0.map(|entry| entry.status);
+            let status = held.or_else(|| self.orphans.earlier.remove(&name));
             if let Some(status) = status.filter(Status::is_outage) {
                 self.close_outage_of(&name, &status);
             }
@@ -152,10 +152,13 @@ impl Node {
             return Effect::None;
         }
         self.heartbeats.define(slot, winner);
-        self.thresholds.define(slot, winner);
+        self.incidents.define(slot, winner);
         let was_owner = self.active[slot.index()].role == Role::Owner;
         let was_from = before.as_ref().and_then(|old| old.definition.from.clone());
         let from = winner.and_then(|new| new.from.clone());
+        if before.is_some() && winner.is_some() && was_from != from {
+            self.incidents.relocate(slot, name);
+        }
         self.unmask(slot);
         if from != was_from {
             let zones = self.count_zones(slot, was_from.as_ref(), from.as_ref());
@@ -233,7 +236,7 @@ impl Node {
         let kept = self.kept(&winner);
         let definition = winner.definition;
         let name = Arc::clone(&definition.name);
-        let earlier = self.verdicts.earlier.remove(&name);
+        let earlier = self.orphans.earlier.remove(&name);
         let status = earlier.unwrap_or_else(|| Status::new(self.clock.wall(self.now)));
         let origin = (winner.source, winner.shadowed);
         let fresh = Row::new(slot, kept, origin, &status, &None);
@@ -277,7 +280,7 @@ impl Node {
             self.disown(slot);
         } else if role == Role::HandingOver {
             // A vote round may still be open for the old definition.
-            self.drop_vote_round(slot);
+            self.verdicts(|it, cx| it.drop_vote_round(cx, slot));
         }
         let kept = self.kept(&after);
         let origin = (after.source, after.shadowed);
@@ -313,6 +316,7 @@ impl Node {
             active.ticket.0 = active.ticket.0.wrapping_add(1);
             active.in_flight = false;
             active.counters = Counters::new(State::Paused);
+            self.verdicts.stop_checking(slot);
         }
         if role != Role::None {
             self.join_beat(slot, &row.scheduled());
@@ -327,7 +331,7 @@ impl Node {
             self.own_again(slot);
         }
         if asked_otherwise {
-            self.try_again(&definition.name);
+            self.verdicts(|it, cx| it.take_back_target(cx, &definition.name));
         }
         self.pause_or_resume(slot);
     }
@@ -346,12 +350,12 @@ impl Node {
         }
         self.drop_counters(row.name());
         self.staging.change(slot, None);
-        self.alerting.lose(row.name());
+        self.incidents.remove(slot, row.name());
         if role != Role::None {
             self.leave_beat(slot, &row.scheduled());
         }
         self.active.deactivate(slot);
-        self.try_again(row.name());
+        self.verdicts(|it, cx| it.take_back_target(cx, row.name()));
         if matches!(role, Role::Owner | Role::HandingOver) {
             self.unwrite_status(row.name());
         }
@@ -361,12 +365,7 @@ impl Node {
         }
         let now = self.now;
         // A node that is handing over may have a vote round open too.
-        self.cluster.vote_rounds.drop(slot);
-        self.verdicts.outvoted.remove(&slot);
-        self.verdicts.ahead.remove(&slot);
-        self.verdicts.awaited.remove(&slot);
-        self.otherwise.remove(&slot);
-        self.confirmation_probes.forget(slot);
+        self.verdicts(|it, cx| it.remove(cx, slot));
         let gone = ownership::Input::Undefined(slot);
         self.cluster.own_target(now, gone);
     }
@@ -390,7 +389,7 @@ impl Node {
 
     /// Whether the agent holds a prepared probe for this slot.
     fn is_defined(&self, slot: Slot) -> bool {
-        self.active[slot.index()].role != Role::None || self.is_probed_for_others(slot)
+        self.active[slot.index()].role != Role::None || self.verdicts.is_probed_for_others(slot)
     }
 
     /// The encoded definition for a row. It shares the store's bytes if they are equal, and is a
@@ -425,8 +424,8 @@ impl Node {
         let slot = row.slot;
         self.rows.set(slot, Some(row.clone()));
         self.staging.change(slot, Some(row));
-        self.alerting.touch(slot);
-        self.touch_overall_of(slot);
+        self.incidents.touch(slot);
+        self.verdicts(|it, cx| it.touch_overall_of(cx, slot));
     }
 
     pub(super) fn pause_or_resume(&mut self, slot: Slot) {

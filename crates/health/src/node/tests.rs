@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 
 use base::Wall;
 
-use super::active_checks::ActiveCheck;
 use super::checks::is_beat_covered;
 use super::*;
+use crate::active_checks::ActiveCheck;
 use crate::definition::{Definition, Rule, Source};
 use crate::input::{Batch, Check, Diff, Event, Key, Probed, Record, Write};
-use crate::outcome::{Finding, Phase};
+use crate::outcome::{Finding, Phase, Reason};
 use crate::testing::definition;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -133,7 +133,7 @@ impl Harness {
             Output::Notice(notice) if matches!(*notice, crate::Notice::Unread(_)) => {}
             Output::Judged(..)
             | Output::View(_)
-            | Output::Board(_)
+            | Output::AlertStatus(_)
             | Output::Heartbeat(..)
             | Output::ZoneEvent(_)
             | Output::Overall(..)
@@ -142,6 +142,7 @@ impl Harness {
                 let seqs = events.iter().map(|event| event.transition.seq);
                 self.past = (version.origin, seqs.collect());
             }
+            Output::Connect(server) => panic!("no sink here has a server: {server}"),
             Output::Alert(message) => self.alerts.push(*message),
             Output::Send(..) | Output::Notice(_) | Output::Refused { .. } | Output::Left => {
                 panic!("a node alone has nobody to talk to: {output:?}")
@@ -207,6 +208,7 @@ fn probed(check: Check, finding: Finding) -> Input {
         late: Duration::ZERO,
         timeout: SECOND,
         local: false,
+        address: Some(crate::testing::host(check.slot, [198, 18])),
         latency: None,
         cert_expiry: None,
         detail: None,

@@ -78,7 +78,7 @@ impl Node {
 
     /// Emits the transitions of a status that arrived before its target's definition took effect.
     pub(super) fn emit_early_transitions(&mut self, name: &Arc<str>, row: &Row) {
-        let emitted = self.verdicts.emitted.remove(name);
+        let emitted = self.orphans.emitted.remove(name);
         // `replay_events` has covered the statuses that were on disk.
         if self.is_booting || row.transition() == 0 {
             return;
@@ -93,7 +93,7 @@ impl Node {
     /// before its status is deleted.
     pub(super) fn mark_emitted(&mut self, name: Arc<str>, status: &Status) {
         if let Some(last) = status.recent.iter().map(|it| it.at).max() {
-            self.verdicts.emitted.insert(name, last);
+            self.orphans.emitted.insert(name, last);
         }
     }
 
@@ -201,7 +201,7 @@ impl Node {
         let mut untold = Vec::new();
         for name in self.targets_with_status() {
             let last = last.get(&*name).copied().unwrap_or(0);
-            let held = self.held_status(&name).0;
+            let held = self.cluster.held_status(&name).0;
             let held = held.filter(|entry| entry.status.transition > last);
             let events = held.map_or_else(Vec::new, |entry| recent(&name, &entry.status));
             let is_news = |event: &Event| {
@@ -238,7 +238,7 @@ impl Node {
             }
         };
         for name in self.targets_with_status() {
-            if let Some(entry) = self.held_status(&name).0 {
+            if let Some(entry) = self.cluster.held_status(&name).0 {
                 take(&name, &entry.status);
             }
         }

@@ -4,14 +4,12 @@
 //! nothing. A disconnected site goes on writing the real status, which must win when it returns.
 //! See `docs/internals/zones.md`.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use base::{Slot, Time, Wall};
+use base::Slot;
 
 use super::{Defect, Node};
-use crate::cluster::Quorum;
 use crate::definition::{Definition, Locations, Source, Zones, zone_check_name};
 use crate::outcome::Reason;
 use crate::row::Row;
@@ -30,8 +28,6 @@ pub(super) struct Zoning {
     all: Option<Zones>,
     /// The zones with a live node; `None` until this node has caught up with the cluster.
     live: Option<BTreeSet<Arc<str>>>,
-    /// When a zone last became live.
-    pub(super) merged: Option<(Time, Wall)>,
     are_members_old: bool,
     /// The real rows of masked targets.
     masked: BTreeMap<Slot, Row>,
@@ -51,9 +47,13 @@ impl Zoning {
         self.live.as_ref().is_some_and(|live| live.contains(zone))
     }
 
-    /// The real row of a masked target.
-    pub(super) fn masked(&self, slot: Slot) -> Option<&Row> {
-        self.masked.get(&slot)
+    pub(super) fn live_zones(&self) -> BTreeSet<Arc<str>> {
+        self.live.clone().unwrap_or_default()
+    }
+
+    /// The real rows of masked targets.
+    pub(super) const fn masked_rows(&self) -> &BTreeMap<Slot, Row> {
+        &self.masked
     }
 }
 
@@ -63,31 +63,8 @@ impl Node {
         self.cluster.ownership.zones_of(slot)
     }
 
-    pub(super) fn quorum_of(&self, slot: Slot) -> Cow<'_, Quorum> {
-        self.cluster.quorum_in(self.zones_of(slot))
-    }
-
     pub(super) fn is_eligible(&self, slot: Slot) -> bool {
         self.cluster.is_eligible(self.zones_of(slot))
-    }
-
-    /// Whether this node may probe a target that it does not own.
-    pub(super) fn may_probe(&self, slot: Slot) -> bool {
-        let row = self.row(slot);
-        let is_eligible =
-            self.is_eligible(slot) || Defect::OtherZonesVote.is_in(self.config.defect);
-        is_eligible && !row.is_paused() && !row.is_overall()
-    }
-
-    /// Whether no other node may vote on a restricted target, and peers show that this node is
-    /// connected. Its failures then count even if no target responds, as when a site's switch fails.
-    pub(super) fn is_sole_witness(&self, slot: Slot) -> bool {
-        let started = self.active[slot.index()].last_start;
-        let since = self
-            .uplink
-            .cut_since()
-            .map_or(started, |cut| cut.min(started));
-        self.zones_of(slot).is_some() && self.heartbeats.last_packet > since && !self.must_ask(slot)
     }
 
     /// Records a change of `from`, and returns the target's new zones.
@@ -126,7 +103,7 @@ impl Node {
         if !self.cluster.is_eligible(zones.as_ref()) && self.is_live(slot) {
             self.stop_checking(slot);
         }
-        self.drop_vote_round(slot);
+        self.verdicts(|it, cx| it.drop_vote_round(cx, slot));
         let input = ownership::Input::Restricted(slot, zones);
         self.cluster.own_target(self.now, input);
     }
@@ -146,7 +123,7 @@ impl Node {
     /// Makes the per-zone checks of a slot match its definition, after that has changed.
     pub(super) fn define_zone_checks(&mut self, slot: Slot) {
         let row = self.rows.get(slot).filter(|row| row.is_overall()).cloned();
-        let mut obsolete = self.overalls.zone_checks(slot).to_vec();
+        let mut obsolete = self.verdicts.overalls().zone_checks(slot).to_vec();
         let mut overall = None;
         if let Some(row) = row {
             let definition = row.definition();
@@ -157,7 +134,7 @@ impl Node {
             obsolete.retain(|check| !checks.contains(check));
             overall = Some((definition, checks));
         }
-        self.overalls.define(slot, overall);
+        self.verdicts.define_overall(slot, overall);
         for check in obsolete {
             let (name, source) = (self.row(check).title(), self.row(check).source);
             self.set(&name, source, None);
@@ -194,11 +171,17 @@ impl Node {
             // Ownership and the table of zones must have seen the change.
             self.carry_all();
             self.zoning.are_members_old = false;
+            self.verdicts(|it, cx| it.update_witnesses(cx));
             self.update_all_zones();
             self.update_live_zones();
             self.carry_all();
         }
-        self.evaluate_touched();
+        while self.verdicts.overalls().is_due() {
+            self.with(|it| {
+                it.verdicts
+                    .evaluate_next(&mut it.cx, it.incidents.warnings())
+            });
+        }
     }
 
     fn update_all_zones(&mut self) {
@@ -222,9 +205,6 @@ impl Node {
         let before = self.zoning.live.replace(live.clone());
         if before.as_ref() == Some(&live) {
             return;
-        }
-        if before.is_some_and(|before| !live.is_subset(&before)) {
-            self.zoning.merged = Some((self.now, self.clock.wall(self.now)));
         }
         for slot in self.cluster.ownership.restricted().collect::<Vec<_>>() {
             self.mask(slot);
@@ -261,7 +241,8 @@ impl Node {
         }
         if Defect::MaskIsStored.is_in(self.config.defect) && row.transition() < 8 {
             let next = |it: Status, _| it.changed(State::Up, it.since, Reason::None, None, 0);
-            self.write_entry(slot, (0..8).fold(row.status(), next), None);
+            let status = (0..8).fold(row.status(), next);
+            self.verdicts(|it, cx| it.write_entry(cx, slot, status, None));
         }
         self.replace_row(row.with_status(&status, &None));
         self.zoning.masked.insert(slot, row);
@@ -302,13 +283,6 @@ impl Node {
             0
         };
         named > derived || derived > 0 && has_members()
-    }
-
-    /// Whether this node is probably the one that is cut off, and must not blame the others.
-    pub(super) fn is_cut_off(&self) -> bool {
-        // Of two zones, each reports the other: no third one could do it instead.
-        self.cluster.populated_zones().count() != 2
-            && (self.is_offline() || self.cluster.is_minority() && self.cluster.sees_few_nodes())
     }
 
     /// The zones that targets need and that have no live node.

@@ -16,6 +16,8 @@ pub trait Observer {
     fn identity(&self) -> (&str, &str);
     /// The time of this node's last conclusive check of a target.
     fn last_check(&self, slot: Slot) -> Option<Time>;
+    /// The time of this node's last passed check of a target.
+    fn last_pass(&self, slot: Slot) -> Option<Time>;
     /// The wall clock.
     fn wall(&self) -> Wall;
     /// How the node's previous process ended.
@@ -79,11 +81,13 @@ impl<'a> Recency<'a> {
             return true;
         }
         if !row.is_overall() {
-            return !self.has_recent_check(row) && !row.awaits_first_heartbeat();
+            return !self.has_recent_check(row);
         }
         // The owner evaluates the zones whenever one changes, so its own state is never behind them.
         let is_evaluated = self.is_checked_here(row) || self.has_recent_check(row);
-        !is_evaluated || self.view.zone_rows(row).all(|(_, row)| self.is_stale(row))
+        let supports = |zone: &Row| row.state() != State::Up || zone.state() == State::Up;
+        let mut zones = self.view.zone_rows(row);
+        !is_evaluated || !zones.any(|(_, zone)| supports(zone) && !self.is_stale(zone))
     }
 
     /// The state to show and to count: a target is up only while its result is recent.
@@ -130,22 +134,25 @@ impl<'a> Recency<'a> {
                 .last_run()
                 .filter(|it| it.was_current && self.trusts_last_run)
         };
-        let last_check = observer.last_check(row.slot);
-        is_recent(last_check.map(|at| self.now.since(at))) && self.is_checked_here(row)
+        is_recent(self.own_result(row).map(|at| self.now.since(at))) && self.is_checked_here(row)
             || is_recent(view.vouched(row).map(|at| at.age(self.now)))
-            || is_recent(self.handed_over(row).map(|at| at.age(self.now)))
             // A status is written right after a check, or dates from the target's definition.
             || is_recent(Some(age(row.since())))
             || is_recent(last_run().map(|it| age(it.until)))
     }
 
-    /// When the standby checked a target that this node took from it right after starting.
-    fn handed_over(&self, row: &Row) -> Option<Dated> {
-        let (fleet, (interval, _)) = (self.view.fleet()?, row.pace());
-        let standby = self.view.owned(row.slot).three[1];
-        let before_start = fleet.watermark_of(standby, interval)?.before_start?;
-        let is_new_owner = self.is_checked_here(row);
-        is_new_owner.then(|| before_start.plus(interval).min(Dated::of(Time::ZERO)))
+    /// This node's last result for `row`. Failures keep a target up only for as long as its verdict
+    /// takes, so the first one after a gap does not make it up again.
+    fn own_result(&self, row: &Row) -> Option<Time> {
+        let checked = self.observer.last_check(row.slot)?;
+        if row.state() != State::Up {
+            return Some(checked);
+        }
+        let passed = self.observer.last_pass(row.slot)?;
+        if passed >= checked {
+            return Some(checked);
+        }
+        Some(checked.min(passed + row.definition().verdict_time()))
     }
 }
 

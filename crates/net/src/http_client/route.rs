@@ -78,6 +78,16 @@ pub enum Proxy {
 }
 
 impl Route {
+    /// The `HOST:PORT` that a request to `url` connects to, which may be a proxy.
+    #[must_use]
+    pub fn server_for(&self, url: &Url) -> Option<String> {
+        let proxy = self.proxy_for(url).map(|proxy| proxy.uri().to_string());
+        let url = proxy.map_or_else(|| Some(url.clone()), |proxy| proxy.parse().ok())?;
+        // Only SOCKS URLs lack a known default port.
+        let port = url.port_or_known_default().unwrap_or(1080);
+        Some(format!("{}:{port}", url.host_str()?))
+    }
+
     /// The proxy for `url`, if any.
     pub(crate) fn proxy_for(&self, url: &Url) -> Option<Intercept> {
         let matcher = match &self.proxy {

@@ -39,7 +39,9 @@ impl SinkKind for Alertmanager {
             let nodes = parser.decoder.one_or_more(Self::NAME, node)?;
             let url = |node| endpoint::url(parser.decoder, Self::NAME, node);
             let urls = nodes.iter().filter_map(url);
-            urls.map(|url| Endpoint::new(url, &parser.route)).collect()
+            let all = Vec::from_iter(urls.map(|url| Endpoint::new(url, &parser.route)));
+            all.iter().for_each(|endpoint| parser.connects_to(endpoint));
+            all
         };
         if instances.is_empty() {
             let message = "'alertmanager' needs at least one valid URL";
@@ -69,7 +71,7 @@ impl SinkKind for Alertmanager {
             requests.spawn(async move {
                 let wrong_url = |r: &Response| matches!(r.status, 404 | 410).then_some(BAD_SINK);
                 let answer = endpoint::send(&client, &request, &secrets, wrong_url).await;
-                if answer != Answer::Heard {
+                if answer != Answer::Delivered {
                     tracing::warn!(
                         event = "alertmanager_failed",
                         sink = &*sink,
@@ -85,7 +87,7 @@ impl SinkKind for Alertmanager {
         let mut wait = Duration::MAX;
         while let Ok(Some(result)) = tokio::time::timeout(wait, requests.join_next()).await {
             match result {
-                Ok((instance, Answer::Heard)) => {
+                Ok((instance, Answer::Delivered)) => {
                     reached.push(instance);
                     wait = RECOVERY_WAIT;
                     if message.act != Act::Ends {
@@ -100,7 +102,7 @@ impl SinkKind for Alertmanager {
         tokio::spawn(tokio::time::timeout(STRAGGLERS, requests.join_all()));
         if !reached.is_empty() {
             if missed == 0 || message.act != Act::Ends {
-                return Answer::Heard;
+                return Answer::Delivered;
             }
             let why = format!(
                 "{missed} of {} Alertmanagers missed the recovery",

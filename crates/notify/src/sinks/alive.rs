@@ -27,7 +27,7 @@ impl SinkKind for Alive {
             Ok((every.unwrap_or(DEFAULT_INTERVAL), method))
         })?;
         parser.every = Some(every.max(Duration::from_secs(1)));
-        parser.sink.hears = NO_STATES;
+        parser.sink.subscriptions = NO_STATES;
         Some(Self(endpoint, method.cloned().unwrap_or(Method::GET)))
     }
 

@@ -76,6 +76,7 @@ impl SinkKind for Exec {
                 return Answer::Refused(format!("cannot start the program: {error}").into());
             }
         };
+        delivery.client.begin_sending();
         let mut group = KillOnDrop(child.id());
         let body = message.to_string();
         let mut stdin = child.stdin.take().expect("stdin is piped");
@@ -97,7 +98,7 @@ impl SinkKind for Exec {
         };
         group.0 = None;
         if status.success() {
-            return Answer::Heard;
+            return Answer::Delivered;
         }
         let mut why = format!("the program failed with {status}");
         if let Ok(Ok(errors)) = timeout(STDERR_WAIT, errors).await

@@ -107,6 +107,7 @@ impl SinkKind for Mail {
             true => Encryption::Tls,
             false => Encryption::StartTls,
         };
+        parser.sink.servers.push(format!("{host}:{port}").into());
         Some(Self {
             host: host.to_owned(),
             port,
@@ -143,6 +144,7 @@ impl SinkKind for Mail {
             Ok(connection) => connection,
             Err(error) => return self.failure(&error),
         };
+        client.begin_sending();
         let answer = self.transact(&mut connection, message, &mail).await;
         // A slow response to QUIT must not turn a delivery into a timeout.
         tokio::spawn(tokio::time::timeout(self.timeout, async move {
@@ -258,7 +260,7 @@ impl Mail {
                     format!("{why}; the other recipients received the mail").into(),
                 )
             }
-            false => Answer::Heard,
+            false => Answer::Delivered,
         })
     }
 
@@ -438,7 +440,7 @@ mod tests {
         message.id = 1;
         assert!(matches!(deliver(&mail, &message), Answer::Partial(..)));
         message.act = Act::Ends;
-        assert_eq!(deliver(&mail, &message), Answer::Heard);
+        assert_eq!(deliver(&mail, &message), Answer::Delivered);
     }
 
     #[test]

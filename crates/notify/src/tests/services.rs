@@ -37,7 +37,7 @@ fn responding(head: &str, body: &str) -> SocketAddr {
 pub(crate) fn sent(service: (&str, &str), message: &Message) -> Value {
     let (address, seen) = server(OK);
     let config = sink(service, &format!("http://{address}/"));
-    assert_eq!(deliver(&config, message), Answer::Heard, "{service:?}");
+    assert_eq!(deliver(&config, message), Answer::Delivered, "{service:?}");
     let (_, _, body) = seen.lock().unwrap().remove(0);
     serde_json::from_str(&body).unwrap()
 }
@@ -153,7 +153,7 @@ fn responses_are_classified_by_each_services_rules() {
     let dated = "429 x\r\ndate: Wed, 21 Oct 2015 07:28:00 GMT\r\nretry-after: Wed, 21 Oct 2015 07:28:09 GMT";
     let throttled = r#"{"ok":false,"error_code":429,"parameters":{"retry_after":12}}"#;
     for (kind, head, body, expected) in [
-        ("webhook", "200", "<p>error</p>", "Heard"),
+        ("webhook", "200", "<p>error</p>", "Delivered"),
         ("webhook", "301", "", "Refused"),
         ("webhook", "303", "", "Lost"),
         ("webhook", "401", "", "Refused"),
@@ -168,7 +168,7 @@ fn responses_are_classified_by_each_services_rules() {
         ("webhook", "429 x\r\nretry-after: NaN", "", "Later(30s"),
         ("webhook", "503 x\r\nretry-after: 1e99", "", "Later(900s"),
         ("webhook", dated, "", "Later(9s"),
-        ("slack", "200", "ok", "Heard"),
+        ("slack", "200", "ok", "Delivered"),
         (
             "slack",
             "200",
@@ -178,13 +178,13 @@ fn responses_are_classified_by_each_services_rules() {
         ("slack", "400", "invalid_payload", "Rejected"),
         ("discord", "404", "", "Refused"),
         ("discord", "429", r#"{"retry_after":1.5}"#, "Later(1.5s"),
-        ("teams", "200", "1", "Heard"),
+        ("teams", "200", "1", "Delivered"),
         ("teams", "200", "returned HTTP error 429 with", "Later"),
         ("teams", "200", "returned HTTP error 413 with", "Rejected"),
         ("teams", "200", "Invalid webhook URL", "Lost"),
         ("gotify", "200", "<html>Sign in", "Lost"),
         ("ntfy", "413", "", "Rejected"),
-        ("pushover", "200", r#"{"status":1}"#, "Heard"),
+        ("pushover", "200", r#"{"status":1}"#, "Delivered"),
         ("pushover", "200", r#"{"status":0}"#, "Lost"),
         ("pushover", "400", r#"{"user":"invalid"}"#, "Refused"),
         ("telegram", "200", throttled, "Later(12s"),
@@ -238,7 +238,10 @@ fn one_alertmanager_is_enough_and_gets_valid_label_names() {
         let keys = format!("alertmanager: ['http://{a}', 'http://{b}']");
         deliver(&keys, &jobs(1, "job", ""))
     };
-    assert_eq!(deliver(hangs.local_addr().unwrap(), works), Answer::Heard);
+    assert_eq!(
+        deliver(hangs.local_addr().unwrap(), works),
+        Answer::Delivered
+    );
     assert!(seen.lock().unwrap()[0].2.contains(r#""k8s_io_app":"pay""#));
     let answer = deliver(responding("500", ""), responding("400", ""));
     assert!(matches!(answer, Answer::Lost(_)), "{answer:?}");
@@ -248,7 +251,7 @@ fn one_alertmanager_is_enough_and_gets_valid_label_names() {
 fn echoed_secrets_reach_no_error_and_no_debug_output() {
     let check = |keys: String| {
         let (answer, config) = (send(&keys), parse(&keys));
-        assert_ne!(answer, Answer::Heard);
+        assert_ne!(answer, Answer::Delivered);
         let shown = format!("{answer:?} {config:?}").to_lowercase();
         assert!(!shown.contains(&SECRET[..6]), "{shown}");
     };
@@ -280,7 +283,7 @@ fn echoed_secrets_reach_no_error_and_no_debug_output() {
 #[test]
 fn a_program_starts_whatever_the_size_and_content_of_the_text() {
     let message = jobs(40, "job", &"a\0".repeat(5_000));
-    assert_eq!(deliver("exec: ['true']", &message), Answer::Heard);
+    assert_eq!(deliver("exec: ['true']", &message), Answer::Delivered);
 }
 
 #[test]
@@ -305,6 +308,6 @@ fn a_recovery_is_retried_for_the_alertmanager_that_missed_it() {
     };
     recovery.reached = reached;
     let (repaired, retried) = server(OK);
-    assert_eq!(deliver(repaired, &recovery), Answer::Heard);
+    assert_eq!(deliver(repaired, &recovery), Answer::Delivered);
     assert_eq!([seen, retried].map(|all| all.lock().unwrap().len()), [1, 1]);
 }

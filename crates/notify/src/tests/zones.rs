@@ -56,15 +56,10 @@ fn the_headline_names_the_state_from_each_zone_once() {
         title(&[ended(&lost)], NOW),
         "shop is no longer known to be down: up from eu, no data from ap"
     );
-    let unchecked = item(
-        Subject::example("db", State::Unknown, "no live node"),
-        Kind::Outage,
-        None,
-    );
-    assert_eq!(
-        title(&[unchecked], NOW),
-        "db was down and can no longer be checked"
-    );
+    let mut unchecked = Subject::example("db", State::Unknown, "no live node");
+    unchecked.is_unchecked = true;
+    let unchecked = item(unchecked, Kind::Outage, None);
+    assert_eq!(title(&[unchecked], NOW), "db cannot be checked");
 }
 
 #[test]
@@ -105,7 +100,7 @@ fn programs_can_recognize_zones_and_partial_outages() {
         let message = message("s", Act::Begins, vec![item.clone()]);
         assert_eq!(
             deliver(&format!("{sink}: 'http://{address}'"), &message),
-            Answer::Heard
+            Answer::Delivered
         );
         serde_json::from_str(&seen.lock().unwrap()[0].2).unwrap()
     };

@@ -3,7 +3,7 @@
 use base::{Duration, Time};
 
 use super::pairing::{Incident, incidents};
-use super::truth::{SECOND, Truth, Verdict, stale_age};
+use super::truth::{SECOND, Truth, Verdict, stale_age, verdict_time};
 use super::{Invariant, Violations, seconds};
 use crate::environment::Path;
 use crate::record::{Alert, Notification, Response, State};
@@ -70,6 +70,28 @@ impl Truth<'_> {
         self.env.target(name).filter(|_| is_target)
     }
 
+    /// When the node that an alert names cannot reach five or more targets that others can.
+    pub(super) fn blocked(&self, alertname: &str, name: &str) -> Spans {
+        let Some(node) = self.env.node(name).filter(|_| alertname == NODE_DOWN) else {
+            return Spans::default();
+        };
+        let effects = self.env.effects.iter().filter(|it| {
+            matches!(it.step.action, Action::Drop | Action::Hang)
+                && !it.step.by.is_empty()
+                && it.step.by.selects(self.node_name(node))
+        });
+        let spans = effects.clone().map(|it| (it.from, it.until));
+        let count = |at| {
+            let active = effects
+                .clone()
+                .filter(|it| (it.from..it.until).contains(&at));
+            active.map(|it| it.on.len()).sum::<usize>()
+        };
+        spans
+            .filter(|it| count(it.0).max(count(it.1 - SECOND)) >= 5)
+            .collect()
+    }
+
     /// When `sender` is connected with the node, or with some node of the zone, that an alert names.
     pub(super) fn contact(&self, sender: usize, alertname: &str, name: &str) -> Spans {
         let is_named = |node| match alertname {
@@ -117,7 +139,25 @@ fn covered(
     open(incidents, sink, TARGET_DOWN, |name| name == truth.name(target))
         // A dependent target has up to five minutes to recover after its cause.
         | &open(incidents, sink, TARGET_DOWN, is_cause).recently(SECOND * 300)
-        | &open(incidents, sink, ZONE_UNREACHABLE, is_needed)
+        // A zone that has returned needs time for its first verdict.
+        | &open(incidents, sink, ZONE_UNREACHABLE, is_needed).recently(verdict_time(edition) + SECOND * 20)
+}
+
+/// From the restore of a backup that was made while an alert was open, if that alert was sent less
+/// than a minute before the restore. The manual says that it is not sent again.
+fn rolled_back(truth: &Truth<'_>, open: &Spans) -> Spans {
+    let [backups, restores] =
+        [Action::Backup, Action::Restore].map(|action| truth.during(|it| it == action));
+    let is_recent = |restore: Time| {
+        let sent = backups
+            .iter()
+            .filter(|it| it.0 < restore)
+            .filter_map(|it| open.around(it.0));
+        sent.last()
+            .is_some_and(|it| restore.since(it.0) < SECOND * 61)
+    };
+    let first = restores.iter().find(|it| is_recent(it.1));
+    first.map(|it| Spans::since(it.1)).unwrap_or_default()
 }
 
 pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
@@ -142,6 +182,7 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
             let excused = truth.spans(Action::Silence, target)
                 | &truth.rejects(Action::RejectProblems, sink, name);
             let covered = covered(truth, &incidents, sink, (target, edition));
+            let covered = rolled_back(truth, &covered) | &covered;
             let of = |alertname| open(&incidents, sink, alertname, |it| it == name);
             // Of a target that flaps, only outages that last two minutes are notified.
             let flapping = of(FLAPPING);
@@ -182,6 +223,10 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                     message,
                 );
             }
+            // After a reconnection, a gap is no longer due and the outage needs its verdict first.
+            let returns = truth.during(|it| it == Action::Offline);
+            let returns = returns.iter().map(|it| it.1 + SECOND * 20);
+            let anywhere = anywhere - &Spans::after(returns, verdict_time(edition));
             if let Some(&at) = truth
                 .record
                 .alive_calls
@@ -259,6 +304,7 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
                 (truth.runs[request.node].clone() - &contact)
                     | &truth.rough
                     | &lost_by_others(truth, alert)
+                    | &truth.blocked(alert.alertname, &alert.name)
             }
         };
         // A true alert may be late, if something kept it from being sent.
@@ -316,9 +362,12 @@ fn no_result(truth: &Truth<'_>, node: usize, target: usize) -> Spans {
     let has_none =
         |it: &Option<Verdict>| matches!(it, Some(Verdict::Unchecked | Verdict::Undefined));
     let editions = truth.env.editions(target);
-    editions
-        .map(|edition| truth.verdicts(target, edition)[node].when(has_none))
-        .collect()
+    let of = |edition| {
+        truth.verdicts(target, edition)[node].when(has_none)
+            | &truth.lost_support(node, target, edition)
+            | &truth.has_reported(target, edition).complement()
+    };
+    editions.map(of).collect::<Spans>() | &truth.rough
 }
 
 pub(super) fn routing(truth: &Truth<'_>, violations: &mut Violations) {
@@ -419,7 +468,8 @@ pub(super) fn alert_status(truth: &Truth<'_>, violations: &mut Violations) {
     for (node, record) in truth.nodes() {
         let name = truth.node_name(node);
         for (index, known, _) in silences(truth) {
-            let missing = known - &record.silences.when(|listed| listed.contains(&index));
+            let listed = record.silences.when(|listed| listed.contains(&index));
+            let missing = (known & &truth.runs[node]) - &listed;
             let message = |_: Time| format!("{name} does not list silence {index}");
             violations.forbid(
                 Invariant::AlertStatusIsCurrent,

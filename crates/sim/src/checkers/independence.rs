@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 
 use base::{Duration, Time};
 
-use super::alerts::{FLAPPING, LIMIT};
+use super::alerts::{FLAPPING, LIMIT, NODE_DOWN, ZONE_UNREACHABLE};
 use super::pairing::incidents;
-use super::truth::Truth;
+use super::truth::{SECOND, Truth};
 use super::{Invariant, Violation, Violations};
 use crate::environment::Environment;
 use crate::record::Record;
@@ -48,7 +48,14 @@ pub fn check_independence(
     let steps = env.effects.iter().flat_map(|it| [it.from, it.until]);
     let steady = Spans::after(steps.chain([Time::ZERO]), limit + after).complement();
     // Which requests get through a congested link is a matter of chance.
-    let steady = steady - &truths[0].during(|it| it == Action::Congest).recently(limit);
+    let congested = truths[0].during(|it| it == Action::Congest).recently(limit);
+    // What a node that restarts behind a partition has sent may be known to no other.
+    let apart = truths[0].united.complement();
+    let mut restarts = env.effects.iter().filter(|it| it.step.unrelated);
+    let steady = match restarts.any(|it| apart.meets(it.from - limit, it.until + limit)) {
+        true => steady & &truths[0].whole.held(limit),
+        false => steady,
+    };
     let restarted = env
         .effects
         .iter()
@@ -59,9 +66,17 @@ pub fn check_independence(
         .iter()
         .flatten()
         .map(|it| (it.sink, it.alertname, it.name));
+    // A zone has incidents only if a target needs it, so the added target may be their subject.
+    let unrelated = || env.scenario.targets.iter().filter(|it| it.unrelated);
+    let is_added = |zone: &str| unrelated().any(|it| it.from.selects(zone));
     let subjects: BTreeSet<_> = subjects
         .filter(|it| it.1 != FLAPPING && !restarted.contains(&it.2))
+        .filter(|it| it.1 != ZONE_UNREACHABLE || !is_added(it.2))
         .collect();
+    let is_forgotten_apart = |name: &str| {
+        let forgets = env.node(name).map(|it| truths[0].spans(Action::Forget, it));
+        forgets.is_some_and(|it| (it & &apart.recently(SECOND * 5)).first().is_some())
+    };
     let mut violations = Violations(Vec::new());
     for (sink, alertname, name) in subjects {
         let target = truths[0].target_of(alertname, name);
@@ -69,12 +84,23 @@ pub fn check_independence(
             continue;
         }
         let [with, without] = all.each_ref().map(|all| {
-            let own = all
-                .iter()
-                .filter(|it| (it.sink, it.alertname, it.name) == (sink, alertname, name));
+            // The alert about a zone names its nodes.
+            let node = env.node(name).filter(|_| alertname == NODE_DOWN);
+            let zone = node.map(|node| (ZONE_UNREACHABLE, truths[0].zone(node)));
+            let own = all.iter().filter(|it| {
+                let about = (it.alertname, it.name);
+                it.sink == sink && (about == (alertname, name) || Some(about) == zone)
+            });
             own.map(super::pairing::Incident::open).collect::<Spans>()
         });
         let differs = (with.clone() - &without) | &(without.clone() - &with);
+        let differs = differs - &congested;
+        // Which side of a partition a heartbeat or a `forget` goes to is a matter of chance too.
+        let differs = match target.is_some_and(|it| env.original(it).is_job()) {
+            true => differs - &truths[0].united.complement().recently(limit),
+            false if alertname == NODE_DOWN && is_forgotten_apart(name) => continue,
+            false => differs,
+        };
         // A target that never fails is notified in both runs or in neither, whenever that is.
         let never_fails = target.is_some_and(|it| truths[0].failing(it).first().is_none());
         let is_in_one = with.first().is_some() != without.first().is_some();

@@ -7,7 +7,7 @@ use base::Time;
 use super::alerts::{FLAPPING, LIMIT, NODE_DOWN, PARTIAL, WARNINGS, ZONE_UNREACHABLE};
 use super::truth::{SECOND, Truth};
 use super::{About, Invariant, Violations, seconds};
-use crate::record::{Alert, Exit, Notification, Probe, Response};
+use crate::record::{Alert, Exit, Notification, Probe, Response, State};
 use crate::scenario::Action;
 use crate::spans::{NEVER, Series, Spans};
 
@@ -65,7 +65,7 @@ pub(super) fn pairing(truth: &Truth<'_>, violations: &mut Violations) {
         let mut recoveries = incident.alerts.iter().filter(|it| it.1.end.is_some());
         if let Some((request, alert)) = recoveries
             .next()
-            .filter(|it| !has_evidence(truth, first.at, it.0, it.1))
+            .filter(|it| !has_evidence(truth, incident, it.0, it.1))
         {
             let message = format!(
                 "{sink} received the end of the {what} ({:?}) without evidence",
@@ -96,11 +96,30 @@ fn may_be_lost(truth: &Truth<'_>, sink: usize) -> Spans {
     let boots = truth.nodes().flat_map(|(_, it)| &it.boots);
     let exits = Spans::after(boots.map(|it| it.until), SECOND);
     let faults = [Action::SinkHang, Action::RejectProblems].map(|it| truth.spans(it, sink));
-    Spans::from_iter(faults) | &exits | &truth.during(|it| it == Action::Stall)
+    // A node may lose a peer while that one's request is failing.
+    let side = |node, at| truth.moment(at).side(node).count();
+    let splits = truth.nodes().flat_map(|(node, _)| {
+        let failing = (truth.runs[node].clone() - &truth.reaches(node, sink)).held(SECOND);
+        let changes = truth.changes.windows(2);
+        let is_split = |it: &&[Time]| side(node, it[1]) < side(node, it[0]);
+        let splits = changes.filter(is_split).map(|it| it[1]);
+        Vec::from_iter(splits.filter(|at| failing.contains(*at)))
+    });
+    let splits = Spans::after(splits, SECOND);
+    Spans::from_iter(faults)
+        | &exits
+        | &splits
+        | &truth.during(|it| matches!(it, Action::Stall | Action::Congest))
 }
 
-/// Whether something justifies a recovery. `opened` is when the sink first received its key.
-fn has_evidence(truth: &Truth<'_>, opened: Time, request: &Notification, alert: &Alert) -> bool {
+/// Whether something justifies a recovery.
+fn has_evidence(
+    truth: &Truth<'_>,
+    incident: &Incident<'_>,
+    request: &Notification,
+    alert: &Alert,
+) -> bool {
+    let opened = incident.alerts[0].0.at;
     let has_happened = |actions: &[Action]| {
         truth
             .during(|it| actions.contains(&it))
@@ -119,9 +138,13 @@ fn has_evidence(truth: &Truth<'_>, opened: Time, request: &Notification, alert: 
                 .iter()
                 .any(|it| it.exit == Exit::Stopped && it.until <= request.at)
         };
-        return truth
-            .contact(request.node, alert.alertname, &alert.name)
-            .meets(since, request.at)
+        // The sender may have learned of the return from another node.
+        let has_seen = |(node, _): (usize, _)| {
+            let contact = truth.contact(node, alert.alertname, &alert.name) & &Spans::since(since);
+            let met = truth.when(None, |moment, _| moment.connects(request.node, node));
+            (contact.first()).is_some_and(|at| at <= request.at && met.meets(at, request.at))
+        };
+        return truth.nodes().any(has_seen)
             || has_happened(&[Action::Forget, Action::Rename, Action::Standalone])
             || alert.alertname == ZONE_UNREACHABLE && has_happened(&edits)
             || truth
@@ -159,8 +182,10 @@ fn has_evidence(truth: &Truth<'_>, opened: Time, request: &Notification, alert: 
         .collect();
     // A job's success counts for its period, and may reach the deciding node after the failure.
     let since = since - original.timeout - original.every;
-    let is_evidence =
-        |it: &Probe| is_good(it) && (original.each.is_none() || failed.contains(group(it)));
+    // An alert that reported no failure, only a lack of results, is ended by a pass anywhere.
+    let mut problems = incident.alerts.iter().filter(|it| it.1.end.is_none());
+    let is_anywhere = original.each.is_none() || problems.all(|it| it.1.state == State::Unchecked);
+    let is_evidence = |it: &Probe| is_good(it) && (is_anywhere || failed.contains(group(it)));
     probes.filter(|it| it.at >= since).any(is_evidence)
 }
 
@@ -195,7 +220,7 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
             };
             let listed: Spans = truth
                 .nodes()
-                .map(|(_, it)| it.shows(target, |it| it.state != crate::State::Paused))
+                .map(|(_, it)| it.shows(target, |it| it.state != State::Paused))
                 .collect();
             (truth.healthy(target) - &warned - &incomplete) | &(listed.complement() & &truth.whole)
         }
@@ -206,7 +231,8 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
             let contacts = truth
                 .nodes()
                 .map(|(node, _)| truth.contact(node, incident.alertname, incident.name));
-            contacts.collect::<Spans>() & &truth.whole
+            (contacts.collect::<Spans>() & &truth.whole)
+                - &truth.blocked(incident.alertname, incident.name)
         }
     };
     let can_send = truth.united.clone()
@@ -230,9 +256,10 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
 }
 
 fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
-    let mut last = BTreeMap::new();
+    let (mut last, mut opened) = (BTreeMap::new(), BTreeMap::new());
     let changes = Spans::after(truth.changes[1..].iter().copied(), SECOND) | &truth.disturbed;
     for (request, alert) in truth.alerts().filter(|it| it.1.alertname != FLAPPING) {
+        opened.entry(&alert.key).or_insert(request.at);
         // A failure that was unconfirmed at first is notified again when it is confirmed.
         let content = (alert.end.is_some(), alert.state);
         let previous = last.insert(
@@ -247,7 +274,9 @@ fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
         let faults = changes.clone()
             | &truth.sink_faults(request.sink)
             | &truth.during(|it| matches!(it, Action::Reload | Action::Put));
-        if !faults.meets(then - LIMIT, request.at) {
+        // Each side of a partition may have opened the incident, and has a group to close.
+        let since = alert.end.map_or(then, |_| opened[&alert.key]);
+        if !faults.meets(since - LIMIT, request.at) {
             let (sink, target) = (
                 &truth.env.scenario.sinks[request.sink].name,
                 truth.target_of(alert.alertname, &alert.name),

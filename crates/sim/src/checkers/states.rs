@@ -27,10 +27,38 @@ impl Truth<'_> {
     /// When the nodes have reason to show a healthy target as up. A job needs a heartbeat that
     /// arrived: without one, they cannot tell whether it runs.
     pub(super) fn has_reported(&self, target: usize, edition: &Target) -> Spans {
-        match edition.is_job() {
-            true => Spans::after(self.passes(target), edition.every + Target::GRACE),
-            false => Spans::since(Time::ZERO),
+        if !edition.is_job() {
+            return Spans::since(Time::ZERO);
         }
+        // A process that exits right away may not have responded to the heartbeat.
+        let is_received = |it: &&Probe| {
+            let node = usize::from(it.node);
+            let boot = self.record.nodes[node].boot(it.at);
+            it.response == Response::Good
+                && boot.is_some_and(|boot| self.runs[node].length(it.at, boot.until) >= SECOND)
+        };
+        let received = self.record.probes[target].iter().filter(is_received);
+        // A job that is removed and defined again is new.
+        let edits = self.during(|it| matches!(it, Action::Reload | Action::Deploy));
+        let losses = self.data_losses();
+        let valid = |it: &Probe| {
+            let lost = losses
+                .iter()
+                .find(|loss| loss.0 >= it.at && !self.survives(it.at));
+            let until = it.at + edition.every + Target::GRACE;
+            let edit = edits.iter().find(|edit| edit.0 >= it.at);
+            let ends = [lost, edit].into_iter().flatten().map(|it| it.0);
+            (it.at, ends.fold(until, Time::min))
+        };
+        received.map(valid).collect()
+    }
+
+    /// When a node that has seen a target fail from too few zones has lost some of the zones.
+    pub(super) fn lost_support(&self, node: usize, target: usize, edition: &Target) -> Spans {
+        let verdicts = self.verdicts(target, edition);
+        let partial = verdicts[node].when(|it| *it == Some(Verdict::Partial));
+        let apart = self.whole.complement();
+        partial.recently(SECOND).extended_by(&apart) & &apart
     }
 
     /// The longest time for which a passed check lets a target be shown as up.
@@ -52,17 +80,17 @@ impl Truth<'_> {
 
     /// The start of the last `wipe` that left no node with its data.
     fn last_total_loss(&self) -> Time {
-        let wipes = |node| self.spans(Action::Wipe, node);
+        let wipes = |node| self.spans(Action::Wipe, node) | &self.spans(Action::Restore, node);
         let is_total = |at: &Time| {
             let is_lost =
                 |node: usize| !self.runs[node].meets(Time::ZERO, *at) || wipes(node).contains(*at);
             (0..self.runs.len()).all(is_lost)
         };
-        let all = self.during(|it| it == Action::Wipe);
-        all.iter()
-            .map(|it| it.0)
+        let all = self.env.effects.iter();
+        all.filter(|it| matches!(it.step.action, Action::Wipe | Action::Restore))
+            .map(|it| it.from)
             .filter(is_total)
-            .last()
+            .max()
             .unwrap_or_default()
     }
 
@@ -104,7 +132,9 @@ pub(super) fn no_false_up(truth: &Truth<'_>, violations: &mut Violations) {
         let passed = passed | &(failing.clone() - &failing.held(truth.limit(target)));
         let wrong = truth.nodes().filter_map(|(node, record)| {
             let shown = record.shows(target, |it| it.state == State::Up && !it.is_stale);
-            Some((((shown & &truth.runs[node]) - &passed).first()?, node))
+            // A starved process needs a moment to respond after a stall.
+            let responds = truth.runs[node].held(SECOND / 10);
+            Some((((shown & &responds) - &passed).first()?, node))
         });
         if let Some((at, node)) = wrong.min() {
             let message = format!(
@@ -147,6 +177,8 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         let down = down
             .extended_by(&truth.disturbed.recently(limit))
             .length(Time::ZERO, end);
+        // Both sides of a partition count the time for which they see the target fail.
+        let down = down + (truth.failing(target) - &truth.united).length(Time::ZERO, end);
         if uptime.down > down && has_wrong_clock.first().is_none() {
             let message = format!(
                 "{name} has {:?} of downtime, but failed for at most {down:?}",
@@ -154,10 +186,17 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
             );
             violations.add(Invariant::NoFalseDowntime, end, about, message);
         }
-        // To nodes that have lost all their data, every target is new.
+        // To nodes that have lost all their data, or have met no other, every target is new.
+        let wiped = truth.spans(Action::Wipe, node).iter().last().map(|it| it.1);
+        let has_met = |it: &Probe| {
+            let met = truth.when(None, |moment, _| moment.connects(node, it.node.into()));
+            met.meets(it.at.max(wiped.unwrap_or_default()), end)
+                && (usize::from(it.node) != node || Some(it.at) >= wiped)
+        };
+        let since = truth.last_total_loss();
         let Some(first) = truth.record.probes[target]
             .iter()
-            .find(|it| it.at >= truth.last_total_loss())
+            .find(|it| it.at >= since && has_met(it))
             .filter(|_| !truth.env.original(target).is_job())
         else {
             continue;
@@ -171,7 +210,9 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
             .during(|it| matches!(it, Action::Reload | Action::Deploy | Action::Delete))
             .first()
             .is_some();
-        let excluded = shown | &truth.spans(Action::Pause, target);
+        // A pause that expires while no node runs lasts until one starts.
+        let stopped = truth.runs.iter().cloned().collect::<Spans>().complement();
+        let excluded = shown.extended_by(&stopped) | &truth.spans(Action::Pause, target);
         let unchecked = end
             .since(first.at)
             .saturating_sub(uptime.up + uptime.down + excluded.length(first.at, end));
@@ -185,8 +226,11 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         let outages = truth.nodes().map(|(node, it)| {
             it.shows(target, |it| it.state.is_outage() && !it.is_stale) & &truth.runs[node]
         });
+        let outages: Spans = outages.collect();
+        let verdict = verdict_time(truth.env.original(target));
+        let outages = outages.iter().map(|it| (it.0 - verdict, it.1));
         let checked = Spans::after(truth.passes(target), stale) | &outages.collect();
-        let unchecked = unchecked.min(checked.complement().length(first.at, end));
+        let unchecked = unchecked.min((checked | &excluded).complement().length(first.at, end));
         if unchecked > stale + SECOND * 10
             && !uptime.is_partial
             && !is_edited
@@ -234,7 +278,7 @@ pub(super) fn no_false_stale(truth: &Truth<'_>, violations: &mut Violations) {
 }
 
 pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
-    let settled = truth.unsettled().complement();
+    let settled = (truth.unsettled() | &truth.reconnecting()).complement();
     let edits = Spans::after(edits(truth), SECOND * 3 + truth.transfer_time());
     for (target, edition) in truth.editions() {
         let verdicts = truth.verdicts(target, edition);
@@ -245,7 +289,21 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
             Duration::ZERO
         } + truth.distance() * 4
             + truth.transfer_time();
-        let [down, up] = [verdict_time(edition), recovery_time(edition)].map(|it| it + extra);
+        // A failed run is held until its notification is sent, for up to 20 s.
+        let hold = SECOND * 20 * u32::from(edition.is_job());
+        let [down, up] =
+            [verdict_time(edition), recovery_time(edition) + hold].map(|it| it + extra);
+        // The loss of a zone that saw an outage does not end it.
+        let lasts = match edition.each {
+            Some(_) => {
+                truth
+                    .failing(target)
+                    .recently(up)
+                    .extended_by(&truth.whole.complement())
+                    - &truth.whole
+            }
+            None => Spans::default(),
+        };
         let wrong = truth
             .nodes()
             .filter(|it| truth.env.nodes[it.0].0.concurrency >= 100)
@@ -254,29 +312,31 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
                 let sees = |verdict| verdicts[node].when(|it| *it == Some(verdict)) & &steady;
                 let can_confirm =
                     has_quorum(truth, node, edition) - &truth.lossy.recently(SECOND * 15);
+                // A partial outage does not become a full one when the other zones are lost.
+                let fails = sees(Verdict::Down) - &truth.lost_support(node, target, edition);
                 let rules: [(Spans, &str, Predicate); 5] = [
-                    (sees(Verdict::Down).held(down), "fails", |it| {
-                        it.state.is_outage()
-                    }),
+                    (fails.held(down), "fails", |it| it.state.is_outage()),
                     (
-                        (sees(Verdict::Down) & &can_confirm).held(down),
+                        (fails & &can_confirm).held(down),
                         "fails for a quorum",
                         |it| it.state == State::Down,
                     ),
                     (
-                        (sees(Verdict::Up) & &truth.has_reported(target, edition)).held(up),
+                        ((sees(Verdict::Up) - &lasts) & &truth.has_reported(target, edition))
+                            .held(up),
                         "passes",
                         |it| it.state == State::Up,
                     ),
                     (
-                        sees(Verdict::Partial).held(up.max(down)),
+                        (sees(Verdict::Partial) - &lasts).held(up.max(down)),
                         "fails from too few zones",
                         |it| it.state == State::Up,
                     ),
                     (
                         sees(Verdict::Unchecked).held(down),
                         "has no node in its zones",
-                        |it| it.state == State::Unchecked,
+                        // A stale target that is up is shown as unchecked.
+                        |it| it.state == State::Unchecked || it.state == State::Up && it.is_stale,
                     ),
                 ];
                 rules.into_iter().filter_map(move |(due, fact, holds)| {
@@ -410,6 +470,11 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
                 .min()
                 .unwrap_or(0),
         );
+        // A node that has just joined can complete the majority.
+        let joined = truth.members(at).filter(|it| !members.contains(it));
+        let joined = joined
+            .filter(|&it| truth.moment(at).connects(node, it))
+            .count();
         let is_pair = members.len() == 2 && truth.disturbed.meets(from, at);
         let voters = if is_pair {
             1
@@ -423,7 +488,10 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
                 truth.node_name(node)
             );
             violations.add(Invariant::NoFalseDown, at, about, message);
-        } else if voters > 1 && connected * 2 <= members.len() && !truth.rough.meets(from, at) {
+        } else if voters > 1
+            && connected * 2 + joined <= members.len()
+            && !truth.rough.meets(from, at)
+        {
             let message = format!(
                 "{name} was marked down by {}, which could reach only {connected} of {} members",
                 truth.node_name(node),

@@ -24,7 +24,13 @@ pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violati
     for (node, event) in truth.transitions() {
         let resets = truth.spans(Action::Pause, event.target) | &resets;
         // A job whose heartbeat is overdue must not stay up.
-        let reported = || truth.has_reported(event.target, truth.env.original(event.target));
+        let job = truth.env.original(event.target);
+        // It may have gone to a node that this one cannot reach.
+        let apart = (truth.united.complement() | &truth.rough).recently(job.every + Target::GRACE);
+        let reported = || match job.is_job() {
+            true => truth.has_reported(event.target, job) - &apart,
+            false => Spans::since(Time::ZERO),
+        };
         if event.to == Some(State::New)
             && !resets.meets(Time::ZERO, event.at)
             && reported().contains(event.at + SECOND)
@@ -139,11 +145,9 @@ pub(super) fn complete_history(truth: &Truth<'_>, violations: &mut Violations) {
                 );
             }
         }
-        for pair in node
-            .boots
-            .windows(2)
-            .filter(|it| it[1].from < until && it[1].cursor != (0, 0))
-        {
+        // A process that never got to run has no stream.
+        let boots = Vec::from_iter(node.boots.iter().filter(|it| it.cursor != (0, 0)));
+        for pair in boots.windows(2).filter(|it| it[1].from < until) {
             let sent = node
                 .events
                 .iter()

@@ -322,15 +322,38 @@ impl<'a> Truth<'a> {
         let is_dark = env.is(Action::Blackout, site, at) || env.is(Action::Offline, site, at);
         let (can_pass, can_fail) = match path {
             Path::Open(_, loss) => (!is_broken && has_address, is_broken || loss > 0),
-            Path::SourceOffline => (false, is_broken || is_dark),
+            Path::SourceOffline => (
+                false,
+                is_broken || is_dark || self.is_blip(target, node, at),
+            ),
             Path::Unreachable => (false, true),
         };
-        let is_clear = has_dns && (path == Path::CLEAR || path == Path::Unreachable);
+        // A node with a bad uplink cannot know that a timeout in its own site has another cause.
+        let own_site = env.nodes[node].1;
+        let is_doubtful = !env.original(target).local
+            && (env.is(Action::Offline, own_site, at) || env.is(Action::Congest, own_site, at))
+            && (path == Path::Unreachable
+                || env
+                    .meets(&[Action::Drop, Action::Hang], target, node, at)
+                    .is_some());
+        let is_clear =
+            has_dns && !is_doubtful && (path == Path::CLEAR || path == Path::Unreachable);
         Sight {
             can_pass,
             can_fail,
             is_clear,
         }
+    }
+
+    /// Whether a node's uplink is lost for just one check of a target with `fall: 1`. When the check
+    /// times out, nothing shows any more that the uplink was the cause.
+    fn is_blip(&self, target: usize, node: usize, at: Time) -> bool {
+        let offline = self.spans(Action::Offline, self.env.nodes[node].1);
+        let is_short = |it: &Target| {
+            let (from, until) = offline.around(at).unwrap_or((Time::ZERO, NEVER));
+            it.fall == 1 && until.since(from) < it.interval + it.timeout
+        };
+        self.env.editions(target).any(is_short)
     }
 
     /// Whether the config lets a node check an edition of a target.
@@ -462,6 +485,18 @@ impl<'a> Truth<'a> {
         changes.collect::<Spans>() | &self.rough.recently(lossy)
     }
 
+    /// When an uplink has returned, until the nodes' tests of the sinks must have shown that.
+    pub(super) fn reconnecting(&self) -> Spans {
+        let times = [
+            (Action::Offline, SECOND * 12),
+            (Action::Congest, SECOND * 22),
+        ];
+        let after = |(action, time)| {
+            Spans::after(self.during(|it| it == action).iter().map(|it| it.1), time)
+        };
+        times.into_iter().map(after).collect()
+    }
+
     /// The bytes of all definitions.
     pub(super) fn config_bytes(&self) -> u64 {
         let of = |it: &Target| u64::from(it.count.max(1)) * (TARGET_BYTES + u64::from(it.path));
@@ -563,26 +598,45 @@ impl<'a> Truth<'a> {
         // These start a new period: a deadline belongs to a definition, and to a disk.
         let edits = self.during(|it| matches!(it, Action::Put | Action::Reload | Action::Deploy));
         let resets = edits | &self.spans(Action::Pause, job) | &self.data_losses();
+        let offline = self.during(|it| it == Action::Offline);
+        let deaf = self.disturbed.recently(SECOND * 3) | &offline | &self.reconnecting();
         let late = |at: Time| {
-            let due = at + settings.every;
-            // The heartbeat may have been sent while no node listened, so one more run is awaited.
-            let missed = self
-                .disturbed
-                .recently(SECOND * 3)
-                .iter()
-                .filter(|it| it.0 <= due + Target::GRACE && due <= it.1)
-                .last();
-            let from = missed.map_or(at, |it| it.1);
-            let from = resets.iter().fold(from, |from, it| {
-                if it.0 <= from + settings.every + Target::GRACE {
-                    from.max(it.1)
+            let (every, grace) = (settings.every, Target::GRACE);
+            // The first heartbeat, and the first after a reset, may be sent at any time.
+            let is_run = at != created;
+            let lost_until = deaf
+                .around(at)
+                .filter(|_| is_run)
+                .map(|it| it.1.min(self.env.end()));
+            let (mut from, mut has_rhythm) = (lost_until.unwrap_or(at), is_run);
+            loop {
+                let runs = from.since(at).as_micros() / every.as_micros() + 1;
+                let due = at + every * runs as u32;
+                let (sent, due) = if has_rhythm {
+                    (due, due)
                 } else {
-                    from
+                    (from, from + every)
+                };
+                // The heartbeat may have been sent while no node listened, so one more run is awaited.
+                let missed = deaf.iter().filter(|it| it.0 <= due + grace && sent <= it.1);
+                let reset = resets.iter().filter(|it| it.0 <= from + every + grace);
+                let [missed, reset] = [missed.last(), reset.last()].map(|it| Some(it?.1));
+                match missed.max(reset).filter(|until| *until > from) {
+                    Some(until) if until < self.env.end() => {
+                        has_rhythm &= reset.is_none_or(|it| it <= from);
+                        from = until;
+                    }
+                    Some(_) => return (NEVER, NEVER),
+                    None => return (from + every + grace, next_success(at)),
                 }
-            });
-            (from + settings.every + Target::GRACE, next_success(at))
+            }
         };
-        [may_be_late, successes.chain([created]).map(late).collect()]
+        let is_late: Spans = successes.chain([created]).map(late).collect();
+        // A job that was late is new to nodes that have lost their data.
+        let losses = self.data_losses();
+        let losses = losses.iter().filter(|it| !self.survives(it.0 - SECOND));
+        let anew = losses.map(|it| (it.0, it.1 + settings.every + Target::GRACE));
+        [may_be_late, is_late - &anew.collect()]
     }
 }
 

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Wall};
-use health::alerting::Board;
+use health::alerting::AlertStatus;
 use health::history::LastRun;
 use health::{Notice, Observer, Reach, Reason, Recency, Row, split_zone};
 
@@ -65,7 +65,10 @@ impl Api<'_> {
             Reason::None
         };
         Status {
-            state: state(row.state(), reason),
+            state: match row.awaits_first_heartbeat() {
+                true => State::New,
+                false => state(row.state(), reason),
+            },
             is_stale: self.recency().is_stale(row),
             number: row.transition(),
             edition: edition(row),
@@ -84,6 +87,10 @@ impl Observer for Api<'_> {
 
     fn last_check(&self, slot: Slot) -> Option<Time> {
         self.process.checks.get(&slot)?.checked
+    }
+
+    fn last_pass(&self, slot: Slot) -> Option<Time> {
+        self.process.checks.get(&slot)?.passed
     }
 
     fn wall(&self) -> Wall {
@@ -108,7 +115,8 @@ impl Cluster {
 
     /// Whether every target that a node has as up has a recent result.
     pub(super) fn is_current(&self, node: usize) -> bool {
-        self.api(node).is_some_and(|api| api.recency().is_current())
+        self.api(node)
+            .is_some_and(|api| api.process.commits.refused.is_empty() && api.recency().is_current())
     }
 
     pub(super) fn poll_api(&mut self, node: usize) {
@@ -264,7 +272,7 @@ impl Cluster {
         });
     }
 
-    pub(super) fn read_board(&mut self, node: usize, board: Arc<Board>) {
+    pub(super) fn read_board(&mut self, node: usize, board: Arc<AlertStatus>) {
         let (record, sinks) = (&mut self.record.nodes[node], &self.env.scenario.sinks);
         let failing = board.sinks.iter().filter(|it| it.failure.is_some());
         let failing = failing.filter_map(|it| sinks.iter().position(|sink| *sink.name == *it.name));

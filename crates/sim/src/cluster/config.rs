@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::{Duration, Wall};
-use health::alerting::{self, Hears, Matcher, Plan};
+use health::alerting::{self, Matcher, Plan, Subscriptions};
 use health::{
     Alerting, Calendar, Definition, DownIf, File, Locations, ProbeSpec, Push, Rule, Schedule,
 };
@@ -85,17 +85,18 @@ pub(super) fn alerts(sinks: &[Sink]) -> Plan {
             is_equal: false,
             ..Matcher::equal("target", &sink.except)
         });
-        let hears = !sink.alive;
+        let wants = !sink.alive;
         alerting::Sink {
-            hears: Hears {
-                down: hears,
-                unknown: hears,
-                up: hears,
-                warning: hears,
+            subscriptions: Subscriptions {
+                down: wants,
+                unknown: wants,
+                up: wants,
+                warning: wants,
             },
             of: team.into_iter().chain(except).collect(),
             after: sink.after,
             is_keyed: sink.keyed,
+            servers: vec![sink.name.as_str().into()],
             ..alerting::Sink::new(&sink.name)
         }
     };

@@ -84,7 +84,7 @@ pub(super) struct Commits {
     /// A [`Message::CheckDisk`] is scheduled.
     is_watched: bool,
     /// What a full disk has refused. The agent retries it with the next batch.
-    refused: Vec<world::Write>,
+    pub(super) refused: Vec<world::Write>,
     /// The API rejects writes while this is set.
     pub(super) is_hung: bool,
 }

@@ -5,7 +5,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use base::{Duration, Wall};
+use base::{Duration, Rng, Wall};
 use health::alerting::{Matcher, Quieting, Silence};
 use health::{Answer, Input, Pause, Request, Selector};
 
@@ -81,7 +81,12 @@ impl Cluster {
                 machine.disk.wipe();
                 machine.history_file = HistoryFile::default();
             }
-            Action::Restore => machine.disk.roll_back(),
+            Action::Restore => {
+                machine.disk.roll_back();
+                let mark = (health::Key::RESTORED.to_bytes(), Some(Vec::new()));
+                machine.disk.write(now, &mut Rng::new(0), 0, vec![mark]);
+                machine.disk.flush();
+            }
             Action::Backup => machine.disk.back_up(),
             Action::Move => machine.moves_to = Some(effect.by.first().copied()),
             Action::Rename => machine.renames += 1,

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
-use health::alerting::{self, Board};
+use health::alerting::{self, AlertStatus};
 use health::{Cause, Definition, File, Finding, Input, Node, Output, Probed, split_zone};
 use links::Router;
 
@@ -66,6 +66,7 @@ pub(super) struct Check {
     deadline: Time,
     /// Its last conclusive result, by the same clock.
     pub(super) checked: Option<Time>,
+    pub(super) passed: Option<Time>,
 }
 
 #[derive(Debug)]
@@ -77,7 +78,7 @@ pub(super) struct Process {
     pub(super) uptimes: Option<Uptimes>,
     pub(super) commits: Commits,
     pub(super) checks: BTreeMap<Slot, Check>,
-    pub(super) board: Arc<Board>,
+    pub(super) board: Arc<AlertStatus>,
     /// When each target's host name was last resolved.
     pub(super) resolved: BTreeMap<usize, Time>,
     /// When the dead man's switch is called next.
@@ -248,6 +249,7 @@ impl Cluster {
                     target: target.expect("only the scenario defines targets"),
                     deadline: local + definition.timeout,
                     checked: process.checks.get(&slot).and_then(|it| it.checked),
+                    passed: process.checks.get(&slot).and_then(|it| it.passed),
                     definition,
                 };
                 process.checks.insert(slot, check);
@@ -257,6 +259,9 @@ impl Cluster {
                 let is_open = matches!(finding, Finding::Inconclusive(_));
                 if let Some(check) = process.checks.get_mut(&slot).filter(|_| !is_open) {
                     check.checked = Some(local.min(check.deadline));
+                    if finding == Finding::Passed {
+                        check.passed = check.checked;
+                    }
                 }
             }
             Output::Persist { batch, writes } => self.commit(node, batch, writes),
@@ -265,6 +270,7 @@ impl Cluster {
                 let latency = Duration::from_millis(5) + self.up_to(Duration::from_millis(100));
                 self.send_at(now + latency, node, Message::Deliver(message));
             }
+            Output::Connect(server) => self.test_connection(node, server),
             Output::Answer(request, answer) => self.answered(node, request, answer),
             Output::ReadFile => {
                 let (file, cause) = (self.read_file(node), Cause::Wanted);
@@ -280,7 +286,7 @@ impl Cluster {
             }
             Output::View(_) => self.read_view(node),
             Output::Event(event) | Output::ZoneEvent(event) => self.read_event(node, &event),
-            Output::Board(board) => self.read_board(node, board),
+            Output::AlertStatus(board) => self.read_board(node, board),
             Output::Notice(notice) => self.read_notice(node, &notice),
             Output::Overall(..) | Output::Posted(..) => {}
             Output::Loaded(_) | Output::Section(..) | Output::Told(..) | Output::Warned(..) => {}

@@ -1,11 +1,14 @@
 //! Everything that nodes talk to, other than nodes: targets, name servers, jobs and sinks.
 
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
 use health::alerting::{self, Act, Answer, Item, alert_name};
-use health::{Check, Doubt, Finding, Heartbeat, Input, Outcome, Phase, Probed, Reason};
+use health::{
+    Check, Connection, Doubt, Finding, Heartbeat, Input, Outcome, Phase, Probed, Reason, Scope,
+};
 use world::EPOCH_MS;
 
 use super::config::WARN_LATENCY;
@@ -76,11 +79,56 @@ impl Cluster {
             late: Duration::ZERO,
             timeout,
             local: env.original(target).local,
+            address: Some(self.address_of_target(node, target)),
             latency: Some(took),
             cert_expiry: has_certificate.then(|| Wall(EPOCH_MS.cast_signed() + days * DAY_MS)),
             detail: None,
         };
         self.send_at(now + took, node, Message::Probed(now + took, probed));
+    }
+
+    /// The targets of one entry share a host, which has a private address behind a router.
+    fn address_of_target(&self, node: usize, target: usize) -> IpAddr {
+        let (env, site) = (&self.env, self.env.targets[target].site);
+        let name = &env.original(target).name;
+        let [.., a, b] = base::hash64(name.as_bytes()).to_be_bytes();
+        let is_private = site == env.nodes[node].1 && !env.sites[site].access.is_dialable();
+        IpAddr::from(if is_private {
+            [10, 0, a, b]
+        } else {
+            [198, 18, a, b]
+        })
+    }
+
+    /// Tests the connection to a sink's server, which is named like the sink.
+    pub(super) fn test_connection(&mut self, node: usize, server: Arc<str>) {
+        let (now, env) = (self.now, Rc::clone(&self.env));
+        let sink = env.scenario.sinks.iter().position(|it| *it.name == *server);
+        let sink = sink.expect("it is configured");
+        let is_private = env.scenario.sinks[sink].private;
+        let scope = if is_private {
+            Scope::Private
+        } else {
+            Scope::Public
+        };
+        let path = env.path_to_sink(node, sink, now);
+        let loss = match path {
+            Path::Open(out, into) => out.max(into),
+            Path::SourceOffline | Path::Unreachable => 1_000,
+        };
+        // A prompt handshake loses neither of its two packets.
+        let arrived = (0..4).filter(|_| loss == 0 || (0..2).all(|_| self.rng.below(1_000) >= loss));
+        let (result, took) = if arrived.count() >= 3 {
+            (Connection::Prompt(scope), Duration::from_millis(20))
+        } else if self.gets_through(path) {
+            (Connection::Slow(scope), SINK_CONNECT_TIMEOUT)
+        } else {
+            let error = "cannot connect".into();
+            (Connection::Failed(Some(scope), error), SINK_CONNECT_TIMEOUT)
+        };
+        self.trace(node, None, || format!("tests {server}: {result:?}"));
+        let input = Message::Input(Input::Connected(server, result));
+        self.send_at(now + took, node, input);
     }
 
     /// The result of a probe that starts now, and how long it takes.
@@ -141,6 +189,7 @@ impl Cluster {
             late: Duration::ZERO,
             timeout: self.process(node).checks[&check.slot].definition.timeout,
             local: true,
+            address: None,
             latency: None,
             cert_expiry: None,
             detail: outcome.detail,
@@ -293,8 +342,8 @@ impl Cluster {
             (_, Some(Duration::ZERO)) => (false, Answer::Rejected("400".into()), soon),
             (_, Some(delay)) => (false, Answer::Lost("500".into()), delay),
             (Some(Action::LoseResponses), _) => (true, timeout(), SINK_TIMEOUT),
-            (Some(_), _) => (true, Answer::Heard, Duration::from_secs(8)),
-            (None, None) => (true, Answer::Heard, soon),
+            (Some(_), _) => (true, Answer::Delivered, Duration::from_secs(8)),
+            (None, None) => (true, Answer::Delivered, soon),
         }
     }
 
@@ -311,7 +360,9 @@ impl Cluster {
             .find(|it| *it.name == *env.scenario.sinks[sink].name);
         let is_mine =
             switch.is_some_and(|it| is_alone || it.sender.as_ref() == Some(&process.name));
-        let is_healthy = sinks.iter().all(|it| it.failure.is_none()) && process.is_ready();
+        let is_healthy = process.board.is_delivered()
+            && process.is_ready()
+            && switch.is_some_and(|it| !it.is_avoided);
         if is_mine && is_healthy && now >= process.alive_at {
             process.alive_at = now + ALIVE_EVERY;
             if self.gets_through(env.path_to_sink(node, sink, now)) {

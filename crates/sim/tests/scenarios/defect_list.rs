@@ -3,7 +3,7 @@
 use health::Defect as Node;
 use sim::{Defect, EdgeDefect as Edge};
 
-const NODE: [Node; 50] = [
+const NODE: [Node; 53] = [
     Node::NoCollapse,
     Node::VotesIgnored,
     Node::SilenceAgrees,
@@ -50,7 +50,10 @@ const NODE: [Node; 50] = [
     Node::PartialIsSilent,
     Node::LostZoneIsSilent,
     Node::FirstZoneDecides,
-    Node::OfflineSiteDecides,
+    Node::TimeoutNeedsNoWitness,
+    Node::GapsAreSilent,
+    Node::IncidentsNeedNoEvidence,
+    Node::UnsentAlertsRecover,
     Node::MaskIsStored,
     Node::EveryNodeYields,
     Node::ChoosesBeforeSync,

@@ -72,9 +72,13 @@ fn all_local_targets_may_go_down_at_once() {
 #[test]
 fn a_lost_uplink_marks_none_of_many_targets_down() {
     let losses = "5s..25s offline home\n35s..35.3s offline home\n40s..50s offline home";
-    assert_eq!(downs(&holds(&scenario("count=200", 60, losses))), 0);
-    let rare = "target rare count=270 interval=60s\n65s..85s offline home";
-    assert_eq!(downs(&holds(&scenario("count=30", 90, rare))), 0);
+    // Either a sink or a second host shows that the cause is not one dead server.
+    for witness in ["sink hook", "target other interval=1s timeout=0.5s"] {
+        let steps = format!("{witness}\n{losses}");
+        assert_eq!(downs(&holds(&scenario("count=200", 60, &steps))), 0);
+        let rare = format!("{witness}\ntarget rare count=270 interval=60s\n65s..85s offline home");
+        assert_eq!(downs(&holds(&scenario("count=30", 90, &rare))), 0);
+    }
 }
 
 #[test]

@@ -129,7 +129,7 @@ fn fill(new: &Path, new_history: &Path, from: BufReader<File>) -> Result<u64, re
     fs::set_permissions(new, fs::Permissions::from_mode(0o600))?;
     begin(&database)?;
     let origin = Origin(getrandom::u64().map_err(io::Error::other)?);
-    let mut waiting = Vec::new();
+    let mut waiting = vec![(Key::RESTORED.to_bytes(), Vec::new())];
     let count = backup::read(from, |pair| {
         if let Some(at) = backup::history_offset(&pair.0) {
             return Ok(history.write_all_at(&pair.1, at)?);

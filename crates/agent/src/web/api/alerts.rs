@@ -100,7 +100,7 @@ pub(crate) fn warnings(handle: &NodeHandle, row: &OpenRow) -> Vec<Value> {
     let mut all: Vec<Value> = Vec::new();
     let mut add = |kind: Kind, text: String| all.push(json!({ "kind": kind.name(), "text": text }));
     if Subject::of_row(row, now, probes::PROBE_KINDS)
-        .trouble(Kind::Flapping)
+        .incident(Kind::Flapping)
         .is_some()
     {
         let text = "flapping: down at least three times in ten minutes";
@@ -157,7 +157,7 @@ pub(crate) fn suppression_label(quiet: &Value) -> &'static str {
 
 /// Describes the suppression of an outage whose dependency is also down.
 fn dependency_json(handle: &NodeHandle, row: &OpenRow, subject: &Subject) -> Option<Value> {
-    subject.trouble(Kind::Outage)?;
+    subject.incident(Kind::Outage)?;
     let view = handle.view.load();
     let mut parents = subject.depends_on.iter().filter_map(|name| view.get(name));
     let is_in_cycle = |parent: &health::Row| {
@@ -201,7 +201,7 @@ pub(super) async fn test(
     };
     match app.handle.test_alert(&name).await? {
         None => Err(Problem::not_found(format!("there is no sink '{name}'"))),
-        Some(Answer::Heard) => Ok(Json(json!({ "status": "heard" }))),
+        Some(Answer::Delivered) => Ok(Json(json!({ "status": "heard" }))),
         Some(
             Answer::Refused(why)
             | Answer::Lost(why)
@@ -251,7 +251,7 @@ pub(crate) async fn acknowledge_outage(
     let row = handle.view.load().get(name).map(health::Row::open);
     let row = row.ok_or_else(|| Problem::no_target(name))?;
     let subject = Subject::of_row(&row, now, probes::PROBE_KINDS);
-    let Some(outage) = subject.trouble(Kind::Outage) else {
+    let Some(outage) = subject.incident(Kind::Outage) else {
         let state = handle.state(&row, handle.clock.now()).name();
         let detail = format!("'{name}' is {state}: there is no outage to acknowledge");
         return Err(Problem::conflict(detail));

@@ -305,8 +305,8 @@ impl TargetDetails {
                 let cause = self.cause();
                 return format!("unknown since {since}{cause}; other zones never check it");
             }
-            Condition::Unknown if self.row.awaits_first_heartbeat() => {
-                return format!("unknown: {}", health::FIRST_HEARTBEAT);
+            _ if self.row.awaits_first_heartbeat() => {
+                return format!("{} since {since}", health::FIRST_HEARTBEAT);
             }
             Condition::Up if self.shown.state != Condition::Up => {
                 format!("unknown: no recent result; it was up from {since} until its last check")

@@ -1,11 +1,11 @@
 //! The list of sinks to which notifications cannot be delivered.
 
-use health::alerting::Board;
+use health::alerting::AlertStatus;
 use maud::{Markup, html};
 
 use super::parts;
 
-pub(super) fn strip(board: &Board) -> Markup {
+pub(super) fn strip(board: &AlertStatus) -> Markup {
     let failing = board
         .sinks
         .iter()

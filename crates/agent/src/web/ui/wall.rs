@@ -64,7 +64,7 @@ fn square(row: &Row, letter: &str) -> Markup {
     let name = row.name();
     let label = match letter {
         "s" => "unknown, stale",
-        "q" if row.awaits_first_heartbeat() => health::FIRST_HEARTBEAT,
+        _ if row.awaits_first_heartbeat() => health::FIRST_HEARTBEAT,
         "d" if row.state() != health::State::Down => "failing, unconfirmed",
         _ => row.state().name(),
     };

@@ -56,7 +56,7 @@ fn an_undeliverable_alert_does_not_block_its_group() {
             Some(if mentions(m, "t0") {
                 error
             } else {
-                Answer::Heard
+                Answer::Delivered
             })
         };
         office.all(40, State::Down);
@@ -119,7 +119,7 @@ fn a_repaired_sink_gets_open_outages_in_two_messages() {
         office.all(40, State::Down);
         office.pass(30);
         assert!(office.standing().0, "{error:?}");
-        office.answer = Answer::Heard;
+        office.answer = Answer::Delivered;
         office.pass(5);
         assert_eq!(office.delivered(Act::Begins), 40, "{error:?}");
         assert!(office.heard.len() <= 2, "{error:?}");
@@ -175,7 +175,7 @@ fn an_undeliverable_outage_does_not_starve_a_failed_recovery() {
         Some(if mentions(m, "bad") {
             error
         } else {
-            Answer::Heard
+            Answer::Delivered
         })
     };
     office.pass(1);
@@ -191,7 +191,7 @@ fn a_retry_that_may_have_arrived_gets_its_recovery() {
             office.answer = answer;
             office.pass(2);
         }
-        office.answer = Answer::Heard;
+        office.answer = Answer::Delivered;
         office.is("web", State::Up);
         office.pass(1);
         assert_eq!(office.heard(), ["Ends 0 web"]);
@@ -201,15 +201,15 @@ fn a_retry_that_may_have_arrived_gets_its_recovery() {
 #[test]
 fn both_groups_of_concurrent_senders_are_closed() {
     let mut office = keyed();
-    let trouble = &Subject::example("web", State::Down, "").troubles[0];
+    let incident = &Subject::example("web", State::Down, "").incidents[0];
     let sibling = |group| {
-        Told::encode_all(&[Told {
+        DeliveryRecord::encode_all(&[DeliveryRecord {
             group,
-            ..Told::new(trouble, Wall(0))
+            ..DeliveryRecord::new(incident, Wall(0))
         }])
     };
     office.give(Input::Stored(
-        Key::Told("oncall".into(), "web".into()),
+        Key::Delivery("oncall".into(), "web".into()),
         vec![sibling(1), sibling(2)],
     ));
     office.pass(1);
@@ -223,8 +223,8 @@ fn both_groups_of_concurrent_senders_are_closed() {
 #[test]
 fn warnings_and_outages_have_separate_messages_and_keys() {
     let mut office = Office::new();
-    let warning = Warning::Certificate(Wall(1_000 * MINUTE), 0).trouble();
-    office.becomes("a", State::Up, |a| a.troubles = [warning].into());
+    let warning = Warning::Certificate(Wall(1_000 * MINUTE), 0).incident();
+    office.becomes("a", State::Up, |a| a.incidents = [warning].into());
     office.is("db", State::Down);
     office.pass(1);
     assert_ne!(
@@ -263,7 +263,7 @@ fn progress_among_recipients_survives_a_restart() {
         assert!(attempted[1..].iter().all(|m| m.reached == [7]));
         assert_eq!(office.standing(), (false, true));
     }
-    office.answer = Answer::Heard;
+    office.answer = Answer::Delivered;
     office.pass(5);
     assert!(office.entries.is_empty());
 }
@@ -326,7 +326,7 @@ fn other_nodes_see_that_a_sink_is_throttled() {
     office.is("web", State::Down);
     office.pass(30);
     assert!(fails_elsewhere(&office));
-    office.answer = Answer::Heard;
+    office.answer = Answer::Delivered;
     office.pass(1);
     assert!(!fails_elsewhere(&office));
 }

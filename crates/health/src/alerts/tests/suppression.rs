@@ -12,13 +12,13 @@ impl Office {
     /// Makes `db` flap, with all of its changes at the current time.
     fn flap(&mut self, state: State) {
         self.becomes("db", state, |db| {
-            let flapping = Trouble {
+            let flapping = Incident {
                 kind: Kind::Flapping,
                 began: db.since,
                 level: 1,
                 floor: Wall(i64::MIN),
             };
-            db.troubles = db.troubles.iter().cloned().chain([flapping]).collect();
+            db.incidents = db.incidents.iter().cloned().chain([flapping]).collect();
             db.downs = [db.since; 3].into();
             db.look_at = Some(after(db.since, FLAPS_FOR));
         });
@@ -41,9 +41,9 @@ fn a_cause_that_the_sink_does_not_receive_suppresses_nothing() {
         |o| o.answer = Answer::Rejected("400".into()),
         |o| o.answer = Answer::Lost("500".into()),
         |o| {
-            o.plan.sinks[0].hears.unknown = false;
+            o.plan.sinks[0].subscriptions.unknown = false;
             o.becomes("gateway", State::Down, |s| {
-                s.troubles[0].level = subject::UNCERTAIN
+                s.incidents[0].level = subject::UNCERTAIN
             });
         },
     ];
@@ -53,7 +53,7 @@ fn a_cause_that_the_sink_does_not_receive_suppresses_nothing() {
             Some(if &*m.items[0].subject.name == "gateway" {
                 answer
             } else {
-                Answer::Heard
+                Answer::Delivered
             })
         };
         office.is("gateway", State::Down);

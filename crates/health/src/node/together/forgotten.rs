@@ -179,6 +179,6 @@ fn what_a_forgotten_node_could_not_probe_is_forgotten_with_it() {
     scene.run(5);
     for at in 0..2 {
         assert_eq!(scene.store(at).get(&key), None);
-        assert!(scene.node(at).yielding.unable.is_empty());
+        assert_eq!(scene.node(at).verdicts.yields().targets("n2").count(), 0);
     }
 }

@@ -59,10 +59,11 @@ fn an_outage_that_came_with_the_death_is_told_once_the_other_counts_as_gone() {
 fn silence_counts_only_while_something_else_answers() {
     let mut scene = widowed(3);
     scene.hosts[0].is_remote = true;
+    scene.run(5);
     (0..3).for_each(|i| scene.everybody_sees(&format!("t{i}"), SILENT));
     scene.run(15);
     for name in ["t0", "t1", "t2"] {
-        assert_eq!(scene.state(0, name).0, State::Unknown, "{name}");
+        assert_eq!(scene.state(0, name), (State::Up, 1), "{name}");
     }
     scene.everybody_sees("t0", Finding::Passed);
     scene.run(6);

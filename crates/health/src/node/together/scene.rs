@@ -10,6 +10,7 @@ use crate::section::{Item, Section};
 pub(super) enum Reply {
     Probed(Slot, Ticket, Arc<str>),
     Alerted(u64),
+    Connected(Arc<str>),
     WallClock,
 }
 
@@ -335,8 +336,9 @@ impl Scene {
                 agent.alerts.push(*message);
                 self.reply(20 * MS, at, Reply::Alerted(id));
             }
-            Output::Board(_) | Output::Heartbeat(..) | Output::Warned(..) => {}
+            Output::AlertStatus(_) | Output::Heartbeat(..) | Output::Warned(..) => {}
             Output::ZoneEvent(_) | Output::Overall(..) => {}
+            Output::Connect(server) => self.reply(20 * MS, at, Reply::Connected(server)),
             Output::Left => agent.has_left = true,
             Output::Refused { .. } => panic!("names are unique here"),
             Output::ReadFile => {
@@ -372,7 +374,13 @@ impl Scene {
     fn replied(&mut self, at: usize, reply: Reply) {
         match reply {
             Reply::WallClock => self.tell_clock(at),
-            Reply::Alerted(id) => self.give(at, Input::Alerted(id, crate::alerts::Answer::Heard)),
+            Reply::Alerted(id) => {
+                self.give(at, Input::Alerted(id, crate::alerts::Answer::Delivered))
+            }
+            Reply::Connected(server) => {
+                let connection = crate::Connection::Prompt(crate::Scope::Public);
+                self.give(at, Input::Connected(server, connection));
+            }
             Reply::Probed(slot, ticket, name) => {
                 let is_local = self.hosts[at].local.as_ref() == Some(&name);
                 let finding = self
@@ -389,6 +397,7 @@ impl Scene {
                         late: Duration::ZERO,
                         timeout: Duration::from_millis(500),
                         local: is_local || !self.hosts[at].is_remote,
+                        address: Some(crate::testing::host(slot, [10, 1])),
                         latency: None,
                         cert_expiry: None,
                         detail: None,

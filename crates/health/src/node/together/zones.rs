@@ -128,13 +128,21 @@ fn a_disconnected_site_notifies_and_the_others_send_one_notification() {
         (status.state, status.reason),
         (State::Unknown, Reason::NoLiveNode)
     );
-    assert_eq!(sent(&mut scene), ["zone ap"]);
+    assert_eq!(sent_by(&mut scene, 1..3), ["zone ap"]);
+    let mut lost = sent(&mut scene);
+    lost.sort();
+    assert_eq!(lost, ["outage n1", "outage n2"]);
     scene.sees(0, "printer", REFUSED);
     scene.run(8);
     assert_eq!(sent_by(&mut scene, 0..1), ["outage printer"]);
     scene.heal();
     scene.run(20);
-    assert_eq!(sent(&mut scene), ["end of zone ap"]);
+    let mut ended = sent(&mut scene);
+    ended.sort();
+    assert_eq!(
+        ended,
+        ["end of outage n1", "end of outage n2", "end of zone ap"]
+    );
     for at in 0..3 {
         assert_eq!(scene.state(at, "nas"), (State::Up, 1));
         assert_eq!(scene.state(at, "printer"), (State::Down, 2));
@@ -263,6 +271,7 @@ fn of_two_zones_the_smaller_reports_the_larger_and_the_larger_keeps_confirming()
     scene.run(40);
     assert_eq!(sent(&mut scene), ["zone b"]);
     let mut scene = sites(&["a", "b", "b"], file);
+    (1..3).for_each(|at| scene.give(at, Input::Uplink(vec!["isp:443".into()])));
     scene.kill(0);
     scene.everybody_sees("web", SILENT);
     scene.run(40);

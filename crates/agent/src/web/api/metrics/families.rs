@@ -92,8 +92,8 @@ fn success(row: &Row, handle: &NodeHandle, out: &mut Writer) {
         true => (row.state() == State::Up || row.is_outage()).then(|| !row.is_outage()),
         false => last.map(|finding| finding == Finding::Passed),
     };
-    if let Some(passed) =
-        passed.filter(|passed| !passed || !handle.is_stale(row, handle.clock.now()))
+    if let Some(passed) = passed
+        .filter(|passed| !passed && row.is_outage() || !handle.is_stale(row, handle.clock.now()))
     {
         out.sample("probe_success", &[("target", row.name())], u8::from(passed));
     }

@@ -48,8 +48,8 @@ pub(super) fn services<'a>(handle: &NodeHandle, view: &'a View, wall: Wall) -> S
             State::Paused => Condition::Paused,
             _ if handle.is_maintained(row, wall) => Condition::Maintenance,
             _ if row.is_outage() => Condition::Down,
-            State::Up => Condition::Up,
             _ if row.awaits_first_heartbeat() => Condition::Waiting,
+            State::Up => Condition::Up,
             _ if handle.status(row, now).reason == Reason::Unchecked => Condition::Stale,
             State::Unknown | State::Down => Condition::Unknown,
         };

@@ -36,7 +36,7 @@ fn a_node_that_reaches_nothing_gives_its_targets_to_who_does_and_takes_them_back
     scene.run(12);
     assert!(was_told(&scene, 0, |n| matches!(
         n,
-        Notice::Isolation { .. }
+        Notice::Uplink { is_lost: true }
     )));
     assert_eq!(owned(&scene, 1, 0, targets), 0);
     // What fails now is down, wherever it belonged; everything else has stayed as it was.
@@ -53,7 +53,10 @@ fn a_node_that_reaches_nothing_gives_its_targets_to_who_does_and_takes_them_back
     }
     (0..targets).for_each(|i| scene.sees(0, &format!("t{i}"), Finding::Passed));
     scene.run(20);
-    assert!(was_told(&scene, 0, |n| matches!(n, Notice::Sees)));
+    assert!(was_told(&scene, 0, |n| matches!(
+        n,
+        Notice::Uplink { is_lost: false }
+    )));
     assert_eq!(owned(&scene, 1, 0, targets), before);
 }
 
@@ -72,7 +75,7 @@ fn an_outage_of_everything_is_down_everywhere() {
     }
     assert!(!was_told(&scene, 0, |n| matches!(
         n,
-        Notice::Isolation { .. }
+        Notice::Uplink { is_lost: true }
     )));
 }
 
@@ -88,10 +91,6 @@ fn a_node_that_reaches_nothing_and_nobody_writes_nothing() {
     for i in 0..targets {
         assert_eq!(scene.state(0, &format!("t{i}")), (State::Up, 1), "t{i}");
     }
-    assert!(!was_told(&scene, 0, |n| matches!(
-        n,
-        Notice::Isolation { .. }
-    )));
 }
 
 /// It would see everything fail that it is asked about.
@@ -128,7 +127,7 @@ fn loses_sight(scene: &mut Scene, at: usize, targets: usize) {
 
 /// Who owns nothing has given it away.
 fn has_given_all_away(scene: &Scene, at: usize, by: usize, targets: usize) -> bool {
-    was_told(scene, at, |n| matches!(n, Notice::Isolation { .. }))
+    was_told(scene, at, |n| matches!(n, Notice::Uplink { is_lost: true }))
         && owned(scene, by, at, targets) == 0
 }
 
@@ -212,25 +211,6 @@ fn two_of_five_that_reach_nothing_one_after_the_other_alarm_nobody() {
     }
 }
 
-/// Those it waits for may have gone down meanwhile.
-#[test]
-fn a_node_sees_again_though_some_of_its_samples_went_down() {
-    for step in [1, 2] {
-        let targets = 60;
-        let mut scene = scene(3, targets);
-        loses_sight(&mut scene, 0, targets);
-        scene.run(12);
-        let watched = scene.node(0).isolation.watched();
-        assert!(watched.len() >= 5, "{watched:?}");
-        (0..targets).for_each(|i| scene.sees(0, &format!("t{i}"), Finding::Passed));
-        // Of any three that follow each other one is down.
-        let gone = watched.iter().step_by(step);
-        gone.for_each(|name| scene.everybody_sees(name, SILENT));
-        scene.run(40);
-        assert!(was_told(&scene, 0, |n| matches!(n, Notice::Sees)), "{step}");
-    }
-}
-
 /// What asks nobody bears no witness.
 #[test]
 fn an_outage_of_everything_is_noticed_though_many_targets_ask_nobody() {
@@ -264,45 +244,6 @@ fn load(scene: &mut Scene, file: Vec<Arc<Definition>>) {
     }
 }
 
-/// The first that fell silent are gone before anybody has ruled on them.
-#[test]
-fn samples_that_are_deleted_or_paused_are_followed_by_others() {
-    for pauses in [false, true] {
-        let targets = 90;
-        let mut scene = scene(3, targets);
-        loses_sight(&mut scene, 0, targets);
-        scene.run_ms(1_100);
-        let witnesses = scene.node(0).uplink.samples();
-        let names = witnesses
-            .iter()
-            .map(|slot| scene.node(0).row(*slot).title());
-        let names: Vec<Arc<str>> = names.collect();
-        assert_eq!(names.len(), 10);
-        let mut file = scene.file.clone();
-        if pauses {
-            for one in &mut file {
-                if names.contains(&one.name) {
-                    Arc::make_mut(one).paused = true;
-                }
-            }
-        } else {
-            file.retain(|one| !names.contains(&one.name));
-        }
-        load(&mut scene, file);
-        scene.run(20);
-        assert!(
-            was_told(&scene, 0, |n| matches!(n, Notice::Isolation { .. })),
-            "paused: {pauses}"
-        );
-        for i in (0..targets).map(|i| format!("t{i}")) {
-            if !names.iter().any(|name| **name == i) {
-                assert_eq!(scene.state(1, &i), (State::Up, 1), "{i}");
-                assert_ne!(scene.owner(1, &i), "n0");
-            }
-        }
-    }
-}
-
 /// What was never held back is not made up for.
 #[test]
 fn a_target_on_this_machine_falls_by_its_own_failures_whatever_is_silent_elsewhere() {
@@ -324,7 +265,6 @@ fn a_target_on_this_machine_falls_by_its_own_failures_whatever_is_silent_elsewhe
     assert_eq!(scene.state(0, "t5"), (State::Up, 1));
 }
 
-/// Both others see again, and would wait for longer, because they have been isolated so often.
 #[test]
 fn whoever_sees_takes_over_from_the_last_that_saw() {
     let targets = 60;
@@ -347,7 +287,6 @@ fn whoever_sees_takes_over_from_the_last_that_saw() {
     ] {
         is_isolated_for_a_time(&mut scene, at, seconds);
     }
-    assert_eq!(owned(&scene, 2, 2, targets), targets, "both wait");
     all_silent(&mut scene, 2, targets);
     scene.run(15);
     let name = "t7";

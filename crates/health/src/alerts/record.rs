@@ -1,25 +1,25 @@
 //! Delivery records: what a sink has or may have received about a subject.
 //!
 //! A record is written to the store before a message is sent, updated when it is acknowledged, and
-//! deleted when the trouble's end is delivered. Any node can therefore take over as sender.
+//! deleted when the incident's end is delivered. Any node can therefore take over as sender.
 
 use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
 
-use super::subject::{Kind, Trouble};
+use super::subject::{Incident, Kind};
 
-/// The delivery record of one trouble.
+/// The delivery record of one incident.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Told {
+pub(crate) struct DeliveryRecord {
     pub(crate) kind: Kind,
-    /// Since when, as [`Trouble::began`].
+    /// Since when, as [`Incident::began`].
     pub(crate) began: Wall,
     pub(crate) level: u8,
     /// The sink acknowledged the message.
-    pub(crate) is_heard: bool,
-    /// When it was last told.
+    pub(crate) is_delivered: bool,
+    /// When it was last sent.
     pub(crate) at: Wall,
-    /// How often it was told.
+    /// How often it was sent.
     pub(crate) times: u16,
     /// Identifies the message that first reported it; 0 until there is one.
     pub(crate) group: u64,
@@ -29,14 +29,14 @@ pub(crate) struct Told {
     pub(crate) is_ending: bool,
 }
 
-impl Told {
-    /// The record of a trouble that has not been sent.
-    pub(crate) const fn new(trouble: &Trouble, at: Wall) -> Self {
+impl DeliveryRecord {
+    /// The record of an incident that has not been sent.
+    pub(crate) const fn new(incident: &Incident, at: Wall) -> Self {
         Self {
-            kind: trouble.kind,
-            began: trouble.began,
-            level: trouble.level,
-            is_heard: false,
+            kind: incident.kind,
+            began: incident.began,
+            level: incident.level,
+            is_delivered: false,
             at,
             times: 0,
             group: 0,
@@ -45,33 +45,33 @@ impl Told {
         }
     }
 
-    /// Identifies the record among those of its subject. Two nodes may have sent one trouble in
+    /// Identifies the record among those of its subject. Two nodes may have sent one incident in
     /// different groups, and each group needs its recovery.
     pub(crate) const fn key(&self) -> (Kind, Wall, u64) {
         (self.kind, self.began, self.group)
     }
 
-    /// Whether this record is about `trouble`.
-    pub(crate) fn is(&self, trouble: &Trouble) -> bool {
-        self.kind == trouble.kind && self.began >= trouble.floor
+    /// Whether this record is about `incident`.
+    pub(crate) fn is(&self, incident: &Incident) -> bool {
+        self.kind == incident.kind && self.began >= incident.floor
     }
 
     pub(crate) fn encode_all(all: &[Self]) -> Vec<u8> {
         let mut w = Writer::new();
-        for told in all {
+        for record in all {
             w.field(1, |w| {
-                w.number(told.kind as u64);
-                w.signed(told.began.0);
-                w.number(u64::from(told.level));
-                w.number(u64::from(told.is_heard));
-                w.signed(told.at.0);
-                w.number(u64::from(told.times));
-                w.number(told.group);
+                w.number(record.kind as u64);
+                w.signed(record.began.0);
+                w.number(u64::from(record.level));
+                w.number(u64::from(record.is_delivered));
+                w.signed(record.at.0);
+                w.number(u64::from(record.times));
+                w.number(record.group);
                 // Older releases ignore the rest of the field.
-                if !told.reached.is_empty() {
-                    w.number(u64::from(told.is_ending));
-                    w.number(told.reached.len() as u64);
-                    told.reached.iter().for_each(|one| w.number(*one));
+                if !record.reached.is_empty() {
+                    w.number(u64::from(record.is_ending));
+                    w.number(record.reached.len() as u64);
+                    record.reached.iter().for_each(|one| w.number(*one));
                 }
             });
         }
@@ -87,7 +87,7 @@ impl Told {
             kind,
             began: Wall(r.signed()?),
             level: r.small("level")?,
-            is_heard: r.number()? == 1,
+            is_delivered: r.number()? == 1,
             at: Wall(r.signed()?),
             times: r.small("times")?,
             group: r.number()?,
@@ -99,6 +99,11 @@ impl Told {
                     .collect::<Result<_, _>>()?,
             },
         }))
+    }
+
+    /// One entry with the records of all these.
+    pub(crate) fn merge<'a>(entries: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {
+        Self::encode_all(&Self::decode_all(entries))
     }
 
     /// Decodes and merges sibling entries, keeping every record that any of them has.
@@ -113,18 +118,18 @@ impl Told {
                 let Ok(Some(one)) = Self::decode(field) else {
                     continue;
                 };
-                let same = all.iter_mut().find(|told| told.key() == one.key());
+                let same = all.iter_mut().find(|record| record.key() == one.key());
                 match same {
-                    Some(told) => {
-                        told.level = told.level.max(one.level);
-                        told.is_heard |= one.is_heard;
-                        if (&told.reached, told.is_ending) != (&one.reached, one.is_ending) {
+                    Some(record) => {
+                        record.level = record.level.max(one.level);
+                        record.is_delivered |= one.is_delivered;
+                        if (&record.reached, record.is_ending) != (&one.reached, one.is_ending) {
                             // The siblings disagree on who has what, so send to everyone again.
-                            (told.reached, told.is_ending, told.is_heard) =
+                            (record.reached, record.is_ending, record.is_delivered) =
                                 (Vec::new(), false, false);
                         }
-                        told.at = told.at.max(one.at);
-                        told.times = told.times.max(one.times);
+                        record.at = record.at.max(one.at);
+                        record.times = record.times.max(one.times);
                     }
                     None => all.push(one),
                 }
@@ -138,11 +143,11 @@ impl Told {
 mod tests {
     use super::*;
 
-    const TOLD: Told = Told {
+    const TOLD: DeliveryRecord = DeliveryRecord {
         kind: Kind::Outage,
         began: Wall(5),
         level: 2,
-        is_heard: false,
+        is_delivered: false,
         at: Wall(9),
         times: 1,
         group: 7,
@@ -152,19 +157,19 @@ mod tests {
 
     #[test]
     fn of_entries_side_by_side_whatever_one_says_may_have_been_heard() {
-        let heard = Told {
-            is_heard: true,
+        let heard = DeliveryRecord {
+            is_delivered: true,
             ..TOLD
         };
-        let other = Told {
+        let other = DeliveryRecord {
             kind: Kind::Slow,
             ..TOLD
         };
-        let entries =
-            [vec![TOLD], vec![heard.clone(), other.clone()]].map(|all| Told::encode_all(&all));
-        let read = Told::decode_all(entries.iter().map(Vec::as_slice));
+        let entries = [vec![TOLD], vec![heard.clone(), other.clone()]]
+            .map(|all| DeliveryRecord::encode_all(&all));
+        let read = DeliveryRecord::decode_all(entries.iter().map(Vec::as_slice));
         assert_eq!(read, [heard, other]);
-        let damaged = Told::decode_all([&b"\x01\x7f\x00"[..]]);
+        let damaged = DeliveryRecord::decode_all([&b"\x01\x7f\x00"[..]]);
         assert!(damaged.is_empty());
     }
 }

@@ -8,7 +8,7 @@
 //! - Each node works in a different order, so one voter has often settled a round before the other
 //!   gets to it.
 //!
-//! Drive it with [`Node::asked`] and [`Node::make_confirmation_probes`]. Does not know how votes
+//! Drive it with [`Verdicts::vote_requested`] and [`Verdicts::make_confirmation_probes`]. Does not know how votes
 //! are counted.
 
 use std::collections::BTreeMap;
@@ -17,9 +17,10 @@ use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Ticket, Time, hash64};
 
-use super::Node;
-use super::active_checks::Role;
+use super::{Effect, Verdicts};
+use crate::active_checks::Role;
 use crate::cluster::{Ask, Notice, Section, VoteReply};
+use crate::context::Context;
 use crate::definition;
 use crate::input::{Check, Output, Probed};
 use crate::outcome::{Doubt, Finding};
@@ -27,13 +28,13 @@ use crate::status::State;
 use crate::verdict;
 
 /// The most queued requests; further ones are dropped.
-const ASKED_MAX: usize = 10_000;
+const REQUESTS_MAX: usize = 10_000;
 /// The lower bound of the rate limit, in probes per second.
 const CONFIRMATION_PROBES: u64 = 50;
 /// A question that waited so long may have been answered by others.
 const OLD: Duration = Duration::from_millis(500);
 /// The ticket bit that distinguishes a confirmation probe from a regular check.
-const OPINION: u32 = 1 << 31;
+const CONFIRMATION: u32 = 1 << 31;
 
 /// Queue key: a node-specific hash of the target, the requester, and the target.
 type Place = (u64, NodeId, Arc<str>);
@@ -67,7 +68,7 @@ impl ConfirmationProbes {
         let place = (hash64(&bytes), from, Arc::clone(&ask.target));
         if let Some((waits, _)) = self.waiting.get_mut(&place) {
             *waits = ask;
-        } else if self.waiting.len() < ASKED_MAX {
+        } else if self.waiting.len() < REQUESTS_MAX {
             self.waiting.insert(place, (ask, now));
         }
     }
@@ -106,136 +107,149 @@ impl ConfirmationProbes {
     }
 }
 
-impl Node {
+impl Verdicts {
     /// Queues a peer's request for a vote.
-    pub(super) fn asked(&mut self, from: NodeId, ask: Ask) {
-        let now = self.now;
-        let slot = self.known(&ask.target).map(|entry| entry.slot);
+    pub(crate) fn vote_requested(&mut self, cx: &mut Context<'_>, from: NodeId, ask: Ask) {
+        let now = cx.now;
+        let slot = cx.known(&ask.target).map(|entry| entry.slot);
         let is_under_way = slot.is_some_and(|slot| {
             let mut probes = self.confirmation_probes.of(slot);
             probes.any(|(_, asker)| *asker == (from, ask.vote_round))
         });
         if !is_under_way {
-            let me = self.cluster.me;
+            let me = cx.cluster.me;
             self.confirmation_probes.ask(now, me, from, ask);
         }
     }
 
-    /// Starts as many queued probes as the rate limit allows.
-    pub(super) fn make_confirmation_probes(&mut self) {
-        let now = self.now;
-        let rate = CONFIRMATION_PROBES.max(self.pace.per_second() / 10);
+    /// Starts as many queued probes as the rate limit allows. The node makes `own_rate` checks a
+    /// second.
+    pub(crate) fn make_confirmation_probes(&mut self, cx: &mut Context<'_>, own_rate: u64) {
+        let now = cx.now;
+        let rate = CONFIRMATION_PROBES.max(own_rate / 10);
         if self.confirmation_probes.waiting.is_empty() {
             return;
         }
         self.confirmation_probes.fill(now, rate);
-        while !self.is_stopping {
+        loop {
             if self.confirmation_probes.room == 0 {
                 return;
             }
             let Some((from, ask, since)) = self.confirmation_probes.take() else {
                 return;
             };
-            if now.since(since) > OLD && self.is_ruled(&ask.target) {
+            if now.since(since) > OLD && self.is_decided(cx, &ask.target) {
                 continue;
             }
             self.confirmation_probes.room -= 1;
-            self.confirmation_probe(from, &ask);
+            self.confirmation_probe(cx, from, &ask);
         }
     }
 
     /// Whether the status is down already: others have said enough.
-    fn is_ruled(&self, target: &str) -> bool {
-        let entry = self.known(target);
-        entry.is_some_and(|entry| self.row(entry.slot).state() == State::Down)
+    fn is_decided(&self, cx: &Context<'_>, target: &str) -> bool {
+        let entry = cx.known(target);
+        entry.is_some_and(|entry| cx.row(entry.slot).state() == State::Down)
     }
 
-    fn confirmation_probe(&mut self, from: NodeId, ask: &Ask) {
-        let entry = self.known(&ask.target);
+    fn confirmation_probe(&mut self, cx: &mut Context<'_>, from: NodeId, ask: &Ask) {
+        let entry = cx.known(&ask.target);
         let slot = entry.map(|entry| entry.slot).filter(|slot| {
-            let row = self.row(*slot);
-            self.may_probe(*slot) && hash64(&definition::encode(&row.definition())) == ask.sum
+            let row = cx.row(*slot);
+            cx.may_probe(*slot) && hash64(&definition::encode(&row.definition())) == ask.sum
         });
         let Some(slot) = slot else {
             // Abstain: the target is unknown, paused, defined differently or not for this zone.
             let finding = Finding::Inconclusive(Doubt::Unable);
-            return self.send_vote(from, ask.vote_round, None, finding);
+            return self.send_vote(cx, from, ask.vote_round, None, finding);
         };
-        self.probe_for(from, ask.vote_round, slot);
+        self.probe_for(cx, from, ask.vote_round, slot);
     }
 
-    /// Probes a target once; `from`, perhaps this node itself, is told what comes of it.
-    pub(super) fn probe_for(&mut self, from: NodeId, vote_round: u64, slot: Slot) {
-        if self.active[slot.index()].role == Role::None && !self.is_probed_for_others(slot) {
+    /// Probes a target once, and sends the result to `from` unless that is this node.
+    pub(super) fn probe_for(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        vote_round: u64,
+        slot: Slot,
+    ) {
+        if cx.active[slot.index()].role == Role::None && !self.is_probed_for_others(slot) {
             // The agent has prepared probes only for the targets that are checked here.
-            let row = self.row(slot).clone();
+            let row = cx.row(slot).clone();
             let definition = row.definition();
-            self.outputs
-                .push_back(Output::Define(slot, definition, row.source));
+            self.effects
+                .push_back(Effect::Output(Output::Define(slot, definition, row.source)));
         }
-        let now = self.now;
+        let now = cx.now;
         let confirmation_probes = &mut self.confirmation_probes;
         confirmation_probes.last = confirmation_probes.last.wrapping_add(1);
-        let ticket = Ticket(OPINION | confirmation_probes.last);
+        let ticket = Ticket(CONFIRMATION | confirmation_probes.last);
         confirmation_probes
             .under_way
             .insert((slot, ticket), (from, vote_round));
-        self.pace.started(now);
-        self.tally.opinions += 1;
-        self.begin_check(Check {
-            slot,
-            ticket,
-            due: now,
-        });
+        let due = now;
+        self.effects
+            .push_back(Effect::Probe(Check { slot, ticket, due }));
     }
 
-    pub(super) fn is_probed_for_others(&self, slot: Slot) -> bool {
+    pub(crate) fn is_probed_for_others(&self, slot: Slot) -> bool {
         self.confirmation_probes.of(slot).next().is_some()
     }
 
-    fn send_vote(&mut self, to: NodeId, vote_round: u64, slot: Option<Slot>, finding: Finding) {
-        let zones = slot.and_then(|slot| self.zones_of(slot));
-        let members = self.cluster.quorum_in(zones).members();
+    fn send_vote(
+        &mut self,
+        cx: &mut Context<'_>,
+        to: NodeId,
+        vote_round: u64,
+        slot: Option<Slot>,
+        finding: Finding,
+    ) {
+        let zones = slot.and_then(|slot| cx.zones_of(slot));
+        let members = cx.cluster.quorum_in(zones).members();
         let reply = Section::VoteReply(VoteReply {
             vote_round,
             finding,
             members: u16::try_from(members).expect("fifty stand for all"),
         });
-        self.cluster.say(to, &reply);
+        cx.cluster.say(to, &reply);
     }
 
-    fn give_opinion(&mut self, from: NodeId, vote_round: u64, slot: Slot, finding: Finding) {
-        let finding = self.as_told(finding);
-        self.send_vote(from, vote_round, Some(slot), finding);
-        let to = self.cluster.name_of(from);
-        if let Some(row) = self.rows.get(slot) {
+    fn reply(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        vote_round: u64,
+        slot: Slot,
+        finding: Finding,
+    ) {
+        self.send_vote(cx, from, vote_round, Some(slot), finding);
+        let to = cx.cluster.name_of(from);
+        if let Some(row) = cx.targets.rows.get(slot) {
             let target = row.title();
-            self.notify(Notice::Opinion {
+            self.effects.push_back(Effect::Event(Notice::Opinion {
                 target,
                 vote_round,
                 to,
                 finding,
-            });
+            }));
         }
     }
 
     /// Consumes the outcome if it belongs to a confirmation probe, and returns whether it did.
-    pub(super) fn is_opinion(&mut self, probed: &Probed) -> bool {
+    pub(crate) fn take_confirmation(&mut self, cx: &mut Context<'_>, probed: &Probed) -> bool {
         let key = (probed.slot, probed.ticket);
         let Some((from, vote_round)) = self.confirmation_probes.under_way.remove(&key) else {
             return false;
         };
-        let is_own = from == self.cluster.me;
-        let finding = verdict::judge(probed);
-        if is_own {
-            // An isolated node uses the same path to probe its samples.
-            self.saw(finding);
-        } else {
-            self.give_opinion(from, vote_round, probed.slot, finding);
+        let finding = self.prove_vote(cx, probed, verdict::judge(probed));
+        if from != cx.cluster.me {
+            self.reply(cx, from, vote_round, probed.slot, finding);
         }
-        let is_mine = self.active[probed.slot.index()].role != Role::None;
-        if self.is_live(probed.slot) && !is_mine && !self.is_probed_for_others(probed.slot) {
-            self.outputs.push_back(Output::Undefine(probed.slot));
+        let is_mine = cx.active[probed.slot.index()].role != Role::None;
+        if cx.is_live(probed.slot) && !is_mine && !self.is_probed_for_others(probed.slot) {
+            self.effects
+                .push_back(Effect::Output(Output::Undefine(probed.slot)));
         }
         true
     }
@@ -310,7 +324,7 @@ mod tests {
                 vote_round,
             );
         }
-        assert_eq!(confirmation_probes.waiting.len(), ASKED_MAX);
+        assert_eq!(confirmation_probes.waiting.len(), REQUESTS_MAX);
     }
 
     #[test]

@@ -7,8 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{NodeId, Slot, Wall};
 
-use super::{Node, Role, age_of};
+use super::Verdicts;
+use super::status::age_of;
+use crate::active_checks::Role;
 use crate::cluster::{VoteReply, VoteRound};
+use crate::context::Context;
 use crate::fleet::Votes;
 use crate::outcome::Finding;
 use crate::status_entry::StatusEntry;
@@ -47,24 +50,24 @@ fn is_contested(entry: &StatusEntry) -> bool {
     entry.votes.as_ref().is_some_and(|votes| votes.contested)
 }
 
-impl Node {
+impl Verdicts {
     /// Drops the votes of a contested target whose check has passed: the owner agrees again.
-    pub(super) fn clear_contested(&mut self, slot: Slot) {
-        if !self.verdicts.amendments.contested.contains(&slot) || !self.owns(slot) {
+    pub(super) fn clear_contested(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        if !self.amendments.contested.contains(&slot) || !cx.owns(slot) {
             return;
         }
-        if let Some(entry) = self.amendable(slot).filter(is_contested) {
-            self.write_entry(slot, entry.status, None);
+        if let Some(entry) = self.amendable(cx, slot).filter(is_contested) {
+            self.write_entry(cx, slot, entry.status, None);
         }
     }
 
     /// Remembers a round that has just been ruled if some of its votes are missing.
-    pub(super) fn expect_late_votes(&mut self, round: &VoteRound) {
+    pub(super) fn expect_late_votes(&mut self, cx: &mut Context<'_>, round: &VoteRound) {
         if round.voters.values().all(Option::is_some) {
             return;
         }
-        let status = age_of(&self.newest(round.slot));
-        let incomplete = &mut self.verdicts.amendments.incomplete;
+        let status = age_of(&self.newest(cx, round.slot));
+        let incomplete = &mut self.amendments.incomplete;
         incomplete.insert(round.id, (round.slot, status));
         if incomplete.len() > INCOMPLETE_MAX {
             incomplete.pop_first();
@@ -72,47 +75,52 @@ impl Node {
     }
 
     /// Stores the votes that have arrived after their round's ruling.
-    pub(super) fn add_late_votes(&mut self) {
-        let unparked = &mut self.verdicts.amendments.unparked;
-        self.cluster.vote_rounds.received.append(unparked);
-        while let Some((from, reply)) = self.cluster.vote_rounds.received.pop() {
-            self.add_late_vote(from, &reply);
+    pub(super) fn add_late_votes(&mut self, cx: &mut Context<'_>) {
+        let unparked = &mut self.amendments.unparked;
+        cx.cluster.vote_rounds.received.append(unparked);
+        while let Some((from, reply)) = cx.cluster.vote_rounds.received.pop() {
+            self.add_late_vote(cx, from, &reply);
         }
     }
 
-    fn add_late_vote(&mut self, from: NodeId, reply: &VoteReply) -> Option<()> {
+    fn add_late_vote(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        reply: &VoteReply,
+    ) -> Option<()> {
         let passed = match reply.finding {
             Finding::Passed => true,
             Finding::Failed(_) => false,
             Finding::Inconclusive(_) => return None,
         };
-        let (slot, status) = *self.verdicts.amendments.incomplete.get(&reply.vote_round)?;
-        if self.verdicts.ahead.contains_key(&slot) {
-            let parked = self.verdicts.amendments.parked.entry(slot).or_default();
+        let (slot, status) = *self.amendments.incomplete.get(&reply.vote_round)?;
+        if self.ahead.contains_key(&slot) {
+            let parked = self.amendments.parked.entry(slot).or_default();
             parked.insert(from, reply.clone());
         }
-        let entry = self.amendable(slot)?;
+        let entry = self.amendable(cx, slot)?;
         // The missing vote of a pair triggers a new round, which can also revoke the `down`.
         if age_of(&entry.status) != status || entry.sole_voter().is_some() {
             return None;
         }
         let mut votes = Votes::clone(entry.votes.as_ref()?);
-        let voter = self.cluster.name_of(from);
+        let voter = cx.cluster.name_of(from);
         let mut missing = votes.votes.iter_mut().filter(|vote| vote.passed.is_none());
         missing.find(|vote| vote.node == voter)?.passed = Some(passed);
-        self.write_entry(slot, entry.status, Some(votes));
+        self.write_entry(cx, slot, entry.status, Some(votes));
         Some(())
     }
 
     /// The stored status, if this node may write it and has no other write of it under way.
-    fn amendable(&self, slot: Slot) -> Option<StatusEntry> {
+    fn amendable(&self, cx: &Context<'_>, slot: Slot) -> Option<StatusEntry> {
         let may_write = matches!(
-            self.active[slot.index()].role,
+            cx.active[slot.index()].role,
             Role::Owner | Role::HandingOver
         );
-        if !may_write || self.verdicts.ahead.contains_key(&slot) {
+        if !may_write || self.ahead.contains_key(&slot) {
             return None;
         }
-        self.held_status(self.row(slot).name()).0
+        cx.cluster.held_status(cx.row(slot).name()).0
     }
 }

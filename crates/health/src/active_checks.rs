@@ -11,38 +11,45 @@ use base::{Duration, Slot, Ticket, Time};
 use crate::cluster::Stamp;
 use crate::definition::Rule;
 use crate::rows::make_room;
+use crate::uplink::Responses;
 use crate::verdict::Counters;
 
 /// What every outcome touches, in one cache line.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ActiveCheck {
-    pub(super) counters: Counters,
-    pub(super) last_start: Time,
-    pub(super) interval: Duration,
-    pub(super) rule: Rule,
-    pub(super) ticket: Ticket,
-    pub(super) is_live: bool,
-    pub(super) was_checked: bool,
+pub(crate) struct ActiveCheck {
+    pub(crate) counters: Counters,
+    pub(crate) last_start: Time,
+    pub(crate) interval: Duration,
+    pub(crate) rule: Rule,
+    pub(crate) ticket: Ticket,
+    pub(crate) is_live: bool,
+    pub(crate) was_checked: bool,
     /// A check has come back since the start of the process.
-    pub(super) was_heard: bool,
-    pub(super) in_flight: bool,
-    pub(super) waits: bool,
+    pub(crate) was_heard: bool,
+    pub(crate) in_flight: bool,
+    pub(crate) waits: bool,
     /// The last beat came while its check was under way.
-    pub(super) owed: bool,
-    pub(super) dirty: bool,
-    /// The last conclusive check got no response at all.
-    pub(super) is_silent: bool,
-    /// Consecutive failures that were not counted because the uplink seemed to be down.
-    pub(super) held: u8,
+    pub(crate) owed: bool,
+    pub(crate) dirty: bool,
+    /// The last check was conclusive and left no verdict pending.
+    pub(crate) has_result: bool,
+    pub(crate) responses: Responses,
     /// Why it is checked here.
-    pub(super) role: Role,
+    pub(crate) role: Role,
     /// The watermark round in which the target last had no verdict pending.
-    pub(super) stamp: Stamp,
+    pub(crate) stamp: Stamp,
+}
+
+impl ActiveCheck {
+    /// Whether there is a result that does not predate a stall of the process.
+    pub(crate) fn has_recent_result(&self, now: Time) -> bool {
+        self.has_result && now.since(self.last_start) <= self.interval * 2
+    }
 }
 
 /// Why a target is checked on this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Role {
+pub(crate) enum Role {
     /// It is not.
     #[default]
     None,
@@ -56,7 +63,7 @@ pub(super) enum Role {
 
 /// A sparse map from slot to [`ActiveCheck`].
 #[derive(Debug, Default)]
-pub(super) struct ActiveChecks {
+pub(crate) struct ActiveChecks {
     /// By slot: the index into `hots` plus one, or 0 if the target is not checked.
     places: Vec<u32>,
     hots: Vec<ActiveCheck>,
@@ -72,7 +79,7 @@ pub(super) struct ActiveChecks {
 
 impl ActiveChecks {
     /// Adds or replaces the entry of a target that is checked from now on.
-    pub(super) fn activate(&mut self, slot: Slot, active: ActiveCheck) {
+    pub(crate) fn activate(&mut self, slot: Slot, active: ActiveCheck) {
         make_room(&mut self.places, slot);
         if self.places.len() <= slot.index() {
             self.places.resize(slot.index() + 1, 0);
@@ -98,7 +105,7 @@ impl ActiveChecks {
     }
 
     /// A target is not checked any more.
-    pub(super) fn deactivate(&mut self, slot: Slot) {
+    pub(crate) fn deactivate(&mut self, slot: Slot) {
         let place = self.places.get_mut(slot.index()).map(std::mem::take);
         if let Some(place) = place.and_then(|place| place.checked_sub(1)) {
             let active = std::mem::take(&mut self.hots[place as usize]);
@@ -108,7 +115,7 @@ impl ActiveChecks {
     }
 
     /// All checked targets, in arbitrary order.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (Slot, &ActiveCheck)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Slot, &ActiveCheck)> {
         let all = self.slots.iter().copied().zip(&self.hots);
         all.filter(|(_, active)| active.is_live)
     }

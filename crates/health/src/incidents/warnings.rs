@@ -9,10 +9,12 @@ use std::collections::BTreeMap;
 use base::wire::{Reader, Writer};
 use base::{Duration, Slot};
 
-use super::active_checks::Role;
-use super::{Defect, Node};
+use super::Incidents;
+use crate::active_checks::Role;
 use crate::alerts::{Key, Kind, Warning};
 use crate::clock::micros;
+use crate::context::Context;
+use crate::defect::Defect;
 use crate::definition::{Alerting, Definition};
 use crate::outcome::{Finding, Probed};
 
@@ -34,8 +36,7 @@ struct Threshold {
 }
 
 impl Thresholds {
-    /// Notes a slot's new definition, or its removal.
-    pub(super) fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
+    fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
         let old = self.0.remove(&slot);
         let alerting = definition.and_then(|definition| definition.alerting.as_deref());
         if let Some(new) = alerting.filter(|a| a.latency.or(a.cert_valid_for).is_some()) {
@@ -50,49 +51,61 @@ impl Thresholds {
     }
 }
 
-impl Node {
+impl Incidents {
+    /// Notes a slot's new definition, or its removal.
+    pub(crate) fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
+        self.thresholds.define(slot, definition);
+    }
+
     /// Updates a target's warnings from the outcome of its owner's check.
-    pub(super) fn update_warnings(&mut self, probed: &Probed) {
+    pub(crate) fn update_warnings(&mut self, cx: &mut Context<'_>, probed: &Probed) {
         let slot = probed.slot;
         let threshold = self.thresholds.0.get(&slot);
         let may_warn = threshold.is_some() || probed.cert_expiry.is_some();
-        let active = &self.active[slot.index()];
-        if active.role != Role::Owner || !may_warn && self.alerting.warnings.is_empty() {
+        let active = &cx.active[slot.index()];
+        if active.role != Role::Owner || !may_warn && self.warnings.is_empty() {
             return;
         }
         let valid_for = threshold.and_then(|threshold| threshold.cert_valid_for);
         let valid_for = valid_for.unwrap_or(Alerting::CERT_VALID_FOR);
-        let stored = self.alerting.warnings.get(self.row(slot).name()).cloned();
+        let stored = self.warnings.get(cx.row(slot).name()).cloned();
         let stored = stored.as_deref().unwrap_or_default();
-        let forgets = Defect::OwnerForgetsWarnings.is_in(self.config.defect) && !active.was_heard;
+        let forgets = Defect::OwnerForgetsWarnings.is_in(cx.defect) && !active.was_heard;
         let find = |kind| {
             let mut all = stored.iter().filter(|_| !forgets);
-            all.find(|w| w.trouble().kind == kind).cloned()
+            all.find(|w| w.incident().kind == kind).cloned()
         };
-        let certificate = self.certificate_warning(probed, find(Kind::Certificate), valid_for);
-        let slow = self.latency_warning(probed, find(Kind::Slow));
+        let certificate = self.certificate_warning(cx, probed, find(Kind::Certificate), valid_for);
+        let slow = self.latency_warning(cx, probed, find(Kind::Slow));
         let warnings: Vec<Warning> = certificate.into_iter().chain(slow).collect();
-        let is_stuck = Defect::WarningsNeverEnd.is_in(self.config.defect) && warnings.is_empty();
+        let is_stuck = Defect::WarningsNeverEnd.is_in(cx.defect) && warnings.is_empty();
         if warnings != stored && !is_stuck {
-            self.store_warnings(slot, &warnings, valid_for);
+            self.store_warnings(cx, slot, &warnings, valid_for);
         }
     }
 
-    pub(super) fn store_warnings(&mut self, slot: Slot, warnings: &[Warning], valid_for: Duration) {
+    pub(crate) fn store_warnings(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        warnings: &[Warning],
+        valid_for: Duration,
+    ) {
         let mut w = Writer::new();
         w.raw(&Warning::encode_all(warnings));
         w.field_number(THRESHOLD_TAG, micros(valid_for));
         let value = (!warnings.is_empty()).then(|| w.finish());
-        self.keep_entry(Key::Warnings(self.row(slot).title()), value);
+        self.write_entry(cx, Key::Warnings(cx.row(slot).title()), value);
     }
 
     fn certificate_warning(
         &self,
+        cx: &Context<'_>,
         probed: &Probed,
         stored: Option<Warning>,
         valid_for: Duration,
     ) -> Option<Warning> {
-        let (seen, now) = (probed.cert_expiry, self.clock.wall(self.now));
+        let (seen, now) = (probed.cert_expiry, cx.wall());
         let found = seen.and_then(|ends| Warning::of_certificate(ends, now, valid_for));
         let Some(Warning::Certificate(ends, steps)) = stored else {
             return found;
@@ -104,14 +117,14 @@ impl Node {
             }
             Some(Warning::Certificate(_, now)) => now > steps,
             // The same certificate under the same threshold: this clock is behind the writer's.
-            _ => self.stored_threshold(probed.slot) != Some(micros(valid_for)),
+            _ => self.stored_threshold(cx, probed.slot) != Some(micros(valid_for)),
         };
         if is_replaced { found } else { stored }
     }
 
-    fn stored_threshold(&self, slot: Slot) -> Option<u64> {
-        let key = Key::Warnings(self.row(slot).title()).to_bytes();
-        let mut r = Reader::new(self.cluster.store.get(&key)?);
+    fn stored_threshold(&self, cx: &Context<'_>, slot: Slot) -> Option<u64> {
+        let key = Key::Warnings(cx.row(slot).title()).to_bytes();
+        let mut r = Reader::new(cx.cluster.store.get(&key)?);
         let mut fields = std::iter::from_fn(|| r.field().ok()?);
         fields
             .find(|(tag, _)| *tag == THRESHOLD_TAG)?
@@ -120,7 +133,12 @@ impl Node {
             .ok()
     }
 
-    fn latency_warning(&mut self, probed: &Probed, stored: Option<Warning>) -> Option<Warning> {
+    fn latency_warning(
+        &mut self,
+        cx: &mut Context<'_>,
+        probed: &Probed,
+        stored: Option<Warning>,
+    ) -> Option<Warning> {
         let passed = probed.finding == Finding::Passed;
         let threshold = self.thresholds.0.get_mut(&probed.slot);
         let Some((limit, streak)) = threshold.and_then(|t| Some((t.latency?, &mut t.streak)))
@@ -147,6 +165,6 @@ impl Node {
         if streak.1 < IN_A_ROW {
             return stored;
         }
-        is_slow.then(|| Warning::Slow(self.clock.wall(self.now), took, limit))
+        is_slow.then(|| Warning::Slow(cx.wall(), took, limit))
     }
 }

@@ -1,0 +1,88 @@
+//! Incidents of nodes and zones. Any node may report what it cannot reach.
+//!
+//! Only the return of a node, or its removal from the cluster, ends its incident. Does not know how
+//! an absence is detected.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::{Duration, Time, Wall};
+
+use super::subject::{Subject, node_id, zone_as_node};
+
+/// How long an absence must last to be notified: long enough for a restart.
+pub(crate) const GRACE: Duration = Duration::from_secs(20);
+
+/// Why a node or a zone is absent.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Why {
+    /// `None` if it is only suspected.
+    pub(crate) text: Option<Arc<str>>,
+    /// The node's zone, if that is absent too. Sinks that receive its incident need no other.
+    pub(crate) zone: Option<Arc<str>>,
+}
+
+#[derive(Debug)]
+struct Absence {
+    since: (Time, Wall),
+    why: Why,
+    is_reported: bool,
+}
+
+/// The nodes and zones that are absent, by name.
+#[derive(Debug, Default)]
+pub(crate) struct Absences(BTreeMap<Arc<str>, Absence>);
+
+impl Absences {
+    pub(crate) fn contains(&self, name: &str) -> bool {
+        self.0.contains_key(name)
+    }
+
+    /// Whether any node or zone that was more than suspected is not among these any more.
+    pub(crate) fn has_returned(&self, absent: &BTreeMap<Arc<str>, Why>) -> bool {
+        let mut before = self.0.iter();
+        before.any(|(name, it)| it.why.text.is_some() && !absent.contains_key(name))
+    }
+
+    /// Replaces the absences, and returns the subjects that have changed.
+    pub(crate) fn update(
+        &mut self,
+        (now, wall): (Time, Wall),
+        absent: BTreeMap<Arc<str>, Why>,
+    ) -> Vec<(Arc<str>, Subject)> {
+        let (mut before, mut changed) = (std::mem::take(&mut self.0), Vec::new());
+        for (name, why) in absent {
+            let known = before.remove(&name);
+            // The grace period begins anew if, say, a node returns and its checks are overdue.
+            let is_same = |it: &&Absence| it.why == why || it.is_reported && why.text.is_some();
+            let since = known
+                .as_ref()
+                .filter(is_same)
+                .map_or((now, wall), |it| it.since);
+            let is_reported = why.text.is_some() && now.since(since.0) >= GRACE;
+            if known.is_none_or(|it| it.is_reported != is_reported || it.why.zone != why.zone) {
+                let zone = why.zone.iter().map(|zone| node_id(&zone_as_node(zone)));
+                let subject = Subject {
+                    depends_on: zone.collect(),
+                    rises_in: GRACE,
+                    ..Subject::lost_node(&name, since.1, why.text.as_deref().unwrap_or(""))
+                };
+                let subject = if is_reported {
+                    subject
+                } else {
+                    subject.pending()
+                };
+                changed.push((node_id(&name), subject));
+            }
+            self.0.insert(
+                name,
+                Absence {
+                    since,
+                    why,
+                    is_reported,
+                },
+            );
+        }
+        changed
+    }
+}

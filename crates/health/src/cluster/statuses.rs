@@ -1,0 +1,28 @@
+//! Reads a target's status from the store.
+
+use base::Version;
+
+use super::{Cluster, status_key};
+use crate::status_entry::StatusEntry;
+
+impl Cluster {
+    /// What the store holds of a target's status: the sibling that all nodes choose, and how many
+    /// there are.
+    pub(crate) fn held_status(&self, name: &str) -> (Option<StatusEntry>, usize) {
+        let (best, siblings) = self.held_write(name);
+        (best.map(|(entry, _)| entry), siblings)
+    }
+
+    /// Like [`Self::held_status`], with the version of the chosen write.
+    pub(crate) fn held_write(&self, name: &str) -> (Option<(StatusEntry, Version)>, usize) {
+        let held = self.store.entries(&status_key(name));
+        let siblings = held.len();
+        let read = |held: &store::Held<'_>| {
+            let entry = StatusEntry::decode(held.value?).ok()?;
+            Some((entry, held.version))
+        };
+        let entries = held.iter().filter_map(read);
+        let best = entries.max_by(|(a, _), (b, _)| a.rank().cmp(&b.rank()));
+        (best, siblings)
+    }
+}

@@ -1,0 +1,389 @@
+//! The component that finds incidents in rows, members and stored warnings, and has them notified.
+//!
+//! It feeds the alerts state machine (`alerts.rs`), and keeps that one's records in the store.
+//! Targets are watched only if a sink is configured. Start reading at [`Incidents::turn`], and drain
+//! [`Incidents::poll`] after every call. The agent sends the messages.
+
+mod faults;
+mod nodes;
+mod targets;
+mod warnings;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use base::{Duration, Slot, Time, Version};
+
+use crate::alerts::{
+    self, Able, Absences, Alerts, DeliveryRecord, Faults, Key, LongPauses, Patterns, Plan, Warning,
+    Warnings,
+};
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::definition::ProbeKinds;
+use crate::gaps::Gaps;
+use crate::input::Output;
+use crate::pause::Pauses;
+use crate::status::State;
+use crate::verdicts::Verdicts;
+pub(crate) use nodes::Presence;
+use warnings::Thresholds;
+
+/// A gap this long between two inputs means that the process was stalled.
+const STOOD_STILL: Duration = Duration::from_millis(2_500);
+
+/// What the rest of the node must do.
+#[derive(Debug)]
+pub(crate) enum Effect {
+    /// Pass this to the agent.
+    Output(Output),
+    /// The live values of a job's record have changed.
+    Heartbeat(Arc<str>, Vec<Vec<u8>>),
+    /// A notification about this subject has been recorded.
+    Notified(Arc<str>),
+    /// The warnings of this target, which may be gone, have changed.
+    Warnings(Arc<str>),
+}
+
+/// See the module documentation.
+#[derive(Debug)]
+pub(crate) struct Incidents {
+    core: Alerts,
+    /// Whether any sink is configured.
+    is_watching: bool,
+    /// Targets whose rows have changed, and those that are gone.
+    touched: Vec<Slot>,
+    gone: Vec<Arc<str>>,
+    gaps: Gaps,
+    /// Targets whose `from` an operator has changed since their outage began.
+    relocated: BTreeSet<Slot>,
+    /// Targets whose incident waits for a result, at most until this time.
+    pending: BTreeMap<Slot, Option<Time>>,
+    warnings: Warnings,
+    thresholds: Thresholds,
+    /// This node's latest write per key, until it is on disk. Until then the store returns an older
+    /// value.
+    ahead: BTreeMap<Vec<u8>, Version>,
+    /// Writes that are not yet on a second disk.
+    unsafe_yet: BTreeMap<Version, u64>,
+    absences: Absences,
+    /// Dead members that membership no longer remembers.
+    dropped: BTreeSet<Arc<str>>,
+    /// Members that report being isolated.
+    isolated: BTreeSet<Arc<str>>,
+    /// Which sinks each node knows, as it says.
+    able: BTreeMap<Arc<str>, Able>,
+    are_members_old: bool,
+    faults: Faults,
+    long_pauses: LongPauses,
+    probes: ProbeKinds,
+    effects: VecDeque<Effect>,
+}
+
+impl Incidents {
+    pub(crate) fn new(
+        me: Arc<str>,
+        patterns: Patterns,
+        probes: ProbeKinds,
+        defect: Option<Defect>,
+    ) -> Self {
+        Self {
+            core: Alerts::new(me, patterns, defect),
+            is_watching: false,
+            touched: Vec::new(),
+            gone: Vec::new(),
+            gaps: Gaps::default(),
+            relocated: BTreeSet::new(),
+            pending: BTreeMap::new(),
+            warnings: BTreeMap::new(),
+            ahead: BTreeMap::new(),
+            unsafe_yet: BTreeMap::new(),
+            absences: Absences::default(),
+            dropped: BTreeSet::new(),
+            isolated: BTreeSet::new(),
+            able: BTreeMap::new(),
+            are_members_old: true,
+            faults: Faults::default(),
+            long_pauses: LongPauses::default(),
+            thresholds: Thresholds::default(),
+            probes,
+            effects: VecDeque::new(),
+        }
+    }
+
+    /// A target's row has changed.
+    pub(crate) fn touch(&mut self, slot: Slot) {
+        if self.is_watching {
+            self.touched.push(slot);
+        }
+    }
+
+    /// A target's `from` has changed, so other zones now decide whether its outage lasts.
+    pub(crate) fn relocate(&mut self, slot: Slot, name: &str) {
+        if self.core.is_out(name) {
+            self.relocated.insert(slot);
+        }
+    }
+
+    /// A target is gone.
+    pub(crate) fn remove(&mut self, slot: Slot, name: &str) {
+        self.gaps.close(slot);
+        self.pending.remove(&slot);
+        self.relocated.remove(&slot);
+        if self.is_watching {
+            self.gone.push(name.into());
+        }
+    }
+
+    pub(crate) const fn members_are_old(&mut self) {
+        self.are_members_old = true;
+    }
+
+    /// Whether any sink is configured.
+    pub(crate) const fn is_watching(&self) -> bool {
+        self.is_watching
+    }
+
+    pub(crate) const fn warnings(&self) -> &Warnings {
+        &self.warnings
+    }
+
+    /// Whether this node's latest write of a key is not on disk yet.
+    pub(crate) fn is_writing(&self, key: &[u8]) -> bool {
+        self.ahead.contains_key(key)
+    }
+
+    pub(crate) fn poll(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.core.deadline()
+    }
+
+    pub(crate) fn is_due(&self, now: Time) -> bool {
+        let has_news = self.are_members_old || !self.touched.is_empty() || !self.gone.is_empty();
+        has_news || self.core.deadline().is_some_and(|due| due <= now)
+    }
+}
+
+/// Keeps a node in a set for as long as its key has a value.
+fn mirror(nodes: &mut BTreeSet<Arc<str>>, node: &Arc<str>, live: &[Vec<u8>]) {
+    if live.is_empty() {
+        nodes.remove(node);
+    } else {
+        nodes.insert(Arc::clone(node));
+    }
+}
+
+impl Incidents {
+    /// The config of alerts has changed, or is known for the first time.
+    pub(crate) fn configure(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts, plan: Arc<Plan>) {
+        self.handle(cx, alerts::Input::Plan(plan));
+        let was_watching = self.is_watching;
+        self.is_watching = self.core.has_sinks();
+        if self.is_watching && !was_watching {
+            // Rows were not tracked while there was no sink, so catch up on those that matter.
+            // A target that is up may be flapping if it changed recently.
+            let wall = cx.wall();
+            let unwell = cx.targets.rows.iter().filter(|(slot, row)| {
+                row.state() != State::Up
+                    || cx.owned(*slot).is_fallback
+                    || verdicts.yields().cause(*slot).is_some()
+                    || row.transition() > 1 && alerts::after(row.since(), alerts::FLAPS_FOR) > wall
+            });
+            self.touched.extend(unwell.map(|(slot, _)| slot));
+            let warned = self.warnings.keys();
+            let ids: Vec<Arc<str>> = warned.chain(self.core.ids()).cloned().collect();
+            for id in ids {
+                match cx.known(&id) {
+                    Some(entry) => self.touched.push(entry.slot),
+                    None if alerts::node_of_fault(&id).is_some() || alerts::is_node(&id) => {}
+                    None => self.gone.push(id),
+                }
+            }
+        }
+        if cx.cluster.is_ready() {
+            self.handle(cx, alerts::Input::Complete);
+        }
+    }
+
+    pub(crate) fn handle(&mut self, cx: &mut Context<'_>, input: alerts::Input) {
+        let wall = cx.wall();
+        self.core.handle(cx.now, wall, input);
+    }
+
+    /// Pauses sending if the process was stalled; `away` is the time since the previous input.
+    pub(crate) fn note_stall(&mut self, cx: &mut Context<'_>, away: Duration) {
+        if away > STOOD_STILL && self.is_watching {
+            self.handle(cx, alerts::Input::StoodStill);
+        }
+    }
+
+    /// Feeds alerts the changes of the current input and executes their outputs.
+    /// `fails` returns whether any target is failing but has no verdict yet.
+    pub(crate) fn turn(
+        &mut self,
+        cx: &mut Context<'_>,
+        (verdicts, pauses): (&Verdicts, &Pauses),
+        fails: &dyn Fn(&Context<'_>) -> bool,
+    ) {
+        self.update_subjects(cx, verdicts, pauses);
+        let wall = cx.wall();
+        self.core.needs_zones = cx.targets.has_zones;
+        self.core.turn(cx.now, wall, &|| fails(cx));
+        while let Some(output) = self.core.poll() {
+            match output {
+                alerts::Output::Write(write, key, value) => {
+                    self.write_record(cx, write, &key, value)
+                }
+                alerts::Output::Send(message) => self
+                    .effects
+                    .push_back(Effect::Output(Output::Alert(message))),
+                alerts::Output::AlertStatus(board) => self
+                    .effects
+                    .push_back(Effect::Output(Output::AlertStatus(board))),
+            }
+        }
+    }
+
+    /// Whether the members have changed since the last call.
+    pub(crate) fn take_member_change(&mut self) -> bool {
+        std::mem::take(&mut self.are_members_old)
+    }
+
+    /// Lets the senders of all sinks be chosen anew.
+    pub(crate) fn update_senders(&mut self, cx: &mut Context<'_>) {
+        let cluster = &*cx.cluster;
+        let is_here =
+            |state| matches!(state, membership::State::Alive | membership::State::Suspect);
+        let all = cluster.membership.members();
+        let lives: BTreeMap<&str, u64> = all
+            .filter(|member| is_here(member.state))
+            .map(|member| (&*member.name, member.incarnation.0))
+            .collect();
+        let members = cluster.ownership.members().filter_map(|member| {
+            let able = self.able.get(&member.name)?;
+            // An entry left by the member's previous process may list sinks that it no longer
+            // knows.
+            let is_now = able.is_of(*lives.get(&*member.name)?);
+            is_now.then(|| (member.clone(), able.clone()))
+        });
+        let members = members.collect();
+        self.handle(cx, alerts::Input::Members(members));
+    }
+
+    fn write_record(
+        &mut self,
+        cx: &mut Context<'_>,
+        write: u64,
+        key: &Key,
+        value: Option<Vec<u8>>,
+    ) {
+        let (is_delivery, key) = (matches!(key, Key::Delivery(..)), key.to_bytes());
+        // The write supersedes the records that have arrived and are not on disk yet. The state
+        // machine does not know those, and their recoveries would never be sent.
+        let store = &cx.cluster.store;
+        let is_unseen = |held: &&store::Held<'_>| {
+            Some(held.version.origin) != store.origin()
+                && (self.ahead.contains_key(&key) || !store.claims(held.version))
+        };
+        let held = store.entries(&key);
+        let unseen = held.iter().filter(is_unseen).filter_map(|held| held.value);
+        let value = match is_delivery && unseen.clone().next().is_some() {
+            true => Some(DeliveryRecord::merge(unseen.chain(value.as_deref()))),
+            false => value,
+        };
+        let version = cx.cluster.write(cx.now, key.clone(), value);
+        self.ahead.insert(key, version);
+        self.unsafe_yet.insert(version, write);
+    }
+
+    /// A write is on two disks, or on the only one.
+    pub(crate) fn write_confirmed(&mut self, cx: &mut Context<'_>, version: Version) {
+        if let Some(write) = self.unsafe_yet.remove(&version) {
+            self.handle(cx, alerts::Input::Safe(write));
+        }
+    }
+
+    /// An entry of the store that concerns alerts has changed.
+    pub(crate) fn entry_stored(&mut self, cx: &mut Context<'_>, key: Key) {
+        let bytes = key.to_bytes();
+        let held = cx.cluster.store.entries(&bytes);
+        if let Some(ahead) = self.ahead.get(&bytes) {
+            if !held.iter().any(|held| held.version == *ahead) {
+                // A newer write of this node is still on its way to the disk.
+                return;
+            }
+            self.ahead.remove(&bytes);
+        }
+        let live = held.iter().filter_map(|held| held.value);
+        let live = live.map(<[u8]>::to_vec).collect();
+        self.apply_entry(cx, key, live);
+    }
+
+    fn apply_entry(&mut self, cx: &mut Context<'_>, key: Key, live: Vec<Vec<u8>>) {
+        if let Key::Delivery(_, subject) = &key
+            && !live.is_empty()
+        {
+            self.effects
+                .push_back(Effect::Notified(Arc::clone(subject)));
+        }
+        match &key {
+            Key::Heartbeat(target) => {
+                return self
+                    .effects
+                    .push_back(Effect::Heartbeat(Arc::clone(target), live));
+            }
+            Key::Warnings(target) => {
+                let read = Warning::merge(&live);
+                let now = read.clone().unwrap_or_default();
+                self.effects
+                    .push_back(Effect::Output(Output::Warned(Arc::clone(target), now)));
+                match read {
+                    Some(warnings) => self.warnings.insert(Arc::clone(target), warnings),
+                    None => self.warnings.remove(target),
+                };
+                self.touch_named(cx, target);
+                self.effects.push_back(Effect::Warnings(Arc::clone(target)));
+            }
+            Key::Isolation(node) => mirror(&mut self.isolated, node, &live),
+            Key::Dropped(node) => mirror(&mut self.dropped, node, &live),
+            Key::Able(node) => {
+                let read = live.last().and_then(|bytes| Able::decode(bytes).ok());
+                match read {
+                    Some(able) => self.able.insert(Arc::clone(node), able),
+                    None => self.able.remove(node),
+                };
+                self.members_are_old();
+            }
+            Key::Faults(node) => self.apply_faults(cx, node, &live),
+            // This node may be the next sender and then needs the target's current state.
+            Key::Delivery(_, subject) if !self.core.is_out(subject) => {
+                self.touch_named(cx, subject);
+            }
+            Key::Delivery(..) | Key::Failure(..) | Key::Silence(_) => {}
+        }
+        self.handle(cx, alerts::Input::Stored(key, live));
+    }
+
+    fn touch_named(&mut self, cx: &mut Context<'_>, name: &str) {
+        if let Some(entry) = cx.known(name) {
+            self.touch(entry.slot);
+        }
+    }
+
+    /// Writes an alert entry on the node's own behalf and applies it locally at once.
+    pub(crate) fn write_entry(
+        &mut self,
+        cx: &mut Context<'_>,
+        key: Key,
+        value: Option<Vec<u8>>,
+    ) -> Version {
+        let bytes = key.to_bytes();
+        let version = cx.cluster.write(cx.now, bytes.clone(), value.clone());
+        self.ahead.insert(bytes, version);
+        self.apply_entry(cx, key, value.into_iter().collect());
+        version
+    }
+}

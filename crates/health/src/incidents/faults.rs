@@ -1,0 +1,66 @@
+//! Connects the warnings about the checker itself (`alerts/faults.rs` and `alerts/long_pauses.rs`)
+//! to the store and the rows.
+
+use std::sync::Arc;
+
+use super::Incidents;
+use crate::alerts::{self, Fault, Key};
+use crate::context::Context;
+use crate::pause::Pauses;
+use crate::uplink::Uplink;
+
+impl Incidents {
+    pub(crate) fn report_fault(&mut self, cx: &mut Context<'_>, fault: Fault, text: Option<&str>) {
+        self.faults.report(cx.now, fault, text);
+    }
+
+    /// Once a second: publishes this node's faults and finds pauses that have become too old.
+    pub(crate) fn update_own_warnings(
+        &mut self,
+        cx: &mut Context<'_>,
+        uplink: &Uplink,
+        pauses: &Pauses,
+    ) {
+        let (now, wall) = (cx.now, cx.wall());
+        if uplink.is_lost() {
+            self.faults.disconnected(now);
+        }
+        if self.is_watching && self.long_pauses.refresh(pauses, wall) {
+            let paused = cx.targets.rows.iter().filter(|(_, row)| row.is_suspended());
+            self.touched.extend(paused.map(|(slot, _)| slot));
+        }
+        // Peers may hold an entry that the previous process could not write to its disk.
+        if !cx.cluster.is_ready() {
+            return;
+        }
+        let (cluster, me) = (&*cx.cluster, Arc::clone(&cx.cluster.name));
+        let is_member = |name: &str| *name == *me || cluster.knows(name);
+        let mut orphans = self.faults.orphans(now, is_member);
+        orphans.retain(|_| cluster.is_first());
+        if let Some(entry) = self.faults.update(&me, now, wall) {
+            self.write_entry(cx, Key::Faults(me), Some(entry));
+        }
+        for name in orphans {
+            self.delete_faults_of(cx, &name);
+        }
+    }
+
+    /// Ends the warnings of a node that is no longer a member.
+    pub(crate) fn delete_faults_of(&mut self, cx: &mut Context<'_>, name: &str) {
+        if self.faults.has_entry(name) {
+            self.write_entry(cx, Key::Faults(name.into()), None);
+        }
+    }
+
+    pub(super) fn apply_faults(
+        &mut self,
+        cx: &mut Context<'_>,
+        node: &Arc<str>,
+        values: &[Vec<u8>],
+    ) {
+        let wall = cx.wall();
+        for (id, subject) in self.faults.stored(node, values, wall) {
+            self.handle(cx, alerts::Input::Subject(id, subject));
+        }
+    }
+}

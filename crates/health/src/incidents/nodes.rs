@@ -1,0 +1,144 @@
+//! Finds the nodes and zones that are absent, and publishes the sinks that this node knows.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::Incidents;
+use crate::alerts::absences::{self, Why};
+use crate::alerts::{self, Able, Key, Subject};
+use crate::context::Context;
+use crate::uplink::Uplink;
+use crate::verdicts::Verdicts;
+
+const SILENT: &str = "the node does not respond to other nodes";
+
+/// What other components know of nodes and zones.
+#[derive(Debug)]
+pub(crate) struct Presence {
+    /// The members under suspicion.
+    pub(crate) suspects: Vec<Arc<str>>,
+    /// The members whose watermarks are overdue.
+    pub(crate) late: Vec<Arc<str>>,
+    /// The zones with a live node.
+    pub(crate) live_zones: BTreeSet<Arc<str>>,
+    /// The zones that targets need and that have none, each with the reason.
+    pub(crate) lost_zones: BTreeMap<Arc<str>, String>,
+}
+
+impl Incidents {
+    /// Once a second: raises and resolves alerts about nodes and zones.
+    pub(crate) fn update_absences(
+        &mut self,
+        cx: &mut Context<'_>,
+        verdicts: &Verdicts,
+        presence: &Presence,
+    ) {
+        if !self.is_watching || !cx.cluster.is_ready() {
+            return;
+        }
+        let (now, wall) = (cx.now, cx.wall());
+        let is_back = |name: &&Arc<str>| cx.cluster.living(name).is_some();
+        let returned = Vec::from_iter(self.dropped.iter().filter(is_back).cloned());
+        for name in returned {
+            self.write_entry(cx, Key::Dropped(name), None);
+        }
+        let absent = self.absent(cx, verdicts, presence);
+        if self.absences.has_returned(&absent) {
+            self.handle(cx, alerts::Input::Reconnected);
+        }
+        for (id, subject) in self.absences.update((now, wall), absent) {
+            self.handle(cx, alerts::Input::Subject(id, Some(Arc::new(subject))));
+        }
+        for id in self.core.nodes_with_incidents() {
+            let name: Arc<str> = id[1..].into();
+            if self.absences.contains(&name) {
+                continue;
+            }
+            let is_back = match alerts::node_as_zone(&name) {
+                Some(zone) => presence.live_zones.contains(zone),
+                None => cx.cluster.living(&name).is_some(),
+            };
+            let subject = match is_back {
+                true => Subject::returned_node(&name, wall),
+                // A node that has just started may not know all members yet.
+                false if now.since(cx.cluster.began()) < absences::GRACE => continue,
+                false => Subject::forgotten(&id, wall),
+            };
+            self.handle(cx, alerts::Input::Subject(id, Some(Arc::new(subject))));
+        }
+    }
+
+    fn absent(
+        &self,
+        cx: &Context<'_>,
+        verdicts: &Verdicts,
+        presence: &Presence,
+    ) -> BTreeMap<Arc<str>, Why> {
+        let (cluster, zones) = (&*cx.cluster, &presence.lost_zones);
+        let suspects = presence.suspects.iter().cloned();
+        let mut absent: BTreeMap<_, _> = suspects.map(|name| (name, Why::default())).collect();
+        let mut add = |name: &Arc<str>, text: &str, zone: Option<&Arc<str>>| {
+            let (text, zone) = (Some(text.into()), zone.cloned());
+            absent.insert(Arc::clone(name), Why { text, zone });
+        };
+        // A node without peers reports its own late checks as gaps, with their targets.
+        let lives = |name: &Arc<str>| cluster.living(name).is_some() && cluster.living_in(None) > 1;
+        for name in presence.late.iter().filter(|name| lives(name)) {
+            add(name, "the node's checks are overdue", None);
+        }
+        for name in self.isolated.iter().filter(|name| lives(name)) {
+            let why = "the node cannot reach any target; other nodes have taken over its checks";
+            add(name, why, None);
+        }
+        for name in &self.dropped {
+            add(name, SILENT, None);
+        }
+        for (name, zone) in cluster.missing() {
+            add(name, SILENT, zone.filter(|zone| zones.contains_key(*zone)));
+        }
+        for (zone, why) in zones {
+            add(&alerts::zone_as_node(zone), why, None);
+        }
+        let has_gaps = || verdicts.yields().lack_uplink() || !cx.targets.masked.is_empty();
+        if verdicts.uplink().is_disconnected() && has_gaps() {
+            // The gaps report this node's own disconnection, which the others are not to blame for.
+            absent.values_mut().for_each(|why| why.text = None);
+        }
+        absent
+    }
+
+    /// Keeps the incident of a dead member that membership no longer remembers.
+    pub(crate) fn keep_absence(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
+        let is_open = self.core.outage_began(&alerts::node_id(name)).is_some();
+        if is_open && self.absences.contains(name) && !cx.cluster.knows(name) {
+            self.write_entry(cx, Key::Dropped(Arc::clone(name)), Some(Vec::new()));
+        }
+    }
+
+    /// Ends such an incident, and returns whether there was one.
+    pub(crate) fn end_absence(&mut self, cx: &mut Context<'_>, name: &str) -> bool {
+        let is_kept = self.dropped.contains(name);
+        if is_kept {
+            self.write_entry(cx, Key::Dropped(name.into()), None);
+        }
+        is_kept
+    }
+
+    /// Once a second: publishes what other nodes need to know to send alerts.
+    pub(crate) fn publish_sinks(&mut self, cx: &mut Context<'_>, uplink: &Uplink) {
+        let (cluster, me) = (&*cx.cluster, Arc::clone(&cx.cluster.name));
+        if !cluster.is_ready() {
+            return;
+        }
+        let life = cluster.membership.me().incarnation.0;
+        let able = Able::new(life, self.core.sinks());
+        let said = self.able.get(&me);
+        if said.map_or(self.is_watching, |said| !said.says(&able)) {
+            self.write_entry(cx, Key::Able(Arc::clone(&me)), Some(able.encode()));
+        }
+        let is_isolated = self.is_watching && uplink.is_contradicted();
+        if is_isolated != self.isolated.contains(&me) {
+            self.write_entry(cx, Key::Isolation(me), is_isolated.then(Vec::new));
+        }
+    }
+}

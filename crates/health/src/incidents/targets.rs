@@ -1,0 +1,164 @@
+//! Turns rows into the subjects of alerts.
+//!
+//! A gap in the results is an incident like an outage. An incident is *pending* while this node
+//! lacks the evidence to begin or end it, and is then examined again every second.
+
+use std::sync::Arc;
+
+use base::{Duration, Slot, Wall};
+
+use super::Incidents;
+use crate::alerts::{self, Subject};
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::definition::split_zone;
+use crate::gaps::Cause;
+use crate::outcome::Reason;
+use crate::pause::Pauses;
+use crate::row::OpenRow;
+use crate::status::State;
+use crate::verdicts::Verdicts;
+
+/// An outage that is this old when a node learns of it comes from before a partition or a restart.
+const OLD: Duration = Duration::from_secs(10);
+/// The longest wait for a result that confirms such an outage.
+const CONFIRM_MAX: Duration = Duration::from_secs(20);
+
+impl Incidents {
+    /// Once a second.
+    pub(crate) fn review(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
+        self.touched.extend(self.gaps.poll(cx.now));
+        let pending = std::mem::take(&mut self.pending);
+        for (&slot, &until) in pending
+            .iter()
+            .filter(|(slot, _)| cx.targets.rows.get(**slot).is_some())
+        {
+            if until.is_some_and(|until| until <= cx.now) || verdicts.has_result(cx, slot) {
+                self.touched.push(slot);
+            }
+        }
+        self.pending = pending;
+    }
+
+    pub(super) fn update_subjects(
+        &mut self,
+        cx: &mut Context<'_>,
+        verdicts: &Verdicts,
+        pauses: &Pauses,
+    ) {
+        for name in std::mem::take(&mut self.gone) {
+            // The name may already have been defined again.
+            if cx.known(&name).is_none() {
+                self.handle(cx, alerts::Input::Subject(name, None));
+            }
+        }
+        let mut touched = std::mem::take(&mut self.touched);
+        // A per-zone check has no alerts of its own, but its gap may be the last of its target.
+        touched = Vec::from_iter(touched.into_iter().filter_map(|slot| {
+            match split_zone(cx.targets.rows.get(slot)?.name()) {
+                (_, None) => Some(slot),
+                (target, Some(_)) => Some(cx.known(target)?.slot),
+            }
+        }));
+        touched.sort_unstable();
+        touched.dedup();
+        for slot in touched {
+            if let Some(subject) = self.subject_of(cx, verdicts, pauses, slot) {
+                let name = Arc::clone(&subject.name);
+                self.handle(cx, alerts::Input::Subject(name, Some(Arc::new(subject))));
+            }
+        }
+    }
+
+    fn subject_of(
+        &mut self,
+        cx: &mut Context<'_>,
+        verdicts: &Verdicts,
+        pauses: &Pauses,
+        slot: Slot,
+    ) -> Option<Subject> {
+        let (now, wall) = (cx.now, cx.wall());
+        let cause = verdicts.gap_cause(cx, slot);
+        let cause = cause.filter(|_| !Defect::GapsAreSilent.is_in(cx.defect));
+        // A masked outage would count as unconfirmed, and be notified again when it is unmasked.
+        let row = cx.masked(slot).unwrap_or_else(|| cx.row(slot));
+        let is_new = row.transition() == 0 && !self.core.knows(row.name());
+        let row = (!is_new || cause.is_some()).then(|| row.open());
+        let is_confirmed = cause.is_none() && verdicts.has_result(cx, slot)
+            || cx.row(slot).is_paused()
+            || Defect::IncidentsNeedNoEvidence.is_in(cx.defect);
+        let waited = self.pending.remove(&slot).flatten();
+        let gap = match (&row, &cause) {
+            (Some(row), Some(cause)) => self.gaps.open((now, wall), slot, &row.definition, cause),
+            // A cause that comes and goes, such as a node on a lossy link, must not restart the gap.
+            (Some(row), None) if self.gaps.is_open(slot) && !is_confirmed && !row.is_outage() => {
+                self.pending.insert(slot, None);
+                None
+            }
+            _ => {
+                self.gaps.close(slot);
+                None
+            }
+        };
+        let row = row?;
+        let warnings = self.warnings.get(row.name());
+        let warnings = warnings.map_or(&[][..], |warnings| warnings);
+        let subject = Subject::of(&row, warnings, wall, self.probes);
+        let subject = subject.with_long_pause(pauses, &row, wall);
+        if row.is_outage() {
+            // The target may have recovered while the uplink was lost.
+            let is_reconnected =
+                cause.as_ref().is_some_and(Cause::is_no_uplink) && !verdicts.uplink().is_lost();
+            let rise = row.definition.interval * u32::from(row.definition.rule.rise);
+            let until = waited.unwrap_or(now + CONFIRM_MAX + rise * u32::from(is_reconnected));
+            let is_late = alerts::after(row.status.since, OLD) < wall
+                && (waited.is_some()
+                    || !self.core.is_out(row.name())
+                    || is_reconnected && cx.owns(slot));
+            if is_confirmed || !is_late || until <= now {
+                return Some(subject);
+            }
+            self.pending.insert(slot, Some(until));
+            return Some(subject.pending());
+        }
+        let floor = gap_floor(&row);
+        if let Some((since, cause)) = gap.zip(cause.clone()) {
+            // A restart must not restart the `after` of the sinks that are still to be notified.
+            let since = since.min(self.core.outage_began(row.name()).unwrap_or(since));
+            let zones = cx.zones_of(slot).filter(|_| cause.is_no_live_node());
+            let zones = zones.map_or(&[][..], |zones| zones);
+            return Some(subject.unchecked((since, floor), cause, zones));
+        }
+        let Some(began) = self.core.outage_began(row.name()) else {
+            self.relocated.remove(&slot);
+            return Some(subject);
+        };
+        if let Some(reason) = verdicts.lasting_failure(cx, slot, began)
+            && began < floor
+            && !self.relocated.contains(&slot)
+            && !row.is_paused()
+        {
+            return Some(subject.still_down(began, reason));
+        }
+        // No transition ends the incident of a gap, so a result must.
+        if is_confirmed || began < floor {
+            return Some(subject);
+        }
+        if cause.is_none() {
+            self.pending.insert(slot, None);
+        }
+        let cause = cause.unwrap_or_else(Cause::no_result);
+        Some(subject.unchecked((wall, floor), cause, &[]).pending())
+    }
+}
+
+/// The earliest start of a gap: the last transition that a result or a pause has caused.
+fn gap_floor(row: &OpenRow) -> Wall {
+    let mut transitions = row.status.recent.iter();
+    let last = transitions.rfind(|it| it.to != State::Unknown || it.reason != Reason::None);
+    match last {
+        Some(last) => last.at,
+        None if row.status.state == State::Unknown => Wall(i64::MIN),
+        None => row.status.since,
+    }
+}

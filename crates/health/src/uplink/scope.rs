@@ -1,0 +1,81 @@
+//! How far away an address is, and the result of a connection test.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// How far away an address is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// On this machine.
+    Local,
+    /// In a private network, which may be on this side of the uplink.
+    Private,
+    /// Anywhere else.
+    Public,
+}
+
+impl Scope {
+    /// Classifies an address by its range.
+    #[must_use]
+    pub const fn of(address: IpAddr) -> Self {
+        let address = address.to_canonical();
+        let is_private = match address {
+            IpAddr::V4(v4) => {
+                // 100.64.0.0/10 is used by carrier-grade NAT and by overlay networks.
+                let is_shared = v4.octets()[0] == 100 && v4.octets()[1] & 0xc0 == 64;
+                v4.is_private() || v4.is_link_local() || is_shared
+            }
+            IpAddr::V6(v6) => v6.is_unique_local() || v6.is_unicast_link_local(),
+        };
+        match is_private {
+            _ if address.is_loopback() || address.is_unspecified() => Self::Local,
+            true => Self::Private,
+            false => Self::Public,
+        }
+    }
+}
+
+/// Where a target on another machine is, judging by its address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Location {
+    /// It has a private address and is restricted to this node's zone.
+    Site,
+    /// It has a private address, which may be at the far end of a VPN.
+    Private,
+    /// It has another address, or none.
+    Public,
+}
+
+impl Location {
+    pub(super) const ALL: [Self; 3] = [Self::Site, Self::Private, Self::Public];
+}
+
+/// The result of a connection test. A refusal is a response too.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Connection {
+    /// Three attempts, of at most four, got a response without a retransmission.
+    Prompt(Scope),
+    /// The server responded, but the path is slow or loses packets.
+    Slow(Scope),
+    /// There was no response. The scope is unknown if the name could not be resolved.
+    Failed(Option<Scope>, Arc<str>),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_are_classified_by_their_range() {
+        let private = "10.0.0.1 192.168.7.2 100.100.1.1 169.254.0.9 fd00::1 ::ffff:172.16.0.1";
+        for (scope, addresses) in [
+            (Scope::Local, "127.0.0.53 ::1 0.0.0.0"),
+            (Scope::Private, private),
+            (Scope::Public, "198.51.100.2 100.128.0.1 2001:db8::1"),
+        ] {
+            for address in addresses.split(' ') {
+                assert_eq!(Scope::of(address.parse().unwrap()), scope, "{address}");
+            }
+        }
+    }
+}

@@ -1,0 +1,291 @@
+//! The servers and peers whose responses prove the uplink, and the tests that contact them.
+//!
+//! Tests run on demand, so a node without timeouts makes none after its start.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::{Duration, Time};
+
+use super::scope::{Connection, Location, Scope};
+
+/// The least time between two rounds of tests.
+const ROUND_EVERY: Duration = Duration::from_secs(1);
+/// How often configured witnesses, and those that have failed, are tested without demand.
+const RETEST_EVERY: Duration = Duration::from_secs(5);
+/// How long peers have to respond.
+const PEER_TIMEOUT: Duration = Duration::from_secs(1);
+/// On a link that keeps losing packets, this many prompt tests may be luck.
+const DOUBTS: u8 = 2;
+/// A server that has failed for this long is avoided for [`SETTLE`] after its return.
+const OUTAGE_MIN: Duration = Duration::from_secs(5);
+/// The time that a reconnected node needs to find its peers and to check its targets again.
+const SETTLE: Duration = Duration::from_secs(20);
+/// A link that stays lossy for this long may be the best that the node has.
+const LOSSY_MAX: Duration = Duration::from_mins(5);
+
+/// The servers that notifications must be kept from.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Avoided {
+    /// They get nothing now, for these errors.
+    pub(crate) unreachable: BTreeMap<Arc<str>, Arc<str>>,
+    /// Some requests get through, which must not report the gaps that the lossy link itself causes.
+    pub(crate) lossy: BTreeSet<Arc<str>>,
+}
+
+/// Something that a test contacts.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Witness {
+    /// The `host:port` of a sink, or of `node.uplink`.
+    Server(Arc<str>),
+    /// Any node of another zone.
+    OtherZone,
+    /// Enough nodes to form a majority with this one.
+    Quorum,
+    /// Any other node.
+    Peer,
+}
+
+impl Witness {
+    /// The witnesses that consist of nodes.
+    pub(crate) const NODES: [Self; 3] = [Self::OtherZone, Self::Quorum, Self::Peer];
+}
+
+/// How much a witness proves, least first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rank {
+    Peer,
+    PrivateSink,
+    Quorum,
+    OtherZone,
+    PublicSink,
+    Configured,
+}
+
+/// The test results of one witness.
+#[derive(Debug)]
+pub(super) struct Tests {
+    /// `None` for a server on this machine, which proves nothing.
+    rank: Option<Rank>,
+    /// The start of the test in progress.
+    running: Option<Time>,
+    /// The start of the latest prompt test.
+    pub(super) proven: Option<Time>,
+    pub(super) last: Option<Connection>,
+    /// How many prompt tests must still follow before one counts.
+    doubts: u8,
+    /// Since when, and until when, the link counts as lossy.
+    lossy: Option<(Time, Time)>,
+    /// The start of the first of consecutive failed tests.
+    failing_since: Option<Time>,
+    /// Until when the server is avoided after an outage, with the last error.
+    settling: Option<(Time, Arc<str>)>,
+}
+
+impl Tests {
+    fn is_prompt(&self) -> bool {
+        matches!(self.last, Some(Connection::Prompt(_)))
+    }
+}
+
+/// All witnesses.
+#[derive(Debug, Default)]
+pub(super) struct Witnesses {
+    all: BTreeMap<Witness, Tests>,
+    is_requested: bool,
+    last_round: Option<Time>,
+    retest_at: Time,
+}
+
+impl Witnesses {
+    /// Replaces the witnesses. New ones are tested at once, because one that never works must be
+    /// recognized before a target fails.
+    pub(super) fn replace(&mut self, new: BTreeMap<Witness, Rank>) {
+        self.all.retain(|witness, tests| {
+            let was_configured = tests.rank == Some(Rank::Configured);
+            new.get(witness)
+                .is_some_and(|rank| (*rank == Rank::Configured) == was_configured)
+        });
+        for (witness, rank) in new {
+            self.all.entry(witness).or_insert_with(|| {
+                self.is_requested = true;
+                Tests {
+                    rank: Some(rank),
+                    running: None,
+                    proven: None,
+                    last: None,
+                    doubts: 0,
+                    lossy: None,
+                    failing_since: None,
+                    settling: None,
+                }
+            });
+        }
+    }
+
+    /// The lowest rank that proves the path to a location; `None` without any such witness.
+    pub(super) fn needed(&self, location: Location) -> Option<Rank> {
+        let best = self.all.values().filter_map(|tests| tests.rank).max()?;
+        let needed = match location {
+            _ if best == Rank::Configured => best,
+            Location::Site => Rank::Peer,
+            Location::Private if self.all.contains_key(&Witness::OtherZone) => Rank::OtherZone,
+            Location::Private => Rank::PrivateSink,
+            // Only the best kind counts, because the others may share the uplink.
+            Location::Public => best.max(Rank::Quorum),
+        };
+        (best >= needed).then_some(needed)
+    }
+
+    /// The witnesses that count for a location.
+    pub(super) fn of(&self, location: Location) -> impl Iterator<Item = &Tests> + Clone {
+        let needed = self.needed(location);
+        let counts = move |tests: &&Tests| needed.is_some() && tests.rank >= needed;
+        self.all.values().filter(counts)
+    }
+
+    pub(super) const fn request(&mut self) {
+        self.is_requested = true;
+    }
+
+    /// The start of the test of `witness` that is in progress.
+    pub(super) fn running(&self, witness: &Witness) -> Option<Time> {
+        self.all.get(witness)?.running
+    }
+
+    /// Starts the tests that are due.
+    pub(super) fn start(&mut self, now: Time) -> Vec<Witness> {
+        let is_round = self.round_at().is_some_and(|at| at <= now);
+        if !is_round && now < self.retest_at {
+            return Vec::new();
+        }
+        self.retest_at = now + RETEST_EVERY;
+        if is_round {
+            (self.is_requested, self.last_round) = (false, Some(now));
+        }
+        let mut started = Vec::new();
+        for (witness, tests) in &mut self.all {
+            let is_due = is_round || !tests.is_prompt() || tests.rank == Some(Rank::Configured);
+            if is_due && tests.rank.is_some() && tests.running.is_none() {
+                tests.running = Some(now);
+                started.push(witness.clone());
+            }
+        }
+        started
+    }
+
+    fn round_at(&self) -> Option<Time> {
+        let earliest = self.last_round.map_or(Time::ZERO, |at| at + ROUND_EVERY);
+        self.is_requested.then_some(earliest)
+    }
+
+    /// Records the result of a test.
+    pub(super) fn finish(&mut self, now: Time, witness: &Witness, connection: Connection) {
+        let Some(tests) = self.all.get_mut(witness) else {
+            return;
+        };
+        let Some(started) = tests.running.take() else {
+            return;
+        };
+        let was_prompt = tests.is_prompt();
+        let was_slow = matches!(tests.last, Some(Connection::Slow(_)));
+        let scope = match &connection {
+            Connection::Prompt(scope) | Connection::Slow(scope) => Some(*scope),
+            Connection::Failed(scope, _) => *scope,
+        };
+        if let (Some(Rank::PrivateSink | Rank::PublicSink), Some(scope)) = (tests.rank, scope) {
+            tests.rank = match scope {
+                Scope::Local => None,
+                Scope::Private => Some(Rank::PrivateSink),
+                Scope::Public => Some(Rank::PublicSink),
+            };
+        }
+        if let Connection::Failed(..) = connection {
+            tests.failing_since.get_or_insert(started);
+        } else if let Some(since) = tests.failing_since.take()
+            && now.since(since) >= OUTAGE_MIN
+            && let Some(Connection::Failed(_, error)) = tests.last.take()
+        {
+            // On a lossy link, new failures must not prolong the wait for ever.
+            tests.settling.get_or_insert((now + SETTLE, error));
+        }
+        tests.last = Some(match connection {
+            Connection::Prompt(scope) if tests.doubts > 0 => {
+                tests.doubts -= 1;
+                Connection::Slow(scope)
+            }
+            Connection::Prompt(_) => connection,
+            _ => {
+                let is_lossy =
+                    was_slow || tests.doubts > 0 || matches!(connection, Connection::Slow(_));
+                if is_lossy && !was_prompt {
+                    tests.doubts = DOUBTS;
+                }
+                connection
+            }
+        });
+        if tests.doubts > 0 {
+            tests.lossy = Some((tests.lossy.map_or(now, |it| it.0), now + SETTLE));
+        }
+        if tests.is_prompt() {
+            tests.proven = Some(started);
+        }
+    }
+
+    /// Fails the tests of peers that have timed out, and ends the waits that are over. Returns
+    /// whether anything has changed.
+    pub(super) fn expire(&mut self, now: Time) -> bool {
+        let mut has_changed = false;
+        for witness in Witness::NODES {
+            if self.peer_deadline(&witness).is_some_and(|at| at <= now) {
+                self.finish(now, &witness, Connection::Failed(None, "".into()));
+                has_changed = true;
+            }
+        }
+        for tests in self.all.values_mut() {
+            has_changed |= tests.settling.take_if(|(until, _)| *until <= now).is_some();
+            has_changed |= tests.lossy.take_if(|(_, until)| *until <= now).is_some();
+        }
+        has_changed
+    }
+
+    fn peer_deadline(&self, witness: &Witness) -> Option<Time> {
+        Some(self.running(witness)? + PEER_TIMEOUT)
+    }
+
+    pub(super) fn avoided(&self, now: Time) -> Avoided {
+        let lossy = self
+            .all
+            .iter()
+            .filter_map(|(witness, tests)| match witness {
+                Witness::Server(server) if now.since(tests.lossy?.0) < LOSSY_MAX => {
+                    Some(Arc::clone(server))
+                }
+                _ => None,
+            });
+        let unreachable = self.all.iter().filter_map(|(witness, tests)| {
+            let Witness::Server(server) = witness else {
+                return None;
+            };
+            let error = match &tests.last {
+                Some(Connection::Failed(_, error)) => error,
+                _ => &tests.settling.as_ref()?.1,
+            };
+            // A server on this machine is not tested again, so its failure would never end.
+            tests.rank?;
+            Some((Arc::clone(server), Arc::clone(error)))
+        });
+        Avoided {
+            unreachable: unreachable.collect(),
+            lossy: lossy.collect(),
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Time> {
+        let peers = Witness::NODES.map(|it| self.peer_deadline(&it));
+        let settling = self.all.values().map(|it| Some(it.settling.as_ref()?.0));
+        let retest = (!self.all.is_empty()).then_some(self.retest_at);
+        let all = peers.into_iter().chain(settling);
+        all.chain([retest, self.round_at()]).flatten().min()
+    }
+}

@@ -1,0 +1,159 @@
+//! The component that turns the results of checks into statuses.
+//!
+//! A result is first tested as evidence (`evidence.rs`) and then counted (`results.rs`). A `down`
+//! needs votes (`votes.rs`, `voter.rs`) before it is written (`status.rs`). A target without a result
+//! goes to the next node (`yields.rs`), and has a gap if no node gets one (`coverage.rs`). Start
+//! reading at [`Verdicts::count`], and drain [`Verdicts::poll`] after every call. Does not know when
+//! checks start or who is notified.
+
+mod amend;
+mod coverage;
+mod evidence;
+mod overall;
+mod reasons;
+mod results;
+mod status;
+mod voter;
+mod votes;
+mod yields;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use base::{Slot, Time};
+
+use crate::alerts::Warning;
+use crate::cluster::Notice;
+use crate::context::Context;
+use crate::input::{Check, Output, Probed};
+use crate::outcome::Reason;
+use crate::status::Status;
+use crate::uplink::{Attempt, Avoided, Uplink};
+use amend::Amendments;
+use overall::Overalls;
+use voter::ConfirmationProbes;
+use yields::Yields;
+
+/// The reason and the detail of a failure.
+type Why = (Reason, Option<Arc<str>>);
+
+/// What the rest of the node must do.
+#[derive(Debug)]
+pub(crate) enum Effect {
+    /// Pass this to the agent.
+    Output(Output),
+    /// Log this, subject to the rate limit.
+    Event(Notice),
+    /// Log this in any case.
+    RareEvent(Notice),
+    /// Start this confirmation probe.
+    Probe(Check),
+    /// Check the target ahead of its schedule.
+    CheckSoon(Slot),
+    /// The target's counters must be stored.
+    CountersChanged(Slot),
+    /// Its stored counters, if it has any, belong to a previous status.
+    CountersReset(Slot),
+    /// This node may have to start or stop retrying it.
+    RoleChanged(Slot),
+    /// Its checks have stopped or started to give results.
+    GapChanged(Slot),
+    /// The same for any target.
+    AllGapsChanged,
+    /// Store these warnings of a target with `each`.
+    Warnings(Slot, Vec<Warning>),
+    /// The servers of sinks to avoid have changed.
+    Avoid(Avoided),
+}
+
+/// See the module documentation.
+#[derive(Debug, Default)]
+pub(crate) struct Verdicts {
+    uplink: Uplink,
+    /// Timeouts that would make a verdict, and wait for a witness.
+    unproven: BTreeMap<Slot, (Attempt, Probed)>,
+    /// Peers count as alive, but none has been heard for a while.
+    is_cut_off: bool,
+    /// Statuses written by this node that are not on disk yet.
+    ahead: BTreeMap<Slot, Status>,
+    /// Targets whose new status another node has already written, but which is not yet on this disk
+    /// and therefore not shown.
+    awaited: BTreeSet<Slot>,
+    /// How many times in a row this node was outvoted.
+    outvoted: BTreeMap<Slot, u8>,
+    /// When this node was last outvoted on a timeout.
+    outvoted_at: Option<Time>,
+    /// When a missing quorum was last logged.
+    quorum_logged_at: Option<Time>,
+    amendments: Amendments,
+    /// Down targets that now fail for a different reason, with the count of such checks in a row.
+    reasons: BTreeMap<Slot, (Reason, u16)>,
+    confirmation_probes: ConfirmationProbes,
+    yields: Yields,
+    overalls: Overalls,
+    effects: VecDeque<Effect>,
+}
+
+impl Verdicts {
+    pub(crate) fn poll(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
+    }
+
+    pub(crate) fn deadline(&self, now: Time) -> Option<Time> {
+        let deadlines = [
+            self.uplink.deadline(),
+            self.confirmation_probes.deadline(),
+            self.overalls.is_due().then_some(now),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// Once a second: repeats the checks and evaluations that had no result.
+    pub(crate) fn retry(&mut self, cx: &mut Context<'_>) {
+        self.update_contact(cx);
+        self.overalls.retry();
+        self.retry_inconclusive(cx);
+    }
+
+    /// Has a target checked again within a second.
+    pub(crate) fn retry_soon(&mut self, now: Time, slot: Slot) {
+        self.yields.retry_at(now, slot);
+    }
+
+    /// This node no longer owns a target.
+    pub(crate) fn disown(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        self.drop_vote_round(cx, slot);
+        self.awaited.remove(&slot);
+    }
+
+    /// This node no longer checks a target.
+    pub(crate) fn stop_checking(&mut self, slot: Slot) {
+        self.yields.remove(slot);
+    }
+
+    /// A target is gone, and its slot will be reused.
+    pub(crate) fn remove(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        self.disown(cx, slot);
+        self.stop_checking(slot);
+        self.ahead.remove(&slot);
+        self.reasons.remove(&slot);
+        self.confirmation_probes.forget(slot);
+    }
+
+    /// How many times in a row this node was outvoted on a target.
+    pub(crate) fn times_outvoted(&self, slot: Slot) -> u8 {
+        self.outvoted.get(&slot).copied().unwrap_or(0)
+    }
+
+    pub(crate) const fn uplink(&self) -> &Uplink {
+        &self.uplink
+    }
+
+    pub(crate) const fn yields(&self) -> &Yields {
+        &self.yields
+    }
+
+    pub(crate) const fn overalls(&self) -> &Overalls {
+        &self.overalls
+    }
+}

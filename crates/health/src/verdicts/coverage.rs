@@ -1,0 +1,100 @@
+//! Finds out whether a target has a result, and if not, why.
+
+use base::{Duration, Slot, Wall};
+
+use super::{Effect, Verdicts};
+use crate::active_checks::Role;
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::gaps::Cause;
+use crate::outcome::{Doubt, Reason};
+use crate::row::Row;
+use crate::status::State;
+
+/// A node that has heard no peer for this long gets no results for their targets.
+const CUT_OFF: Duration = Duration::from_secs(10);
+
+impl Verdicts {
+    /// Once a second. A node that hears nobody distrusts itself, and needs about ten seconds for
+    /// each member that it declares dead. Its gaps must not wait for that.
+    pub(super) fn update_contact(&mut self, cx: &Context<'_>) {
+        let is_cut_off =
+            cx.cluster.living_in(None) > 1 && cx.now.since(cx.cluster.last_packet) > CUT_OFF;
+        if std::mem::replace(&mut self.is_cut_off, is_cut_off) != is_cut_off {
+            self.effects.push_back(Effect::AllGapsChanged);
+        }
+    }
+
+    /// Why no node that this one knows of can check a target.
+    pub(crate) fn gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
+        let row = cx.row(slot);
+        if row.is_paused() || Defect::LostZoneIsSilent.is_in(cx.defect) {
+            return None;
+        }
+        if cx.masked(slot).is_some() {
+            if self.uplink.is_disconnected() {
+                return Some(Cause::of(Doubt::NothingAnswers, None));
+            }
+            return Some(Cause::no_live_node(row.status().detail));
+        }
+        let checks = self.overalls.zone_checks(slot).iter();
+        if checks.len() > 0 {
+            // A zone that sees a failure is no evidence for a target that is up.
+            let is_up = row.state() == State::Up;
+            let checks = checks.filter(|check| {
+                !is_up || !cx.row(**check).is_outage() || cx.masked(**check).is_some()
+            });
+            let causes: Option<Vec<Cause>> =
+                checks.map(|check| self.gap_cause(cx, *check)).collect();
+            return causes?.into_iter().min_by_key(Cause::is_no_live_node);
+        }
+        let own = self.yields.cause(slot).cloned();
+        match cx.owned(slot).is_fallback {
+            true => own.or_else(|| Some(self.cause_of_yields(cx, slot))),
+            false if cx.owns(slot) => own,
+            false => self
+                .is_cut_off
+                .then(|| match self.uplink.is_disconnected() {
+                    true => Cause::of(Doubt::NothingAnswers, None),
+                    false => {
+                        Cause::of(Doubt::NothingAnswers, Some("no other node responds".into()))
+                    }
+                }),
+        }
+    }
+
+    /// Whether a recent check has confirmed a target's status.
+    pub(crate) fn has_result(&self, cx: &Context<'_>, slot: Slot) -> bool {
+        let (active, checks) = (&cx.active[slot.index()], self.overalls.zone_checks(slot));
+        let row = cx.row(slot);
+        if row.state() == State::Unknown && !row.is_outage() {
+            return false;
+        }
+        if !checks.is_empty() {
+            let supports = |check: Slot| row.state() != State::Up || !cx.row(check).is_outage();
+            return checks
+                .iter()
+                .any(|it| supports(*it) && self.has_result(cx, *it));
+        }
+        if active.role == Role::Owner {
+            return active.has_recent_result(cx.now);
+        }
+        let freshness = cx.view().freshness(row, cx.now);
+        freshness.is_some_and(|freshness| !freshness.is_stale)
+    }
+
+    /// Why a target with `each` is down in some zone, if it has recovered in none since then. It may
+    /// be up only because other zones have returned.
+    pub(crate) fn lasting_failure(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        since: Wall,
+    ) -> Option<Reason> {
+        let checks = self.overalls.zone_checks(slot).iter();
+        let mut rows = checks.map(|it| cx.masked(*it).unwrap_or_else(|| cx.row(*it)));
+        let has_recovered = |row: &Row| row.state() == State::Up && row.since() >= since;
+        let failing = rows.clone().find(|row| row.is_outage())?;
+        (!rows.any(has_recovered)).then(|| failing.status().reason)
+    }
+}

@@ -1,0 +1,190 @@
+//! Applies the [`Uplink`](crate::uplink::Uplink) to the results of checks.
+
+use base::{Slot, Time};
+
+use super::{Effect, Verdicts};
+use crate::active_checks::Role;
+use crate::cluster::Notice;
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::input::{Output, Probed};
+use crate::outcome::{Doubt, Finding};
+use crate::status::State;
+use crate::uplink::{self, Attempt, Connection, Location, Proof, Responses, Scope, Witness};
+use crate::verdict;
+
+impl Verdicts {
+    /// Counts the result of a regular check, or keeps it until a witness has been tested.
+    pub(crate) fn count(&mut self, cx: &mut Context<'_>, probed: Probed) {
+        let (slot, judged) = (probed.slot, verdict::judge(&probed));
+        let proof = self.prove(cx, &probed, judged);
+        let (finding, detail) = match proof {
+            Proof::Given | Proof::Pending => (judged, probed.detail),
+            Proof::Missing => (Finding::Inconclusive(Doubt::NothingAnswers), None),
+        };
+        self.effects
+            .push_back(Effect::Output(Output::Judged(slot, finding)));
+        if proof != Proof::Pending {
+            self.unproven.remove(&slot);
+            self.apply_finding(cx, slot, finding, detail);
+        }
+    }
+
+    /// Whether the result of a check is evidence about its target.
+    fn prove(&mut self, cx: &mut Context<'_>, probed: &Probed, finding: Finding) -> Proof {
+        let location = self.location(cx, probed);
+        let active = &mut cx.active[probed.slot.index()];
+        match finding {
+            _ if probed.local => return Proof::Given,
+            Finding::Inconclusive(_) => return Proof::Given,
+            Finding::Failed(reason) if reason.is_timeout() => {}
+            Finding::Passed | Finding::Failed(_) => {
+                let responses = &mut active.responses;
+                self.uplink.responded(cx.now, location, responses);
+                return Proof::Given;
+            }
+        }
+        let (mut counters, rule, role) = (active.counters, active.rule, active.role);
+        let attempt = Attempt {
+            started: active.last_start,
+            location,
+            address: probed.address,
+            interval: active.interval,
+            is_up: counters.state == State::Up,
+        };
+        match self.uplink.judge(cx.now, &attempt, &mut active.responses) {
+            _ if Defect::TimeoutNeedsNoWitness.is_in(cx.defect) => return Proof::Given,
+            Proof::Pending => {}
+            proof => return proof,
+        }
+        // Single timeouts are common, so only the last two before a verdict cause a test.
+        let decides = counters.step(rule, false) == Some(State::Down);
+        if decides || counters.step(rule, false) == Some(State::Down) {
+            self.suspect_uplink(cx);
+        }
+        if !decides || role == Role::ActiveStandby {
+            return Proof::Given;
+        }
+        let timeout = (attempt, probed.clone());
+        self.unproven.entry(probed.slot).or_insert(timeout);
+        Proof::Pending
+    }
+
+    fn location(&self, cx: &Context<'_>, probed: &Probed) -> Location {
+        // The per-zone checks of a target with `each` are restricted too, but it is in no zone.
+        let is_in_zone = || {
+            let row = cx
+                .zones_of(probed.slot)
+                .and(cx.targets.rows.get(probed.slot));
+            row.is_some_and(|row| row.zone().is_none())
+        };
+        match probed.address.map(Scope::of) {
+            Some(Scope::Public) | None => Location::Public,
+            Some(_) if cx.targets.has_zones && is_in_zone() => Location::Site,
+            Some(Scope::Private | Scope::Local) => Location::Private,
+        }
+    }
+
+    /// The vote for the result of a confirmation probe. The owner has proven its own uplink and
+    /// reaches this node, so only a contradicted node abstains.
+    pub(super) fn prove_vote(
+        &mut self,
+        cx: &mut Context<'_>,
+        probed: &Probed,
+        finding: Finding,
+    ) -> Finding {
+        match finding {
+            _ if probed.local => {}
+            Finding::Inconclusive(_) => {}
+            Finding::Failed(reason) if reason.is_timeout() => {
+                if self.uplink.is_contradicted() {
+                    return Finding::Inconclusive(Doubt::NothingAnswers);
+                }
+            }
+            Finding::Passed | Finding::Failed(_) => {
+                let responses = &mut Responses::default();
+                let location = self.location(cx, probed);
+                self.uplink.responded(cx.now, location, responses);
+            }
+        }
+        finding
+    }
+
+    /// Passes a change of the config, or the like, to the uplink.
+    pub(crate) fn update_uplink(&mut self, now: Time, input: uplink::Input) {
+        self.uplink.handle(now, input);
+    }
+
+    /// Has the witnesses tested soon.
+    pub(super) fn suspect_uplink(&mut self, cx: &mut Context<'_>) {
+        self.uplink.handle(cx.now, uplink::Input::Suspicion);
+    }
+
+    /// Passes the tests of peers that a packet has just satisfied.
+    pub(crate) fn packet_received(&mut self, cx: &mut Context<'_>) {
+        for witness in Witness::NODES {
+            let since = self.uplink.testing_since(&witness);
+            if since.is_some_and(|since| cx.cluster.has_heard(&witness, since)) {
+                let input = uplink::Input::Tested(witness, Connection::Prompt(Scope::Public));
+                self.uplink.handle(cx.now, input);
+            }
+        }
+    }
+
+    /// Follows a change of membership.
+    pub(crate) fn update_witnesses(&mut self, cx: &mut Context<'_>) {
+        let has = |witness| cx.cluster.witnesses(&witness).next().is_some();
+        let (any, other_zones) = (has(Witness::Peer), has(Witness::OtherZone));
+        let input = uplink::Input::Peers { any, other_zones };
+        self.uplink.handle(cx.now, input);
+        if cx.cluster.missing().next().is_some() {
+            // The cause may be this node's uplink, whose loss must be known before it returns.
+            self.suspect_uplink(cx);
+        }
+    }
+
+    /// Runs the uplink's timers and executes its outputs.
+    pub(crate) fn turn_uplink(&mut self, cx: &mut Context<'_>) {
+        if self.uplink.deadline().is_some_and(|due| due <= cx.now) {
+            self.uplink.handle(cx.now, uplink::Input::Tick);
+        }
+        while let Some(output) = self.uplink.poll() {
+            match output {
+                uplink::Output::Test(Witness::Server(server)) => {
+                    self.effects
+                        .push_back(Effect::Output(Output::Connect(server)));
+                }
+                uplink::Output::Test(peers) => cx.cluster.call(&peers),
+                uplink::Output::Progress => self.decide_unproven(cx),
+                uplink::Output::Lost(is_lost) => {
+                    let notice = Box::new(Notice::Uplink { is_lost });
+                    self.effects
+                        .push_back(Effect::Output(Output::Notice(notice)));
+                    let masked = cx.targets.masked.keys();
+                    self.effects
+                        .extend(masked.map(|slot| Effect::GapChanged(*slot)));
+                    if !is_lost {
+                        self.try_all_again(cx);
+                    }
+                }
+                uplink::Output::Avoid(servers) => self.effects.push_back(Effect::Avoid(servers)),
+            }
+        }
+    }
+
+    fn decide_unproven(&mut self, cx: &mut Context<'_>) {
+        for slot in self.unproven.keys().copied().collect::<Vec<Slot>>() {
+            let responses = &mut cx.active[slot.index()].responses;
+            let proof = self
+                .uplink
+                .judge(cx.now, &self.unproven[&slot].0, responses);
+            let finding = match proof {
+                Proof::Given => self.unproven[&slot].1.finding,
+                Proof::Missing => Finding::Inconclusive(Doubt::NothingAnswers),
+                Proof::Pending => continue,
+            };
+            let (_, probed) = self.unproven.remove(&slot).expect("it was just read");
+            self.apply_finding(cx, slot, finding, probed.detail);
+        }
+    }
+}

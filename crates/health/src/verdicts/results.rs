@@ -1,0 +1,157 @@
+//! Counts the results of checks, and acts on the verdicts that they call for.
+
+use std::sync::Arc;
+
+use base::Slot;
+
+use super::Why;
+use super::{Effect, Verdicts};
+use crate::active_checks::Role;
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::gaps::Cause;
+use crate::outcome::{Doubt, Finding, Reason};
+use crate::status::State;
+use crate::verdict::Counters;
+
+impl Verdicts {
+    /// Counts the final result of a check.
+    pub(super) fn apply_finding(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        finding: Finding,
+        detail: Option<Arc<str>>,
+    ) {
+        let (passed, reason) = match finding {
+            Finding::Passed => (true, Reason::None),
+            Finding::Failed(reason) => (false, reason),
+            Finding::Inconclusive(Doubt::Waiting) => {
+                let cause = self.yields.cause(slot);
+                if cause.is_some_and(Cause::is_no_uplink) && !self.uplink.is_lost() {
+                    self.end_gap(cx, slot);
+                }
+                // A wait counts for the watermark, but is no evidence that a job is up.
+                if cx.row(slot).state() != State::Up {
+                    self.advance_watermark(cx, slot);
+                }
+                return;
+            }
+            Finding::Inconclusive(doubt) => {
+                return self.count_inconclusive(cx, slot, doubt, detail);
+            }
+        };
+        let active = &mut cx.active[slot.index()];
+        let before = active.counters;
+        let next = active.counters.step(active.rule, passed);
+        // A verdict is a result only once it is shown, and it may need votes first.
+        let has_result = next.is_none() && active.counters.is_at_rest();
+        active.has_result = has_result;
+        // A failure ends a gap only with an outage, because nothing would be due in between.
+        let ends_gap = has_result || next == Some(State::Up) || cx.row(slot).is_outage();
+        // A standby that took over at its first verdict would interrupt the owner's.
+        let is_overdue = next.is_some() && !cx.owns(slot) && self.yields.repeats_verdict(slot);
+        if ends_gap {
+            self.end_gap(cx, slot);
+        } else if passed || is_overdue {
+            self.end_yield_if_able(cx, slot);
+        }
+        if !passed && next.is_none() && self.has_new_reason(cx, slot, reason) {
+            return self.declare_new_reason(cx, slot, reason, detail);
+        }
+        if passed && !self.reasons.is_empty() {
+            self.reasons.remove(&slot);
+        }
+        self.conclude(cx, slot, (before, next), (reason, detail));
+    }
+
+    fn count_inconclusive(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        doubt: Doubt,
+        detail: Option<Arc<str>>,
+    ) {
+        let active = &mut cx.active[slot.index()];
+        active.has_result = false;
+        if doubt == Doubt::NothingAnswers && active.counters.failures > 0 {
+            // The uplink may have caused the failures before it was found to be lost.
+            active.counters = Counters::new(active.counters.state);
+            self.effects.push_back(Effect::CountersChanged(slot));
+            cx.cluster.vote_rounds.drop(slot);
+        }
+        self.note_inconclusive(cx, slot, doubt, detail);
+    }
+
+    /// Acts on a conclusive outcome. `before` are the counters before it, `next` the new state that
+    /// they call for, if any.
+    pub(super) fn conclude(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        (before, next): (Counters, Option<State>),
+        why: Why,
+    ) {
+        let active = &mut cx.active[slot.index()];
+        let rule = active.rule;
+        match (active.role, next) {
+            (Role::None, _) => {}
+            // A standby counts but never writes, so it stops one step short of a verdict.
+            (Role::ActiveStandby, Some(State::Down)) => active.counters = before.held(rule),
+            (Role::ActiveStandby, Some(_)) => active.counters = before,
+            (Role::ActiveStandby, None) => {}
+            (Role::Owner | Role::HandingOver, Some(State::Down)) if self.needs_votes(cx, slot) => {
+                let active = &mut cx.active[slot.index()];
+                // The state must not change before the votes are in, so undo the transition.
+                active.counters = before.held(rule);
+                self.effects.push_back(Effect::CountersChanged(slot));
+                self.request_votes(cx, slot, why);
+            }
+            // One node of a pair declared it down alone, and the partner is back to confirm it.
+            (Role::Owner | Role::HandingOver, None)
+                if why.0 != Reason::None && self.can_be_confirmed_now(cx, slot) =>
+            {
+                if cx.active[slot.index()].counters != before {
+                    self.effects.push_back(Effect::CountersChanged(slot));
+                }
+                self.request_votes(cx, slot, why);
+            }
+            (Role::Owner | Role::HandingOver, Some(state)) => {
+                self.drop_vote_round(cx, slot);
+                self.declare(cx, slot, state, why.0, why.1);
+            }
+            (Role::Owner | Role::HandingOver, None) => {
+                if cx.active[slot.index()].counters.failures == 0 {
+                    self.drop_vote_round(cx, slot);
+                    self.clear_contested(cx, slot);
+                }
+                if cx.active[slot.index()].counters != before {
+                    self.effects.push_back(Effect::CountersChanged(slot));
+                }
+            }
+        }
+        self.advance_watermark(cx, slot);
+    }
+
+    /// Counts the last check towards the watermark, unless a verdict is pending.
+    pub(super) fn advance_watermark(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        let now = cx.now;
+        let active = &cx.active[slot.index()];
+        // An unconfirmed outage keeps its failure count, but its status has been written.
+        let said = active.counters.state == State::Unknown && self.is_unconfirmed(cx, slot);
+        let ignores = Defect::WatermarkIgnoresPending.is_in(cx.defect);
+        if active.role != Role::Owner || !(active.counters.is_at_rest() || said || ignores) {
+            return;
+        }
+        let (interval, began, stamp) = (active.interval, active.last_start, active.stamp);
+        if cx.owned(slot).is_fallback {
+            return;
+        }
+        if self.awaited.contains(&slot) {
+            // The watermark would vouch for a status that is not shown yet.
+            return;
+        }
+        let rounds = &mut cx.cluster.rounds;
+        cx.active[slot.index()].stamp = rounds.rested(now, slot, interval, began, stamp);
+    }
+}

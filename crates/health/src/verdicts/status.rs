@@ -1,0 +1,143 @@
+//! Writes statuses to the store, and tracks those that are not on disk yet.
+
+use std::sync::Arc;
+
+use base::{Slot, Wall};
+
+use super::Why;
+use super::{Effect, Verdicts};
+use crate::active_checks::Role;
+use crate::cluster::{Cluster, Notice, status_key};
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::fleet::Votes;
+use crate::outcome::Reason;
+use crate::row::Row;
+use crate::status::{State, Status};
+use crate::status_entry::StatusEntry;
+use crate::verdict::Counters;
+
+/// Of two statuses of one target the greater is the newer one.
+pub(super) const fn age_of(status: &Status) -> (u32, Wall, u8) {
+    (status.transition, status.since, status.state as u8)
+}
+
+impl Verdicts {
+    pub(crate) fn is_unconfirmed(&self, cx: &Context<'_>, slot: Slot) -> bool {
+        self.newest(cx, slot).is_unconfirmed()
+    }
+
+    /// The newest known status, including those not yet on disk or shown. The next status must be
+    /// derived from it, because a write supersedes everything that the store holds.
+    pub(crate) fn newest_of(&self, row: &Row, cluster: &Cluster) -> Status {
+        let known = self.ahead.get(&row.slot).cloned();
+        let known = known.unwrap_or_else(|| row.status());
+        match cluster.held_status(row.name()).0 {
+            Some(held) if age_of(&held.status) > age_of(&known) => held.status,
+            _ => known,
+        }
+    }
+
+    pub(super) fn newest(&self, cx: &Context<'_>, slot: Slot) -> Status {
+        self.newest_of(cx.row(slot), cx.cluster)
+    }
+
+    /// Writes a new state, for all nodes; readers see it once the disk has it.
+    pub(crate) fn declare(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        to: State,
+        reason: Reason,
+        detail: Option<Arc<str>>,
+    ) {
+        self.declare_with(cx, slot, to, (reason, detail), None);
+    }
+
+    pub(super) fn declare_with(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        to: State,
+        why: Why,
+        votes: Option<Votes>,
+    ) {
+        if !matches!(
+            cx.active[slot.index()].role,
+            Role::Owner | Role::HandingOver
+        ) {
+            return;
+        }
+        let at = cx.wall();
+        let newest = self.newest(cx, slot);
+        cx.active[slot.index()].counters = Counters::new(to);
+        self.effects.push_back(Effect::CountersReset(slot));
+        if to == State::Down {
+            self.end_gap(cx, slot);
+        }
+        if newest.state == to && newest.transition > cx.row(slot).transition() {
+            // Another node wrote this transition already; it is shown once it is on disk.
+            self.awaited.insert(slot);
+            return;
+        }
+        let status = newest.changed(to, at, why.0, why.1, 0);
+        self.write_entry(cx, slot, status, votes);
+    }
+
+    pub(crate) fn write_entry(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        status: Status,
+        votes: Option<Votes>,
+    ) {
+        let now = cx.now;
+        let key = status_key(cx.row(slot).name());
+        let entry = StatusEntry {
+            status: status.clone(),
+            by: Arc::clone(&cx.cluster.name),
+            votes: votes.map(Arc::new),
+            is_chosen: false,
+        };
+        self.ahead.insert(slot, status);
+        cx.cluster.write(now, key, Some(entry.encode()));
+    }
+
+    /// Replaces concurrent status writes with the winner, keeping its transition number and
+    /// `since`.
+    pub(crate) fn collapse(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        let name = cx.row(slot).title();
+        let (Some(entry), siblings) = cx.cluster.held_status(&name) else {
+            return;
+        };
+        let waits = self.ahead.contains_key(&slot);
+        if siblings > 1 && !waits && !Defect::NoCollapse.is_in(cx.defect) {
+            let now = cx.now;
+            self.ahead.insert(slot, entry.status.clone());
+            let chosen = StatusEntry {
+                is_chosen: true,
+                ..entry
+            };
+            cx.cluster
+                .write(now, status_key(&name), Some(chosen.encode()));
+            self.effects
+                .push_back(Effect::Event(Notice::Collapsed { target: name }));
+        }
+    }
+
+    /// Notes a target's stored status, and returns whether a newer write of this node is under way.
+    pub(crate) fn status_stored(&mut self, slot: Slot, entry: &StatusEntry) -> bool {
+        self.awaited.remove(&slot);
+        self.amendments.track(slot, entry);
+        let is_stored = |ahead: &Status| entry.status.transition >= ahead.transition;
+        if self.ahead.get(&slot).is_some_and(is_stored) {
+            self.ahead.remove(&slot);
+        }
+        self.is_writing(slot)
+    }
+
+    /// Whether this node has written a status that is not on disk yet.
+    pub(crate) fn is_writing(&self, slot: Slot) -> bool {
+        self.ahead.contains_key(&slot)
+    }
+}

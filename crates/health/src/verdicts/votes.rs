@@ -1,0 +1,322 @@
+//! The owner's side of a vote round. An owner requests its peers' votes before it writes `down`.
+//!
+//! The voting rules are in `cluster/votes.rs`. If a majority sees the target pass, its status stays
+//! and is shown as contested, since the fault is probably the owner's.
+
+use std::sync::Arc;
+
+use base::{Duration, NodeId, Slot, Time, hash64};
+
+use super::Why;
+use super::yields::Unable;
+use super::{Effect, Verdicts};
+use crate::cluster::{Ask, Notice, Ruling, Section, Stage, VoteRound, patience};
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::definition;
+use crate::fleet::{Vote, Votes};
+use crate::outcome::{Finding, Reason};
+use crate::status::State;
+use crate::verdict::Counters;
+
+/// How often a missing quorum is logged.
+const LOG_EVERY: Duration = Duration::from_secs(60);
+/// An owner that is outvoted this many times in a row yields the target to the next node.
+const OUTVOTED_MAX: u8 = 3;
+
+impl Verdicts {
+    pub(super) fn needs_votes(&self, cx: &Context<'_>, slot: Slot) -> bool {
+        cx.row(slot).definition().confirm > 0
+            && cx.quorum_of(slot).others() > 0
+            && !Defect::VotesIgnored.is_in(cx.defect)
+    }
+
+    pub(crate) fn drop_vote_round(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        cx.cluster.vote_rounds.drop(slot);
+        self.outvoted.remove(&slot);
+        self.unproven.remove(&slot);
+    }
+
+    /// Whether the target was declared down by one node of a pair alone.
+    fn is_down_on_one_vote(&self, cx: &Context<'_>, slot: Slot) -> bool {
+        let row = cx.row(slot);
+        row.state() == State::Down && row.entry().sole_voter().is_some()
+    }
+
+    /// Whether such a target can now be confirmed because a peer is alive again.
+    pub(super) fn can_be_confirmed_now(&self, cx: &Context<'_>, slot: Slot) -> bool {
+        self.is_down_on_one_vote(cx, slot) && cx.cluster.living_in(cx.zones_of(slot)) > 1
+    }
+
+    /// Opens a vote round and requests votes from the next nodes in the target's ownership order.
+    pub(super) fn request_votes(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        (reason, detail): Why,
+    ) {
+        let now = cx.now;
+        let definition = cx.row(slot).definition();
+        let asks_once = Defect::AsksOnce.is_in(cx.defect);
+        if asks_once && self.is_unconfirmed(cx, slot) {
+            return;
+        }
+        let zones = cx.zones_of(slot).cloned();
+        let electorate = zones
+            .as_ref()
+            .filter(|_| !Defect::OtherZonesVote.is_in(cx.defect));
+        let cluster = &mut *cx.cluster;
+        let open = cluster.vote_rounds.of(slot);
+        if open.is_some_and(|vote_round| vote_round.stage != Stage::Overdue) {
+            return;
+        }
+        // Dead members count too: losing voters must not shrink the majority.
+        let seats = usize::from(definition.confirm).min(cluster.quorum_in(electorate).others());
+        let members = cluster.ownership.members();
+        let members = members.filter(|member| member.is_eligible(electorate));
+        let members: Vec<ownership::Member> = members.cloned().collect();
+        let order = ownership::order(&definition.name, &members);
+        let others = order
+            .into_iter()
+            .filter(|member| member.name != cluster.name);
+        let mut voters: Vec<NodeId> = others
+            .filter_map(|member| cluster.living(&member.name))
+            .collect();
+        // Unresponsive members go last. The sort is stable, so ownership order is otherwise kept.
+        voters.sort_by_key(|id| !cluster.may_answer(*id, open));
+        voters.truncate(seats);
+        // The time of the streak's first failure is not stored; derive it from the rule.
+        let beats = u32::from(definition.rule.of.max(definition.rule.fall)) - 1;
+        let since = now
+            .0
+            .saturating_sub(crate::clock::micros(definition.interval * beats) + 1);
+        let vote_round = VoteRound {
+            id: 0,
+            slot,
+            zones,
+            since: Time(since),
+            opened: now,
+            until: now + patience(definition.timeout),
+            reason,
+            detail,
+            voters: voters.iter().map(|id| (*id, None)).collect(),
+            seats,
+            members: 0,
+            stage: Stage::Asked,
+        };
+        let Some(id) = cluster.vote_rounds.open(vote_round) else {
+            return;
+        };
+        let ask = Ask {
+            vote_round: id,
+            target: Arc::clone(&definition.name),
+            sum: hash64(&definition::encode(&definition)),
+        };
+        let vote_round = cluster.vote_rounds.of(slot).expect("it was opened above");
+        // A reopened round keeps its recent votes, so only the missing ones are requested.
+        let silent = vote_round.voters.iter().filter(|(_, vote)| vote.is_none());
+        for voter in silent.map(|(id, _)| *id).collect::<Vec<_>>() {
+            cluster.say(voter, &Section::Ask(ask.clone()));
+        }
+        let of = voters.iter().map(|id| cluster.name_of(*id)).collect();
+        self.effects.push_back(Effect::Event(Notice::Asked {
+            target: ask.target,
+            vote_round: id,
+            of,
+        }));
+    }
+
+    /// Acts on new votes and expired vote rounds.
+    pub(crate) fn decide_votes(&mut self, cx: &mut Context<'_>) {
+        self.decide_open_rounds(cx);
+        self.add_late_votes(cx);
+    }
+
+    /// Ends the vote rounds that can be decided, and repeats unanswered requests.
+    fn decide_open_rounds(&mut self, cx: &mut Context<'_>) {
+        let now = cx.now;
+        let cluster = &mut *cx.cluster;
+        if cluster.vote_rounds.is_empty() && !cluster.vote_rounds.has_new_votes() {
+            return;
+        }
+        let mut vote_rounds = std::mem::take(&mut cluster.vote_rounds);
+        let ruled = vote_rounds.rule(now, |zones, since, members| {
+            cluster.quorum_in(zones).is_met(since, members)
+        });
+        cluster.vote_rounds = vote_rounds;
+        let reminded = cluster.vote_rounds.remind(now);
+        for vote_round in reminded {
+            self.repeat_request(cx, &vote_round);
+        }
+        for (vote_round, ruling) in ruled {
+            self.end_vote_round(cx, &vote_round, ruling);
+        }
+    }
+
+    fn repeat_request(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound) {
+        let definition = cx.row(vote_round.slot).definition();
+        let ask = Ask {
+            vote_round: vote_round.id,
+            target: Arc::clone(&definition.name),
+            sum: hash64(&definition::encode(&definition)),
+        };
+        let silent = vote_round.voters.iter().filter(|(_, vote)| vote.is_none());
+        for (id, _) in silent {
+            cx.cluster.say(*id, &Section::Ask(ask.clone()));
+            // A voter with a long probe queue can still answer a call, which counts for the quorum.
+            cx.cluster.say(*id, &Section::Call);
+        }
+    }
+
+    /// In a pair whose other member is gone, writes `down` without a vote.
+    pub(crate) fn decide_alone(&mut self, cx: &mut Context<'_>) {
+        let cluster = &mut *cx.cluster;
+        let rounds = cluster.vote_rounds.all();
+        let alone = rounds.filter(|round| cluster.lost_partner(round.zones.as_ref()).is_some());
+        for slot in alone.map(|round| round.slot).collect::<Vec<_>>() {
+            let Some(vote_round) = cx.cluster.vote_rounds.drop(slot) else {
+                continue;
+            };
+            self.end_vote_round(cx, &vote_round, Ruling::Alone);
+        }
+    }
+
+    fn end_vote_round(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound, ruling: Ruling) {
+        let slot = vote_round.slot;
+        let ruling = self.adjusted(cx, vote_round, ruling);
+        let is_timeout = vote_round.reason.is_timeout();
+        if is_timeout && ruling == Ruling::Outvoted {
+            self.outvoted_at = Some(cx.now);
+            if self.times_outvoted(slot) == 0 {
+                self.uplink.handle(cx.now, crate::uplink::Input::Outvoted);
+            }
+        }
+        let is_contradicted = self.outvoted_at > Some(vote_round.opened);
+        if is_timeout && is_contradicted && ruling == Ruling::Unconfirmed {
+            // Peers reach other targets that this node cannot, and have too many votes to cast.
+            cx.cluster.vote_rounds.drop(slot);
+            return self.yield_target(cx, slot, Unable::Outvoted);
+        }
+        let votes = self.votes_of(cx, vote_round, ruling);
+        let (reason, detail) = (vote_round.reason, vote_round.detail.clone());
+        self.effects.push_back(Effect::Event(Notice::Ruled {
+            target: cx.row(slot).title(),
+            vote_round: vote_round.id,
+            ruling: ruling.name(),
+            votes: votes.votes.clone(),
+        }));
+        match ruling {
+            Ruling::Down | Ruling::Alone => self.declare_down(cx, slot, (reason, detail), votes),
+            Ruling::Outvoted => self.outvoted(cx, slot, votes),
+            Ruling::Unconfirmed => {
+                self.notify_missing_quorum(cx, vote_round);
+                if !self.is_unconfirmed(cx, slot) {
+                    let why = (Reason::Unconfirmed, Some(reason.words().into()));
+                    self.declare_with(cx, slot, State::Unknown, why, Some(votes));
+                }
+                // The round stays open for late votes; the next failure repeats the request.
+                let active = &mut cx.active[slot.index()];
+                active.counters.failures = active.rule.fall;
+                self.advance_watermark(cx, slot);
+            }
+        }
+        self.expect_late_votes(cx, vote_round);
+    }
+
+    /// Adjusts a ruling for a target that is down on a single vote, or for a timeout.
+    fn adjusted(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound, ruling: Ruling) -> Ruling {
+        let slot = vote_round.slot;
+        let is_down = self.is_down_on_one_vote(cx, slot);
+        let is_timeout = vote_round.reason.is_timeout();
+        let agrees = Defect::SilenceAgrees.is_in(cx.defect);
+        match ruling {
+            Ruling::Unconfirmed if agrees => Ruling::Down,
+            // Already down on a single vote, and no peer contradicts it.
+            Ruling::Unconfirmed if is_down && !vote_round.passes_elsewhere() => Ruling::Alone,
+            // A contradicted single vote must not leave the target down.
+            Ruling::Outvoted if is_down => Ruling::Unconfirmed,
+            // A pass proves that the target works, and a timeout only that one path does not.
+            Ruling::Unconfirmed if !is_down && is_timeout && vote_round.rather_passes() => {
+                cx.cluster.vote_rounds.drop(slot);
+                Ruling::Outvoted
+            }
+            other => other,
+        }
+    }
+
+    /// Writes `down`, or only updates the votes if the target is already down on a single vote.
+    fn declare_down(&mut self, cx: &mut Context<'_>, slot: Slot, why: Why, votes: Votes) {
+        cx.cluster.vote_rounds.drop(slot);
+        self.outvoted.remove(&slot);
+        let newest = self.newest(cx, slot);
+        if newest.state != State::Down || !self.is_down_on_one_vote(cx, slot) {
+            self.declare_with(cx, slot, State::Down, why, Some(votes));
+        } else if cx.row(slot).votes().as_deref() != Some(&votes) {
+            self.write_entry(cx, slot, newest, Some(votes));
+        }
+    }
+
+    /// Logs, at most once a minute, which members are missing from the quorum.
+    fn notify_missing_quorum(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound) {
+        let now = cx.now;
+        let cluster = &*cx.cluster;
+        let is_logged = self
+            .quorum_logged_at
+            .is_some_and(|at| now.since(at) < LOG_EVERY);
+        let quorum = cluster.quorum_in(vote_round.zones.as_ref());
+        if is_logged || quorum.is_met(vote_round.since, vote_round.members) {
+            return;
+        }
+        let silent = quorum.silent(vote_round.since);
+        let mut silent: Vec<Arc<str>> = silent.map(|id| cluster.name_of(id)).collect();
+        silent.sort_unstable();
+        let members = quorum.members().max(vote_round.members);
+        let unmet = quorum.unmet();
+        self.quorum_logged_at = Some(now);
+        let notice = Notice::Lacking {
+            members,
+            silent,
+            unmet,
+        };
+        self.effects.push_back(Effect::RareEvent(notice));
+    }
+
+    fn votes_of(&self, cx: &Context<'_>, vote_round: &VoteRound, ruling: Ruling) -> Votes {
+        let mine = Vote {
+            node: Arc::clone(&cx.cluster.name),
+            passed: Some(false),
+        };
+        let others = vote_round.voters.iter().map(|(id, vote)| Vote {
+            node: cx.cluster.name_of(*id),
+            passed: match vote {
+                Some((Finding::Passed, _)) => Some(true),
+                Some((Finding::Failed(_), _)) => Some(false),
+                Some((Finding::Inconclusive(_), _)) | None => None,
+            },
+        });
+        let mut votes: Vec<Vote> = [mine].into_iter().chain(others).collect();
+        if ruling == Ruling::Alone && votes.len() == 1 {
+            // No voter was left. List the partner as silent so that readers see who is missing.
+            let partner = cx.cluster.lost_partner(vote_round.zones.as_ref());
+            votes.extend(partner.map(|node| Vote { node, passed: None }));
+        }
+        let contested = ruling == Ruling::Outvoted;
+        Votes { votes, contested }
+    }
+
+    /// Keeps the status of a target that the peers see pass, and marks it as contested.
+    fn outvoted(&mut self, cx: &mut Context<'_>, slot: Slot, votes: Votes) {
+        let active = &mut cx.active[slot.index()];
+        // Reset the streak, so that the next vote round takes `fall` new failures.
+        active.counters = Counters::new(active.counters.state);
+        let times = self.outvoted.entry(slot).or_default();
+        *times = times.saturating_add(1);
+        let is_enough = *times >= OUTVOTED_MAX;
+        // The same status with new votes: no transition, and so no event.
+        let status = self.newest(cx, slot);
+        self.write_entry(cx, slot, status, Some(votes));
+        if is_enough {
+            self.yield_target(cx, slot, Unable::Outvoted);
+        }
+    }
+}

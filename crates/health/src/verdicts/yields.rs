@@ -1,0 +1,332 @@
+//! A node yields a target to the next in its order if it cannot probe it or keeps being outvoted.
+//!
+//! It records that in the store, and ownership on every node then skips it for that target. Yields
+//! only distributes load: if every eligible node has yielded, the first still owns the target and the
+//! others check it as active standbys, until one of them gets a conclusive result.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
+use std::sync::Arc;
+
+use base::wire::{Reader, Writer};
+use base::{Duration, Slot, Time};
+use ownership::Standing;
+
+use super::{Effect, Verdicts};
+use crate::cluster::unable_key;
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::gaps::Cause;
+use crate::outcome::Doubt;
+
+/// How long a target stays yielded while another node checks it.
+const YIELD: Duration = Duration::from_mins(10);
+/// An inconclusive check is repeated once after this, and a passing fault may last this long.
+const RETRY_AFTER: Duration = Duration::from_secs(10);
+/// A node that has heard no peer for this long has nobody to yield to.
+const CONTACT: Duration = Duration::from_millis(2_500);
+
+/// Why a node leaves a target of its own to the next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Unable {
+    /// No probe of it can be made here.
+    CannotProbe,
+    /// Only this node sees it fail.
+    Outvoted,
+    /// This process did not write the entry: it predates a lost disk, or a peer wrote it.
+    Inherited,
+}
+
+/// Who can't probe what.
+#[derive(Debug, Default)]
+pub(crate) struct Yields {
+    /// Who can't probe which target.
+    unable: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
+    /// Targets that this node has given to the next in order: since when, and why.
+    yielded: BTreeMap<Arc<str>, (Time, Unable)>,
+    /// The targets that have had no result here since an inconclusive check: since when, and why.
+    inconclusive: BTreeMap<Slot, (Time, Cause)>,
+    /// Those of them that have failed here since then, often enough for a verdict.
+    failed: BTreeSet<Slot>,
+    /// When such checks are repeated ahead of the schedule.
+    retries: BTreeSet<(Time, Slot)>,
+    /// The yielded target that was last probed to see whether the route works again.
+    tried: Arc<str>,
+}
+
+impl Yields {
+    /// Why the last check of a target had no result, if it had none.
+    pub(crate) fn cause(&self, slot: Slot) -> Option<&Cause> {
+        self.inconclusive.get(&slot).map(|(_, cause)| cause)
+    }
+
+    /// The nodes that have yielded a target.
+    pub(crate) fn nodes(&self, target: &str) -> impl Iterator<Item = &Arc<str>> {
+        self.unable.get(target).into_iter().flatten()
+    }
+
+    pub(crate) fn has_yielded(&self, node: &str, target: &str) -> bool {
+        self.unable.get(target).is_some_and(|it| it.contains(node))
+    }
+
+    /// The targets that a node has yielded.
+    pub(crate) fn targets<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a Arc<str>> {
+        let all = self.unable.iter();
+        all.filter_map(move |(target, nodes)| nodes.contains(node).then_some(target))
+    }
+
+    /// Whether the uplink is the reason why any target has no result.
+    pub(crate) fn lack_uplink(&self) -> bool {
+        self.inconclusive.values().any(|it| it.1.is_no_uplink())
+    }
+
+    /// Forgets the inconclusive checks of a target, and returns whether there were any.
+    pub(super) fn remove(&mut self, slot: Slot) -> bool {
+        self.failed.remove(&slot);
+        self.inconclusive.remove(&slot).is_some()
+    }
+
+    /// Notes a standby's verdict, and returns whether it is not its first.
+    pub(super) fn repeats_verdict(&mut self, slot: Slot) -> bool {
+        !self.failed.insert(slot)
+    }
+
+    /// Has a target checked again at this time.
+    pub(super) fn retry_at(&mut self, at: Time, slot: Slot) {
+        self.retries.insert((at, slot));
+    }
+}
+
+/// The value of a yield. Older releases write none and ignore it.
+fn encode(cause: &Cause) -> Vec<u8> {
+    let mut w = Writer::new();
+    w.bytes(cause.reason.as_bytes());
+    cause.detail.iter().for_each(|it| w.bytes(it.as_bytes()));
+    w.finish()
+}
+
+fn decode(bytes: &[u8]) -> Option<Cause> {
+    let mut r = Reader::new(bytes);
+    let reason = r.text().ok()?.into();
+    let detail = r.text().ok().map(Arc::from);
+    Some(Cause { reason, detail })
+}
+
+impl Verdicts {
+    /// A node says that it can't probe a target, or that it can again.
+    pub(crate) fn yield_stored(
+        &mut self,
+        cx: &mut Context<'_>,
+        node: &Arc<str>,
+        target: &Arc<str>,
+        key: &[u8],
+    ) {
+        let now = cx.now;
+        let is_unable = cx.cluster.store.get(key).is_some();
+        let nodes = self.yields.unable.entry(Arc::clone(target)).or_default();
+        if is_unable {
+            nodes.insert(Arc::clone(node));
+        } else {
+            nodes.remove(node);
+        }
+        if nodes.is_empty() {
+            self.yields.unable.remove(target);
+        }
+        if *node == cx.cluster.name {
+            // Peers write and delete this node's entries too, so the store has the last word.
+            let yielded = &mut self.yields.yielded;
+            if is_unable {
+                let entry = yielded.entry(Arc::clone(target));
+                entry.or_insert((now, Unable::Inherited));
+            } else {
+                yielded.remove(target);
+            }
+        }
+        if let Some(entry) = cx.known(target) {
+            let slot = entry.slot;
+            let input = ownership::Input::Unable(slot, Arc::clone(node), is_unable);
+            cx.cluster.own_target(now, input);
+        }
+    }
+
+    /// Re-applies a returning member's yields, which ownership dropped when the member left, and
+    /// starts or stops retries, which depend on whether it is draining.
+    pub(crate) fn member_returned(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
+        let now = cx.now;
+        let targets = self.yields.targets(name);
+        let slots = Vec::from_iter(targets.filter_map(|target| Some(cx.known(target)?.slot)));
+        for slot in slots {
+            let unable = ownership::Input::Unable(slot, Arc::clone(name), true);
+            cx.cluster.own_target(now, unable);
+        }
+        let yielded = self.yields.yielded.keys();
+        let slots = yielded.filter_map(|target| Some(cx.known(target)?.slot));
+        for slot in slots.collect::<Vec<_>>() {
+            if cx.cluster.ownership.is_owner(slot, name) {
+                self.effects.push_back(Effect::RoleChanged(slot));
+            }
+        }
+    }
+
+    /// Whether this node has yielded the target but cannot rely on its owner, who is unable too or
+    /// is draining. A node that is still joining, or is isolated, counts as draining.
+    pub(crate) fn must_retry(&self, cx: &Context<'_>, slot: Slot) -> bool {
+        let is_draining = |owner: &ownership::Member| owner.standing == Standing::Draining;
+        let yielded = &self.yields.yielded;
+        !yielded.is_empty()
+            && yielded.contains_key(cx.row(slot).name())
+            && (cx.owned(slot).is_fallback
+                || cx
+                    .cluster
+                    .ownership
+                    .owners(slot)
+                    .next()
+                    .is_some_and(is_draining))
+            && !Defect::EveryNodeYields.is_in(cx.defect)
+    }
+
+    /// Handles an inconclusive check. Another node may be able to get a result.
+    pub(super) fn note_inconclusive(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        doubt: Doubt,
+        detail: Option<Arc<str>>,
+    ) {
+        let (now, cause) = (cx.now, Cause::of(doubt, detail));
+        let known = self.yields.inconclusive.get(&slot);
+        let since = known.map_or(now, |(since, _)| *since);
+        if known.is_none() {
+            self.effects.push_back(Effect::GapChanged(slot));
+            if cx.active[slot.index()].interval > RETRY_AFTER * 2 {
+                self.yields.retry_at(now + RETRY_AFTER, slot);
+            }
+        }
+        self.yields.inconclusive.insert(slot, (since, cause));
+        self.yields.failed.remove(&slot);
+        let is_lasting = matches!(
+            doubt,
+            Doubt::Unable | Doubt::NameServer | Doubt::NothingAnswers
+        ) || now.since(since) >= RETRY_AFTER;
+        if is_lasting && now.since(cx.cluster.last_packet) < CONTACT {
+            self.yield_target(cx, slot, Unable::CannotProbe);
+        }
+    }
+
+    /// Once a second: repeats checks that had no result.
+    pub(super) fn retry_inconclusive(&mut self, cx: &mut Context<'_>) {
+        while let Some(&(at, slot)) = self.yields.retries.first()
+            && at <= cx.now
+        {
+            self.yields.retries.pop_first();
+            self.effects.push_back(Effect::CheckSoon(slot));
+        }
+        if self.uplink.is_contradicted() {
+            // This node may have yielded everything, and needs a response to take it back.
+            let Yields { yielded, tried, .. } = &mut self.yields;
+            let later = yielded.range::<str, _>((Excluded(&**tried), Unbounded));
+            *tried = later
+                .chain(&*yielded)
+                .next()
+                .map(|it| it.0)
+                .cloned()
+                .unwrap_or_default();
+            let slot = cx.known(&self.yields.tried).map(|entry| entry.slot);
+            if let Some(slot) = slot.filter(|slot| cx.may_probe(*slot)) {
+                self.probe_for(cx, cx.cluster.me, 0, slot);
+            }
+        }
+    }
+
+    /// Why the nodes that have yielded a target cannot probe it.
+    pub(super) fn cause_of_yields(&self, cx: &Context<'_>, slot: Slot) -> Cause {
+        let name = cx.row(slot).name();
+        let mut nodes = cx.cluster.ownership.owners(slot);
+        let read = |node: &str| decode(cx.cluster.store.get(&unable_key(node, name))?);
+        let stored = nodes.find_map(|node| read(&node.name));
+        stored.unwrap_or_else(|| Cause::of(Doubt::Unable, None))
+    }
+
+    /// A target has a result again.
+    pub(super) fn end_gap(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        self.end_yield_if_able(cx, slot);
+        if self.yields.remove(slot) {
+            self.effects.push_back(Effect::GapChanged(slot));
+        }
+    }
+
+    /// Takes a yielded target back after a conclusive result. An outvoted node had such results all
+    /// along, so it does this only if no other node checks the target.
+    pub(super) fn end_yield_if_able(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        if self.yields.yielded.is_empty() || Defect::EveryNodeYields.is_in(cx.defect) {
+            return;
+        }
+        let name = cx.row(slot).title();
+        let why = self.yields.yielded.get(&name).map(|(_, why)| *why);
+        if why == Some(Unable::CannotProbe) || self.must_retry(cx, slot) {
+            self.take_back_target(cx, &name);
+        }
+    }
+
+    /// This node can't probe a target, or yields it because it alone sees it fail: the next in its
+    /// order takes it.
+    pub(super) fn yield_target(&mut self, cx: &mut Context<'_>, slot: Slot, why: Unable) {
+        let now = cx.now;
+        let name = cx.row(slot).title();
+        // Even the only node of a zone yields, so that the sender of a sink learns of the gap.
+        if cx.cluster.others() == 0 || self.yields.yielded.contains_key(&name) {
+            return;
+        }
+        let key = unable_key(&cx.cluster.name, &name);
+        self.yields.yielded.insert(name, (now, why));
+        let value = self.yields.cause(slot).map(encode).unwrap_or_default();
+        cx.cluster.write(now, key, Some(value));
+    }
+
+    /// Takes a yielded target back, for example because its definition has changed.
+    pub(crate) fn take_back_target(&mut self, cx: &mut Context<'_>, name: &str) {
+        let now = cx.now;
+        if self.yields.yielded.remove(name).is_some() {
+            let key = unable_key(&cx.cluster.name, name);
+            cx.cluster.write(now, key, None);
+        }
+    }
+
+    /// Tries the targets without a result again, because a reload or the uplink's return may have
+    /// supplied what was missing.
+    pub(crate) fn try_all_again(&mut self, cx: &mut Context<'_>) {
+        self.take_back(cx, |(_, why)| why != Unable::Outvoted);
+        for slot in self.yields.inconclusive.keys().copied().collect::<Vec<_>>() {
+            self.effects.push_back(Effect::GapChanged(slot));
+            if cx.active[slot.index()].interval > RETRY_AFTER {
+                self.effects.push_back(Effect::CheckSoon(slot));
+            }
+        }
+    }
+
+    /// Takes back the targets that were yielded [`YIELD`] ago.
+    pub(crate) fn expire_yields(&mut self, cx: &mut Context<'_>) {
+        let now = cx.now;
+        self.take_back(cx, |(since, _)| now.since(since) >= YIELD);
+        for (since, _) in self.yields.yielded.values_mut() {
+            // The remaining ones are being retried, and need no lookup in every second.
+            if now.since(*since) >= YIELD {
+                *since = now - YIELD + RETRY_AFTER * 6;
+            }
+        }
+    }
+
+    /// Ends the selected yields, apart from those that the next result will end.
+    fn take_back(&mut self, cx: &mut Context<'_>, selects: impl Fn((Time, Unable)) -> bool) {
+        let is_retried = |name: &str| {
+            cx.known(name)
+                .is_some_and(|it| self.must_retry(cx, it.slot))
+        };
+        let yielded = self.yields.yielded.iter();
+        let ended = yielded.filter(|(name, since)| selects(**since) && !is_retried(name));
+        let names: Vec<Arc<str>> = ended.map(|(name, _)| Arc::clone(name)).collect();
+        for name in names {
+            self.take_back_target(cx, &name);
+        }
+    }
+}
