@@ -19,7 +19,7 @@ use base::{Duration, Time};
 pub(crate) use scope::Location;
 pub use scope::{Connection, Scope};
 pub(crate) use witnesses::{Avoided, Witness};
-use witnesses::{Rank, Witnesses};
+use witnesses::{Rank, Tests, Witnesses};
 
 /// A restored uplink must work for this long before a check starts, or the check proves nothing.
 const STEADY: Duration = Duration::from_secs(2);
@@ -115,6 +115,8 @@ struct Path {
     proven: Option<Time>,
     /// The lowest rank of witness that counts.
     needed: Option<Rank>,
+    /// Its witnesses are servers. Only their tests fail on a lossy link.
+    has_servers: bool,
     hosts: Hosts,
 }
 
@@ -224,6 +226,8 @@ impl Uplink {
         for (location, path) in Location::ALL.into_iter().zip(&mut self.paths) {
             path.needed = self.witnesses.needed(location);
             let tests = self.witnesses.of(location);
+            path.has_servers =
+                path.needed.is_some_and(Rank::is_server) && tests.clone().any(Tests::is_server);
             let mut results = tests.clone().map(|tests| tests.last.as_ref());
             let is_lost = results.clone().next().is_some()
                 && (results.clone()).all(|it| !matches!(it, None | Some(Connection::Prompt(_))));
@@ -236,7 +240,7 @@ impl Uplink {
             } else if is_lost && path.silent_since.is_none() {
                 path.silent_since = Some(now);
                 let wait = match path.silence {
-                    _ if !path.has_servers() => Duration::ZERO,
+                    _ if !path.has_servers => Duration::ZERO,
                     0 => AFTER_SLOW,
                     _ => SILENCE_MIN,
                 };
@@ -267,7 +271,7 @@ impl Uplink {
     /// alone may be dead instead.
     pub(crate) fn is_disconnected(&self) -> bool {
         let path = self.public();
-        path.is_lost && path.silence > 0 && path.has_servers()
+        path.is_lost && path.silence > 0 && path.has_servers
     }
 
     /// Whether peers reach the targets and this node reaches none.
@@ -320,7 +324,7 @@ impl Uplink {
         // Other nodes may well share this one's uplink, even those of other zones.
         let is_public = attempt.location == Location::Public;
         let is_weak = path.needed.is_none()
-            || is_public && !path.has_servers()
+            || is_public && !path.has_servers
             || is_independent && path.silent_since.is_some();
         if is_weak && path.hosts.explain(now, attempt) {
             return Proof::Missing;
@@ -339,20 +343,8 @@ impl Uplink {
 }
 
 impl Path {
-    /// Whether servers are among the witnesses. Only their tests fail on a lossy link.
-    const fn has_servers(&self) -> bool {
-        matches!(
-            self.needed,
-            Some(Rank::PrivateSink | Rank::PublicSink | Rank::Configured)
-        )
-    }
-
     const fn penalty(&self) -> i8 {
-        if self.has_servers() {
-            RESPONSES_AGAIN
-        } else {
-            0
-        }
+        if self.has_servers { RESPONSES_AGAIN } else { 0 }
     }
 
     fn prove(&self, started: Time, is_independent: bool) -> Proof {

@@ -62,6 +62,15 @@ pub(super) enum Rank {
     Configured,
 }
 
+impl Rank {
+    pub(super) const fn is_server(self) -> bool {
+        matches!(
+            self,
+            Self::PrivateSink | Self::PublicSink | Self::Configured
+        )
+    }
+}
+
 /// The test results of one witness.
 #[derive(Debug)]
 pub(super) struct Tests {
@@ -83,6 +92,10 @@ pub(super) struct Tests {
 }
 
 impl Tests {
+    pub(super) fn is_server(&self) -> bool {
+        self.rank.is_some_and(Rank::is_server)
+    }
+
     fn is_prompt(&self) -> bool {
         matches!(self.last, Some(Connection::Prompt(_)))
     }
