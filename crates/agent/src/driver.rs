@@ -410,10 +410,10 @@ impl Driver {
                 address: finished.outcome.address,
                 latency: Some(finished.outcome.phases.total()).filter(|took| !took.is_zero()),
                 cert_expiry: finished.outcome.cert_expiry,
-                detail: match finished.outcome.finding {
-                    Finding::Passed => None,
-                    _ => finished.outcome.detail.clone(),
-                },
+                // A status that is up keeps no detail, unless its job has yet to report.
+                detail: finished.outcome.detail.clone().filter(|it| {
+                    finished.outcome.finding != Finding::Passed || **it == *health::FIRST_HEARTBEAT
+                }),
             });
             // The node gets only the finding; `judged` needs the timings too.
             self.current_result = Some(finished);
