@@ -17,6 +17,7 @@ mod reload;
 mod requests;
 mod sections;
 mod shortage;
+mod urgent;
 mod versions;
 
 use std::collections::{BTreeMap, HashMap};
@@ -29,6 +30,7 @@ use base::{Duration, Slot, Time};
 use config::Config;
 use config_reader::error::ConfigError;
 use config_reader::secret::SecretFiles;
+use health::packet::Responder;
 use health::{
     Batch, Cause, Definition, Diff, Dropped, File, Finding, Input, Node, Probed, Request,
 };
@@ -53,6 +55,7 @@ pub(crate) use reload::Loader;
 pub(crate) use requests::Queue;
 pub(crate) use sections::LocalFile;
 pub(crate) use shortage::Capacity;
+pub(crate) use urgent::Urgent;
 
 /// The shortest sleep between scheduled turns. A longer one delays checks; a shorter one costs CPU.
 pub(crate) const TICK: Duration = Duration::from_millis(8);
@@ -76,6 +79,8 @@ pub(crate) enum Message {
     Request(NodeRequest),
     /// A packet from another node.
     Arrived(Arrival),
+    /// A packet waits in [`Urgent`].
+    Urgent,
     /// A history message to send to another node.
     Post(Arc<str>, Vec<u8>),
     /// The resolved join addresses.
@@ -109,6 +114,9 @@ pub(crate) struct Driver {
     disk: Disk,
     /// `None` for a standalone node.
     cluster: Option<Transport>,
+    urgent: Arc<Urgent>,
+    /// What `urgent` responds with.
+    responder: Option<Responder>,
     /// Set when the node has left the cluster or its name was refused.
     exit_reason: Option<ExitReason>,
     /// The targets that this node checks, by slot.
@@ -177,6 +185,7 @@ pub(crate) struct Parts {
     pub(crate) shared: Arc<Shared>,
     pub(crate) disk: Disk,
     pub(crate) cluster: Option<Transport>,
+    pub(crate) urgent: Arc<Urgent>,
     pub(crate) dispatcher: Dispatcher,
     pub(crate) local: LocalFile,
     pub(crate) secret_files: SecretFiles,
@@ -204,6 +213,8 @@ impl Driver {
             shared: parts.shared,
             disk: parts.disk,
             cluster: parts.cluster,
+            urgent: parts.urgent,
+            responder: None,
             exit_reason: None,
             defined: HashMap::new(),
             preparer: Preparer::default(),
@@ -250,6 +261,7 @@ impl Driver {
                 "skipping records in the store file that this version cannot read"
             );
         }
+        driver.take_urgent();
         driver.load_sections(parts.local);
         driver.feed(Input::Load(file));
         driver.loaded = driver.last_batch;
@@ -269,6 +281,7 @@ impl Driver {
     pub(crate) fn run(mut self, messages: &Receiver<Message>) -> Option<ExitReason> {
         let mut stopping = false;
         while !stopping {
+            self.urgent.idle();
             let first = messages.recv_timeout(self.until_wake());
             stopping = match first {
                 Ok(message) => self.take(message),
@@ -312,6 +325,7 @@ impl Driver {
 
     /// Performs all work that is due.
     fn turn(&mut self) {
+        self.take_urgent();
         // Boot is not complete until the initial load is on disk.
         if self.synced >= self.loaded {
             self.handle.liveness.turn(self.handle.clock.now());
@@ -347,7 +361,9 @@ impl Driver {
 
     /// Handles one message. Returns `true` if the driver must stop.
     fn take(&mut self, message: Message) -> bool {
+        self.take_urgent();
         match message {
+            Message::Urgent => {}
             Message::Finished(finished) => self.finished(finished),
             Message::Alerted(id, answer) => self.feed(Input::Alerted(id, answer)),
             Message::Connected(server, result) => self.feed(Input::Connected(server, result)),
@@ -373,6 +389,21 @@ impl Driver {
             Message::Stop => return true,
         }
         false
+    }
+
+    /// Handles the packets for failure detection. Call it before any step that may take long.
+    fn take_urgent(&mut self) {
+        let Some(transport) = &self.cluster else {
+            return;
+        };
+        let responder = self.node.responder();
+        if std::mem::replace(&mut self.responder, responder) != responder {
+            let responder = responder.map(|it| (it, transport.sender()));
+            self.urgent.set_responder(responder);
+        }
+        for Arrival { from, way, bytes } in self.urgent.take(self.handle.clock.now()) {
+            self.feed(Input::Received(from, way, bytes));
+        }
     }
 
     fn persisted(&mut self, batch: Batch) {
@@ -437,6 +468,7 @@ impl Driver {
 
     /// Flushes pending writes, waiting at most a second for the disk.
     fn shut_down(mut self, messages: &Receiver<Message>) {
+        self.urgent.set_responder(None);
         self.take_heartbeats();
         self.feed(Input::Stop);
         self.history.is_due = true;

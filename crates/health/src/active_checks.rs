@@ -10,11 +10,12 @@ use base::{Duration, Slot, Ticket, Time};
 
 use crate::cluster::Stamp;
 use crate::definition::Rule;
+use crate::fleet::Carried;
 use crate::rows::make_room;
 use crate::uplink::Responses;
 use crate::verdict::Counters;
 
-/// What every outcome touches, in one cache line.
+/// What every outcome touches.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ActiveCheck {
     pub(crate) counters: Counters,
@@ -28,6 +29,8 @@ pub(crate) struct ActiveCheck {
     pub(crate) was_heard: bool,
     pub(crate) in_flight: bool,
     pub(crate) waits: bool,
+    /// It is in the queue of due checks.
+    pub(crate) is_overdue: bool,
     /// The last beat came while its check was under way.
     pub(crate) owed: bool,
     pub(crate) dirty: bool,
@@ -38,6 +41,10 @@ pub(crate) struct ActiveCheck {
     pub(crate) role: Role,
     /// The watermark round in which the target last had no verdict pending.
     pub(crate) stamp: Stamp,
+    /// The start of the last check that had a result, and of the last that passed or left no verdict
+    /// pending.
+    pub(crate) checked: Carried,
+    pub(crate) passed: Carried,
 }
 
 impl ActiveCheck {

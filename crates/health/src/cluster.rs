@@ -19,6 +19,7 @@ mod notice;
 mod packet;
 mod peers;
 mod reading;
+mod responder;
 mod revision;
 mod roster;
 mod rounds;
@@ -49,9 +50,12 @@ pub use notice::{Dropped, Notice};
 pub use packet::contents;
 #[cfg(test)]
 pub(crate) use packet::pack;
-pub(crate) use packet::{Ask, Greeting, Inquire, Section, Streak, Tell, VoteReply, Watermark};
+pub(crate) use packet::{
+    Ask, EXCEPTIONS_MAX, Greeting, Inquire, Section, Streak, Tell, VoteReply, Watermark,
+};
 pub(crate) use peers::Known;
 pub(crate) use reading::{Reading, Said};
+pub use responder::{Responder, is_urgent};
 pub(crate) use revision::{Manifest, RevisionTracker, Root, sum_of};
 pub(crate) use rounds::{Rounds, Stamp};
 pub use votes::votes_in_words;

@@ -55,10 +55,17 @@ pub struct Definition {
     pub from: Option<Locations>,
 }
 
+impl Rule {
+    /// How long failures can follow a passed check while a target with this interval is still up.
+    pub(crate) fn verdict_time(self, interval: Duration) -> Duration {
+        interval * u32::from(self.of.max(self.fall))
+    }
+}
+
 impl Definition {
     /// How long failures can follow a passed check while the target is still up.
     pub(crate) fn verdict_time(&self) -> Duration {
-        self.interval * u32::from(self.rule.of.max(self.rule.fall))
+        self.rule.verdict_time(self.interval)
     }
 
     /// The shortest interval: 100 ms.

@@ -82,6 +82,12 @@ impl Dated {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Carried(i32);
 
+impl Default for Carried {
+    fn default() -> Self {
+        Self::NONE
+    }
+}
+
 impl Carried {
     const NONE: Self = Self(i32::MIN);
 
@@ -94,6 +100,15 @@ impl Carried {
         let tenths = i32::try_from(to.0.div_euclid(TENTH.cast_signed()));
         self.0 = tenths.map_or(self.0, |tenths| tenths.max(self.0));
     }
+}
+
+/// What a watermark states about the checks of its targets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Basis {
+    /// They left no verdict pending. Ages in responses come from these.
+    Settled,
+    /// They had a result, and no verdict is overdue. These only keep targets from becoming stale.
+    Progress,
 }
 
 /// An accepted watermark.
@@ -166,7 +181,7 @@ pub struct Fleet {
     pub own_addresses: Vec<SocketAddr>,
     pub(crate) names: Arc<Vec<Arc<str>>>,
     /// Sorted by the owner's index and the interval.
-    pub(crate) watermarks: Vec<((u16, Duration), AcceptedWatermark)>,
+    pub(crate) watermarks: Vec<((u16, Duration, Basis), AcceptedWatermark)>,
     /// The time between an owner's watermarks; zero in small clusters.
     pub(crate) spacing: Duration,
     pub(crate) seen: Arc<store::Vector>,
@@ -245,23 +260,32 @@ impl Fleet {
         &self,
         owner: u16,
         interval: Duration,
+        basis: Basis,
     ) -> Option<&AcceptedWatermark> {
         let at = self
             .watermarks
-            .binary_search_by_key(&(owner, interval), |(of, _)| *of);
+            .binary_search_by_key(&(owner, interval, basis), |(of, _)| *of);
         Some(&self.watermarks[at.ok()?].1)
     }
 
     /// The time of the owner's watermark, if it covers this target.
-    pub(crate) fn covered(&self, owned: Owned, name: &str, interval: Duration) -> Option<Dated> {
-        let watermark = self.watermark_of(owned.three[0], interval)?;
+    pub(crate) fn covered(
+        &self,
+        owned: Owned,
+        name: &str,
+        interval: Duration,
+        basis: Basis,
+    ) -> Option<Dated> {
+        let watermark = self.watermark_of(owned.three[0], interval, basis)?;
         let holds = owned.is_covered(name, watermark.epoch, &watermark.except);
         holds.then_some(watermark.at)
     }
 
     /// Like [`Self::covered`], but only if the watermark certainly refers to the status that is shown.
     pub(crate) fn checked(&self, owned: Owned, name: &str, interval: Duration) -> Option<Time> {
-        let at = self.covered(owned, name, interval)?.time()?;
+        let at = self
+            .covered(owned, name, interval, Basis::Settled)?
+            .time()?;
         let is_mine = self.name(owned.three[0]) == Some(&self.me);
         let spread = if is_mine { Duration::ZERO } else { SPREAD };
         (at >= Time(u64::from(owned.since) * TENTH) + spread).then_some(at)

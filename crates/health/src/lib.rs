@@ -25,6 +25,7 @@ mod input;
 mod node;
 mod outcome;
 mod overall;
+mod overload;
 mod pace;
 mod pause;
 mod reach;
@@ -45,9 +46,9 @@ mod verdict;
 mod verdicts;
 mod view;
 
-/// What nodes send each other, for those who account for it.
+/// Packets between nodes, as the threads outside the event loop see them.
 pub mod packet {
-    pub use crate::cluster::contents;
+    pub use crate::cluster::{Responder, contents, is_urgent};
 }
 
 /// Who owns what, computed offline.

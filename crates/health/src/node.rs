@@ -45,12 +45,13 @@ use crate::alerts::Patterns;
 use crate::announcement::Ledger;
 use crate::catalogue::Catalogue;
 use crate::clock::{NodeClock, NodeTime};
-use crate::cluster::{Cluster, ClusterConfig, ClusterError, Dropped, Known};
+use crate::cluster::{Cluster, ClusterConfig, ClusterError, Dropped, Known, Responder};
 use crate::defect::Defect;
 use crate::definition::ProbeKinds;
 use crate::heartbeat::Calendar;
 use crate::incidents::Incidents;
 use crate::input::{Answer, Input, Output, Request};
+use crate::overload::Overload;
 use crate::pace::Pace;
 use crate::row::Row;
 use crate::rows::Rows;
@@ -169,6 +170,7 @@ pub struct Node {
     // The checks made here.
     schedule: Schedule,
     pace: Pace,
+    overload: Overload,
     active: ActiveChecks,
     /// Slots whose counters have changed since the last `flush_counters`.
     dirty: Vec<Slot>,
@@ -257,6 +259,7 @@ impl Node {
             view_at: Time::ZERO,
             schedule: Schedule::default(),
             pace: Pace::new(config.in_flight_max),
+            overload: Overload::default(),
             active: ActiveChecks::default(),
             dirty: Vec::new(),
             flush_at: Time::ZERO,
@@ -432,6 +435,13 @@ impl Node {
             waiting: self.pace.waiting(),
             ..self.tally
         }
+    }
+
+    /// What another thread needs to acknowledge pings while this node is busy; `None` if it is not
+    /// a running member.
+    #[must_use]
+    pub fn responder(&self) -> Option<Responder> {
+        self.cluster.responder()
     }
 
     /// What was dropped of what other nodes sent.

@@ -1,11 +1,12 @@
 //! How many checks may be under way, and how fast those that could not start in time may follow.
 //!
-//! A check that is on time and finds room starts at once. All others wait in order of arrival
+//! A check that is on time and finds room starts at once. All others wait, the most overdue first,
 //! and are let go by a bucket that fills at 1.1 × the steady rate, so that nothing (a pause, a
 //! lack of descriptors, a clock) is ever followed by a burst. While checks are caught up with that
 //! somebody else has missed, it fills at 1.35 × that rate. Does not know what a check is.
 
-use std::collections::VecDeque;
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, VecDeque};
 
 use base::{Duration, Slot, Time};
 
@@ -28,14 +29,20 @@ const LEAST: u64 = 2_000_000;
 /// The minimum rate while first checks wait, so that rarely checked targets get a status soon.
 const FIRST: u64 = 20_000_000;
 
+/// At the concurrency limit, one in this many starts goes to a check that is not due. It is rare
+/// enough for the due checks to get more than the steady rate.
+const OFF_SCHEDULE_EVERY: u8 = 16;
+
 /// Room for checks.
 #[derive(Debug)]
 pub(crate) struct Pace {
     /// Checks under way.
     pub(crate) in_flight: u32,
     in_flight_max: u32,
-    /// Checks that are due, with their due time.
-    due: VecDeque<(Slot, Time)>,
+    /// Checks that are due: since when their target has needed one, and their scheduled time.
+    due: BinaryHeap<Reverse<(Time, Time, Slot)>>,
+    /// Due checks released since the last missed or first one.
+    due_in_a_row: u8,
     /// Checks that a former owner missed, behind all that are due.
     missed: VecDeque<Slot>,
     /// First checks; a long file must not hold up the targets that are already asked.
@@ -53,7 +60,8 @@ impl Pace {
         Self {
             in_flight: 0,
             in_flight_max,
-            due: VecDeque::new(),
+            due: BinaryHeap::new(),
+            due_in_a_row: 0,
             missed: VecDeque::new(),
             first: VecDeque::new(),
             is_crowded: false,
@@ -79,13 +87,14 @@ impl Pace {
         late <= ON_TIME && !self.is_crowded
     }
 
-    /// Lets a check wait; without a due time it is a first check, and lets those with one go
-    /// before it.
-    pub(crate) fn wait(&mut self, slot: Slot, due: Option<Time>) {
-        match due {
-            Some(due) => self.due.push_back((slot, due)),
-            None => self.first.push_back(slot),
-        }
+    /// Queues a check that was scheduled for `due`. Its target has needed one since `needed`.
+    pub(crate) fn queue_due(&mut self, slot: Slot, due: Time, needed: Time) {
+        self.due.push(Reverse((needed.min(due), due, slot)));
+    }
+
+    /// Queues a check ahead of its schedule, behind all others.
+    pub(crate) fn queue_early(&mut self, slot: Slot) {
+        self.first.push_back(slot);
     }
 
     /// Lets a check wait that a former owner missed: behind those that are due, before first checks.
@@ -98,6 +107,17 @@ impl Pace {
         self.fill(now);
         self.in_flight += 1;
         self.bucket = (self.bucket - ONE).max(-self.depth());
+    }
+
+    /// Counts a probe for another node as started. It takes no share of the rate, or a mass outage
+    /// would delay the checks of healthy targets.
+    pub(crate) const fn started_for_peer(&mut self) {
+        self.in_flight += 1;
+    }
+
+    /// How many probes for other nodes may start now. A quarter of the room is kept for checks.
+    pub(crate) const fn spare(&self) -> u32 {
+        (self.in_flight_max - self.in_flight_max / 4).saturating_sub(self.in_flight)
     }
 
     /// Counts a check as ended.
@@ -114,10 +134,18 @@ impl Pace {
         if self.bucket < ONE || self.in_flight >= self.in_flight_max {
             return None;
         }
-        let next = self.due.pop_front().map(|(slot, due)| (slot, Some(due)));
+        let is_others_turn = self.is_crowded && self.due_in_a_row >= OFF_SCHEDULE_EVERY - 1;
+        if (self.due.is_empty() || is_others_turn)
+            && let Some(slot) = self.missed.pop_front().or_else(|| self.first.pop_front())
+        {
+            self.due_in_a_row = 0;
+            self.is_crowded &= !self.due.is_empty();
+            return Some((slot, None));
+        }
+        let next = self.due.pop();
+        self.due_in_a_row = self.due_in_a_row.saturating_add(1);
         self.is_crowded &= !self.due.is_empty();
-        let mut others = || self.missed.pop_front().or_else(|| self.first.pop_front());
-        next.or_else(|| Some((others()?, None)))
+        next.map(|Reverse((_, due, slot))| (slot, Some(due)))
     }
 
     /// When the next waiting check may start; `None` if none waits or only room is lacking.
@@ -137,13 +165,18 @@ impl Pace {
             return Vec::new();
         }
         self.is_crowded = false;
-        let due = self.due.drain(..).map(|(slot, _)| slot);
+        let due = self.due.drain().map(|Reverse((.., slot))| slot);
         due.chain(self.missed.drain(..)).collect()
     }
 
     /// How many checks a second the schedule asks for.
     pub(crate) const fn per_second(&self) -> u64 {
         self.steady / 1_000_000
+    }
+
+    /// Whether checks wait because of the concurrency limit.
+    pub(crate) const fn is_crowded(&self) -> bool {
+        self.is_crowded
     }
 
     /// How many checks wait.
@@ -213,7 +246,7 @@ mod tests {
     #[test]
     fn a_crowd_that_waited_is_let_go_at_little_more_than_the_steady_rate() {
         let mut pace = pace_of(1_000, u32::MAX);
-        (0..5_000).for_each(|i| pace.wait(Slot(i), None));
+        (0..5_000).for_each(|i| pace.queue_early(Slot(i)));
         let mut released = Vec::new();
         for second in 1..=4 {
             let before: u32 = released.iter().sum();
@@ -233,9 +266,9 @@ mod tests {
     #[test]
     fn what_another_missed_is_caught_up_with_before_first_checks_at_a_quarter_more() {
         let mut pace = pace_of(1_000, u32::MAX);
-        (0..500).for_each(|i| pace.wait(Slot(i), None));
+        (0..500).for_each(|i| pace.queue_early(Slot(i)));
         (500..3_000).for_each(|i| pace.catch_up(Slot(i)));
-        pace.wait(Slot(3_000), Some(Time(0)));
+        pace.queue_due(Slot(3_000), Time(0), Time(0));
         let mut order = Vec::new();
         let mut by_second = [0; 4];
         for step in 0..4_000 {
@@ -258,8 +291,8 @@ mod tests {
     #[test]
     fn what_waited_while_this_process_stood_still_waits_no_more_but_first_checks_do() {
         let mut pace = pace_of(1_000, 1);
-        pace.wait(Slot(0), None);
-        pace.wait(Slot(1), Some(Time(900_000)));
+        pace.queue_early(Slot(0));
+        pace.queue_due(Slot(1), Time(900_000), Time(900_000));
         pace.catch_up(Slot(2));
         assert_eq!(pace.forget_if_late(Time(1_000_000)), []);
         pace.started(Time(1_000_000));
@@ -284,7 +317,7 @@ mod tests {
         pace.started(Time(0));
         pace.started(Time(0));
         assert!(!pace.has_room(Duration::ZERO));
-        pace.wait(Slot(7), Some(Time(0)));
+        pace.queue_due(Slot(7), Time(0), Time(0));
         pace.ended();
         assert!(
             !pace.has_room(Duration::ZERO),
@@ -295,9 +328,25 @@ mod tests {
     }
 
     #[test]
+    fn at_the_limit_the_longest_unchecked_goes_first_and_new_targets_get_a_share() {
+        let mut pace = pace_of(1_000, 1);
+        pace.started(Time(0));
+        assert!(!pace.has_room(Duration::ZERO));
+        pace.ended();
+        pace.queue_early(Slot(99));
+        for i in 0..40 {
+            pace.queue_due(Slot(i), Time(1_000), Time(u64::from(40 - i)));
+        }
+        let order = std::iter::from_fn(|| pace.release(Time(1_000_000)));
+        let mut order: Vec<u32> = order.map(|(slot, _)| slot.0).collect();
+        assert_eq!(order.remove(15), 99);
+        assert_eq!(order, Vec::from_iter((0..40).rev()));
+    }
+
+    #[test]
     fn the_deadline_is_when_the_bucket_holds_one_check() {
         let mut pace = pace_of(100, 5);
-        (0..50).for_each(|i| pace.wait(Slot(i), None));
+        (0..50).for_each(|i| pace.queue_early(Slot(i)));
         release_all(&mut pace, Time(1));
         let at = pace.deadline().expect("some still wait");
         assert_eq!(release_all(&mut pace, at), 1);

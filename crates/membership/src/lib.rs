@@ -22,6 +22,7 @@ mod probe;
 #[cfg(test)]
 mod promises;
 mod push;
+mod responder;
 mod ring;
 mod rtt;
 mod rumours;
@@ -35,6 +36,7 @@ pub use counters::Counters;
 pub use input::{Input, Output};
 pub use member::{Incarnation, Member, Meta, Standing, State};
 pub use message::{Packet, PacketError, decode};
+pub use responder::Responder;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;

@@ -115,7 +115,8 @@ pub(crate) fn state(item: &Item) -> &'static str {
             | Kind::Disk
             | Kind::Discovery
             | Kind::Secret
-            | Kind::Reload,
+            | Kind::Reload
+            | Kind::Overload,
         ) => "warning",
     }
 }
@@ -197,10 +198,12 @@ fn predicate(item: &Item) -> &'static str {
         (None, Kind::Discovery) => "cannot update discovered targets",
         (None, Kind::Secret) => "cannot read a secret file",
         (None, Kind::Reload) => "cannot reload the config",
+        (None, Kind::Overload) => "cannot keep up with the checks",
         (Some(_), Kind::Disk) => "can write to disk again",
         (Some(_), Kind::Discovery) => "no longer report a discovery failure",
         (Some(_), Kind::Secret) => "can read all secret files again",
         (Some(_), Kind::Reload) => "can load the config again",
+        (Some(_), Kind::Overload) => "can keep up with the checks again",
         (Some(_), _) if item.subject.is_zone => "are reachable again",
         (None, _) if item.subject.is_zone && item.times > 0 => "are still unreachable",
         (None, _) if item.subject.is_zone => "are unreachable",
@@ -303,7 +306,7 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
             (End::Well, Kind::Discovery) => {
                 format!("node {name} no longer reports a discovery failure")
             }
-            (End::Well, Kind::Disk | Kind::Secret | Kind::Reload) => {
+            (End::Well, Kind::Disk | Kind::Secret | Kind::Reload | Kind::Overload) => {
                 format!("node {name} {}", predicate(item))
             }
             (End::Gone, kind) if kind.is_fault() => {
@@ -345,7 +348,7 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
         Kind::Flapping => format!("{name} is {still}flapping{reminder}"),
         Kind::Partial => format!("{name} is {still}down from some zones{reminder}"),
         Kind::LongPause => format!("{name} has been paused for {lasted} without an expiry"),
-        Kind::Disk | Kind::Discovery | Kind::Secret | Kind::Reload => {
+        Kind::Disk | Kind::Discovery | Kind::Secret | Kind::Reload | Kind::Overload => {
             format!("node {name} {still}{}{reminder}", predicate(item))
         }
         Kind::Slow => match item.subject.slow {
@@ -378,7 +381,8 @@ pub(crate) fn has_reason(item: &Item) -> bool {
             | Kind::Disk
             | Kind::Discovery
             | Kind::Secret
-            | Kind::Reload => true,
+            | Kind::Reload
+            | Kind::Overload => true,
         }
 }
 

@@ -11,14 +11,14 @@ use health::{ClusterConfig, Definition, Node, Rule};
 use net::clock::Clock;
 use probes::{Shared, Workers};
 use tokio::sync::watch;
-use transport::{OwnAddress, Transport};
+use transport::{Arrival, OwnAddress, Transport};
 
 use super::limits::Limits;
 use super::{
     ConfigFiles, RunError, RunOptions, address, cannot_start, join, join_failures, loader,
 };
 use crate::driver::{
-    AutoReload, Capacity, Dispatcher, Driver, ExitReason, LocalFile, Message, Parts,
+    AutoReload, Capacity, Dispatcher, Driver, ExitReason, LocalFile, Message, Parts, Urgent,
 };
 use crate::handle::NodeHandle;
 use crate::handle::running::RestartSettings;
@@ -53,7 +53,8 @@ impl Boot {
         let address = self.handle.identity.address;
         let data_dir = self.options.data_dir();
         let opened = disk::open(&data_dir)?;
-        let transport = transport(&self.config, &self.handle, &self.queue)?;
+        let urgent = Arc::default();
+        let transport = transport(&self.config, &self.handle, &self.queue, &urgent)?;
         let own = transport
             .as_ref()
             .map(|it| self.advertise(it))
@@ -62,7 +63,7 @@ impl Boot {
         // Move the targets into the node, so that no second copy stays in memory.
         let count = self.config.targets.len();
         let file = self.config.take_file(health::Cause::Asked);
-        let driver = self.driver(file, (transport, own), opened)?;
+        let driver = self.driver(file, (transport, urgent, own), opened)?;
         tracing::info!(event = "node_started",
             node = &*self.handle.identity.name,
             page = format!("{}/", self.handle.page()),
@@ -118,7 +119,7 @@ impl Boot {
     fn driver(
         &mut self,
         file: health::File,
-        (transport, own): (Option<Transport>, Option<OwnAddress>),
+        (transport, urgent, own): (Option<Transport>, Arc<Urgent>, Option<OwnAddress>),
         (store, records): (disk::Store, Vec<health::Record>),
     ) -> Result<Driver, RunError> {
         let (handle, limits, queue) = (&self.handle, &self.limits, &self.queue);
@@ -168,6 +169,7 @@ impl Boot {
             shared,
             disk,
             cluster: transport,
+            urgent,
             dispatcher,
             local: LocalFile::of(&self.config),
             secret_files: std::mem::take(&mut self.inputs.secrets),
@@ -231,6 +233,7 @@ fn transport(
     config: &Config,
     handle: &Arc<NodeHandle>,
     queue: &SyncSender<Message>,
+    urgent: &Arc<Urgent>,
 ) -> Result<Option<Transport>, RunError> {
     let Some(listen) = &config.cluster.listen else {
         return Ok(None);
@@ -242,8 +245,14 @@ fn transport(
         traffic: Arc::clone(&handle.meters.traffic),
         has_router: true,
     };
-    let queue = queue.clone();
-    let sink = move |arrival| {
+    let (queue, urgent, clock) = (queue.clone(), Arc::clone(urgent), handle.clock);
+    let sink = move |arrival: Arrival| {
+        if health::packet::is_urgent(&arrival.bytes) {
+            urgent.push(clock.now(), arrival);
+            // If the queue is full, the driver is awake and looks before its next message.
+            let _ = queue.try_send(Message::Urgent);
+            return Ok(());
+        }
         queue
             .try_send(Message::Arrived(arrival))
             .map_err(|full| match full {

@@ -133,7 +133,8 @@ impl Sight<'_> {
             | Kind::Disk
             | Kind::Discovery
             | Kind::Secret
-            | Kind::Reload => false,
+            | Kind::Reload
+            | Kind::Overload => false,
         };
         if is_withheld {
             return None;
@@ -160,7 +161,8 @@ impl Sight<'_> {
             | Kind::Disk
             | Kind::Discovery
             | Kind::Secret
-            | Kind::Reload => self.has_lasted(incident.began, delay),
+            | Kind::Reload
+            | Kind::Overload => self.has_lasted(incident.began, delay),
         };
         is_due.then(|| DeliveryRecord::new(incident, self.wall))
     }
@@ -320,7 +322,8 @@ impl Sight<'_> {
                 | Kind::Disk
                 | Kind::Discovery
                 | Kind::Secret
-                | Kind::Reload => false,
+                | Kind::Reload
+                | Kind::Overload => false,
             }
     }
 }
@@ -353,6 +356,7 @@ const fn is_subscribed(sink: &Sink, subject: &Subject, incident: &Incident) -> b
         | Kind::Disk
         | Kind::Discovery
         | Kind::Secret
-        | Kind::Reload => wants.warning,
+        | Kind::Reload
+        | Kind::Overload => wants.warning,
     }
 }

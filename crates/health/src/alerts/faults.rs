@@ -36,11 +36,19 @@ pub enum Fault {
     Secret,
     /// The config file was rejected, and the previous config remains in effect.
     Reload,
+    /// The node cannot start all checks that are due.
+    Overload,
 }
 
 impl Fault {
     /// All of them.
-    pub const ALL: [Self; 4] = [Self::Disk, Self::Discovery, Self::Secret, Self::Reload];
+    pub const ALL: [Self; 5] = [
+        Self::Disk,
+        Self::Discovery,
+        Self::Secret,
+        Self::Reload,
+        Self::Overload,
+    ];
 
     /// The kind of its alerts.
     #[must_use]
@@ -50,6 +58,7 @@ impl Fault {
             Self::Discovery => Kind::Discovery,
             Self::Secret => Kind::Secret,
             Self::Reload => Kind::Reload,
+            Self::Overload => Kind::Overload,
         }
     }
 

@@ -79,6 +79,7 @@ const fn target_alert_name(kind: Kind) -> &'static str {
         Kind::Discovery => "DiscoveryFailing",
         Kind::Secret => "SecretUnreadable",
         Kind::Reload => "ReloadFailed",
+        Kind::Overload => "NodeOverloaded",
     }
 }
 

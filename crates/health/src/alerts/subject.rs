@@ -108,11 +108,13 @@ pub enum Kind {
     Secret = 9,
     /// A node has rejected its changed config file.
     Reload = 10,
+    /// A node cannot keep up with its checks.
+    Overload = 11,
 }
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Outage,
         Self::Flapping,
         Self::Certificate,
@@ -123,6 +125,7 @@ impl Kind {
         Self::Discovery,
         Self::Secret,
         Self::Reload,
+        Self::Overload,
     ];
 
     /// Its name in messages and labels.
@@ -139,6 +142,7 @@ impl Kind {
             Self::Discovery => "discovery",
             Self::Secret => "secret",
             Self::Reload => "reload",
+            Self::Overload => "overload",
         }
     }
 
@@ -147,7 +151,7 @@ impl Kind {
     pub const fn is_fault(self) -> bool {
         matches!(
             self,
-            Self::Disk | Self::Discovery | Self::Secret | Self::Reload
+            Self::Disk | Self::Discovery | Self::Secret | Self::Reload | Self::Overload
         )
     }
 

@@ -8,6 +8,7 @@ use base::{Duration, NodeId, Origin, Rng, Time, Version};
 use super::watermarks::Look;
 use super::{Cluster, DIRECT_MAX, Effect, Watermark, packet};
 use crate::defect::Defect;
+use crate::fleet::{Basis, Dated};
 
 /// In a large cluster, each node relays a watermark to `FAN_OUT` peers, `COPIES` times.
 const FAN_OUT: usize = 2;
@@ -18,8 +19,9 @@ const WATERMARKS_AT_ONCE: usize = 64;
 #[derive(Clone, Debug)]
 pub(crate) struct OwnWatermark {
     pub(crate) interval: Duration,
-    /// All targets were checked at or after this time, with no verdict pending.
-    pub(crate) at: Time,
+    pub(crate) basis: Basis,
+    /// All targets were checked at or after this time.
+    pub(crate) at: Dated,
     /// How many they are, exceptions included.
     pub(crate) total: usize,
     /// Name hashes of the targets that are not covered.
@@ -98,6 +100,7 @@ impl Cluster {
         let spacing = self.spacing();
         for OwnWatermark {
             interval,
+            basis,
             at,
             total,
             except,
@@ -111,7 +114,8 @@ impl Cluster {
             let watermark = Watermark {
                 owner: self.me,
                 interval,
-                age: now.since(at),
+                basis,
+                age: at.age(now),
                 sum,
                 version,
                 except,

@@ -13,6 +13,7 @@ use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, NodeId, Origin, Version};
 
 use super::wire::{GROUPED, WIRE_OLDEST, get_groups, put_groups};
+use crate::fleet::Basis;
 use crate::outcome::{Doubt, Finding, Reason};
 
 /// Bytes of one datagram at most, before it is sealed.
@@ -23,6 +24,8 @@ const HEAD: usize = 9;
 const GROUPS: u64 = 16;
 /// The section of history messages.
 const HISTORY: u64 = 17;
+/// The section of grouped watermarks with [`Basis::Progress`], which older releases skip.
+const PROGRESS: u64 = 18;
 /// Exceptions that one watermark lists at most; with more there is no watermark.
 pub(crate) const EXCEPTIONS_MAX: usize = 32;
 
@@ -43,7 +46,7 @@ pub(crate) enum Section {
     Here,
     /// An owner's counters, for the standbys.
     Streak(Streak),
-    /// What owners have checked, and when.
+    /// What owners have checked, and when. All have the same basis.
     Watermarks(Vec<Watermark>),
     /// A request for the owner's account of a target.
     Inquire(Inquire),
@@ -123,6 +126,7 @@ impl Streak {
 pub(crate) struct Watermark {
     pub(crate) owner: NodeId,
     pub(crate) interval: Duration,
+    pub(crate) basis: Basis,
     /// How long ago that moment is, relays included.
     pub(crate) age: Duration,
     /// The assignment checksum of the targets covered.
@@ -152,7 +156,7 @@ impl Section {
     /// The section as it stands in a packet of this version.
     pub(crate) fn encode_for(&self, wire: u8) -> Vec<u8> {
         match self {
-            Self::Watermarks(watermarks) if wire >= GROUPED => {
+            Self::Watermarks(watermarks) if wire >= GROUPED && !is_progress(watermarks) => {
                 let mut w = Writer::new();
                 w.field(GROUPS, |w| put_groups(w, watermarks));
                 w.finish()
@@ -186,6 +190,9 @@ impl Section {
                 w.number(u64::from(streak.successes));
                 w.number(streak.window);
             }),
+            Self::Watermarks(watermarks) if is_progress(watermarks) => {
+                w.field(PROGRESS, |w| put_groups(w, watermarks));
+            }
             Self::Watermarks(watermarks) => w.field(8, |w| {
                 watermarks
                     .iter()
@@ -209,6 +216,10 @@ impl Section {
         }
         w.finish()
     }
+}
+
+fn is_progress(watermarks: &[Watermark]) -> bool {
+    watermarks.iter().any(|it| it.basis == Basis::Progress)
 }
 
 /// A packet of this version with these encoded sections.
@@ -260,7 +271,7 @@ pub fn contents(packet: &[u8]) -> impl Iterator<Item = (&'static str, usize)> {
             3..=6 => "votes",
             7 => "streaks",
             9 | 10 => "accounts",
-            8 | GROUPS => "marks",
+            8 | GROUPS | PROGRESS => "marks",
             HISTORY => "history",
             _ => "other",
         };
@@ -322,7 +333,8 @@ fn section(tag: u64, mut r: Reader<'_>) -> Result<Option<Section>, PacketError> 
             is_open: r.number()? == 1,
             to: r.text()?.parse().map_err(|_| PacketError::Malformed)?,
         }),
-        GROUPS => Section::Watermarks(get_groups(&mut r)?),
+        GROUPS => Section::Watermarks(get_groups(&mut r, Basis::Settled)?),
+        PROGRESS => Section::Watermarks(get_groups(&mut r, Basis::Progress)?),
         HISTORY => Section::History(r.raw(r.left())?.to_vec()),
         _ => return Ok(None),
     }))
@@ -367,7 +379,8 @@ pub(crate) fn put_watermark(w: &mut Writer, watermark: &Watermark) {
 }
 
 /// Watermarks in sections of which each fits a datagram, whatever exceptions they list.
-pub(crate) fn watermarks_in_sections(watermarks: Vec<Watermark>) -> Vec<Section> {
+pub(crate) fn watermarks_in_sections(mut watermarks: Vec<Watermark>) -> Vec<Section> {
+    watermarks.sort_by_key(|it| it.basis);
     let mut sections: Vec<Vec<Watermark>> = Vec::new();
     let mut left = 0;
     for watermark in watermarks {
@@ -375,7 +388,8 @@ pub(crate) fn watermarks_in_sections(watermarks: Vec<Watermark>) -> Vec<Section>
         put_watermark(&mut w, &watermark);
         // The extra byte covers the worst case of the grouped encoding, a group of one.
         let size = w.finish().len() + 1;
-        if size > left {
+        let previous = sections.last().and_then(|it| it.last());
+        if size > left || previous.is_some_and(|it| it.basis != watermark.basis) {
             sections.push(Vec::new());
             left = ROOM - SECTION_HEAD;
         }
@@ -404,6 +418,7 @@ fn get_watermark(r: &mut Reader<'_>) -> Result<Watermark, DecodeError> {
     Ok(Watermark {
         owner,
         interval,
+        basis: Basis::Settled,
         age,
         sum,
         version: Version { origin, seq },
@@ -423,6 +438,7 @@ mod tests {
         Watermark {
             owner: NodeId(1),
             interval: Duration::from_secs(86_400),
+            basis: Basis::Settled,
             age: Duration::from_secs(86_400),
             sum: 3,
             version: Version::default(),

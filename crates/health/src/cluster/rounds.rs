@@ -172,6 +172,21 @@ impl Rounds {
         })
     }
 
+    /// The intervals whose watermark is missing or will soon be stale, with their numbers of targets.
+    pub(crate) fn lagging(&self, now: Time) -> impl Iterator<Item = (Duration, usize)> {
+        let lags = move |(interval, class): &(&Duration, &Class)| {
+            let at = class.watermark.unwrap_or(class.began);
+            class.behind.len() > EXCEPTIONS_MAX || now.since(at) > Self::age_max(**interval)
+        };
+        let lagging = self.classes.iter().filter(lags);
+        lagging.map(|(interval, class)| (*interval, class.total))
+    }
+
+    /// The greatest age of a watermark while all checks are quick and on time.
+    pub(crate) fn age_max(interval: Duration) -> Duration {
+        interval * 2 + Duration::from_secs(1)
+    }
+
     /// Makes a target an exception until it is next at rest.
     pub(crate) fn unsettle(&mut self, now: Time, slot: Slot, interval: Duration, stamp: Stamp) {
         self.leave(now, slot, interval, stamp);

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use base::{Duration, NodeId, Origin, Time, Version};
 
 use super::packet::Watermark;
-use crate::fleet::Dated;
+use crate::fleet::{Basis, Dated};
 
 /// Owners and intervals that are remembered at most; more are counted and dropped.
 const WATERMARKS_MAX: usize = 16_384;
@@ -46,8 +46,8 @@ pub(crate) enum Look {
     New,
 }
 
-/// An owner and an interval.
-pub(crate) type Place = (NodeId, Duration);
+/// An owner, an interval and a kind of watermark.
+pub(crate) type Place = (NodeId, Duration, Basis);
 
 /// All watermarks.
 #[derive(Debug, Default)]
@@ -63,7 +63,7 @@ pub(crate) struct Watermarks {
     /// What is to be passed on, in turn.
     queue: VecDeque<Place>,
     /// When this node's own were last offered to others.
-    offered: BTreeMap<Duration, Time>,
+    offered: BTreeMap<Place, Time>,
     dropped: u64,
 }
 
@@ -88,19 +88,19 @@ impl Watermarks {
     /// Records this node's own watermark, and queues it if the last was sent at least `spacing`
     /// ago.
     pub(crate) fn offer(&mut self, now: Time, watermark: Watermark, spacing: Duration) {
-        let place = (watermark.owner, watermark.interval);
+        let place = (watermark.owner, watermark.interval, watermark.basis);
         self.take(now, watermark);
-        let offered = self.offered.entry(place.1).or_default();
+        let offered = self.offered.entry(place).or_default();
         let waits = self.newest.get(&place).is_some_and(|w| w.sent == 0);
         if waits && now >= *offered + spacing {
-            self.offered.insert(place.1, now);
+            self.offered.insert(place, now);
             self.enqueue(place);
         }
     }
 
     /// Somebody's watermark came.
     pub(crate) fn hear(&mut self, now: Time, watermark: Watermark) {
-        let place = (watermark.owner, watermark.interval);
+        let place = (watermark.owner, watermark.interval, watermark.basis);
         if self.take(now, watermark) {
             self.enqueue(place);
         }
@@ -121,7 +121,7 @@ impl Watermarks {
 
     /// Takes a watermark in; whether it was news.
     fn take(&mut self, now: Time, watermark: Watermark) -> bool {
-        let place = (watermark.owner, watermark.interval);
+        let place = (watermark.owner, watermark.interval, watermark.basis);
         let at = Dated::ago(now, watermark.age);
         let known = self.newest.get(&place);
         let has_newer_version = |known: &Waiting| {
@@ -166,7 +166,7 @@ impl Watermarks {
     /// Evicts watermarks that are no longer renewed because the owner has no targets at that
     /// interval.
     fn sweep(&mut self, now: Time) {
-        let is_over = |at: Dated, (_, interval): &Place| at.age(now) > *interval * 4 + FORSAKEN;
+        let is_over = |at: Dated, (_, interval, _): &Place| at.age(now) > *interval * 4 + FORSAKEN;
         self.newest
             .retain(|place, watermark| !is_over(watermark.at, place));
         self.held
@@ -215,9 +215,9 @@ impl Watermarks {
 
     /// An owner is gone for good.
     pub(crate) fn forget(&mut self, owner: NodeId) {
-        self.newest.retain(|(of, _), _| *of != owner);
-        self.held.retain(|(of, _), _| *of != owner);
-        self.unsettled.retain(|(of, _)| *of != owner);
+        self.newest.retain(|(of, ..), _| *of != owner);
+        self.held.retain(|(of, ..), _| *of != owner);
+        self.unsettled.retain(|(of, ..)| *of != owner);
     }
 
     /// The watermarks accepted since the last call.
@@ -231,14 +231,14 @@ impl Watermarks {
         self.held.iter()
     }
 
-    pub(crate) fn get(&self, owner: NodeId, interval: Duration) -> Option<&Held> {
-        self.held.get(&(owner, interval))
+    pub(crate) fn get(&self, place: Place) -> Option<&Held> {
+        self.held.get(&place)
     }
 
     /// Whether an owner writes under this origin now, as its watermarks say.
     pub(crate) fn writes_as(&self, owner: NodeId, origin: Origin) -> bool {
-        let watermarks = self.newest.range((owner, Duration::ZERO)..);
-        let mut watermarks = watermarks.take_while(|((of, _), _)| *of == owner);
+        let watermarks = self.newest.range((owner, Duration::ZERO, Basis::Settled)..);
+        let mut watermarks = watermarks.take_while(|((of, ..), _)| *of == owner);
         watermarks.any(|(_, watermark)| watermark.version.origin == origin)
     }
 
@@ -258,6 +258,7 @@ impl Watermarks {
             news.push(Watermark {
                 owner: place.0,
                 interval: place.1,
+                basis: place.2,
                 age: waiting.at.age(now),
                 sum: waiting.sum,
                 version: waiting.version,
@@ -297,6 +298,7 @@ mod tests {
         Watermark {
             owner: OWNER,
             interval: SECOND,
+            basis: Basis::Settled,
             age: Duration::from_millis(age_ms),
             sum,
             version: Version {

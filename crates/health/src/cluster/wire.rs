@@ -22,6 +22,7 @@ use base::{Duration, NodeId, Origin, Time, Version};
 
 use super::packet::{AGE_MAX_MS, EXCEPTIONS_MAX, Watermark, fixed};
 use crate::clock::micros;
+use crate::fleet::Basis;
 
 /// The newest version that this build speaks and reads.
 pub const WIRE: u8 = 4;
@@ -148,7 +149,7 @@ pub(super) fn put_groups(w: &mut Writer, watermarks: &[Watermark]) {
 }
 
 /// What [`put_groups`] wrote. Every length is bounded by the bytes that came.
-pub(super) fn get_groups(r: &mut Reader<'_>) -> Result<Vec<Watermark>, DecodeError> {
+pub(super) fn get_groups(r: &mut Reader<'_>, basis: Basis) -> Result<Vec<Watermark>, DecodeError> {
     let mut watermarks = Vec::new();
     while !r.is_empty() {
         let owner = NodeId(fixed(r)?);
@@ -169,6 +170,7 @@ pub(super) fn get_groups(r: &mut Reader<'_>) -> Result<Vec<Watermark>, DecodeErr
             watermarks.push(Watermark {
                 owner,
                 interval,
+                basis,
                 age,
                 sum,
                 version,
@@ -192,6 +194,7 @@ mod tests {
         Watermark {
             owner: NodeId(owner),
             interval: Duration::from_secs(seconds),
+            basis: Basis::Settled,
             age: Duration::from_millis(1_234),
             sum: 77,
             version: Version {

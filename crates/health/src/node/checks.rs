@@ -7,6 +7,7 @@ use base::{Duration, Slot, Time, Wall};
 
 use super::Node;
 use crate::active_checks::{ActiveCheck, Role};
+use crate::alerts::Fault;
 use crate::input::{Check, Probed};
 use crate::schedule::{Next, Schedule, TOO_LATE};
 use crate::status::State;
@@ -40,7 +41,8 @@ impl Node {
     pub(super) fn beat(&mut self) {
         let node_now = self.clock.node(self.now);
         for slot in self.pace.forget_if_late(self.now) {
-            self.active[slot.index()].waits = false;
+            let active = &mut self.active[slot.index()];
+            (active.waits, active.is_overdue) = (false, false);
             self.tally.skipped += 1;
         }
         while let Some(next) = self.schedule.next(node_now) {
@@ -51,6 +53,7 @@ impl Node {
         }
         while let Some((slot, due)) = self.pace.release(self.now) {
             let active = &mut self.active[slot.index()];
+            active.is_overdue &= due.is_none();
             // The target may have been deleted, moved or paused while it was queued.
             let is_checked = active.is_live && active.role != Role::None;
             let is_asked = is_checked && active.counters.state != State::Paused;
@@ -74,11 +77,25 @@ impl Node {
             // A queued target starts at its beat, ahead of any backlog of first checks.
             active.waits = false;
             self.start(slot, due);
-        } else if active.waits {
-            self.tally.skipped += 1;
         } else {
             active.waits = true;
-            self.pace.wait(slot, Some(due));
+            if std::mem::replace(&mut active.is_overdue, true) {
+                self.tally.skipped += 1;
+                self.overload.skipped();
+            } else {
+                // Also a target that waits for its first check, which may otherwise never come.
+                let needed = active.last_start + active.interval;
+                self.pace.queue_due(slot, due, needed);
+            }
+        }
+    }
+
+    /// Once a second: warns if this node cannot keep up with its checks.
+    pub(super) fn report_overload(&mut self) {
+        let limit = self.config.in_flight_max;
+        let limit = self.pace.is_crowded().then_some(limit);
+        if let Some(warning) = self.overload.review(self.now, self.tally.started, limit) {
+            self.incidents(|it, cx| it.report_fault(cx, Fault::Overload, warning.as_deref()));
         }
     }
 
@@ -151,7 +168,7 @@ impl Node {
     pub(super) fn check_soon(&mut self, slot: Slot) {
         let active = &mut self.active[slot.index()];
         if active.role != Role::None && !std::mem::replace(&mut active.waits, true) {
-            self.pace.wait(slot, None);
+            self.pace.queue_early(slot);
         }
     }
 

@@ -85,7 +85,7 @@ impl Node {
             Effect::Event(notice) => self.notify(notice),
             Effect::RareEvent(notice) => self.say(notice),
             Effect::Probe(check) => {
-                self.pace.started(self.now);
+                self.pace.started_for_peer();
                 self.tally.opinions += 1;
                 self.begin_check(check);
             }

@@ -75,8 +75,8 @@ impl Node {
         self.verdicts(Verdicts::turn_uplink);
         self.verdicts(Verdicts::decide_votes);
         if !self.is_stopping {
-            let rate = self.pace.per_second();
-            self.verdicts(|it, cx| it.make_confirmation_probes(cx, rate));
+            let (rate, spare) = (self.pace.per_second(), self.pace.spare());
+            self.verdicts(|it, cx| it.make_confirmation_probes(cx, rate, spare));
         }
         self.ask_again();
         self.end_handovers();
@@ -273,6 +273,7 @@ impl Node {
         self.sweep_leftovers();
         self.stamp_jobs();
         self.expire_pauses();
+        self.report_overload();
         self.with(|it| {
             it.incidents
                 .update_own_warnings(&mut it.cx, it.verdicts.uplink(), it.pauses)

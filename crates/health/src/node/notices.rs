@@ -11,7 +11,7 @@ use ownership::{Change, Standing};
 
 use super::Node;
 use crate::cluster::Notice;
-use crate::fleet::is_stale;
+use crate::fleet::{Basis, is_stale};
 use crate::input::Output;
 
 /// The most rate-limited notices per second.
@@ -119,7 +119,19 @@ impl Node {
         let spacing = self.cluster.spacing();
         let mut said = Vec::new();
         let mut late = std::mem::take(&mut self.untold.late);
-        for (&(owner, interval), held) in self.cluster.watermarks.held() {
+        let watermarks = &self.cluster.watermarks;
+        for (&(owner, interval, basis), held) in watermarks.held() {
+            // Only the newer of an owner's two watermarks counts.
+            let other = match basis {
+                Basis::Settled => Basis::Progress,
+                Basis::Progress => Basis::Settled,
+            };
+            let other = watermarks.get((owner, interval, other));
+            if other
+                .is_some_and(|it| it.at > held.at || it.at == held.at && basis == Basis::Progress)
+            {
+                continue;
+            }
             let place = (owner, interval);
             let name = self.cluster.name_of(owner);
             let (count, _) = self.cluster.assignments.of(&name, interval);

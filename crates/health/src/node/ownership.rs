@@ -15,12 +15,13 @@ use crate::active_checks::{ActiveCheck, Role};
 use crate::clock::{NodeTime, micros};
 use crate::cluster::{OwnWatermark, Stamp};
 use crate::definition::Definition;
-use crate::fleet::{Dated, NOBODY, Owned};
+use crate::fleet::{Basis, Dated, NOBODY, Owned};
 use crate::input::Output;
 use crate::row::Row;
 use crate::schedule::{Schedule, phase};
 use crate::status::State;
 use crate::verdict::Counters;
+use crate::verdicts::Verdicts;
 
 /// The most hanging slots collected per round. Too many hold the watermark back.
 const HANGING_MAX: usize = 64;
@@ -113,23 +114,29 @@ impl Node {
     /// definition ends that watermark's coverage.
     pub(super) fn carry_freshness(&self, slot: Slot) -> Owned {
         let mut owned = self.staging.owned(slot);
-        if let Some(row) = self.rows.get(slot)
-            && let Some(at) = self.covered(owned, row)
-        {
-            // A watermark lags the last check by an interval, and by more while a verdict is pending.
-            let checked = at.plus(row.definition().verdict_time());
+        let Some(row) = self.rows.get(slot) else {
+            return owned;
+        };
+        // A settled watermark lags the last check by an interval, and by more while a verdict is pending.
+        let settled = self.covered(owned, row, Basis::Settled);
+        let settled = settled.map(|at| at.plus(row.definition().verdict_time()));
+        if let Some(checked) = settled.max(self.covered(owned, row, Basis::Progress)) {
             owned.carried.raise(checked.min(Dated::of(self.now)));
         }
         owned
     }
 
     /// The time for which an owner's watermark vouches. The view may not show it yet.
-    fn covered(&self, owned: Owned, row: &Row) -> Option<Dated> {
+    fn covered(&self, owned: Owned, row: &Row, basis: Basis) -> Option<Dated> {
         let (cluster, interval) = (&self.cluster, row.pace().0);
         let shown = self.view().cluster();
-        let shown = shown.and_then(|fleet| fleet.covered(owned, row.name(), interval));
+        let shown = shown.and_then(|fleet| fleet.covered(owned, row.name(), interval, basis));
         let owner = cluster.assignments.names().get(usize::from(owned.three[0]));
-        let held = owner.and_then(|it| cluster.watermarks.get(cluster.living(it)?, interval));
+        let held = owner.and_then(|it| {
+            cluster
+                .watermarks
+                .get((cluster.living(it)?, interval, basis))
+        });
         let held = held.filter(|it| owned.is_covered(row.name(), it.epoch, &it.except));
         shown.max(held.map(|it| it.at))
     }
@@ -370,7 +377,7 @@ impl Node {
         active.last_start = Time::ZERO;
         if Defect::TakeoverWithoutPhase.is_in(self.config.defect) && !active.waits {
             active.waits = true;
-            self.pace.wait(slot, None);
+            self.pace.queue_early(slot);
         }
         let definition = row.scheduled();
         self.join_beat(slot, &definition);
@@ -504,11 +511,13 @@ impl Node {
         let watermarks = self.cluster.rounds.watermarks();
         let own = watermarks.map(|(interval, at, total, behind)| OwnWatermark {
             interval,
-            at,
+            basis: Basis::Settled,
+            at: Dated::of(at),
             total,
             except: behind.iter().map(name_of).collect(),
         });
-        let own: Vec<OwnWatermark> = own.collect();
+        let mut own: Vec<OwnWatermark> = own.collect();
+        own.extend(self.verdicts(Verdicts::progress_watermarks));
         self.cluster.publish_watermarks(now, own);
     }
 }

@@ -8,7 +8,7 @@ use base::{Duration, NodeId, Time};
 use super::sections::Sections;
 use super::{Defect, Node};
 use crate::cluster::Cluster;
-use crate::fleet::{AcceptedWatermark, Fleet, Seat};
+use crate::fleet::{AcceptedWatermark, Basis, Fleet, Seat};
 
 /// The least time between two snapshots, unless an answer waits for one.
 const EVERY: Duration = Duration::from_millis(200);
@@ -23,7 +23,7 @@ pub(super) struct Readers {
     /// The earliest time for the next snapshot.
     due: Time,
     seats: Arc<[Seat]>,
-    watermarks: BTreeMap<(u16, Duration), (NodeId, AcceptedWatermark)>,
+    watermarks: BTreeMap<(u16, Duration, Basis), (NodeId, AcceptedWatermark)>,
     /// The store's change counter when it was last polled.
     growths: u64,
     /// The cached version vector, with the change counter that it was built at.
@@ -78,7 +78,7 @@ impl Readers {
         }
         let fresh = cluster.watermarks.fresh();
         news.extend(fresh.map(|(place, held)| (place, held.clone())));
-        for ((owner, interval), held) in news {
+        for ((owner, interval, basis), held) in news {
             let name = cluster.name_of(owner);
             let place = cluster.assignments.place(&name);
             let watermark = AcceptedWatermark {
@@ -88,10 +88,10 @@ impl Readers {
             };
             // Two node ids may share a name; the newer watermark wins. Those of one id are already
             // in order, although jitter can make an update within a round look older.
-            let known = self.watermarks.get(&(place, interval));
+            let known = self.watermarks.get(&(place, interval, basis));
             if known.is_none_or(|(id, known)| *id == owner || known.at <= watermark.at) {
                 self.watermarks
-                    .insert((place, interval), (owner, watermark));
+                    .insert((place, interval, basis), (owner, watermark));
             }
         }
     }

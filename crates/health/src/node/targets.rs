@@ -197,7 +197,7 @@ impl Node {
             let active = &mut self.active[slot.index()];
             if interval > FIRST_CHECK_AFTER && !active.was_checked && !active.waits {
                 active.waits = true;
-                self.pace.wait(slot, None);
+                self.pace.queue_early(slot);
             }
         }
         if !on.is_empty() {

@@ -9,6 +9,7 @@ use super::{Effect, Verdicts};
 use crate::active_checks::Role;
 use crate::context::Context;
 use crate::defect::Defect;
+use crate::fleet::Dated;
 use crate::gaps::Cause;
 use crate::outcome::{Doubt, Finding, Reason};
 use crate::status::State;
@@ -42,6 +43,9 @@ impl Verdicts {
             }
         };
         let active = &mut cx.active[slot.index()];
+        if passed {
+            active.passed.raise(Dated::of(active.last_start));
+        }
         let before = active.counters;
         let next = active.counters.step(active.rule, passed);
         // A verdict is a result only once it is shown, and it may need votes first.
@@ -133,9 +137,12 @@ impl Verdicts {
         self.advance_watermark(cx, slot);
     }
 
-    /// Counts the last check towards the watermark, unless a verdict is pending.
+    /// Counts the last check towards the progress watermark and, unless a verdict is pending, towards
+    /// the settled one.
     pub(super) fn advance_watermark(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let now = cx.now;
+        let active = &mut cx.active[slot.index()];
+        active.checked.raise(Dated::of(active.last_start));
         let active = &cx.active[slot.index()];
         // An unconfirmed outage keeps its failure count, but its status has been written.
         let said = active.counters.state == State::Unknown && self.is_unconfirmed(cx, slot);
@@ -151,7 +158,8 @@ impl Verdicts {
             // The watermark would vouch for a status that is not shown yet.
             return;
         }
-        let rounds = &mut cx.cluster.rounds;
-        cx.active[slot.index()].stamp = rounds.rested(now, slot, interval, began, stamp);
+        let active = &mut cx.active[slot.index()];
+        active.stamp = cx.cluster.rounds.rested(now, slot, interval, began, stamp);
+        active.passed.raise(Dated::of(began));
     }
 }

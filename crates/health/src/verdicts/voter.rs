@@ -1,7 +1,7 @@
 //! The voter's side of a vote round: probes made at another owner's request.
 //!
-//! They are limited to a tenth of the node's own check rate or 50 a second, whichever is more. A
-//! mass outage exceeds that, so the queue avoids wasted probes:
+//! They are limited to twice the node's own check rate, which suffices if every target fails. A node
+//! near its concurrency limit makes only 50 a second, so the queue avoids wasted probes:
 //!
 //! - A repeated request keeps its position and is answered for its newest round.
 //! - Old requests for targets that are already down are dropped.
@@ -31,6 +31,8 @@ use crate::verdict;
 const REQUESTS_MAX: usize = 10_000;
 /// The lower bound of the rate limit, in probes per second.
 const CONFIRMATION_PROBES: u64 = 50;
+/// How often per second the queue is served at least.
+const TURNS: u64 = 50;
 /// A question that waited so long may have been answered by others.
 const OLD: Duration = Duration::from_millis(500);
 /// The ticket bit that distinguishes a confirmation probe from a regular check.
@@ -57,7 +59,7 @@ pub(super) struct ConfirmationProbes {
 impl ConfirmationProbes {
     /// When there is room for more of what waits.
     pub(super) fn deadline(&self) -> Option<Time> {
-        let soon = self.filled + Duration::from_millis(20);
+        let soon = self.filled + Duration::from_millis(1_000 / TURNS);
         (!self.waiting.is_empty()).then_some(soon)
     }
 
@@ -123,14 +125,21 @@ impl Verdicts {
     }
 
     /// Starts as many queued probes as the rate limit allows. The node makes `own_rate` checks a
-    /// second.
-    pub(crate) fn make_confirmation_probes(&mut self, cx: &mut Context<'_>, own_rate: u64) {
+    /// second, and has room for `spare` more concurrent probes.
+    pub(crate) fn make_confirmation_probes(
+        &mut self,
+        cx: &mut Context<'_>,
+        own_rate: u64,
+        spare: u32,
+    ) {
         let now = cx.now;
-        let rate = CONFIRMATION_PROBES.max(own_rate / 10);
+        let rate = CONFIRMATION_PROBES.max((own_rate * 2).min(u64::from(spare) * TURNS));
         if self.confirmation_probes.waiting.is_empty() {
             return;
         }
         self.confirmation_probes.fill(now, rate);
+        let room = &mut self.confirmation_probes.room;
+        *room = (*room).min(CONFIRMATION_PROBES.max(spare.into()));
         loop {
             if self.confirmation_probes.room == 0 {
                 return;

@@ -6,7 +6,7 @@
 use base::{Duration, Slot, Time, Wall};
 
 use super::View;
-use crate::fleet::Dated;
+use crate::fleet::{Basis, Dated};
 use crate::history::LastRun;
 use crate::{Locations, Reason, Row, State, Status};
 
@@ -160,9 +160,11 @@ impl View {
     /// The latest time for which the watermark of a target's owner, or of a previous one, vouches.
     fn vouched(&self, row: &Row) -> Option<Dated> {
         let owned = self.owned(row.slot);
-        let watermark = self
-            .cluster()
-            .and_then(|it| it.covered(owned, row.name(), row.pace().0));
+        let covered = |basis| {
+            self.cluster()?
+                .covered(owned, row.name(), row.pace().0, basis)
+        };
+        let watermark = covered(Basis::Settled).max(covered(Basis::Progress));
         watermark.max(owned.carried.get())
     }
 }

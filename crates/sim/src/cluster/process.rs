@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
 use health::alerting::{self, AlertStatus};
+use health::packet::{Responder, is_urgent};
 use health::{Cause, Definition, File, Finding, Input, Node, Output, Probed, split_zone};
 use links::Router;
 
@@ -89,10 +90,16 @@ pub(super) struct Process {
     pub(super) stalled_until: Time,
     /// The datagrams that arrived during a stall.
     pub(super) buffered: u32,
+    /// The start and the end of the latest turn.
+    busy_since: Time,
     busy_until: Time,
+    /// What acknowledges pings during that turn.
+    responder: Option<Responder>,
     /// The outputs of the turn in progress; `Some` while a [`Message::Idle`] is scheduled.
     turn: Option<Vec<Output>>,
     queue: VecDeque<Input>,
+    /// How many inputs at the front of the queue are urgent packets.
+    urgent: usize,
     wake_at: Option<Time>,
     idle_ticks: u32,
 }
@@ -114,9 +121,12 @@ impl Process {
             polls: Default::default(),
             stalled_until: Time::ZERO,
             buffered: 0,
+            busy_since: Time::ZERO,
             busy_until: Time::ZERO,
+            responder: None,
             turn: None,
             queue: VecDeque::new(),
+            urgent: 0,
             wake_at: None,
             idle_ticks: 0,
         }
@@ -162,7 +172,18 @@ impl Cluster {
         if process.turn.is_none() && process.busy_until <= now {
             return self.feed(node, input);
         }
-        process.queue.push_back(input);
+        match &input {
+            Input::Received(from, way, bytes) if is_urgent(bytes) => {
+                let (from, way, busy_for) = (*from, *way, now.since(process.busy_since));
+                let response = process.responder.and_then(|it| it.respond(busy_for, bytes));
+                process.queue.insert(process.urgent, input);
+                process.urgent += 1;
+                if let Some(response) = response {
+                    self.transmit(node, from, way, response);
+                }
+            }
+            _ => process.queue.push_back(input),
+        }
         self.await_idle(node);
     }
 
@@ -180,7 +201,9 @@ impl Cluster {
             return;
         };
         let (now, mut work) = (self.now, cost::of_input(&input));
-        let outputs = self.process(node).handle(now, input);
+        let process = self.process(node);
+        (process.busy_since, process.responder) = (now, process.node.responder());
+        let outputs = process.handle(now, input);
         work += outputs.iter().map(cost::of_output).sum();
         work *= self.env.nodes[node].0.slowness;
         let longest = &mut self.record.nodes[node].longest_turn;
@@ -202,6 +225,7 @@ impl Cluster {
         let process = self.process(node);
         process.turn = None;
         if let Some(input) = process.queue.pop_front() {
+            process.urgent = process.urgent.saturating_sub(1);
             self.feed(node, input);
         }
         let process = self.process(node);

@@ -1,0 +1,58 @@
+//! Keeps failure detection independent of bulk work.
+//!
+//! Whoever drives a node handles [urgent](is_urgent) packets before all other inputs, and lets a
+//! [`Responder`] acknowledge pings while one input takes long.
+
+use base::{Duration, NodeId};
+
+use super::Cluster;
+use super::packet::{DATAGRAM_MAX, Section, contents, pack, unpack};
+
+/// A shorter turn of the event loop responds in time by itself.
+const BUSY: Duration = Duration::from_millis(20);
+/// After this long in one turn the loop counts as stuck, and its targets must go to other nodes.
+const STUCK: Duration = Duration::from_secs(30);
+
+/// Whether failure detection may depend on this packet.
+#[must_use]
+pub fn is_urgent(packet: &[u8]) -> bool {
+    packet.len() <= DATAGRAM_MAX && contents(packet).any(|(kind, _)| kind == "membership")
+}
+
+/// Acknowledges pings for a node that is busy. The node must still receive the packets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Responder {
+    me: NodeId,
+    wire: u8,
+    membership: membership::Responder,
+}
+
+impl Responder {
+    /// The response to `packet` while the node has been handling one input for `busy_for`.
+    #[must_use]
+    pub fn respond(self, busy_for: Duration, packet: &[u8]) -> Option<Vec<u8>> {
+        if !(BUSY..STUCK).contains(&busy_for) {
+            return None;
+        }
+        let (sender, sections) = unpack(self.wire, packet).ok()?;
+        let acks = sections.iter().filter_map(|section| match section {
+            Section::Membership(bytes) => self.membership.respond(bytes),
+            _ => None,
+        });
+        let acks: Vec<u8> = acks
+            .flat_map(|ack| Section::Membership(ack).encode())
+            .collect();
+        // The sender reads the version that it writes.
+        (sender != self.me && !acks.is_empty()).then(|| pack(packet[0], self.me, &acks))
+    }
+}
+
+impl Cluster {
+    pub(crate) fn responder(&self) -> Option<Responder> {
+        Some(Responder {
+            me: self.me,
+            wire: self.peer_versions.newest(),
+            membership: self.membership.responder()?,
+        })
+    }
+}

@@ -1,0 +1,93 @@
+//! Finds out whether a node keeps up with its checks, and how much capacity it lacks.
+//!
+//! A scheduled check is skipped if its target is still queued for the previous one. Does not know
+//! why a check had to wait.
+
+use base::{Duration, Time};
+
+/// The period over which skipped checks are counted.
+const WINDOW: Duration = Duration::from_secs(15);
+/// A smaller shortage, in percent, is not reported.
+const TOLERATED: u64 = 5;
+
+/// Counts the skipped checks of the current window.
+#[derive(Debug, Default)]
+pub(crate) struct Overload {
+    /// When the window began, and how many checks had been started by then.
+    began: Option<(Time, u64)>,
+    skipped: u64,
+    /// Whether the previous window had a shortage; `None` before the first.
+    was_short: Option<bool>,
+}
+
+impl Overload {
+    pub(crate) const fn skipped(&mut self) {
+        self.skipped += 1;
+    }
+
+    /// Returns the condition once two windows in a row agree on it: a warning, or `None` if the node
+    /// keeps up. `limit` is the concurrency limit, if checks are waiting for it.
+    pub(crate) fn review(
+        &mut self,
+        now: Time,
+        started: u64,
+        limit: Option<u32>,
+    ) -> Option<Option<String>> {
+        let (began, started_before) = *self.began.get_or_insert((now, started));
+        if now.since(began) < WINDOW {
+            return None;
+        }
+        self.began = Some((now, started));
+        let (made, skipped) = (started - started_before, std::mem::take(&mut self.skipped));
+        let missing = (skipped * 100).div_ceil(made.max(1));
+        let is_short = missing >= TOLERATED;
+        if self.was_short.replace(is_short) != Some(is_short) {
+            return None;
+        }
+        Some(is_short.then(|| {
+            let remedy = match limit {
+                Some(limit) => format!(
+                    "it allows {limit} concurrent checks, so raise the file descriptor limit, shorten timeouts or add a node"
+                ),
+                None => "give it more CPU time or add a node".to_owned(),
+            };
+            format!(
+                "it needs {missing}% more capacity: {skipped} of {} checks in {} s were skipped; {remedy}",
+                made + skipped,
+                now.since(began).as_secs()
+            )
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The reports after windows with these numbers of skipped checks, and 200 started ones.
+    fn reports(windows: &[u64]) -> Vec<Option<Option<String>>> {
+        let mut overload = Overload::default();
+        assert_eq!(overload.review(Time::ZERO, 0, None), None);
+        let each = (1..).zip(windows).map(|(n, skipped)| {
+            (0..*skipped).for_each(|_| overload.skipped());
+            overload.review(Time::ZERO + WINDOW * n, 200 * u64::from(n), Some(64))
+        });
+        each.collect()
+    }
+
+    #[test]
+    fn a_lasting_shortage_is_reported_with_its_size_until_it_has_ended() {
+        let reports = reports(&[100, 100, 0, 0]);
+        let warning = reports[1].clone().flatten().expect("a warning");
+        assert!(warning.starts_with("it needs 50% more capacity: 100 of 300 checks in 15 s"));
+        assert!(warning.contains("64 concurrent checks"));
+        assert_eq!([&reports[0], &reports[2]], [&None, &None]);
+        assert_eq!(reports[3], Some(None));
+    }
+
+    #[test]
+    fn a_short_or_small_shortage_is_not_reported() {
+        let reports = reports(&[0, 500, 0, 8, 8, 8]);
+        assert!(reports.into_iter().all(|it| it.flatten().is_none()));
+    }
+}
