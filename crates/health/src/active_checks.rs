@@ -4,6 +4,7 @@
 //! Reading such a slot yields the default and writes to it are discarded: call
 //! [`ActiveChecks::activate`] first. Does not know why a target is checked.
 
+use std::collections::BTreeMap;
 use std::ops::{Index, IndexMut};
 
 use base::{Duration, Slot, Ticket, Time};
@@ -82,6 +83,8 @@ pub(crate) struct ActiveChecks {
     /// Higher than the ticket of any removed entry, so that a late outcome cannot match a reused
     /// slot.
     last: u32,
+    /// The last starts of targets that were checked here until recently.
+    stopped: BTreeMap<Slot, Time>,
 }
 
 impl ActiveChecks {
@@ -93,6 +96,7 @@ impl ActiveChecks {
         }
         let active = ActiveCheck {
             ticket: Ticket(self.last),
+            last_start: self.stopped.remove(&slot).unwrap_or_default(),
             ..active
         };
         let known = self.places[slot.index()];
@@ -119,6 +123,18 @@ impl ActiveChecks {
             self.last = self.last.max(active.ticket.0.wrapping_add(1));
             self.free.push(place);
         }
+    }
+
+    /// Like [`Self::deactivate`], for a target that may come back. It then keeps its last start, so
+    /// that the check is not repeated.
+    pub(crate) fn stop(&mut self, slot: Slot) {
+        self.stopped.insert(slot, self[slot.index()].last_start);
+        self.deactivate(slot);
+    }
+
+    /// Forgets the last starts of stopped targets that precede `time`.
+    pub(crate) fn forget_stopped(&mut self, time: Time) {
+        self.stopped.retain(|_, last_start| *last_start > time);
     }
 
     /// All checked targets, in arbitrary order.

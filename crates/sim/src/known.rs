@@ -123,9 +123,7 @@ impl KnownFailure {
 }
 
 fn is_counterpart(effect: &Effect, step: &Step, env: &Environment, violation: &Violation) -> bool {
-    // It is another target that makes a target stale.
-    let is_about_target = effect.step.action.subject() == Subject::Target
-        && violation.invariant != Invariant::NoFalseStale;
+    let is_about_target = effect.step.action.subject() == Subject::Target;
     // An uptime or a history is read at the end, long after the step that spoiled it.
     let is_recent = violation.at <= effect.until + AFTERMATH || violation.at == env.end();
     includes(effect.step.action, step.action)

@@ -268,6 +268,7 @@ impl Node {
         self.leave_the_hanging_behind();
         self.retire_earlier_origins();
         self.forget_old_streaks();
+        self.forget_stopped_checks();
         self.expire_announcements();
         self.sweep_statuses();
         self.sweep_leftovers();

@@ -32,6 +32,8 @@ const AWAY: Duration = Duration::from_secs(10);
 const NOTICED: Duration = Duration::from_secs(1);
 /// The longest lapse assumed for a previous owner that was last heard long ago, or never.
 const SILENT_MAX: Duration = Duration::from_secs(30);
+/// The longest time that a peer's last packet is assumed to have been on its way.
+const TRANSIT: Duration = Duration::from_millis(250);
 /// A missed beat is not made up for if the next one is this close.
 const SOON: Duration = Duration::from_secs(1);
 
@@ -177,9 +179,11 @@ impl Node {
             let from = before(began, AWAY);
             return Lapse { from, until };
         }
-        // A dead or suspected owner may have stopped right after it was last heard.
+        // A dead or suspected owner may have stopped right after it sent its last packet.
         let long_ago = before(now, SILENT_MAX);
-        let heard = cluster.heard(former).map(|at| self.clock.node(at));
+        let heard = cluster
+            .heard(former)
+            .map(|at| before(self.clock.node(at), TRANSIT));
         Lapse {
             from: heard.map_or(long_ago, |heard| heard.max(long_ago)),
             until: now,
@@ -374,7 +378,6 @@ impl Node {
             && !self.config.cluster.is_alone
             && !Defect::TakeoverWithoutPhase.is_in(self.config.defect);
         active.was_heard = false;
-        active.last_start = Time::ZERO;
         if Defect::TakeoverWithoutPhase.is_in(self.config.defect) && !active.waits {
             active.waits = true;
             self.pace.queue_early(slot);
@@ -398,6 +401,11 @@ impl Node {
         let interval = definition.interval;
         let now = self.clock.node(self.now);
         let missed = lapse.missed(now, interval, phase(&definition.name, interval));
+        // This node may have made that check as a standby, or before it handed the target over.
+        let is_made = |at: &NodeTime| {
+            active.last_start != Time::ZERO && active.last_start >= self.clock.time(*at)
+        };
+        let missed = missed.filter(|at| !is_made(at));
         self.missed.extend(missed.map(|at| (at, slot)));
     }
 
@@ -426,7 +434,7 @@ impl Node {
         }
         let definition = self.row(slot).scheduled();
         self.leave_beat(slot, &definition);
-        self.active.deactivate(slot);
+        self.active.stop(slot);
         self.verdicts.stop_checking(slot);
         // A running confirmation probe still needs the definition and removes it when it ends.
         if !self.verdicts.is_probed_for_others(slot) {
@@ -453,6 +461,11 @@ impl Node {
                 self.update_role(slot, None);
             }
         }
+    }
+
+    /// Once a second. No lapse reaches further back than [`SILENT_MAX`].
+    pub(super) fn forget_stopped_checks(&mut self) {
+        self.active.forget_stopped(self.now - SILENT_MAX);
     }
 
     /// Registers a new target with ownership, including the nodes that have yielded it.

@@ -1,4 +1,4 @@
-//! Very many targets fail at once: more opinions are asked for than anybody may give.
+//! Very many targets fail at once.
 
 use super::*;
 
@@ -25,14 +25,18 @@ fn half_of_all_targets_fail_at_once_and_all_of_them_come_down_and_up_again() {
     assert_eq!(counts(&scene, 0), (1_200, 0, 0));
     let before: u64 = (0..3).map(|at| scene.node(at).tally().opinions).sum();
     fail(&mut scene, 2, 3);
-    // 600 targets; three nodes give 50 opinions a second, and each target needs one at least.
     scene.run(14);
     for at in 0..3 {
         assert_eq!(counts(&scene, at), (600, 600, 0), "node {at}");
     }
     let after: u64 = (0..3).map(|at| scene.node(at).tally().opinions).sum();
     let given = after - before;
-    assert!(given <= 14 * 150 + 150, "{given} opinions");
+    assert!(given <= 600 * 2, "{given} confirmation probes");
+    let events = &scene.hosts[0].events;
+    assert!(
+        !events.iter().any(|it| it.contains("unknown")),
+        "some were unconfirmed first"
+    );
     scene.seen.clear();
     scene.run(6);
     for at in 0..3 {
