@@ -32,6 +32,8 @@ pub(crate) struct ActiveCheck {
     pub(crate) waits: bool,
     /// It is in the queue of due checks.
     pub(crate) is_overdue: bool,
+    /// Its last check waited in that queue for so long that it may cost the next one.
+    pub(crate) was_late: bool,
     /// The last beat came while its check was under way.
     pub(crate) owed: bool,
     pub(crate) dirty: bool,

@@ -67,6 +67,7 @@ pub use wire::{WIRE, WIRE_OLDEST};
 use crate::defect::Defect;
 use crate::definition::{Source, Zones};
 use crate::fleet::{Accusation, Seat};
+use crate::slice::Slice;
 use first_sync::{FirstSync, Sources};
 use members::SEEK_EVERY;
 #[cfg(not(test))]
@@ -94,6 +95,7 @@ pub(crate) struct Cluster {
     pub(crate) ownership: Ownership,
     pub(crate) watermarks: Watermarks,
     pub(crate) rounds: Rounds,
+    pub(crate) slice: Slice,
     pub(crate) assignments: Assignments,
     /// Each member's last status writes under earlier origins: see [`NodeOrigins`].
     pub(crate) found: BTreeMap<NodeId, Vec<Version>>,
@@ -206,6 +208,7 @@ impl Cluster {
             ownership: Ownership::new(),
             watermarks: Watermarks::default(),
             rounds: Rounds::default(),
+            slice: Slice::default(),
             assignments: Assignments::default(),
             found: BTreeMap::new(),
             vote_rounds: VoteRounds::beginning_at(Rng::new(config.seed ^ 0xca5e).word() >> 32),
@@ -703,14 +706,23 @@ impl Cluster {
                 self.count_members();
             } else if let Some(output) = self.store.poll() {
                 self.store_says(output);
-            } else if let Some(ownership::Output::Changed(change)) = self.ownership.poll() {
+            } else if let Some(ownership::Output::Changed(change)) = self.poll_owners() {
                 self.effects.push_back(Effect::Owners(change));
+            } else if self.ownership.has_moves() {
+                return;
             } else if let Some(suspicion) = self.suspicions.pop_front() {
                 self.effects.push_back(suspicion);
             } else {
                 return;
             }
         }
+    }
+
+    fn poll_owners(&mut self) -> Option<ownership::Output> {
+        self.ownership.poll_targets().or_else(|| {
+            let may_move = self.ownership.has_moves() && self.slice.take();
+            may_move.then(|| self.ownership.poll())?
+        })
     }
 
     fn store_says(&mut self, output: store::Output) {

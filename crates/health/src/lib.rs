@@ -36,6 +36,7 @@ mod row;
 mod rows;
 mod schedule;
 pub mod section;
+mod slice;
 mod staging;
 mod status;
 mod status_entry;

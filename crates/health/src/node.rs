@@ -70,6 +70,7 @@ use inquire::Inquiries;
 use leftovers::Leftovers;
 use notices::Untold;
 use origins::Origins;
+use ownership::Review;
 use pauses::Pausing;
 use readers::Readers;
 use sections::Sections;
@@ -89,6 +90,9 @@ pub struct Config {
     pub fresh_origin: Origin,
     /// How often readers may see a new view while nobody waits for one. Default 50 ms.
     pub view_every: Duration,
+    /// The most targets that one input's share of a revision or a change of members handles. At
+    /// least 1. Default 1,000.
+    pub slice: usize,
     /// Name, address and peers. Default: a lone node.
     pub cluster: ClusterConfig,
     /// How silences match regular expressions. Default: not at all.
@@ -109,6 +113,7 @@ impl Default for Config {
             targets_max: 1_000_000,
             fresh_origin: Origin(1),
             view_every: Duration::from_millis(50),
+            slice: 1_000,
             cluster: ClusterConfig::alone(1),
             patterns: Patterns::default(),
             calendar: Calendar::default(),
@@ -190,6 +195,7 @@ pub struct Node {
     streaks: Streaks,
     /// Targets that have a new owner but are still checked here until a deadline.
     handing_over: HandingOver,
+    reviews: VecDeque<Review>,
     orphans: Orphans,
     /// How far the targets were searched for those that older members cannot probe.
     spoken_for: usize,
@@ -271,6 +277,7 @@ impl Node {
             verdicts: Verdicts::default(),
             streaks: Streaks::default(),
             handing_over: HandingOver::default(),
+            reviews: VecDeque::new(),
             orphans: Orphans::default(),
             spoken_for: 0,
             zoning: Zoning::default(),
@@ -303,6 +310,15 @@ impl Node {
     /// Takes in what happened; never fails, never waits. `now` never goes back.
     pub fn handle(&mut self, now: Time, input: Input) {
         self.now = self.now.max(now);
+        let size = match input {
+            // No check runs yet, and the end of the boot needs all targets.
+            _ if self.is_booting => usize::MAX,
+            // Ticks alone continue bulk work, or a batch of results would do a slice for each.
+            Input::Tick => self.config.slice.max(1),
+            _ if self.has_bulk_work() => 0,
+            _ => self.config.slice.max(1),
+        };
+        self.cluster.slice.renew(size);
         match input {
             // Requests get no answer during shutdown: their writes would not reach the disk.
             Input::Load(..)
@@ -417,7 +433,7 @@ impl Node {
         or(self.own_file.deadline());
         or(self.inquiries.deadline());
         or(self.incidents.deadline());
-        or(self.pausing.is_due().then_some(self.now));
+        or((self.pausing.is_due() || self.has_bulk_work()).then_some(self.now));
         first
     }
 
@@ -482,6 +498,17 @@ impl Node {
             next_due: (active.counters.state != State::Paused && active.role != Role::None)
                 .then(|| self.clock.time(next)),
         })
+    }
+
+    /// Whether work is left that did not fit a slice.
+    fn has_bulk_work(&self) -> bool {
+        self.cluster.ownership.has_moves()
+            || self.cluster.revisions.is_applying()
+            || !self.reviews.is_empty()
+            || self
+                .handing_over
+                .deadline()
+                .is_some_and(|due| due <= self.last_turn)
     }
 
     /// Stops starting checks and flushes dirty counters without the usual delay.

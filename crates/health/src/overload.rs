@@ -1,7 +1,7 @@
 //! Finds out whether a node keeps up with its checks, and how much capacity it lacks.
 //!
-//! A scheduled check is skipped if its target is still queued for the previous one. Does not know
-//! why a check had to wait.
+//! A scheduled check is skipped if the previous one is still queued, or has only just left the
+//! queue. Does not know why a check had to wait.
 
 use base::{Duration, Time};
 

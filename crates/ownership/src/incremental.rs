@@ -117,7 +117,12 @@ pub struct Ownership {
     /// Members that can't probe a target.
     unable: BTreeMap<(Slot, u16), ()>,
     restricted: BTreeMap<Slot, Zones>,
+    /// The changes from inputs about one target.
     changed: VecDeque<(Slot, Three, Three, bool)>,
+    /// The targets that changes of members have moved, each with what was last reported of it.
+    moved: BTreeMap<Slot, (Three, bool)>,
+    /// The current input is about members.
+    is_moving: bool,
     /// How many members stand in each zone.
     zones: BTreeMap<Arc<str>, usize>,
     /// What is being scored; kept for its room.
@@ -137,6 +142,10 @@ impl Ownership {
 
     /// Takes in what happened. Time plays no part; it is taken as every core takes it.
     pub fn handle(&mut self, _now: Time, input: Input) {
+        self.is_moving = matches!(
+            input,
+            Input::Joined(_) | Input::AllJoined(_) | Input::Left(_)
+        );
         match input {
             Input::Joined(member) => self.join(vec![member]),
             Input::AllJoined(members) => self.join(members),
@@ -148,20 +157,39 @@ impl Ownership {
         }
     }
 
-    /// What follows; drain until `None`. Changes wait without bound: 20 bytes each, and at most
-    /// one per target for each input.
+    /// What follows; drain until `None`. At most one change per target waits for all changes of
+    /// members together, and one for each other input.
     pub fn poll(&mut self) -> Option<Output> {
-        let Some((slot, before, after, is_fallback)) = self.changed.pop_front() else {
-            // A member has come or gone and moved many: the room is given back.
+        self.poll_targets().or_else(|| {
+            let (slot, (before, _)) = self.moved.pop_first()?;
+            let target = self.targets[slot.index()];
+            Some(self.change((slot, before, target.three, target.is_fallback)))
+        })
+    }
+
+    /// Like [`Self::poll`], but leaves the changes that members have caused, which may be many.
+    pub fn poll_targets(&mut self) -> Option<Output> {
+        let Some(change) = self.changed.pop_front() else {
+            // Release the memory that a bulk load left in the queue.
             self.changed.shrink_to(64);
             return None;
         };
-        Some(Output::Changed(Change {
+        Some(self.change(change))
+    }
+
+    /// Whether changes that members have caused wait for [`Self::poll`].
+    #[must_use]
+    pub fn has_moves(&self) -> bool {
+        !self.moved.is_empty()
+    }
+
+    fn change(&self, (slot, before, after, is_fallback): (Slot, Three, Three, bool)) -> Output {
+        Output::Changed(Change {
             slot,
             before: self.names(before),
             after: self.names(after),
             is_fallback,
-        }))
+        })
     }
 
     /// Never: nothing here waits.
@@ -316,7 +344,9 @@ impl Ownership {
             return Some(at);
         }
         // While a change is not drained, it may name somebody who is gone.
-        let free = self.gone.pop_if(|_| self.changed.is_empty());
+        let free = self
+            .gone
+            .pop_if(|_| self.changed.is_empty() && self.moved.is_empty());
         if free.is_none() && self.members.len() == MEMBERS_MAX {
             return None;
         }
@@ -609,6 +639,16 @@ impl Ownership {
             }
         }
         let slot = slot_at(index);
-        self.changed.push_back((slot, before, after, is_fallback));
+        let reported = self.moved.remove(&slot).unwrap_or((before, was_fallback));
+        // A member that has left and returned meanwhile has another place.
+        let name = |at: u16| self.members.get(usize::from(at)).map(|it| &it.member.name);
+        let is_undone = reported.1 == is_fallback && reported.0.map(name) == after.map(name);
+        match self.is_moving {
+            _ if is_undone => {}
+            true => drop(self.moved.insert(slot, reported)),
+            false => self
+                .changed
+                .push_back((slot, reported.0, after, is_fallback)),
+        }
     }
 }

@@ -348,14 +348,18 @@ fn a_fifth_node_takes_a_fifth_and_nothing_else_moves() {
 #[test]
 fn a_target_that_no_member_can_probe_keeps_an_owner_until_an_able_one_joins() {
     let mut kept = Ownership::new();
-    let mut tell = |input| kept.handle(Time::ZERO, input);
-    tell(Input::Joined(Member::new("a")));
-    tell(Input::Defined(Slot(0), KeyHash::of("web")));
-    tell(Input::Unable(Slot(0), "a".into(), true));
-    tell(Input::Joined(Member::new("b")));
-    tell(Input::Left("b".into()));
-    tell(Input::Unable(Slot(0), "a".into(), false));
-    let changes = std::iter::from_fn(|| kept.poll());
+    let inputs = [
+        Input::Joined(Member::new("a")),
+        Input::Defined(Slot(0), KeyHash::of("web")),
+        Input::Unable(Slot(0), "a".into(), true),
+        Input::Joined(Member::new("b")),
+        Input::Left("b".into()),
+        Input::Unable(Slot(0), "a".into(), false),
+    ];
+    let changes = inputs.into_iter().filter_map(|input| {
+        kept.handle(Time::ZERO, input);
+        kept.poll()
+    });
     let changes = changes.map(|Output::Changed(it)| (it.after.join(" "), it.is_fallback));
     let expected = [
         ("a", false),
@@ -409,7 +413,7 @@ fn a_change_names_the_one_who_left_even_when_another_came_since() {
     let said: Vec<String> = std::iter::from_fn(|| kept.poll())
         .map(|Output::Changed(change)| format!("{:?} {:?}", change.before, change.after))
         .collect();
-    let expected = [r#"[] ["alice"]"#, r#"["alice"] []"#, r#"[] ["bob"]"#];
+    let expected = [r#"[] ["alice"]"#, r#"["alice"] ["bob"]"#];
     assert_eq!(said, expected);
 }
 

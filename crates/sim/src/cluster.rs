@@ -153,6 +153,11 @@ impl Cluster {
         processes.map(|(node, it)| (node, &**it.node.view(), it.clock.local(self.now)))
     }
 
+    /// The longest turn of a node's event loop since the last call.
+    pub fn take_longest_turn(&mut self, node: usize) -> Duration {
+        std::mem::take(&mut self.record.nodes[node].longest_turn)
+    }
+
     /// Runs to the end of the scenario.
     #[must_use]
     pub fn run(mut self) -> Record {

@@ -65,9 +65,11 @@ impl Cluster {
     }
 
     /// Whether the store may hold only a part of a peer's data, such as entries without their
-    /// manifest. That also happens when two clusters merge.
+    /// manifest. That also happens when two clusters merge. While a revision is being applied, the
+    /// same holds for the targets.
     pub(crate) fn is_store_partial(&self) -> bool {
         self.is_syncing()
+            || self.revisions.is_applying()
             || self.store.is_catching_up() && !Defect::ChoosesBeforeSync.is_in(self.defect)
     }
 
@@ -120,7 +122,7 @@ impl Cluster {
             return;
         }
         let has_live_sources = self.sync_with_live_sources();
-        if self.revisions.has_news() {
+        if self.revisions.has_news() || self.revisions.is_applying() {
             return;
         }
         let has_waited = self.now.since(self.began()) >= ALONE_AFTER;

@@ -1,4 +1,4 @@
-//! Revisions of the shared config file, which take effect atomically.
+//! Revisions of the shared config file, which take effect only when they are complete.
 //!
 //! A revision is a manifest (a timestamp and the sum of its definitions' hashes) plus one store
 //! entry per definition. Entries arrive in any order and take effect together once they add up to
@@ -13,6 +13,8 @@ use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Time, hash64};
 
 use super::choice::YOUNG;
+use crate::definition::{self, Definition};
+use crate::schedule::phase;
 
 /// How many earlier contents are remembered.
 const PAST: usize = 100;
@@ -227,6 +229,10 @@ pub(crate) fn sum_of<'a>(entries: impl Iterator<Item = &'a [u8]>) -> (u64, u64) 
     })
 }
 
+/// A changed entry: its interval and phase, and its name. Deleted entries sort first and the others
+/// in schedule order, so that consecutive checks get adjacent slots.
+type Entry = ((Duration, u64), Arc<str>);
+
 /// Tracks the stored entries of the file against the newest manifest.
 #[derive(Debug, Default)]
 pub(crate) struct RevisionTracker {
@@ -238,7 +244,9 @@ pub(crate) struct RevisionTracker {
     count: u64,
     sum: u64,
     /// What came since the last revision took effect.
-    changed: BTreeSet<Arc<str>>,
+    changed: BTreeSet<Entry>,
+    /// What the revision in effect has changed, and is not applied to the targets yet.
+    applying: BTreeSet<Entry>,
     /// The rank of what is in effect.
     effective: (u64, u64),
     waiting_since: Option<Time>,
@@ -248,7 +256,6 @@ pub(crate) struct RevisionTracker {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Effective {
     pub(crate) manifest: Manifest,
-    pub(crate) changed: BTreeSet<Arc<str>>,
     pub(crate) complete: bool,
 }
 
@@ -272,7 +279,12 @@ impl RevisionTracker {
         self.sum = self.sum.wrapping_sub(old.unwrap_or(0));
         self.sum = self.sum.wrapping_add(new.unwrap_or(0));
         self.count = self.count + u64::from(new.is_some()) - u64::from(old.is_some());
-        self.changed.insert(Arc::clone(name));
+        let interval = content.map(|bytes| definition::pace_in(bytes).0);
+        let interval = interval.filter(|it| *it >= Definition::INTERVAL_MIN);
+        let order = interval.map(|it| (it, phase(name, it))).unwrap_or_default();
+        self.changed.insert((order, Arc::clone(name)));
+        // Entries are applied from the store, which may now hold a part of a later revision.
+        self.changed.append(&mut self.applying);
         self.waiting_since = Some(now);
     }
 
@@ -294,7 +306,17 @@ impl RevisionTracker {
     /// Whether the newest revision is here whole, and has taken effect.
     pub(crate) fn is_in_effect(&self) -> bool {
         let is_all = self.manifest.rank() == self.effective && self.changed.is_empty();
-        is_all && self.is_complete()
+        is_all && self.is_complete() && !self.is_applying()
+    }
+
+    /// Whether entries of the revision in effect wait for [`Self::next_entry`].
+    pub(crate) fn is_applying(&self) -> bool {
+        !self.applying.is_empty()
+    }
+
+    /// The name of the next entry to apply.
+    pub(crate) fn next_entry(&mut self) -> Option<Arc<str>> {
+        self.applying.pop_first().map(|(_, name)| name)
     }
 
     /// Whether something has come that has not taken effect.
@@ -316,9 +338,9 @@ impl RevisionTracker {
         }
         self.waiting_since = None;
         self.effective = self.manifest.rank();
+        self.applying.append(&mut self.changed);
         Some(Effective {
             manifest: self.manifest.clone(),
-            changed: std::mem::take(&mut self.changed),
             complete,
         })
     }
@@ -398,6 +420,8 @@ mod tests {
         give(&mut tracker, "b", "B1");
         tracker.hear(Time(0), manifest(1, &["A1", "B1"]));
         assert!(tracker.take(Time(1), true).unwrap().complete);
+        assert!(!tracker.is_in_effect());
+        while tracker.next_entry().is_some() {}
         tracker.settle("a", hash("A1"));
         // This one can't be read: its row says otherwise.
         tracker.settle("b", None);
@@ -417,6 +441,24 @@ mod tests {
     }
 
     #[test]
+    fn entries_that_are_not_applied_yet_wait_for_a_later_revision_that_has_begun_to_arrive() {
+        let mut tracker = RevisionTracker::default();
+        give(&mut tracker, "a", "A1");
+        give(&mut tracker, "b", "B1");
+        tracker.hear(Time(0), manifest(1, &["A1", "B1"]));
+        assert!(tracker.take(Time(1), true).is_some());
+        give(&mut tracker, "b", "B2");
+        assert_eq!(
+            (tracker.take(Time(2), true), tracker.next_entry()),
+            (None, None)
+        );
+        tracker.hear(Time(2), manifest(2, &["A1", "B2"]));
+        assert!(tracker.take(Time(3), true).is_some());
+        let names: BTreeSet<Arc<str>> = std::iter::from_fn(|| tracker.next_entry()).collect();
+        assert_eq!(names, ["a".into(), "b".into()].into());
+    }
+
+    #[test]
     fn a_revision_takes_effect_when_all_of_it_is_there_and_not_before() {
         let mut tracker = RevisionTracker::default();
         give(&mut tracker, "a", "A1");
@@ -424,7 +466,8 @@ mod tests {
         assert_eq!(tracker.take(Time(1), true), None);
         give(&mut tracker, "b", "B1");
         let effective = tracker.take(Time(2), true).unwrap();
-        assert!(effective.complete && effective.changed.len() == 2);
+        assert!(effective.complete);
+        assert_eq!(std::iter::from_fn(|| tracker.next_entry()).count(), 2);
         assert_eq!(tracker.take(Time(3), true), None);
         // The next one comes in another order: first the entry that goes.
         tracker.entry(Time(4), &"b".into(), None, None);
@@ -434,8 +477,11 @@ mod tests {
             "still revision 1, incomplete"
         );
         tracker.hear(Time(5), manifest(2, &["A1"]));
-        let effective = tracker.take(Time(5), true).unwrap();
-        assert_eq!(effective.changed, BTreeSet::from(["b".into()]));
+        assert!(tracker.take(Time(5), true).is_some());
+        assert_eq!(
+            [tracker.next_entry(), tracker.next_entry()],
+            [Some("b".into()), None]
+        );
     }
 
     #[test]

@@ -71,8 +71,15 @@ impl Node {
             // Checks of one target never overlap; `run_owed_beat` may still start this one.
             active.owed = true;
             self.tally.skipped += 1;
+            if active.was_late {
+                self.overload.skipped();
+            }
         } else if active.was_checked && is_beat_covered(self.now, active, self.jumped) {
-            // A recent check covers this beat: it was off schedule, or the clock jumped.
+            // A recent check covers this beat: it was late or off schedule, or the clock jumped.
+            if active.was_late {
+                self.tally.skipped += 1;
+                self.overload.skipped();
+            }
         } else if self.pace.has_room(self.now.since(due)) {
             // A queued target starts at its beat, ahead of any backlog of first checks.
             active.waits = false;
@@ -113,6 +120,7 @@ impl Node {
         active.was_checked = true;
         active.has_result = active.has_recent_result(self.now);
         active.last_start = self.now;
+        active.was_late = self.now.since(due) > TOO_LATE;
         self.pace.started(self.now);
         self.tally.started += 1;
         let ticket = active.ticket;

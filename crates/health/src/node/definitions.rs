@@ -1,7 +1,7 @@
 //! Replication of definitions: revisions of the config file, and targets made through the API.
 //!
 //! Both are written to the store and take effect when the store reports the change: an API target
-//! at once, a revision when all its entries have arrived. `file.rs` decides when a file becomes a
+//! at once, a revision in slices once all its entries have arrived. `file.rs` decides when a file becomes a
 //! revision.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -96,7 +96,10 @@ impl Node {
         let cluster = &mut self.cluster;
         let is_vouched = cluster.revisions.has_news()
             && cluster.is_vouched(TARGETS, cluster.revisions.manifest());
-        if let Some(effective) = cluster.revisions.take(now, is_vouched) {
+        let was_applying = cluster.revisions.is_applying();
+        let effective = cluster.revisions.take(now, is_vouched);
+        let has_work = was_applying || effective.is_some();
+        if let Some(effective) = effective {
             let manifest = effective.manifest;
             let notice = Notice::Revision {
                 revision: manifest.revision,
@@ -107,12 +110,13 @@ impl Node {
                 self.revisions.announced = Some(notice.clone());
                 self.say(notice);
             }
-            self.apply_file(effective.changed.into_iter().collect());
-            let file = self.revisions.file.take();
-            self.revisions.file = match effective.complete {
-                true => Some(HeldFile::in_effect(file, manifest.sum)),
-                false => file,
-            };
+        }
+        if has_work && self.apply_entries() {
+            let revisions = &self.cluster.revisions;
+            if revisions.is_in_effect() {
+                let file = self.revisions.file.take();
+                self.revisions.file = Some(HeldFile::in_effect(file, revisions.manifest().sum));
+            }
             self.files_changed();
         }
         self.repair_revision();
@@ -276,28 +280,20 @@ impl Node {
         self.cluster.revisions.hash(name, self.row_hash(name))
     }
 
-    fn apply_file(&mut self, names: Vec<Arc<str>>) {
-        // Collected for `set_all`, which assigns slots in schedule order.
-        let mut definitions = Vec::new();
-        for name in &names {
-            match self.stored_definition(Source::File, name) {
-                Some(definition) => definitions.push(definition),
-                None => drop(self.set(name, Source::File, None)),
-            }
+    /// Applies a slice of the revision's entries, and returns whether none is left.
+    fn apply_entries(&mut self) -> bool {
+        while self.cluster.revisions.is_applying() && self.cluster.slice.take() {
+            let name = self.cluster.revisions.next_entry().expect("one is left");
+            self.apply(Source::File, &name);
+            let row = self.row_hash(&name);
+            self.cluster.revisions.settle(&name, row);
         }
-        self.set_all(Source::File, &definitions);
-        for name in &names {
-            let row = self.row_hash(name);
-            self.cluster.revisions.settle(name, row);
-            self.unmark_orphan(name);
-        }
+        !self.cluster.revisions.is_applying()
     }
 
     fn apply(&mut self, source: Source, name: &Arc<str>) {
-        match self.stored_definition(source, name) {
-            Some(definition) => drop(self.set_all(source, &[definition])),
-            None => drop(self.set(name, source, None)),
-        }
+        let definition = self.stored_definition(source, name);
+        self.set(name, source, definition);
         self.unmark_orphan(name);
     }
 

@@ -69,6 +69,7 @@ impl Node {
             self.cluster.tick(now);
         }
         self.carry_all();
+        self.review_roles();
         self.after_a_pause(away);
         self.incidents(|it, cx| it.note_stall(cx, away));
         self.allow_for_restart();

@@ -55,6 +55,14 @@ impl Lapse {
     }
 }
 
+/// A pass over all targets that updates this node's roles, a slice at a time.
+#[derive(Debug)]
+pub(super) struct Review {
+    /// Only the targets of this owner for which this node is first standby; `None` for all.
+    suspect: Option<Arc<str>>,
+    next: Slot,
+}
+
 impl Node {
     /// Applies a change of a target's owner or standbys.
     pub(super) fn owners_changed(&mut self, change: &Change) {
@@ -229,10 +237,7 @@ impl Node {
     /// This node may own targets from now on.
     pub(super) fn ready(&mut self) {
         self.readers.is_old = true;
-        let lapse = self.lapse_of(None);
-        for slot in self.live_slots() {
-            self.update_role(slot, Some(lapse));
-        }
+        self.begin_review(None);
         self.files_changed();
     }
 
@@ -247,17 +252,42 @@ impl Node {
         } else {
             self.suspects.remove(name)
         };
-        if !is_news {
-            return;
+        if is_news {
+            self.begin_review(Some(Arc::clone(name)));
         }
-        let owner = self.cluster.assignments.place(name);
-        let me = Arc::clone(&self.cluster.name);
-        let me = self.cluster.assignments.place(&me);
-        let lapse = self.lapse_of(Some(name));
-        for slot in self.live_slots() {
-            let [first, second, _] = self.staging.owned(slot).three;
-            if first == owner && second == me {
-                self.update_role(slot, Some(lapse));
+    }
+
+    fn begin_review(&mut self, suspect: Option<Arc<str>>) {
+        self.reviews.retain(|review| review.suspect != suspect);
+        let next = Slot(0);
+        self.reviews.push_back(Review { suspect, next });
+        self.review_roles();
+    }
+
+    /// Continues the reviews, once the owners that they go by are up to date.
+    pub(super) fn review_roles(&mut self) {
+        while !self.cluster.ownership.has_moves()
+            && let Some(mut review) = self.reviews.pop_front()
+        {
+            let lapse = self.lapse_of(review.suspect.as_ref());
+            let cluster = &mut self.cluster;
+            let me = cluster.assignments.place(&cluster.name);
+            let owner = review
+                .suspect
+                .as_ref()
+                .map(|it| cluster.assignments.place(it));
+            while review.next.index() < self.rows.room() {
+                let slot = review.next;
+                if self.is_live(slot) {
+                    if !self.cluster.slice.take() {
+                        return self.reviews.push_front(review);
+                    }
+                    let [first, second, _] = self.staging.owned(slot).three;
+                    if owner.is_none_or(|owner| first == owner && second == me) {
+                        self.update_role(slot, Some(lapse));
+                    }
+                }
+                review.next.0 += 1;
             }
         }
     }
@@ -451,10 +481,9 @@ impl Node {
     /// Stops checking targets whose handover period has ended.
     pub(super) fn end_handovers(&mut self) {
         let now = self.now;
-        loop {
-            let Some(slot) = self.handing_over.take_due(now) else {
-                return;
-            };
+        let is_due = |it: &Self| it.handing_over.deadline().is_some_and(|due| due <= now);
+        while is_due(self) && self.cluster.slice.take() {
+            let slot = self.handing_over.take_due(now).expect("one is due");
             if self.active[slot.index()].role == Role::HandingOver {
                 self.stop_checking(slot);
                 // This node may now be the first standby of a suspected owner.

@@ -119,6 +119,7 @@ impl Node {
         self.tally.unreadable += (before - records.len()) as u64;
         let cluster = Cluster::new(&config, known, records);
         self.cluster = cluster.expect("the config and every record were checked");
+        self.cluster.slice.renew(usize::MAX);
         self.cluster.defect = self.config.defect;
     }
 

@@ -165,6 +165,11 @@ impl Cluster {
                 ..ClusterConfig::alone(seed)
             },
             in_flight_max: settings.concurrency,
+            // Half of the scenarios need several slices for bulk work, however few targets they have.
+            slice: match env.scenario.seed % 2 {
+                0 => Config::default().slice,
+                _ => Config::default().slice.min(env.targets.len() / 4),
+            },
             fresh_origin: Origin(seed | 1),
             calendar: config::CALENDAR,
             defect: self.defect.and_then(super::Defect::of_node),

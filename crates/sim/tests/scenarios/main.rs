@@ -12,4 +12,5 @@ mod listed;
 mod machines;
 mod model;
 mod recency;
+mod scale;
 mod script;

@@ -60,6 +60,7 @@ fn section(rng: &mut Rng, scene: &Scene) -> Section {
                 .map(|_| Watermark {
                     owner: NodeId(rng.below(4)),
                     interval: Duration::from_millis(number(rng)),
+                    basis: crate::fleet::Basis::Settled,
                     age: Duration::from_millis(number(rng) % 1_000_000),
                     sum: number(rng),
                     version: Version {

@@ -1,0 +1,98 @@
+//! Bulk changes, mass outages and overload.
+
+use base::{Duration, Time};
+use sim::{Run, State};
+
+use crate::script::{holds, parse};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// The longest time between two scheduled checks of any target, counted from `from` to the end.
+fn longest_gap(run: &Run, from: Time) -> Duration {
+    let of_target = run.record.probes.iter().map(|probes| {
+        let checks = probes.iter().filter(|it| !it.is_vote && it.at > from);
+        let mut times = Vec::from_iter(checks.map(|it| it.at));
+        times.insert(0, from);
+        times.push(run.env.end());
+        times.windows(2).map(|it| it[1].since(it[0])).max()
+    });
+    of_target.flatten().max().expect("there are targets")
+}
+
+fn deaths(run: &Run) -> Vec<(Time, usize)> {
+    let nodes = run.record.nodes.iter();
+    nodes.flat_map(|it| it.deaths.clone()).collect()
+}
+
+#[test]
+fn a_mass_outage_notifies_each_target_once_and_makes_no_other_stale() {
+    let run = holds(
+        "end 60s\ndetail api\nnode n count=3\nsink hook\n\
+         target web count=1000 interval=4s timeout=1s fall=4\n\
+         target bad count=2000 interval=4s timeout=1s fall=4\n20s.. refuse bad*",
+    );
+    let alerts = run.record.notifications.iter().flat_map(|it| &it.alerts);
+    let states = Vec::from_iter(alerts.map(|it| it.state));
+    assert_eq!(states, [State::Down; 2_000]);
+}
+
+#[test]
+fn an_overloaded_node_checks_all_targets_equally_often_and_warns_once() {
+    // 60 checks of half a second are due per second, and there is room for 40.
+    let run = sim::run(
+        &parse(
+            "end 200s\ndetail api\nnode n1 concurrency=20\nsink hook\n\
+             target t count=300 interval=5s timeout=0.5s fall=1 local=true\n\
+             target new count=20 interval=5s timeout=0.5s api=true\n\
+             0s..120s hang t*\n20s put new*",
+        ),
+        None,
+    );
+    let gap = longest_gap(&run, Time::ZERO + SECOND * 25);
+    assert!(gap <= SECOND * 10, "{gap:?}");
+    let alerts = run.record.notifications.iter().flat_map(|it| &it.alerts);
+    let warnings = alerts.filter(|it| it.alertname == "NodeOverloaded");
+    let ends = Vec::from_iter(warnings.map(|it| it.end));
+    assert_eq!(ends, [None, Some("recovered")]);
+}
+
+/// One node needs this many seconds to load a file that is reloaded at 20 s.
+fn slow_reload(seconds: u32) -> Run {
+    let slowness = seconds * 1_000 / 15;
+    let text = format!(
+        "end 70s\ndetail api\nnode n1 slowness={slowness}\nnode n2\nnode n3\n\
+         target web count=3\ntarget big count=1000 interval=86400s edition=1\n\
+         20s reload n1 targets=web*,big* edition=1"
+    );
+    sim::run(&parse(&text), None)
+}
+
+#[test]
+fn a_busy_node_is_not_declared_dead_but_a_stuck_one_is() {
+    let busy = slow_reload(10);
+    assert!(busy.record.nodes[0].longest_turn > SECOND * 8);
+    assert_eq!(deaths(&busy), []);
+    let stuck = deaths(&slow_reload(45));
+    let limits = Time::ZERO + SECOND * 50..Time::ZERO + SECOND * 60;
+    assert!(
+        matches!(stuck[..], [(at, 0), ..] if limits.contains(&at)),
+        "{stuck:?}"
+    );
+}
+
+#[test]
+fn the_turns_of_a_takeover_do_not_grow_with_the_number_of_targets() {
+    let longest = |count: u32| {
+        let text = format!(
+            "end 40s\ndetail api\nnode n count=2\ntarget t count={count} interval=86400s\n\
+             25s.. kill n2"
+        );
+        let mut cluster = sim::Cluster::new(&parse(&text));
+        cluster.run_until(Time::ZERO + SECOND * 24);
+        cluster.take_longest_turn(0);
+        cluster.run_until(Time::ZERO + SECOND * 40);
+        cluster.take_longest_turn(0)
+    };
+    let (few, many) = (longest(2_000), longest(16_000));
+    assert!(many < few * 2, "{few:?} and {many:?}");
+}
