@@ -44,7 +44,7 @@ use crate::handle::{NodeHandle, NodeRequest};
 use crate::storage::disk::Disk;
 use faults::Faults;
 use history::HistoryBuffer;
-use prepare::{Compiled, Defined, Preparer};
+use prepare::{Compiled, Defined, Encoded, Preparer};
 use requests::Reply;
 use sections::Sections;
 use shortage::Shortage;
@@ -98,7 +98,7 @@ pub(crate) enum Message {
     /// The config file was read again. `None` means that it was still being written.
     Reloaded(Option<Result<Box<Config>, Vec<ConfigError>>>, SecretFiles),
     /// The files of a target were read.
-    Prepared(Slot, Arc<Definition>, Compiled, SecretFiles),
+    Prepared(Slot, Encoded, Compiled, SecretFiles),
     /// SIGTERM.
     Stop,
 }
@@ -383,8 +383,8 @@ impl Driver {
             Message::Reload => self.reload(Cause::Asked),
             Message::FilesChanged => self.reload(Cause::Changed),
             Message::Reloaded(outcome, files) => self.reloaded(outcome, files),
-            Message::Prepared(slot, definition, compiled, files) => {
-                self.prepared(slot, &definition, compiled, &files);
+            Message::Prepared(slot, encoded, compiled, files) => {
+                self.prepared(slot, &encoded, compiled, &files);
             }
             Message::Stop => return true,
         }

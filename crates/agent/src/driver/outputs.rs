@@ -71,7 +71,7 @@ impl Driver {
             Output::Define(slot, definition, source) => {
                 let recorder = &mut self.history.recorder;
                 recorder.define(slot, &definition, self.cluster.is_some());
-                self.define(slot, definition, source);
+                self.define(slot, &definition, source);
             }
             Output::Undefine(slot) => {
                 self.history.recorder.undefine(slot);

@@ -17,9 +17,19 @@ use super::{Driver, Message};
 /// A compiled target, or the reason why this node cannot probe it.
 pub(crate) type Compiled = Result<Arc<Prepared>, Arc<str>>;
 
+/// An encoded definition. Its address identifies one call of [`Driver::define`].
+pub(crate) type Encoded = Arc<[u8]>;
+
 /// A target that is checked here.
 pub(super) struct Defined {
-    pub(super) definition: Arc<Definition>,
+    /// The encoded definition. It is rarely needed, and takes a quarter of the memory this way.
+    encoded: Encoded,
+    timeout: Duration,
+    /// The wire version that the definition needs.
+    pub(super) wire: u8,
+    /// It depends on files, the environment or `api.allow_targets`.
+    reads_outside: bool,
+    reads_files: bool,
     source: Source,
     /// `None` until its files are read.
     compiled: Option<Compiled>,
@@ -33,34 +43,39 @@ pub(super) struct Defined {
 
 /// The thread that reads files.
 #[derive(Debug, Default)]
-pub(super) struct Preparer(Option<Sender<(Slot, Arc<Definition>)>>);
+pub(super) struct Preparer(Option<Sender<(Slot, Encoded)>>);
 
 impl Driver {
-    pub(super) fn define(&mut self, slot: Slot, definition: Arc<Definition>, source: Source) {
+    pub(super) fn define(&mut self, slot: Slot, definition: &Definition, source: Source) {
         // A discovered target's probe comes from the config file, so it is trusted like one. API
         // clients cannot set this label. A probe from a Kubernetes annotation is not trusted.
-        let is_trusted = crate::handle::found_by(&definition).is_some()
-            && !discovery::config::is_restricted(&definition);
+        let is_trusted = crate::handle::found_by(definition).is_some()
+            && !discovery::config::is_restricted(definition);
         let source = if is_trusted { Source::File } else { source };
         let known = self.defined.remove(&slot);
         let is_same =
             |old: &Definition| old.name == definition.name && old.probe == definition.probe;
         if !known
             .as_ref()
-            .is_some_and(|known| is_same(&known.definition))
+            .is_some_and(|known| is_same(&known.definition()))
         {
             self.handle.statistics.clear(slot);
         }
         self.workers.forget(slot);
         let mut defined = Defined {
-            definition,
+            encoded: health::encode_definition(definition).into(),
+            timeout: definition.timeout,
+            wire: definition.wire_version(),
+            reads_outside: source == Source::Api || probes::reads_outside(definition),
+            // Targets created through the API are not allowed to read files.
+            reads_files: source == Source::File && probes::Probe::of(definition).reads_files(),
             source,
             compiled: None,
             is_reading: false,
             held: Vec::new(),
             secret_files: None,
         };
-        self.prepare(slot, &mut defined);
+        self.prepare(slot, &mut defined, definition);
         self.defined.insert(slot, defined);
         // The node recognizes results that belong to the previous definition.
         for check in known.into_iter().flat_map(|known| known.held) {
@@ -75,11 +90,7 @@ impl Driver {
             return;
         };
         for check in known.held {
-            self.abandon(
-                check,
-                known.definition.timeout,
-                &"the target was removed".into(),
-            );
+            self.abandon(check, known.timeout, &"the target was removed".into());
         }
     }
 
@@ -88,7 +99,7 @@ impl Driver {
             .defined
             .get_mut(&check.slot)
             .expect("the node defines a slot before it checks it");
-        let timeout = defined.definition.timeout;
+        let timeout = defined.timeout;
         match &defined.compiled {
             None => defined.held.push(check),
             Some(Ok(prepared)) => {
@@ -138,18 +149,18 @@ impl Driver {
     }
 
     /// Compiles a target. If that needs files, the previous result is used until they are read.
-    fn prepare(&mut self, slot: Slot, defined: &mut Defined) {
+    fn prepare(&mut self, slot: Slot, defined: &mut Defined, definition: &Definition) {
         // Only its per-zone checks are probed.
-        if defined.definition.is_overall() {
+        if definition.is_overall() {
             return;
         }
-        if defined.reads_files() && self.prepare_later(slot, &defined.definition) {
+        if defined.reads_files && self.prepare_later(slot, &defined.encoded) {
             defined.is_reading = true;
             return;
         }
         defined.take(match defined.source {
-            Source::Api => self.compile(&defined.definition),
-            Source::File => compile(&defined.definition, Trust::File, &self.shared),
+            Source::Api => self.compile(definition),
+            Source::File => compile(definition, Trust::File, &self.shared),
         });
     }
 
@@ -158,29 +169,31 @@ impl Driver {
         let Some(mut defined) = self.defined.remove(&slot) else {
             return;
         };
-        if defined.reads_files() && !defined.is_reading {
-            self.prepare(slot, &mut defined);
+        if defined.reads_files && !defined.is_reading {
+            let definition = defined.definition();
+            self.prepare(slot, &mut defined, &definition);
         }
         self.defined.insert(slot, defined);
     }
 
     /// Passes a target to the thread that reads files. Returns `false` if the thread cannot start.
-    fn prepare_later(&mut self, slot: Slot, definition: &Arc<Definition>) -> bool {
-        let mut job = (slot, Arc::clone(definition));
+    fn prepare_later(&mut self, slot: Slot, encoded: &Encoded) -> bool {
+        let mut job = (slot, Arc::clone(encoded));
         if let Some(preparer) = &self.preparer.0 {
             match preparer.send(job) {
                 Ok(()) => return true,
                 Err(unsent) => job = unsent.0,
             }
         }
-        let (preparer, jobs) = channel::<(Slot, Arc<Definition>)>();
+        let (preparer, jobs) = channel::<(Slot, Encoded)>();
         let (shared, queue) = (Arc::clone(&self.shared), self.queue.clone());
         let work = move || {
-            for (slot, definition) in jobs {
+            for (slot, encoded) in jobs {
+                let definition = decode(&encoded);
                 let mut files = SecretFiles::default();
                 let compiled = files.record(|| compile(&definition, Trust::File, &shared));
                 if queue
-                    .send(Message::Prepared(slot, definition, compiled, files))
+                    .send(Message::Prepared(slot, encoded, compiled, files))
                     .is_err()
                 {
                     return;
@@ -199,7 +212,7 @@ impl Driver {
     pub(super) fn prepared(
         &mut self,
         slot: Slot,
-        definition: &Arc<Definition>,
+        encoded: &Encoded,
         compiled: Compiled,
         files: &SecretFiles,
     ) {
@@ -207,7 +220,7 @@ impl Driver {
         let Some(defined) = self
             .defined
             .get_mut(&slot)
-            .filter(|defined| Arc::ptr_eq(&defined.definition, definition))
+            .filter(|defined| Arc::ptr_eq(&defined.encoded, encoded))
         else {
             return;
         };
@@ -225,8 +238,8 @@ impl Driver {
     pub(super) fn refresh_outside(&mut self) {
         let mut defined = std::mem::take(&mut self.defined);
         for (&slot, one) in &mut defined {
-            if one.source == Source::Api || probes::reads_outside(&one.definition) {
-                self.prepare(slot, one);
+            if one.reads_outside {
+                self.prepare(slot, one, &one.definition());
             }
         }
         self.defined = defined;
@@ -234,9 +247,8 @@ impl Driver {
 }
 
 impl Defined {
-    /// Targets created through the API are not allowed to read files.
-    fn reads_files(&self) -> bool {
-        self.source == Source::File && probes::Probe::of(&self.definition).reads_files()
+    pub(super) fn definition(&self) -> Definition {
+        decode(&self.encoded)
     }
 
     fn take(&mut self, compiled: Compiled) {
@@ -248,11 +260,16 @@ impl Defined {
         if let Err(error) = &compiled
             && Some(error) != known
         {
-            let (name, zone) = health::split_zone(&self.definition.name);
+            let definition = self.definition();
+            let (name, zone) = health::split_zone(&definition.name);
             tracing::warn!(event = "probe_unusable", name, zone, %error, "cannot probe the target");
         }
         self.compiled = Some(compiled);
     }
+}
+
+fn decode(encoded: &[u8]) -> Definition {
+    health::decode_definition(encoded).expect("this process has encoded it")
 }
 
 fn compile(definition: &Definition, trust: Trust, shared: &Shared) -> Compiled {

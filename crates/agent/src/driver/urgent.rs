@@ -72,3 +72,85 @@ impl Urgent {
         self.waiting.lock().expect("the lock is not poisoned")
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+    use std::sync::mpsc::{Receiver, channel};
+
+    use base::{Duration, Way};
+    use health::{ClusterConfig, Config, Input, Node, Output};
+    use transport::{Keyring, Settings, Transport};
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn open() -> (Transport, Receiver<Arrival>) {
+        let settings = Settings {
+            listen: SocketAddr::from(([127, 0, 0, 1], 0)),
+            label: "".into(),
+            keyring: Keyring::plain(),
+            traffic: Default::default(),
+            has_router: true,
+        };
+        let (sender, arrivals) = channel();
+        let sink = move |arrival| sender.send(arrival).map_err(|unsent| unsent.0);
+        (Transport::open(settings, sink).unwrap(), arrivals)
+    }
+
+    /// Lets two nodes meet, and returns the responder of the first and a ping from the second.
+    fn meet(addresses: [SocketAddr; 2]) -> (Responder, Vec<u8>) {
+        let mut nodes = [0, 1].map(|at| {
+            let cluster = ClusterConfig {
+                name: format!("n{at}").into(),
+                is_alone: false,
+                address: addresses[at],
+                join: addresses.to_vec(),
+                ..ClusterConfig::alone(at as u64 + 1)
+            };
+            let config = Config {
+                cluster,
+                ..Config::default()
+            };
+            let mut node = Node::new(config).unwrap();
+            node.handle(Time::ZERO, Input::Restored(Vec::new()));
+            node
+        });
+        for (step, at) in (0..500).zip([0, 1].into_iter().cycle()) {
+            let now = Time(step * 10_000);
+            nodes[at].handle(now, Input::Tick);
+            while let Some(output) = nodes[at].poll() {
+                let Output::Send(_, way, bytes) = output else {
+                    continue;
+                };
+                let responder = nodes[0].responder().unwrap();
+                if responder.respond(SECOND, &bytes).is_some() {
+                    return (responder, bytes);
+                }
+                nodes[1 - at].handle(now, Input::Received(addresses[at], way, bytes));
+            }
+        }
+        panic!("no ping within five seconds");
+    }
+
+    #[test]
+    fn a_ping_is_acknowledged_while_the_driver_is_busy_and_always_queued() {
+        let ((own, _), (peer, arrivals)) = (open(), open());
+        let (responder, ping) = meet([own.address(), peer.address()]);
+        let arrival = |way| Arrival {
+            from: peer.address(),
+            way,
+            bytes: ping.clone(),
+        };
+        let urgent = Urgent::default();
+        urgent.set_responder(Some((responder, own.sender())));
+        // Idle, and then stuck: a response to either would arrive first, as a datagram.
+        urgent.push(Time::ZERO + SECOND, arrival(Way::Datagram));
+        assert_eq!(urgent.take(Time::ZERO).len(), 1);
+        urgent.push(Time::ZERO + SECOND * 31, arrival(Way::Datagram));
+        urgent.push(Time::ZERO + SECOND, arrival(Way::Stream));
+        assert_eq!(arrivals.recv_timeout(SECOND * 60).unwrap().way, Way::Stream);
+        assert_eq!(urgent.take(Time::ZERO).len(), 2);
+    }
+}

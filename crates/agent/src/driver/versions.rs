@@ -40,9 +40,10 @@ impl Driver {
             .rows(None)
             .find(|row| row.locations().is_some());
         let restricted = restricted.map(health::Row::definition);
-        let checked = self.defined.values().map(|it| &it.definition);
+        let newest = self.defined.values().max_by_key(|it| it.wire);
+        let checked = newest.map(|it| Arc::new(it.definition()));
         let pause = self.node.view().pauses().iter().next();
-        let error = self.too_new(restricted.iter().chain(checked));
+        let error = self.too_new(restricted.iter().chain(&checked));
         if let Some(error) = error.or_else(|| pause.and(self.pauses_too_new())) {
             self.log_too_new(&format!(
                 "{error}; until then, alerts may be missing or false"
