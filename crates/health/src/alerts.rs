@@ -167,6 +167,8 @@ pub(crate) struct Alerts {
     deliveries: BTreeMap<Arc<str>, Delivery>,
     avoided: Avoided,
     is_complete: bool,
+    /// A revision is not applied yet, so a missing subject may be a target that is about to appear.
+    awaits_targets: bool,
     /// The records come from a backup, and have not been examined yet.
     is_restored: bool,
     /// Some target has `from`, so members of older releases must not send.
@@ -203,6 +205,7 @@ impl Alerts {
             deliveries: BTreeMap::new(),
             avoided: Avoided::default(),
             is_complete: false,
+            awaits_targets: false,
             is_restored: false,
             needs_zones: false,
             hold_until: Time::ZERO,
@@ -593,6 +596,12 @@ impl Alerts {
         }
         self.each_sink(|this, sink, delivery| this.dispatch(sink, delivery, (now, wall)));
         self.renew_board();
+    }
+
+    /// While `awaits` is set, the incident of an unknown target does not end.
+    pub(crate) const fn await_targets(&mut self, awaits: bool) {
+        self.is_news |= self.awaits_targets && !awaits;
+        self.awaits_targets = awaits;
     }
 
     /// Visits the sinks that this node can send to. `self.deliveries` is empty meanwhile.

@@ -230,6 +230,7 @@ impl Incidents {
     ) {
         self.update_subjects(cx, verdicts, pauses);
         let wall = cx.wall();
+        self.core.await_targets(cx.cluster.revisions.is_pending());
         self.core.needs_zones = cx.targets.has_zones;
         self.core.turn(cx.now, wall, &|| fails(cx));
         while let Some(output) = self.core.poll() {

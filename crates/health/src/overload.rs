@@ -1,12 +1,14 @@
 //! Finds out whether a node keeps up with its checks, and how much capacity it lacks.
 //!
 //! A scheduled check is skipped if the previous one is still queued, or has only just left the
-//! queue. Does not know why a check had to wait.
+//! queue. A confirmation probe that misses its vote counts too. Does not know why a check had to wait.
 
 use base::{Duration, Time};
 
 /// The period over which skipped checks are counted.
-const WINDOW: Duration = Duration::from_secs(15);
+const WINDOW: Duration = Duration::from_secs(10);
+/// How many windows in a row must agree. A burst can touch two, however short it is.
+const WINDOWS: u8 = 4;
 /// A smaller shortage, in percent, is not reported.
 const TOLERATED: u64 = 5;
 
@@ -16,8 +18,10 @@ pub(crate) struct Overload {
     /// When the window began, and how many checks had been started by then.
     began: Option<(Time, u64)>,
     skipped: u64,
-    /// Whether the previous window had a shortage; `None` before the first.
-    was_short: Option<bool>,
+    /// The concurrency limit, if checks have waited for it in this window.
+    limit: Option<u32>,
+    /// Whether the last windows had a shortage, and how many in a row agree on that.
+    streak: (bool, u8),
 }
 
 impl Overload {
@@ -25,7 +29,7 @@ impl Overload {
         self.skipped += 1;
     }
 
-    /// Returns the condition once two windows in a row agree on it: a warning, or `None` if the node
+    /// Returns the condition once enough windows agree on it: a warning, or `None` if the node
     /// keeps up. `limit` is the concurrency limit, if checks are waiting for it.
     pub(crate) fn review(
         &mut self,
@@ -34,6 +38,7 @@ impl Overload {
         limit: Option<u32>,
     ) -> Option<Option<String>> {
         let (began, started_before) = *self.began.get_or_insert((now, started));
+        self.limit = self.limit.or(limit);
         if now.since(began) < WINDOW {
             return None;
         }
@@ -41,7 +46,14 @@ impl Overload {
         let (made, skipped) = (started - started_before, std::mem::take(&mut self.skipped));
         let missing = (skipped * 100).div_ceil(made.max(1));
         let is_short = missing >= TOLERATED;
-        if self.was_short.replace(is_short) != Some(is_short) {
+        let limit = self.limit.take();
+        let before = if self.streak.0 == is_short {
+            self.streak.1
+        } else {
+            0
+        };
+        self.streak = (is_short, before.saturating_add(1));
+        if self.streak.1 < WINDOWS {
             return None;
         }
         Some(is_short.then(|| {
@@ -77,17 +89,17 @@ mod tests {
 
     #[test]
     fn a_lasting_shortage_is_reported_with_its_size_until_it_has_ended() {
-        let reports = reports(&[100, 100, 0, 0]);
-        let warning = reports[1].clone().flatten().expect("a warning");
-        assert!(warning.starts_with("it needs 50% more capacity: 100 of 300 checks in 15 s"));
+        let reports = reports(&[100, 100, 100, 100, 0, 0, 0, 0]);
+        let warning = reports[3].clone().flatten().expect("a warning");
+        assert!(warning.starts_with("it needs 50% more capacity: 100 of 300 checks in 10 s"));
         assert!(warning.contains("64 concurrent checks"));
-        assert_eq!([&reports[0], &reports[2]], [&None, &None]);
-        assert_eq!(reports[3], Some(None));
+        assert_eq!([&reports[2], &reports[6]], [&None, &None]);
+        assert_eq!(reports[7], Some(None));
     }
 
     #[test]
     fn a_short_or_small_shortage_is_not_reported() {
-        let reports = reports(&[0, 500, 0, 8, 8, 8]);
+        let reports = reports(&[0, 500, 500, 500, 0, 8, 8, 8, 8]);
         assert!(reports.into_iter().all(|it| it.flatten().is_none()));
     }
 }

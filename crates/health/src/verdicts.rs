@@ -49,6 +49,8 @@ pub(crate) enum Effect {
     RareEvent(Notice),
     /// Start this confirmation probe.
     Probe(Check),
+    /// A confirmation probe has waited too long for room.
+    ProbeDelayed,
     /// Check the target ahead of its schedule.
     CheckSoon(Slot),
     /// The target's counters must be stored.

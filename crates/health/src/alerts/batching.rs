@@ -76,6 +76,7 @@ impl Alerts {
             silences: &mut self.silences,
             now,
             wall,
+            awaits_targets: self.awaits_targets,
             defect: self.defect,
             due: Due::default(),
         };

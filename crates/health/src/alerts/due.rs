@@ -31,6 +31,7 @@ pub(super) struct Sight<'a> {
     pub(super) silences: &'a mut Silences,
     pub(super) now: Time,
     pub(super) wall: Wall,
+    pub(super) awaits_targets: bool,
     pub(super) defect: Option<Defect>,
     pub(super) due: Due,
 }
@@ -306,7 +307,7 @@ impl Sight<'_> {
     fn lasts(&self, id: &Arc<str>, record: &DeliveryRecord) -> bool {
         let Some(subject) = self.subjects.get(id) else {
             // A node that has just started does not know yet which nodes are missing.
-            return is_node(id);
+            return is_node(id) || self.awaits_targets;
         };
         subject.incidents.iter().any(|incident| record.is(incident))
             || match record.kind {

@@ -73,6 +73,11 @@ impl Cluster {
             || self.store.is_catching_up() && !Defect::ChoosesBeforeSync.is_in(self.defect)
     }
 
+    /// Whether this node is the one to delete what belongs to no target, and knows all targets.
+    pub(crate) fn may_sweep(&self) -> bool {
+        self.is_first() && !self.is_store_partial() && !self.revisions.is_pending()
+    }
+
     fn set_first_sync(&mut self, next: FirstSync) {
         self.peers.first_sync = next;
         if next != FirstSync::Running {
@@ -122,7 +127,7 @@ impl Cluster {
             return;
         }
         let has_live_sources = self.sync_with_live_sources();
-        if self.revisions.has_news() || self.revisions.is_applying() {
+        if self.revisions.is_pending() {
             return;
         }
         let has_waited = self.now.since(self.began()) >= ALONE_AFTER;

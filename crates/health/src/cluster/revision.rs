@@ -314,6 +314,11 @@ impl RevisionTracker {
         !self.applying.is_empty()
     }
 
+    /// Whether targets may be missing only because their revision is not applied yet.
+    pub(crate) fn is_pending(&self) -> bool {
+        self.has_news() || self.is_applying()
+    }
+
     /// The name of the next entry to apply.
     pub(crate) fn next_entry(&mut self) -> Option<Arc<str>> {
         self.applying.pop_first().map(|(_, name)| name)

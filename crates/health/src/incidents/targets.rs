@@ -27,6 +27,7 @@ const CONFIRM_MAX: Duration = Duration::from_secs(20);
 impl Incidents {
     /// Once a second.
     pub(crate) fn review(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
+        self.core.await_targets(cx.cluster.revisions.is_pending());
         self.touched.extend(self.gaps.poll(cx.now));
         let pending = std::mem::take(&mut self.pending);
         for (&slot, &until) in pending

@@ -89,6 +89,7 @@ impl Node {
                 self.tally.opinions += 1;
                 self.begin_check(check);
             }
+            Effect::ProbeDelayed => self.overload.skipped(),
             Effect::CheckSoon(slot) => self.check_soon(slot),
             Effect::CountersReset(slot) if !self.streaks.is_kept(self.row(slot).name()) => {}
             Effect::CountersReset(slot) | Effect::CountersChanged(slot) => self.mark_dirty(slot),

@@ -48,9 +48,8 @@ impl Node {
 
     /// Deletes what no owner did, for example because the target was removed while it was stopped.
     pub(super) fn sweep_leftovers(&mut self) {
-        let may_sweep = || self.cluster.is_first() && !self.cluster.is_store_partial();
         let awaits_file = self.is_booting || self.targets_missing() > 0;
-        if self.leftovers.0.is_empty() || awaits_file || !may_sweep() {
+        if self.leftovers.0.is_empty() || awaits_file || !self.cluster.may_sweep() {
             return;
         }
         let (now, is_sole) = (self.now, self.cluster.is_sole);

@@ -191,8 +191,7 @@ impl Node {
 
     pub(super) fn sweep_statuses(&mut self) {
         let now = self.now;
-        let cluster = &self.cluster;
-        if self.orphans.undefined.is_empty() || !cluster.is_first() || cluster.is_store_partial() {
+        if self.orphans.undefined.is_empty() || !self.cluster.may_sweep() {
             return;
         }
         let due: BTreeMap<Arc<str>, Time> = self

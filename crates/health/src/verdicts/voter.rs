@@ -150,6 +150,9 @@ impl Verdicts {
             if now.since(since) > OLD && self.is_decided(cx, &ask.target) {
                 continue;
             }
+            if now.since(since) > OLD * 2 {
+                self.effects.push_back(Effect::ProbeDelayed);
+            }
             self.confirmation_probes.room -= 1;
             self.confirmation_probe(cx, from, &ask);
         }

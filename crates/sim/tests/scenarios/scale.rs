@@ -41,7 +41,7 @@ fn an_overloaded_node_checks_all_targets_equally_often_and_warns_once() {
     // 60 checks of half a second are due per second, and there is room for 40.
     let run = sim::run(
         &parse(
-            "end 200s\ndetail api\nnode n1 concurrency=20\nsink hook\n\
+            "end 220s\ndetail api\nnode n1 concurrency=20\nsink hook\n\
              target t count=300 interval=5s timeout=0.5s fall=1 local=true\n\
              target new count=20 interval=5s timeout=0.5s api=true\n\
              0s..120s hang t*\n20s put new*",
@@ -95,4 +95,22 @@ fn the_turns_of_a_takeover_do_not_grow_with_the_number_of_targets() {
     };
     let (few, many) = (longest(2_000), longest(16_000));
     assert!(many < few * 2, "{few:?} and {many:?}");
+}
+
+#[test]
+fn a_sender_that_is_still_applying_a_revision_ends_no_alert_of_its_targets() {
+    let run = holds(
+        "seed 1\nend 95s\ndetail api\nnode n1\nnode n2\nnode n3 slowness=60\nsink hook\n\
+         target old count=4 interval=10s\ntarget old count=4 interval=10s edition=1\n\
+         target new count=20 interval=10s fall=1 edition=1\n\
+         target big count=900 interval=86400s edition=1\n\
+         target bad count=20 interval=86400s fall=1 edition=1\n\
+         10s..70s kill n3\n15s.. refuse new*,bad*\n\
+         20s reload n1 targets=old*,new*,big*,bad* edition=1",
+    );
+    let alerts = run.record.notifications.iter().flat_map(|it| &it.alerts);
+    let ends = alerts
+        .filter(|it| it.alertname == "TargetDown")
+        .map(|it| it.end);
+    assert_eq!(Vec::from_iter(ends), [None; 40]);
 }
