@@ -8,6 +8,8 @@ pub mod checkers;
 pub mod cluster;
 pub mod copies;
 pub mod ensemble;
+pub mod http;
+pub mod namespace;
 pub mod network;
 pub mod ours;
 pub mod remote;

@@ -134,6 +134,13 @@ impl Targets {
         answer.parse().with_context(|| answer.clone())
     }
 
+    /// Makes `tenths` of the first `count` targets respond with 503, and the others with 200.
+    /// Returns when that took effect.
+    pub fn fail(&self, tenths: u32, count: u32) -> Result<u64> {
+        let answer = self.ask(&format!("fail {tenths} {count}"))?;
+        answer.parse().with_context(|| answer.clone())
+    }
+
     /// What was logged since the last time, oldest first.
     pub fn records(&self) -> Result<Vec<Record>> {
         self.ask(&format!("dump {}", self.dump.display()))?;

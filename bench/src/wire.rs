@@ -16,6 +16,12 @@ pub fn address(index: u32) -> Ipv4Addr {
     Ipv4Addr::from(0x7f01_0001 + index)
 }
 
+/// Whether the `index`-th target belongs to an evenly spread share of so many tenths.
+#[must_use]
+pub const fn is_in_tenths(index: u32, tenths: u32) -> bool {
+    index % 10 < tenths
+}
+
 /// How a target behaves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {

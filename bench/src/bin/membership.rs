@@ -7,13 +7,13 @@
 
 use std::fs;
 use std::os::unix::process::CommandExt;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use base::Rng;
 use clap::Parser;
 use roundsman_bench::cluster::{Belief, Cluster, Protocol};
+use roundsman_bench::namespace;
 use roundsman_bench::ours::{self, Ours};
 use roundsman_bench::serf::{self, Serf};
 
@@ -62,7 +62,9 @@ fn main() -> Result<()> {
         return ours::run(nth);
     }
     if !arguments.here {
-        enter_own_network()?;
+        if let Some(mut command) = namespace::this_program()? {
+            return Err(command.exec()).context("unshare");
+        }
         println!("no network namespace of our own: bytes and packets are the whole machine's");
     }
     if arguments.nodes < 3 {
@@ -81,33 +83,6 @@ fn main() -> Result<()> {
         }
     }
     print(&columns, &arguments);
-    Ok(())
-}
-
-/// Becomes this program again in a network and process namespace of its own, where everything ends with it;
-/// returns if that is not allowed.
-fn enter_own_network() -> Result<()> {
-    for more in [&[][..], &["--user", "--map-root-user"]] {
-        let unshare = || {
-            let mut command = Command::new("unshare");
-            command.args(more);
-            command.args(["--net", "--pid", "--fork", "--kill-child", "--mount-proc"]);
-            command.args(["sh", "-c"]);
-            command
-        };
-        let up = "ip link set lo up";
-        if unshare()
-            .arg(up)
-            .output()
-            .is_ok_and(|tried| tried.status.success())
-        {
-            let me = std::env::current_exe()?;
-            let mut command = unshare();
-            command.arg(format!("{up} && exec \"$0\" --here \"$@\""));
-            command.arg(me).args(std::env::args_os().skip(1));
-            return Err(command.exec()).context("unshare");
-        }
-    }
     Ok(())
 }
 

@@ -2,7 +2,8 @@
 //!
 //! It listens on 0.0.0.0, so every 127.x.y.z is a target of its own. Each request is logged in
 //! memory with a monotonic time; datagrams at the control port change single targets
-//! ("1 127.1.0.9"), write the log to a file ("dump PATH") or ask for counts ("seen").
+//! ("1 127.1.0.9"), make some tenths of the first targets respond with 503 ("fail 3 1000"), write
+//! the log to a file ("dump PATH") or ask for counts ("seen").
 #![expect(clippy::print_stderr, reason = "a tool for people")]
 
 use std::fs;
@@ -17,7 +18,7 @@ use anyhow::{Context, Result};
 use clap::Parser;
 use mio::net::{TcpListener, TcpStream, UdpSocket};
 use mio::{Events, Interest, Poll, Token};
-use roundsman_bench::wire::{Mode, Record, now_ns};
+use roundsman_bench::wire::{Mode, Record, address, is_in_tenths, now_ns};
 use rustls::server::NoServerSessionStorage;
 use rustls::{HandshakeKind, ServerConfig, ServerConnection};
 use socket2::{Domain, SockRef, Socket, Type};
@@ -253,6 +254,7 @@ impl Server {
             let text = String::from_utf8_lossy(&buffer[..read]).into_owned();
             let answer = match text.split_once(' ') {
                 Some(("dump", path)) => self.dump(path),
+                Some(("fail", share)) => self.fail(share),
                 Some((mode, address)) => self.set(mode, address),
                 None => Some(format!(
                     "{} {} {} {}",
@@ -275,6 +277,18 @@ impl Server {
         let mode = Mode::of(mode.parse().ok()?)?;
         let address: Ipv4Addr = address.parse().ok()?;
         self.modes[place(u32::from(address))] = mode;
+        Some(now_ns().to_string())
+    }
+
+    fn fail(&mut self, share: &str) -> Option<String> {
+        let (tenths, count) = share.split_once(' ')?;
+        let (tenths, count) = (tenths.parse().ok()?, count.parse().ok()?);
+        for index in 0..count {
+            self.modes[place(address(index).into())] = match is_in_tenths(index, tenths) {
+                true => Mode::Unavailable,
+                false => Mode::Up,
+            };
+        }
         Some(now_ns().to_string())
     }
 

@@ -15,9 +15,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::{Parser, ValueEnum};
+use roundsman_bench::http::serve;
 use serde_json::json;
 
-use process::{Node, children_cpu_seconds, free_address, serve, wait};
+use process::{Node, children_cpu_seconds, free_address, wait};
 
 /// Measures the CPU time of a real node at several sizes, and its disk writes.
 #[derive(Debug, Parser)]
@@ -118,7 +119,7 @@ fn repeat(node: &Node, mut action: impl FnMut(u32) -> Result<()>) -> Result<(f64
 fn status(arguments: &Arguments, size: u32) -> Result<Cost> {
     let node = Node::start(
         &arguments.binary,
-        &config("interval: 24h", size, serve(|| 200)?, 0),
+        &config("interval: 24h", size, serve(|_| 200)?, 0),
     )?;
     let before = children_cpu_seconds()?;
     let (server, runs) = repeat(&node, |_| {
@@ -137,7 +138,7 @@ fn status(arguments: &Arguments, size: u32) -> Result<Cost> {
 }
 
 fn reload(arguments: &Arguments, size: u32) -> Result<Cost> {
-    let server = serve(|| 200)?;
+    let server = serve(|_| 200)?;
     let config = |revision| config("interval: 24h", size, server, revision);
     let node = Node::start(&arguments.binary, &config(0))?;
     let (cpu, runs) = repeat(&node, |run| node.reload(&config(run)))?;
@@ -147,8 +148,8 @@ fn reload(arguments: &Arguments, size: u32) -> Result<Cost> {
 fn outage(arguments: &Arguments, size: u32) -> Result<Cost> {
     let (status, requests) = (Arc::new(AtomicU16::new(200)), Arc::new(AtomicU32::new(0)));
     let (served, counter) = (Arc::clone(&status), Arc::clone(&requests));
-    let server = serve(move || served.load(Relaxed))?;
-    let sink = serve(move || {
+    let server = serve(move |_| served.load(Relaxed))?;
+    let sink = serve(move |_| {
         counter.fetch_add(1, Relaxed);
         200
     })?;
@@ -191,7 +192,7 @@ struct Writes {
 impl Writes {
     fn start(binary: &Path) -> Result<Self> {
         let mut rng = base::Rng::new(1);
-        let server = serve(move || if rng.chance(2) { 503 } else { 200 })?;
+        let server = serve(move |_| if rng.chance(2) { 503 } else { 200 })?;
         let config = config("interval: 10s", 50, server, 0);
         let mut nodes = vec![("alone", Node::start(binary, &config)?, 0.0)];
         let mut join = Vec::new();

@@ -1,8 +1,8 @@
-//! A real node and the servers around it, all on loopback.
+//! A real node on loopback.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::io;
+use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::{Child, Command};
 use std::thread;
@@ -96,8 +96,7 @@ impl Node {
 
     /// The bytes that the process has sent to the block layer, including its log.
     pub(crate) fn bytes_written(&self) -> Result<f64> {
-        let io = fs::read_to_string(format!("/proc/{}/io", self.child.id()))?;
-        number_after(&io, "write_bytes:")
+        Ok(roundsman_bench::account::bytes_written(self.child.id())? as f64)
     }
 }
 
@@ -147,26 +146,4 @@ pub(crate) fn wait(what: &str, mut is_done: impl FnMut() -> Result<bool>) -> Res
 
 pub(crate) fn free_address() -> io::Result<SocketAddr> {
     TcpListener::bind("127.0.0.1:0")?.local_addr()
-}
-
-/// Starts an HTTP server that responds with `status()`, one connection at a time.
-pub(crate) fn serve(mut status: impl FnMut() -> u16 + Send + 'static) -> io::Result<SocketAddr> {
-    let listener = TcpListener::bind("127.0.0.1:0")?;
-    socket2::SockRef::from(&listener).listen(4_096)?;
-    let address = listener.local_addr()?;
-    thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            let _ = respond(&stream, status());
-        }
-    });
-    Ok(address)
-}
-
-fn respond(mut stream: &TcpStream, status: u16) -> Result<()> {
-    let (mut reader, mut head) = (BufReader::new(stream), String::new());
-    while reader.read_line(&mut head)? > 2 {}
-    let length = number_after(&head.to_lowercase(), "content-length:").unwrap_or(0.0);
-    io::copy(&mut reader.take(length as u64), &mut io::sink())?;
-    let response = format!("HTTP/1.1 {status} -\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
-    Ok(stream.write_all(response.as_bytes())?)
 }
