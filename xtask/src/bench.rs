@@ -9,6 +9,9 @@ use crate::tools;
 /// The available benchmarks.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum Name {
+    /// Real clusters with up to 1,000,000 targets through a start, a reload, a mass outage, a join
+    /// and a crash (about an hour)
+    Cluster,
     /// Check results processed per second by the pure core, with 1,000 to 1,000,000 targets
     Core,
     /// CPU time of status, reload and a mass outage at 10,000 and 100,000 targets; bytes written
@@ -52,6 +55,7 @@ pub(crate) enum Name {
 pub(crate) fn run(name: Name, rest: &[String]) -> Result<()> {
     let (binary, needs): (&str, &[&str]) = match name {
         Name::Fleet => return fleet(rest),
+        Name::Cluster => return cluster(rest),
         Name::Core => ("core", &["--package", "roundsman-bench", "--bin", "core"]),
         Name::Cost => (
             "cost",
@@ -154,6 +158,23 @@ pub(crate) fn run(name: Name, rest: &[String]) -> Result<()> {
             command.env(tool.variable, path);
         }
     }
+    process::run(command.args(rest).current_dir(root()))
+}
+
+/// Runs the cluster benchmark. With `--binary`, the program under test exists already, so only the
+/// benchmark is built, in the development profile.
+fn cluster(rest: &[String]) -> Result<()> {
+    let mut build = cargo(&["build", "--package", "roundsman-bench"]);
+    build.args(["--bin", "cluster", "--bin", "target"]);
+    let is_binary = |argument: &String| argument.split('=').next() == Some("--binary");
+    let program = if rest.iter().any(is_binary) {
+        "target/debug/cluster"
+    } else {
+        build.args(["--release", "--package", "roundsman", "--bin", "roundsman"]);
+        "target/release/cluster"
+    };
+    process::run(&mut build)?;
+    let mut command = std::process::Command::new(root().join(program));
     process::run(command.args(rest).current_dir(root()))
 }
 

@@ -1,0 +1,132 @@
+//! Measures clusters of real nodes through a start, a reload, a mass outage, a join and a crash.
+//!
+//! `docs/figures.md` describes the method. Start reading at [`measure`]: a [`scenario::Scenario`]
+//! is run phase by phase, and each phase yields a [`report::Measurement`].
+#![expect(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "a command-line tool has to print"
+)]
+
+mod api;
+mod cluster;
+mod gaps;
+mod log;
+mod monitor;
+mod node;
+mod phases;
+mod report;
+mod scenario;
+mod stall;
+mod summary;
+mod webhook;
+
+use std::path::PathBuf;
+use std::process::{ExitCode, Stdio};
+
+use anyhow::{Context, Result};
+use clap::{Parser, value_parser};
+use roundsman_bench::remote::beside;
+use roundsman_bench::{account, namespace};
+
+use cluster::{Cluster, Setup};
+use report::Run;
+use scenario::{Phase, Scenario, Selection};
+use webhook::Webhook;
+
+/// Measures clusters of real nodes. Without --targets, runs all presets (about an hour).
+#[derive(Debug, Parser)]
+struct Arguments {
+    #[command(flatten)]
+    selection: Selection,
+    /// The roundsman binary [default: a release build]
+    #[arg(long, value_name = "PATH")]
+    binary: Option<PathBuf>,
+    /// Length of the steady phase; use a multiple of 60, because history is saved every minute
+    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = value_parser!(u32).range(1..))]
+    steady: u32,
+    /// Deadline of each phase [default: four intervals and 120 s]
+    #[arg(long, value_name = "SECONDS")]
+    timeout: Option<u32>,
+    /// End a run when its nodes together use more [default: 3/4 of the available memory]
+    #[arg(long, value_name = "MIB")]
+    memory_limit: Option<u32>,
+    /// Keep the nodes' logs, without the lines about single targets, in this directory
+    #[arg(long, value_name = "DIR")]
+    logs: Option<PathBuf>,
+    /// Set by the benchmark when it has entered its namespaces
+    #[arg(long, hide = true)]
+    here: bool,
+}
+
+fn main() -> Result<ExitCode> {
+    let arguments = Arguments::parse();
+    let is_complete = match arguments.here {
+        true => measure(&arguments)?,
+        false => run_in_namespaces()?,
+    };
+    Ok(ExitCode::from(u8::from(!is_complete)))
+}
+
+/// Runs this program again in its own namespaces, and returns whether it succeeded.
+fn run_in_namespaces() -> Result<bool> {
+    let mut command = namespace::this_program()?
+        .context("cannot create namespaces; install util-linux and iproute2, and run as root")?;
+    let mut child = command.stdin(Stdio::piped()).spawn()?;
+    // The first process of a namespace ignores SIGINT and SIGTERM. It stops when this pipe closes.
+    let _pipe = child.stdin.take();
+    Ok(child.wait()?.success())
+}
+
+/// Runs all scenarios and prints the tables. Returns whether every phase finished.
+fn measure(arguments: &Arguments) -> Result<bool> {
+    monitor::interrupt_at_end_of_input();
+    let binary = match &arguments.binary {
+        Some(path) => path.canonicalize().context("--binary")?,
+        None => beside("roundsman")?,
+    };
+    let setup = Setup {
+        binary,
+        steady_s: arguments.steady,
+        timeout_s: arguments.timeout,
+        memory_limit_kib: match arguments.memory_limit {
+            Some(mib) => u64::from(mib) * 1_024,
+            None => account::available_kib()? / 4 * 3,
+        },
+        logs: arguments.logs.clone(),
+        webhook: Webhook::start()?,
+    };
+    let scenarios = arguments.selection.scenarios().into_iter();
+    let runs: Vec<Run> = scenarios
+        .take_while(|_| !monitor::is_interrupted())
+        .map(|scenario| run(&setup, scenario))
+        .collect();
+    println!("## Summary\n\n{}", summary::table(&runs));
+    Ok(runs.iter().all(Run::is_complete))
+}
+
+/// Runs one scenario, and prints each phase as soon as it has ended.
+fn run(setup: &Setup, scenario: Scenario) -> Run {
+    println!("## {scenario}\n\n{}", report::HEADER);
+    let mut measurements = Vec::new();
+    let result = Cluster::new(setup, &scenario).and_then(|mut cluster| {
+        for &phase in &scenario.phases {
+            let measurement = phases::measure(&mut cluster, phase)?;
+            println!("{measurement}");
+            let has_no_cluster = phase == Phase::Cold && !measurement.is_finished;
+            measurements.push(measurement);
+            if has_no_cluster {
+                break;
+            }
+        }
+        Ok(())
+    });
+    if let Err(error) = result {
+        eprintln!("cluster: {error:#}");
+    }
+    println!();
+    Run {
+        scenario,
+        measurements,
+    }
+}
