@@ -21,12 +21,6 @@ pub enum Checker {
     Before,
     /// A bare loop: connect, GET, read, reset
     Floor,
-    /// Three roundsman nodes that share the targets, all on the one core
-    Three,
-    /// One node in a cluster, with `from` naming its zone
-    OneZone,
-    /// Three nodes in three zones that each check every target, on both cores
-    ThreeZones,
 }
 
 /// The processes of a checker that was started.
@@ -79,9 +73,6 @@ impl Checker {
             Self::Roundsman => "roundsman",
             Self::Before => "before",
             Self::Floor => "bare loop",
-            Self::Three => "three nodes",
-            Self::OneZone => "one zone",
-            Self::ThreeZones => "three zones",
         }
     }
 
@@ -115,35 +106,6 @@ impl Checker {
                     format!("--port={}", job.port),
                 ],
             ),
-            Self::Three | Self::OneZone | Self::ThreeZones => {
-                let (nodes, from) = match self {
-                    Self::OneZone => (1, Some("[z1]")),
-                    Self::ThreeZones => (3, Some("{ each: [z1, z2, z3] }")),
-                    _ => (3, None),
-                };
-                let all = (1..=nodes).map(|nth| {
-                    let name = format!("bench-{nth}");
-                    let mut arguments = roundsman(job, folder, &name)?;
-                    arguments.extend([
-                        format!("--listen=127.0.0.1:1879{nth}"),
-                        format!("--cluster-listen=127.0.0.1:1880{nth}"),
-                    ]);
-                    arguments.extend((1..=nodes).map(|to| format!("--join=127.0.0.1:1880{to}")));
-                    if let Some(from) = from {
-                        let defaults =
-                            format!("node: {{ zone: z{nth} }}\ndefaults: {{ from: {from},");
-                        let config = roundsman_config(job).replacen("defaults: {", &defaults, 1);
-                        fs::write(&arguments[1], config)?;
-                    }
-                    let log = log(&name);
-                    // On one core, the first statuses of all zones would overload the nodes.
-                    let core = if self == Self::ThreeZones { nth % 2 } else { 0 };
-                    let running = Running::pinned(core, &beside("roundsman")?, &arguments, &log)?;
-                    Ok((running, log))
-                });
-                let all = all.collect::<Result<_>>()?;
-                Ok(Started { all })
-            }
         }
     }
 }

@@ -243,13 +243,7 @@ impl Bench<'_> {
     ) -> Result<Window> {
         let mut running = checker.start(job, self.folder)?;
         await_all(checker, &mut running, targets, job)?;
-        // Nodes that have just found each other hand over targets for a while.
-        let settled = match checker {
-            Checker::Three | Checker::OneZone => 20,
-            Checker::ThreeZones => 40,
-            _ => 2,
-        };
-        thread::sleep(Duration::from_secs(settled));
+        thread::sleep(Duration::from_secs(2));
         running.check(checker.name())?;
         targets.records()?;
         self.measure(&running, job, targets, silent)
@@ -587,10 +581,6 @@ fn goals(all: &[(Checker, Window)], job: &Job) {
     if let Some(before) = middle(all, Checker::Before) {
         let ratio = ours.cpu_ms_per_1000 / before.cpu_ms_per_1000;
         goal("CPU / the other build's", ratio, 1.05);
-    }
-    if let Some(three) = middle(all, Checker::Three) {
-        let ratio = three.cpu_ms_per_1000 / ours.cpu_ms_per_1000;
-        goal("CPU of three / of one", ratio, 1.10);
     }
     println!(
         "  {:<26} {:>8.3}  at least {:>7.3}  {}",
