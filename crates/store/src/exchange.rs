@@ -5,28 +5,35 @@
 //! arrived meanwhile, then a *marker* with its own vector. The receiver adopts that vector only if
 //! every part arrived. Advancing it with each part, as Scuttlebutt does (van Renesse 2008), would
 //! lose writes here: see docs/internals/store.md.
+//!
+//! `exchange/sender.rs` and `exchange/receiver.rs` transfer the parts, as in specs/Transfer.tla.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+mod pace;
+mod receiver;
+mod sender;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::wire::Writer;
-use base::{Duration, NodeId, Origin, Time, Way, hash64};
+use base::{Duration, NodeId, Origin, Way, hash64};
 
 use crate::claims::Claims;
-use crate::message::{DecodeError, Marker, Message, Sent, Vector, put_seen, size_of};
-use crate::table::At;
+use crate::message::{DecodeError, Message, Vector, put_seen};
 use crate::{Defect, FlushId, Known, Output, Seen, Slot, Store};
 
-/// Bytes of one part on a stream.
-const PART: usize = 64 << 10;
-/// Parts under way that the receiver has not confirmed.
-const WINDOW: u32 = 8;
-/// The receiver confirms every so many parts.
+use receiver::Requests;
+use sender::Transfer;
+
+/// The receiver confirms this many parts at a time. Released versions depend on the value.
 const CONFIRM_EVERY: u32 = 4;
-/// An exchange that has not moved for so long is over.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// The least time between two exchanges requested from one peer.
-const ANSWER_EVERY: Duration = Duration::from_millis(20);
+/// Part numbers from here on are probes, which a stalled receiver echoes. Released versions never
+/// send one, and ignore it.
+const PROBE: u32 = 1 << 31;
+/// The part number that says that the sender has no such exchange.
+const UNKNOWN: u32 = u32::MAX;
+/// The state of an exchange is dropped after this long without a message.
+const EXPIRY: Duration = Duration::from_mins(1);
 
 /// What is known of a peer.
 #[derive(Clone, Debug, Default)]
@@ -37,8 +44,8 @@ pub(crate) struct Peer {
     pub(crate) is_met: bool,
     /// The last flush that may contain a part of that first sync.
     met_in: FlushId,
-    sending: Option<Box<Sending>>,
-    receiving: Option<Receiving>,
+    transfer: Option<Box<Transfer>>,
+    requests: Requests,
 }
 
 /// The state of garbage collection that every push carries.
@@ -64,30 +71,6 @@ impl Has {
         let seen = self.seen.get(&slot);
         seen.map_or(0, |s| if is_closed { s.last() } else { s.prefix() })
     }
-}
-
-/// An exchange on its way to a peer.
-#[derive(Clone, Debug)]
-struct Sending {
-    exchange: u32,
-    has: Has,
-    /// What is still to be sent.
-    queue: VecDeque<(At, Slot, u64)>,
-    /// The dots already scanned. Later arrivals are queued before the marker.
-    looked: Vec<Seen>,
-    number: u32,
-    confirmed: u32,
-    resets: bool,
-}
-
-/// An exchange on its way here.
-#[derive(Clone, Debug)]
-struct Receiving {
-    exchange: u32,
-    next: u32,
-    moved: Time,
-    /// Entries of a reset, buffered until the marker.
-    kept_back: Vec<(Origin, Vec<Sent>)>,
 }
 
 impl Store {
@@ -142,6 +125,18 @@ impl Store {
         });
         let hash = self.hash();
         self.send(peer, Way::Datagram, &Message::Pull(hash));
+    }
+
+    /// Reports stalled exchanges to their senders, and frees abandoned ones.
+    pub(crate) fn check_exchanges(&mut self) {
+        for (id, peer) in &mut self.peers {
+            peer.transfer.take_if(|it| it.is_expired(self.now));
+            let stalled = peer.requests.check(self.now);
+            if let Some(more) = stalled.filter(|_| self.alive.contains(id)) {
+                let send = Output::Send(*id, Way::Stream, more.encode());
+                self.outputs.push_back(send);
+            }
+        }
     }
 
     pub(crate) fn send(&mut self, to: NodeId, way: Way, message: &Message) {
@@ -251,8 +246,8 @@ impl Store {
                 whole,
                 entries,
                 marker,
-            } => self.part(from, exchange, number, whole, entries, marker.map(|m| *m)),
-            Message::More(exchange, next) => self.more(from, exchange, next),
+            } => self.receive_part(from, exchange, number, whole, entries, marker.map(|m| *m)),
+            Message::More(exchange, next) => self.receive_confirmation(from, exchange, next),
             Message::News {
                 ack,
                 closings,
@@ -272,7 +267,7 @@ impl Store {
             self.same(from, hash);
             self.send(from, Way::Datagram, &Message::Same(hash));
         } else {
-            self.tell_vector(from, true);
+            self.request_exchange(from, true);
         }
     }
 
@@ -284,6 +279,15 @@ impl Store {
         }
         let claims = self.claims_now(hash);
         self.peer_claims(from, claims);
+        self.lacks_nothing_of(from);
+    }
+
+    fn lacks_nothing_of(&mut self, from: NodeId) {
+        self.peers
+            .entry(from)
+            .or_default()
+            .requests
+            .expect_nothing();
         self.met(from);
     }
 
@@ -308,7 +312,7 @@ impl Store {
     #[must_use]
     pub fn is_catching_up(&self) -> bool {
         self.peers.iter().any(|(id, peer)| {
-            let has_begun = peer.is_met || peer.receiving.is_some();
+            let has_begun = peer.is_met || !peer.requests.is_empty();
             has_begun && self.is_live(*id) && !self.has_synced(*id)
         })
     }
@@ -334,35 +338,6 @@ impl Store {
         let claims = Claims::of(&claims.collect(), &mut self.row);
         self.agreed = Some((key, claims.clone()));
         claims
-    }
-
-    /// Requests an exchange by sending this node's vector.
-    pub(crate) fn tell_vector(&mut self, to: NodeId, answer: bool) {
-        let now = self.now;
-        let fresh = u32::try_from(self.rng.word() >> 32).expect("the upper half");
-        let receiving = &mut self.peers.entry(to).or_default().receiving;
-        // A new request would abandon the running exchange, so leave one that makes progress.
-        if let Some(under_way) = receiving {
-            let is_moving = under_way.next > 0 && now.since(under_way.moved) < PATIENCE;
-            let is_fresh = now.since(under_way.moved) < ANSWER_EVERY;
-            if is_moving || (is_fresh && answer) {
-                return;
-            }
-        }
-        *receiving = Some(Receiving {
-            exchange: fresh,
-            next: 0,
-            moved: now,
-            kept_back: Vec::new(),
-        });
-        let message = Message::Vector {
-            exchange: fresh,
-            answer,
-            vector: self.claimed(),
-        };
-        let bytes = message.encode();
-        let way = self.way(bytes.len());
-        self.outputs.push_back(Output::Send(to, way, bytes));
     }
 
     const fn way(&self, len: usize) -> Way {
@@ -391,14 +366,14 @@ impl Store {
         let claims = Claims::of(&has.seen, &mut self.row);
         self.peer_claims(from, claims);
         if !knows_more {
-            self.met(from);
+            self.lacks_nothing_of(from);
         }
         if lacks {
-            self.begin(from, exchange, has);
+            self.start_transfer(from, exchange, has);
         }
         if answer && knows_more {
             // `false`, or the two would keep answering each other's vectors.
-            self.tell_vector(from, false);
+            self.request_exchange(from, false);
         }
     }
 
@@ -429,254 +404,9 @@ impl Store {
         has
     }
 
-    /// Starts to send everything that a peer lacks.
-    fn begin(&mut self, to: NodeId, exchange: u32, has: Has) {
-        let resets = self.has_missed(&has);
-        let mut sending = Box::new(Sending {
-            exchange,
-            has,
-            queue: VecDeque::new(),
-            looked: Vec::new(),
-            number: 0,
-            confirmed: 0,
-            resets,
-        });
-        self.look(&mut sending);
-        self.continue_sending(to, sending);
-    }
-
-    /// Whether the peer is below a local floor and needs a reset.
-    fn has_missed(&self, has: &Has) -> bool {
-        let is_missed =
-            |(slot, known): (Slot, &Known)| known.floor > 0 && has.reach(slot) < known.floor;
-        !Defect::FloorIgnored.is_in(self.config.defect) && (0..).zip(&self.known).any(is_missed)
-    }
-
     pub(crate) fn floors_of(&self, counts: impl Fn(&Known) -> bool) -> Vec<(Origin, u64)> {
         let some = self.known.iter().filter(|k| k.floor > 0 && counts(k));
         some.map(|known| (known.origin, known.floor)).collect()
-    }
-
-    /// Queues every live entry that neither the peer has nor an earlier look has found.
-    fn look(&self, sending: &mut Sending) {
-        let nothing = Seen::default();
-        let mut lists: VecDeque<Vec<(At, Slot, u64)>> = VecDeque::new();
-        let mut all = sending.has.seen.iter().peekable();
-        for slot in 0..self.known.len() {
-            let slot = Slot::try_from(slot).expect("a slot is an index");
-            let has = all.next_if(|(of, _)| **of == slot);
-            let has = has.map_or(&nothing, |(_, has)| has);
-            let looked = sending.looked.get(usize::from(slot)).unwrap_or(&nothing);
-            let least = has.prefix().max(looked.prefix());
-            let mut found: Vec<(At, Slot, u64)> = self
-                .table
-                .of_origin(slot)
-                .map(|at| (at, slot, self.table.dot(at).1))
-                .take_while(|(_, _, seq)| *seq > least)
-                .filter(|(_, _, seq)| !has.has(*seq) && !looked.has(*seq))
-                .collect();
-            if found.is_empty() {
-                continue;
-            }
-            found.reverse();
-            if Some(slot) == self.mine {
-                lists.push_front(found);
-            } else {
-                lists.push_back(found);
-            }
-        }
-        // Interleave the origins, so that none waits behind a long one.
-        let mut from = vec![0; lists.len()];
-        let mut is_left = true;
-        while is_left {
-            is_left = false;
-            for (list, from) in lists.iter().zip(&mut from) {
-                let until = (*from + 64).min(list.len());
-                sending.queue.extend(&list[*from..until]);
-                *from = until;
-                is_left |= until < list.len();
-            }
-        }
-        sending.looked = self.known.iter().map(|known| known.seen.clone()).collect();
-    }
-
-    /// Sends parts until the window is full or the marker is out.
-    fn continue_sending(&mut self, to: NodeId, mut sending: Box<Sending>) {
-        if !sending.resets && self.has_missed(&sending.has) {
-            // A floor rose past the receiver during the exchange. Abort; its next request gets a
-            // reset.
-            self.peers.entry(to).or_default().sending = None;
-            return;
-        }
-        while sending.number < sending.confirmed + WINDOW {
-            let (entries, bytes) = self.fill(&mut sending);
-            let mut is_last = sending.queue.is_empty();
-            if is_last {
-                // The marker carries the current vector, so entries that arrived meanwhile go
-                // first.
-                self.look(&mut sending);
-                is_last = sending.queue.is_empty();
-            }
-            let cut = self.cut_short(&mut sending, &entries);
-            let marker = (is_last || cut.is_some()).then(|| Box::new(self.marker(&sending, cut)));
-            let message = Message::Part {
-                exchange: sending.exchange,
-                number: sending.number,
-                whole: sending.resets,
-                entries,
-                marker,
-            };
-            let is_last = matches!(
-                &message,
-                Message::Part {
-                    marker: Some(_),
-                    ..
-                }
-            );
-            let encoded = message.encode();
-            // Parts must arrive in order, so only a one-part exchange may use a datagram.
-            let way = if sending.number == 0 && is_last && bytes <= self.config.packet_size {
-                self.way(encoded.len())
-            } else {
-                Way::Stream
-            };
-            if is_last {
-                self.send_from_disk(to, way, encoded);
-            } else {
-                self.outputs.push_back(Output::Send(to, way, encoded));
-            }
-            sending.number += 1;
-            if is_last {
-                self.peers.entry(to).or_default().sending = None;
-                return;
-            }
-        }
-        self.peers.entry(to).or_default().sending = Some(sending);
-    }
-
-    /// Sends a marker once everything that its vector claims is on disk.
-    fn send_from_disk(&mut self, to: NodeId, way: Way, bytes: Vec<u8>) {
-        let is_changed = !self.batch.learned.is_empty() || !self.batch.writes.is_empty();
-        let flush = if is_changed {
-            Some(FlushId(self.flush + 1))
-        } else {
-            self.at_disk.back().map(|(flush, _)| *flush)
-        };
-        // The peer accepts only its latest exchange, so an older marker is useless.
-        self.held_out.retain(|(_, other, ..)| *other != to);
-        match flush {
-            Some(flush) => self.held_out.push_back((flush, to, way, bytes)),
-            None => self.outputs.push_back(Output::Send(to, way, bytes)),
-        }
-    }
-
-    /// The next entries, grouped, up to the size of a part; and their size.
-    fn fill(&self, sending: &mut Sending) -> (Vec<(Origin, Vec<Sent>)>, usize) {
-        let mut groups: Vec<(Origin, Vec<Sent>)> = Vec::new();
-        let mut bytes = 32;
-        while let Some((at, slot, seq)) = sending.queue.pop_front() {
-            if !self.table.is(at, slot, seq) {
-                // Superseded since it was queued.
-                continue;
-            }
-            let origin = self.known[usize::from(slot)].origin;
-            let over = self.contexts.get(&at).map_or(0, |c| c.over.len() + 1);
-            bytes += size_of(seq, self.table.key(at).len(), self.table.value(at), over);
-            match groups.last_mut() {
-                Some((last, group)) if *last == origin => group.push(self.entry(at)),
-                _ => {
-                    groups.push((origin, vec![self.entry(at)]));
-                    bytes += 12;
-                }
-            }
-            if bytes >= PART || self.is_cut(bytes) {
-                break;
-            }
-        }
-        (groups, bytes)
-    }
-
-    fn is_cut(&self, bytes: usize) -> bool {
-        Defect::TruncateAndAdvance.is_in(self.config.defect) && bytes >= 120
-    }
-
-    /// The rule of Scuttlebutt, for tests: what is claimed ends with the last thing sent.
-    fn cut_short(&self, sending: &mut Sending, entries: &[(Origin, Vec<Sent>)]) -> Option<Vector> {
-        let is_cut = Defect::TruncateAndAdvance.is_in(self.config.defect);
-        if !is_cut || sending.queue.is_empty() {
-            return None;
-        }
-        let mut vector = Vector::default();
-        for (origin, group) in entries {
-            let last = group.last().map_or(0, |sent| sent.seq);
-            vector.seen.push((*origin, Seen::up_to(last)));
-        }
-        sending.queue.clear();
-        Some(vector)
-    }
-
-    fn marker(&self, sending: &Sending, cut: Option<Vector>) -> Marker {
-        let live = sending.resets.then(|| self.all_live());
-        Marker {
-            vector: cut.unwrap_or_else(|| self.vector()),
-            floors: self.floors_of(|_| true),
-            live,
-        }
-    }
-
-    /// The receiver has confirmed parts: more may follow.
-    fn more(&mut self, from: NodeId, exchange: u32, next: u32) {
-        let Some(peer) = self.peers.get_mut(&from) else {
-            return;
-        };
-        let Some(mut sending) = peer.sending.take_if(|s| s.exchange == exchange) else {
-            return;
-        };
-        // Clamped, so that a stale or invalid count cannot move the window wrongly.
-        sending.confirmed = next.clamp(sending.confirmed, sending.number);
-        self.continue_sending(from, sending);
-    }
-
-    /// A part of an exchange that was asked for.
-    fn part(
-        &mut self,
-        from: NodeId,
-        exchange: u32,
-        number: u32,
-        whole: bool,
-        mut entries: Vec<(Origin, Vec<Sent>)>,
-        marker: Option<Marker>,
-    ) {
-        let now = self.now;
-        let peer = self.peers.entry(from).or_default();
-        let is_next = |r: &Receiving| r.exchange == exchange && r.next == number;
-        let Some(receiving) = peer.receiving.as_mut().filter(|r| is_next(r)) else {
-            // After a missing part the marker must not be accepted either.
-            return;
-        };
-        receiving.next += 1;
-        receiving.moved = now;
-        let next = receiving.next;
-        if whole {
-            // These may have lost their contexts, so they are safe only with the marker's live
-            // list.
-            receiving.kept_back.append(&mut entries);
-        }
-        if whole && marker.is_some() {
-            entries = std::mem::take(&mut receiving.kept_back);
-        }
-        self.batch.exchanged = true;
-        for (origin, group) in &entries {
-            for sent in group {
-                self.merge(*origin, sent, from);
-            }
-        }
-        if let Some(marker) = marker {
-            self.peers.entry(from).or_default().receiving = None;
-            self.complete(from, marker);
-        } else if next.is_multiple_of(CONFIRM_EVERY) {
-            self.send(from, Way::Stream, &Message::More(exchange, next));
-        }
     }
 
     /// Notes what a peer has on disk, and what of ours is thereby confirmed.
@@ -690,16 +420,11 @@ impl Store {
     }
 
     pub(crate) fn confirm_seen(&mut self, seen: &Seen) {
-        let confirmed: Vec<u64> = self
-            .unconfirmed
-            .iter()
-            .copied()
-            .take_while(|seq| *seq <= seen.last())
-            .filter(|seq| seen.has(*seq))
-            .collect();
-        for seq in confirmed {
-            self.unconfirmed.remove(&seq);
-            self.confirm(seq);
+        for (first, last) in seen.ranges() {
+            while let Some(&seq) = self.unconfirmed.range(first..=last).next() {
+                self.unconfirmed.remove(&seq);
+                self.confirm(seq);
+            }
         }
     }
 }

@@ -171,7 +171,7 @@ pub struct Store {
     batch: Batch,
     flush: u64,
     at_disk: VecDeque<(FlushId, Batch)>,
-    /// Ends of exchanges that wait for the disk, at most one for each peer.
+    /// Ends of exchanges that wait for the disk, at most two for each peer.
     held_out: VecDeque<(FlushId, NodeId, Way, Vec<u8>)>,
     unconfirmed: BTreeSet<u64>,
     peers: BTreeMap<NodeId, Peer>,
@@ -294,6 +294,7 @@ impl Store {
         if self.now >= self.next_sweep {
             self.next_sweep = self.now + stability::SWEEP_EVERY;
             self.sweep();
+            self.check_exchanges();
         }
         if self.live.is_empty() {
             return;

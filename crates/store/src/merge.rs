@@ -57,8 +57,8 @@ pub(crate) struct Batch {
     pub(crate) closed: Vec<(Slot, Seen)>,
     /// Who wants to know that it is on disk.
     pub(crate) acks: BTreeSet<(NodeId, Slot)>,
-    /// Whether all of this came in an exchange.
-    pub(crate) exchanged: bool,
+    /// Whether `fresh` belongs to a large exchange, and is too much to push.
+    pub(crate) is_bulk: bool,
 }
 
 impl Store {
@@ -429,7 +429,7 @@ impl Store {
                 self.outputs.push_back(Output::Changed(key));
             }
             acks.append(&mut batch.acks);
-            self.announce(batch.fresh, batch.exchanged);
+            self.announce(batch.fresh, batch.is_bulk);
         }
         if self.at_disk.is_empty() {
             // Release the memory that a bulk write left in the queue.

@@ -118,7 +118,7 @@ pub enum Message {
     Part {
         /// As the receiver named it.
         exchange: u32,
-        /// From 0.
+        /// From 0. From 2³¹ on, the part is empty and is a signal about a stalled exchange.
         number: u32,
         /// This is a reset: the receiver buffers all parts until the marker.
         whole: bool,
@@ -127,7 +127,7 @@ pub enum Message {
         /// Present in the last part.
         marker: Option<Box<Marker>>,
     },
-    /// "I have the parts of this exchange below this number."
+    /// "I have the parts of this exchange below this number." Also the echo of a probe.
     More(u32, u32),
     /// News that was not asked for.
     News {

@@ -2,7 +2,7 @@
 //!
 //! Only entries that were new here are forwarded, and never to their sender (Enes and others 2019:
 //! without these two rules deltas cost as much as whole states). Each is sent a bounded number of
-//! times. If the backlog grows too large or too old, it is dropped in favour of exchanges, which
+//! times, and only once to each peer while a small cluster has a backlog. If the backlog grows too large or too old, it is dropped in favour of exchanges, which
 //! use streams.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,8 +23,8 @@ const GROUP_BYTES: usize = 11;
 const FLOOR_BYTES: usize = 13;
 /// Datagrams to one peer in one round.
 const DATAGRAMS: usize = 4;
-/// Entries of an exchange that go on as news; more are left to comparing.
-const FROM_EXCHANGE: usize = 64;
+/// With at most this many peers, one copy for each costs less than the usual transmissions.
+const FEW_PEERS: usize = 7;
 
 /// What waits to be pushed.
 #[derive(Clone, Debug, Default)]
@@ -42,6 +42,8 @@ struct Piece {
     left: usize,
     since: Time,
     from: Option<NodeId>,
+    /// The peers that have sent or been sent this entry: see [`Store::bit_of`].
+    holders: u8,
     size: usize,
     is_new: bool,
 }
@@ -60,11 +62,11 @@ impl News {
 
 impl Store {
     /// What is new and on disk is to be pushed on.
-    pub(crate) fn announce(&mut self, fresh: Vec<(Slot, u64, Option<NodeId>)>, exchanged: bool) {
+    pub(crate) fn announce(&mut self, fresh: Vec<(Slot, u64, Option<NodeId>)>, is_bulk: bool) {
         if fresh.is_empty() || self.live.is_empty() {
             return;
         }
-        if !self.config.push || (exchanged && fresh.len() > FROM_EXCHANGE) {
+        if !self.config.push || is_bulk {
             self.news.compares = self.news.compares.max(2);
             return;
         }
@@ -80,6 +82,7 @@ impl Store {
                 left,
                 since: self.now,
                 from,
+                holders: from.map_or(0, |peer| self.bit_of(peer)),
                 size,
                 is_new: true,
             };
@@ -91,6 +94,18 @@ impl Store {
                 return;
             }
         }
+    }
+
+    /// A peer's bit in [`Piece::holders`]. When the peers change, a few pushes may be repeated or
+    /// left to an exchange.
+    fn bit_of(&self, peer: NodeId) -> u8 {
+        let at = self.live.iter().take(FEW_PEERS).position(|id| *id == peer);
+        at.map_or(0, |at| 1 << at)
+    }
+
+    /// Whether each entry goes to every peer just once, and exchanges repair the losses.
+    const fn sends_once(&self) -> bool {
+        self.live.len() <= FEW_PEERS && self.news.bytes > self.config.packet_size
     }
 
     fn live_at(&self, slot: Slot, seq: u64) -> Option<At> {
@@ -122,7 +137,7 @@ impl Store {
             return;
         }
         self.news.next_round = self.now + self.config.round;
-        let peers = self.some_peers();
+        let peers = self.some_peers(self.config.fan_out);
         if self.news.compares > 0 {
             self.news.compares -= 1;
             let hash = self.hash();
@@ -136,17 +151,27 @@ impl Store {
             // Every datagram must carry all floors, and they would take over half of it.
             self.fall_back();
         }
-        for (n, &peer) in peers.iter().enumerate() {
-            // A write needs one more disk, so only the first peer is asked for an ack.
-            self.push_to(peer, n == 0, closings, floors);
+        if self.sends_once() {
+            for peer in self.some_peers(FEW_PEERS) {
+                self.push_to(peer, true, closings, floors);
+            }
+            let all = (1 << self.live.len()) - 1;
+            self.news
+                .waiting
+                .retain(|_, piece| piece.holders & all != all);
+        } else {
+            for (n, &peer) in peers.iter().enumerate() {
+                // A write needs one more disk, so only the first peer is asked for an ack.
+                self.push_to(peer, n == 0, closings, floors);
+            }
         }
         self.tidy();
     }
 
-    /// As many live peers as the fan-out, drawn without repetition.
-    fn some_peers(&mut self) -> Vec<NodeId> {
+    /// Up to `count` live peers, in random order.
+    fn some_peers(&mut self, count: usize) -> Vec<NodeId> {
         let mut all = self.live.clone();
-        let count = self.config.fan_out.min(all.len());
+        let count = count.min(all.len());
         for i in 0..count {
             let more = self.rng.below((all.len() - i) as u64);
             all.swap(i, i + usize::try_from(more).expect("below a length"));
@@ -160,6 +185,7 @@ impl Store {
         let room = self.config.packet_size.saturating_sub(head);
         let mut packets: Vec<(Vec<(Slot, u64)>, bool)> = Vec::new();
         let mut origins = BTreeSet::new();
+        let (bit, sends_once) = (self.bit_of(peer), self.sends_once());
         // Start as if a packet were full, so that the first entry opens one.
         let mut used = room;
         // What was sent least goes first.
@@ -168,8 +194,8 @@ impl Store {
         order.sort_by_key(|(dot, piece)| (usize::MAX - piece.left, *dot));
         for (dot, piece) in order {
             let (slot, seq) = dot;
-            let is_told = piece.left == 0 || piece.from == Some(peer);
-            if is_told || !self.table.is(piece.at, slot, seq) {
+            let has_it = piece.from == Some(peer) || (sends_once && piece.holders & bit != 0);
+            if has_it || piece.left == 0 || !self.table.is(piece.at, slot, seq) {
                 continue;
             }
             if piece.size + GROUP_BYTES > room {
@@ -197,6 +223,7 @@ impl Store {
             for dot in &dots {
                 if let Some(piece) = self.news.waiting.get_mut(dot) {
                     piece.left = piece.left.saturating_sub(1);
+                    piece.holders |= bit;
                     piece.is_new &= !ack;
                 }
             }
@@ -268,7 +295,7 @@ impl Store {
         };
         if is_other || floors.iter().any(is_behind) {
             self.counters.late += 1;
-            self.tell_vector(from, true);
+            self.request_exchange(from, true);
             return;
         }
         for (origin, floor) in floors {

@@ -33,6 +33,22 @@ impl Seen {
         &self.beyond
     }
 
+    /// The first and last number of every range, including the prefix.
+    pub(crate) fn ranges(&self) -> impl Iterator<Item = (u64, u64)> {
+        let prefix = (self.prefix > 0).then_some((1, self.prefix));
+        prefix.into_iter().chain(self.beyond.iter().copied())
+    }
+
+    /// The lowest number that is seen here but not in `other`.
+    pub(crate) fn first_not_in(&self, other: &Self) -> Option<u64> {
+        self.ranges().find_map(|(first, last)| {
+            let first = first.max(other.prefix + 1);
+            let at = other.beyond.partition_point(|range| range.1 < first);
+            let around = other.beyond.get(at).filter(|range| range.0 <= first);
+            Some(around.map_or(first, |range| range.1 + 1)).filter(|seq| *seq <= last)
+        })
+    }
+
     /// The highest number seen.
     #[must_use]
     pub fn last(&self) -> u64 {
@@ -151,6 +167,7 @@ mod tests {
             let (a, b) = (build(&a), build(&b));
             let superset = (1..60).all(|n| !b.has(n) || a.has(n));
             prop_assert_eq!(a.covers(&b), superset);
+            prop_assert_eq!(b.first_not_in(&a), (1..60).find(|&n| b.has(n) && !a.has(n)));
             let mut joined = a.clone();
             joined.join(&b);
             prop_assert!((1..60).all(|n| joined.has(n) == (a.has(n) || b.has(n))));

@@ -2,6 +2,7 @@
 
 mod closing;
 mod scene;
+mod transfer;
 
 use std::collections::BTreeMap;
 

@@ -202,7 +202,7 @@ fn what_a_lost_disk_had_claimed_is_not_waited_for() {
 
 /// Broken once: on a disk that took seconds, each pull added one more, and all went out at once.
 #[test]
-fn one_end_of_an_exchange_waits_for_the_disk_for_each_peer() {
+fn only_the_oldest_and_the_newest_marker_for_each_peer_wait_for_the_disk() {
     let mut store = Store::new(Config::lan(NodeId(1), Origin(1), 1), Vec::new()).unwrap();
     store.handle(Time(1), Input::Put(b"k".to_vec(), b"v".to_vec()));
     store.handle(Time(2), Input::Persisted(FlushId(1)));
@@ -223,9 +223,12 @@ fn one_end_of_an_exchange_waits_for_the_disk_for_each_peer() {
     let is_sent = |output: &Output| matches!(output, Output::Send(..));
     assert!(!std::iter::from_fn(|| store.poll()).any(|o| is_sent(&o)));
     store.handle(Time(6), Input::Persisted(FlushId(2)));
-    let parts = std::iter::from_fn(|| store.poll()).filter(|output| match output {
-        Output::Send(_, _, bytes) => matches!(Message::decode(bytes), Ok(Message::Part { .. })),
-        _ => false,
+    let parts = std::iter::from_fn(|| store.poll()).filter_map(|output| match output {
+        Output::Send(_, _, bytes) => match Message::decode(bytes) {
+            Ok(Message::Part { exchange, .. }) => Some(exchange),
+            _ => None,
+        },
+        _ => None,
     });
-    assert_eq!(parts.count(), 2);
+    assert_eq!(parts.collect::<Vec<_>>(), [0, 1, 48, 49]);
 }

@@ -160,6 +160,11 @@ impl Scene {
         self.world.network.default.loss = percent * 10;
     }
 
+    /// The bytes that a store has sent so far.
+    pub(super) fn sent(&self, id: u64) -> u64 {
+        self.world.network.sent(self.host(id)).total()
+    }
+
     pub(super) fn give(&mut self, id: u64, input: Input) {
         let host = self.host(id);
         let mut said = self.world.act(host, |store, now| store.call(now, input));
@@ -182,7 +187,7 @@ impl Scene {
         }
     }
 
-    fn deliver(&mut self, packet: Packet) {
+    pub(super) fn deliver(&mut self, packet: Packet) {
         let from = NodeId(id_at(packet.from));
         self.give(
             id_at(packet.to),

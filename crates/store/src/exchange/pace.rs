@@ -1,0 +1,63 @@
+//! The size of an exchange's parts, which follows the time that their confirmations take.
+//!
+//! The window is a fixed number of parts, so their size decides how much is queued in front of a
+//! slow link. Does not know what a part contains.
+
+use base::Duration;
+
+use super::CONFIRM_EVERY;
+
+/// The initial, least and greatest size of a part, in bytes.
+const INITIAL: usize = 4 << 10;
+const MIN: usize = 1 << 10;
+const MAX: usize = 64 << 10;
+/// The size doubles while a confirmation takes at most this much longer than the fastest one.
+const QUEUEING: Duration = Duration::from_millis(250);
+/// The size does not grow if a confirmation takes longer, and halves at twice this time.
+const SLOW: Duration = Duration::from_millis(800);
+
+#[derive(Clone, Debug)]
+pub(super) struct Pace {
+    size: usize,
+    fastest: Duration,
+    /// By how many bytes the parts that will be confirmed together have exceeded their size.
+    excess: usize,
+}
+
+impl Pace {
+    pub(super) const fn new() -> Self {
+        Self {
+            size: INITIAL,
+            fastest: SLOW,
+            excess: 0,
+        }
+    }
+
+    pub(super) const fn size(&self) -> usize {
+        self.size
+    }
+
+    /// The bytes that the next part may take. After a large entry, the parts up to the next
+    /// confirmation are empty, so that a window never holds eight such entries.
+    pub(super) const fn room(&self) -> usize {
+        self.size.saturating_sub(self.excess)
+    }
+
+    /// Records that part `number` has taken `bytes`.
+    pub(super) const fn filled(&mut self, number: u32, bytes: usize) {
+        self.excess = match (number + 1).is_multiple_of(CONFIRM_EVERY) {
+            true => 0,
+            false => (self.excess + bytes).saturating_sub(self.size),
+        };
+    }
+
+    /// Adapts to a part that was filled at `size` and confirmed after `latency`.
+    pub(super) fn confirmed(&mut self, size: usize, latency: Duration) {
+        self.fastest = self.fastest.min(latency);
+        if latency > SLOW * 2 {
+            self.size = self.size.min(size / 2).max(MIN);
+        } else if latency <= SLOW.min(self.fastest + QUEUEING) {
+            self.size = self.size.max(size * 2).min(MAX);
+        }
+    }
+}

@@ -1,0 +1,260 @@
+//! The receiving side of an exchange: requests it, merges its parts and reports a stall.
+//!
+//! A peer that has nothing to send does not respond, so a request may stay unanswered. A new
+//! request makes the sender start over, and must therefore wait for a timeout that follows the
+//! peer's latency. Does not know how parts are filled.
+
+use std::collections::VecDeque;
+
+use base::{Duration, NodeId, Origin, Time, Way};
+
+use super::{CONFIRM_EVERY, EXPIRY, PROBE, UNKNOWN};
+use crate::message::{Marker, Message, Sent};
+use crate::{Output, Store};
+
+/// The bounds of the request timeout.
+const TIMEOUT_MIN: Duration = Duration::from_millis(20);
+const TIMEOUT_MAX: Duration = Duration::from_secs(10);
+/// The number of requests that are remembered for each peer.
+const REQUESTS: usize = 8;
+/// After this long without progress, the receiver repeats its confirmation.
+const STALL: Duration = Duration::from_secs(1);
+/// After this long without progress, the receiver may request a new exchange.
+const GIVE_UP: Duration = Duration::from_secs(10);
+/// An exchange with more new entries does not push them to other peers.
+const PUSHED_MAX: usize = 64;
+
+type Entries = Vec<(Origin, Vec<Sent>)>;
+
+/// The exchanges that this node has requested from one peer.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Requests {
+    /// Oldest first.
+    recent: VecDeque<Request>,
+    /// The peer may still respond to the latest request.
+    is_pending: bool,
+    /// About twice the time until the first part of an exchange arrives.
+    timeout: Duration,
+    running: Option<Running>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Request {
+    exchange: u32,
+    sent_at: Time,
+    is_answered: bool,
+}
+
+/// An exchange whose parts have arrived without a gap, up to `next`.
+#[derive(Clone, Debug)]
+struct Running {
+    exchange: u32,
+    next: u32,
+    advanced_at: Time,
+    /// The confirmation was repeated, and no part has followed.
+    is_stalled: bool,
+    /// The entries of a reset, which are merged with the marker.
+    buffered: Entries,
+}
+
+impl Requests {
+    pub(super) fn is_empty(&self) -> bool {
+        self.recent.is_empty() && self.running.is_none()
+    }
+
+    /// The peer has nothing that this node lacks, so no response is expected.
+    pub(super) const fn expect_nothing(&mut self) {
+        self.is_pending = false;
+    }
+
+    fn timeout(&self) -> Duration {
+        self.timeout.clamp(TIMEOUT_MIN, TIMEOUT_MAX)
+    }
+
+    fn is_latest(&self, exchange: u32) -> bool {
+        self.recent.back().is_some_and(|it| it.exchange == exchange)
+    }
+
+    fn contains(&self, exchange: u32) -> bool {
+        let mut running = self.running.iter().map(|it| it.exchange);
+        running.any(|id| id == exchange) || self.recent.iter().any(|it| it.exchange == exchange)
+    }
+
+    /// Whether a new request would interrupt nothing that may still succeed.
+    fn is_idle(&self, now: Time, answer: bool) -> bool {
+        let is_advancing = self.running.as_ref().is_some_and(|running| {
+            let limit = match self.is_latest(running.exchange) {
+                true => self.timeout() + GIVE_UP,
+                false => self.timeout(),
+            };
+            now.since(running.advanced_at) < limit
+        });
+        let pause = match (self.is_pending, answer) {
+            (true, _) => self.timeout(),
+            (false, true) => TIMEOUT_MIN,
+            (false, false) => Duration::ZERO,
+        };
+        let latest = self.recent.back();
+        !is_advancing && latest.is_none_or(|it| now.since(it.sent_at) >= pause)
+    }
+
+    fn add(&mut self, now: Time, exchange: u32) {
+        if self.recent.len() == REQUESTS {
+            self.recent.pop_front();
+        }
+        self.recent.push_back(Request {
+            exchange,
+            sent_at: now,
+            is_answered: false,
+        });
+        self.is_pending = true;
+    }
+
+    /// Takes out the exchange that this part begins or continues, advanced by the part.
+    fn advance(&mut self, now: Time, exchange: u32, number: u32) -> Option<Running> {
+        let buffered = if number == 0 {
+            self.measure(now, exchange).then(Vec::new)?
+        } else {
+            let is_next = |it: &mut Running| it.exchange == exchange && it.next == number;
+            self.running.take_if(is_next)?.buffered
+        };
+        Some(Running {
+            exchange,
+            next: number + 1,
+            advanced_at: now,
+            is_stalled: false,
+            buffered,
+        })
+    }
+
+    /// Adapts the timeout to a first part. Returns whether its request was unanswered.
+    fn measure(&mut self, now: Time, exchange: u32) -> bool {
+        let timeout = self.timeout();
+        self.is_pending &= !self.is_latest(exchange);
+        let Some(request) = self.recent.iter_mut().find(|it| it.exchange == exchange) else {
+            if self.recent.len() == REQUESTS {
+                // The response took so long that its request has been forgotten.
+                self.timeout = timeout * 2;
+            }
+            return false;
+        };
+        if std::mem::replace(&mut request.is_answered, true) {
+            return false;
+        }
+        self.timeout = (now.since(request.sent_at) * 2).max(timeout / 4);
+        true
+    }
+
+    /// Forgets a complete exchange and the earlier ones, which it includes.
+    fn finish(&mut self, exchange: u32) {
+        let Some(at) = self.recent.iter().position(|it| it.exchange == exchange) else {
+            return;
+        };
+        for request in self.recent.drain(..=at) {
+            self.running.take_if(|it| it.exchange == request.exchange);
+        }
+        self.recent.shrink_to_fit();
+    }
+
+    /// Drops expired state. Returns the confirmation to repeat if the exchange has stalled.
+    pub(super) fn check(&mut self, now: Time) -> Option<Message> {
+        let is_expired = |since| now.since(since) >= EXPIRY;
+        self.running.take_if(|it| is_expired(it.advanced_at));
+        let Some(running) = &mut self.running else {
+            self.recent.retain(|it| !is_expired(it.sent_at));
+            return None;
+        };
+        running.is_stalled = now.since(running.advanced_at) >= STALL;
+        let more = Message::More(running.exchange, running.next);
+        running.is_stalled.then_some(more)
+    }
+}
+
+impl Store {
+    /// Requests an exchange by sending this node's vector, unless one is in progress.
+    pub(crate) fn request_exchange(&mut self, to: NodeId, answer: bool) {
+        // An id is never reused: parts of two runs under one id would make the marker unsafe.
+        let exchange = u32::try_from(self.rng.word() >> 32).expect("the upper half");
+        let requests = &mut self.peers.entry(to).or_default().requests;
+        if !requests.is_idle(self.now, answer) {
+            return;
+        }
+        requests.add(self.now, exchange);
+        let message = Message::Vector {
+            exchange,
+            answer,
+            vector: self.claimed(),
+        };
+        let bytes = message.encode();
+        let way = self.way(bytes.len());
+        self.outputs.push_back(Output::Send(to, way, bytes));
+    }
+
+    pub(super) fn receive_part(
+        &mut self,
+        from: NodeId,
+        exchange: u32,
+        number: u32,
+        whole: bool,
+        mut entries: Entries,
+        marker: Option<Marker>,
+    ) {
+        if number >= PROBE {
+            self.receive_signal(from, exchange, number);
+            return;
+        }
+        let requests = &mut self.peers.entry(from).or_default().requests;
+        let Some(mut running) = requests.advance(self.now, exchange, number) else {
+            // The sender has checked this process's vector against its floors, so the entries are
+            // safe without the other parts. The marker is not.
+            if !whole && requests.contains(exchange) {
+                self.merge_part(from, &entries, true);
+            }
+            return;
+        };
+        let next = running.next;
+        if whole {
+            // These may have lost their contexts, so they are safe only with the marker's live
+            // list.
+            running.buffered.append(&mut entries);
+        }
+        if let Some(marker) = marker {
+            requests.finish(exchange);
+            entries.append(&mut running.buffered);
+            self.merge_part(from, &entries, number > 0);
+            self.complete(from, marker);
+            if number > 0 {
+                // This lets the sender free its copies of the last parts.
+                self.send(from, Way::Stream, &Message::More(exchange, next));
+            }
+            return;
+        }
+        requests.running = Some(running);
+        self.merge_part(from, &entries, true);
+        if next.is_multiple_of(CONFIRM_EVERY) {
+            self.send(from, Way::Stream, &Message::More(exchange, next));
+        }
+    }
+
+    /// Handles an empty part that is a probe or [`UNKNOWN`].
+    fn receive_signal(&mut self, from: NodeId, exchange: u32, number: u32) {
+        let running = &mut self.peers.entry(from).or_default().requests.running;
+        match running {
+            Some(it) if it.exchange == exchange && number == UNKNOWN => *running = None,
+            Some(it) if it.exchange == exchange && it.is_stalled => {
+                self.send(from, Way::Stream, &Message::More(exchange, number));
+            }
+            _ => {}
+        }
+    }
+
+    fn merge_part(&mut self, from: NodeId, entries: &Entries, is_one_of_many: bool) {
+        for (origin, group) in entries {
+            for sent in group {
+                self.merge(*origin, sent, from);
+            }
+        }
+        let fresh = self.batch.fresh.len();
+        self.batch.is_bulk = fresh > if is_one_of_many { 0 } else { PUSHED_MAX };
+    }
+}

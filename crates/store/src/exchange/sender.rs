@@ -1,0 +1,329 @@
+//! The sending side of an exchange: fills parts, keeps a window of them in flight, and resends
+//! those that a broken connection has lost.
+//!
+//! A repeated confirmation may only mean that the link is slow, so the sender responds with a
+//! probe. Streams keep their order: when the probe is echoed, an earlier part that is still
+//! unconfirmed is lost. Does not know when a peer requests an exchange.
+
+use std::collections::VecDeque;
+
+use base::{NodeId, Origin, Time, Way};
+
+use super::pace::Pace;
+use super::{CONFIRM_EVERY, EXPIRY, Has, PROBE, UNKNOWN};
+use crate::message::{Marker, Message, Sent, Vector, size_of};
+use crate::table::At;
+use crate::{Defect, FlushId, Known, Output, Seen, Slot, Store};
+
+/// The maximum number of unconfirmed parts.
+const WINDOW: u32 = 2 * CONFIRM_EVERY;
+
+/// An exchange on its way to a peer.
+#[derive(Clone, Debug)]
+pub(super) struct Transfer {
+    exchange: u32,
+    has: Has,
+    resets: bool,
+    /// The entries that have not been sent yet.
+    queue: VecDeque<(At, Slot, u64)>,
+    /// The dots already scanned. Later arrivals are queued before the marker.
+    scanned: Vec<Seen>,
+    /// The number of parts that the receiver has confirmed.
+    confirmed: u32,
+    /// The parts after those.
+    unconfirmed: VecDeque<InFlight>,
+    /// The last of them has the marker.
+    has_marker: bool,
+    /// The number of probes sent.
+    probes: u32,
+    heard_at: Time,
+    pace: Pace,
+}
+
+#[derive(Clone, Debug)]
+struct InFlight {
+    bytes: Vec<u8>,
+    /// The part size that was in effect when it was filled.
+    size: usize,
+    sent_at: Time,
+    /// The number of probes that were sent before its latest transmission.
+    probes: u32,
+}
+
+impl Transfer {
+    pub(super) fn is_expired(&self, now: Time) -> bool {
+        now.since(self.heard_at) >= EXPIRY
+    }
+
+    /// The number of the next new part.
+    fn next(&self) -> u32 {
+        self.confirmed + u32::try_from(self.unconfirmed.len()).expect("at most a window")
+    }
+
+    fn has_room(&self) -> bool {
+        // Until the first confirmation, the link is unknown and the receiver may start over.
+        let window = match self.confirmed {
+            0 => CONFIRM_EVERY,
+            _ => WINDOW,
+        };
+        !self.has_marker && self.next() < self.confirmed + window
+    }
+
+    fn confirm(&mut self, now: Time, next: u32) {
+        let count = next.min(self.next()) - self.confirmed;
+        self.confirmed += count;
+        if let Some(last) = self.unconfirmed.drain(..count as usize).next_back() {
+            self.pace.confirmed(last.size, now.since(last.sent_at));
+        }
+    }
+}
+
+impl Store {
+    /// Starts to send everything that a peer lacks, in place of any earlier transfer.
+    pub(super) fn start_transfer(&mut self, to: NodeId, exchange: u32, has: Has) {
+        let running = &mut self.peers.entry(to).or_default().transfer;
+        if running.as_ref().is_some_and(|it| it.exchange == exchange) {
+            // The network has duplicated the request.
+            return;
+        }
+        *running = None;
+        let mut transfer = Box::new(Transfer {
+            exchange,
+            resets: self.has_missed(&has),
+            has,
+            queue: VecDeque::new(),
+            scanned: Vec::new(),
+            confirmed: 0,
+            unconfirmed: VecDeque::new(),
+            has_marker: false,
+            probes: 0,
+            heard_at: self.now,
+            pace: Pace::new(),
+        });
+        self.queue_missing(&mut transfer);
+        self.fill_window(to, &mut transfer);
+        // The receiver cannot resume before its first part, so a single part is not kept.
+        if transfer.next() > 1 {
+            self.peers.entry(to).or_default().transfer = Some(transfer);
+        }
+    }
+
+    /// Handles a confirmation of the parts below `next`, or the echo of a probe.
+    pub(super) fn receive_confirmation(&mut self, from: NodeId, exchange: u32, next: u32) {
+        let running = &mut self.peers.entry(from).or_default().transfer;
+        let Some(mut transfer) = running.take_if(|it| it.exchange == exchange) else {
+            self.signal(from, exchange, UNKNOWN);
+            return;
+        };
+        if !transfer.has_marker && !transfer.resets && self.has_missed(&transfer.has) {
+            // A floor has risen past the receiver. Its next request gets a reset.
+            self.signal(from, exchange, UNKNOWN);
+            return;
+        }
+        transfer.heard_at = self.now;
+        if next >= PROBE {
+            self.resend_lost(from, &mut transfer, next - PROBE);
+        } else if next > transfer.confirmed {
+            transfer.confirm(self.now, next);
+            self.fill_window(from, &mut transfer);
+        } else {
+            transfer.probes = (transfer.probes + 1) % (UNKNOWN - PROBE);
+            self.signal(from, exchange, PROBE + transfer.probes);
+        }
+        if !transfer.unconfirmed.is_empty() {
+            self.peers.entry(from).or_default().transfer = Some(transfer);
+        }
+    }
+
+    /// Sends an empty part that is a probe or [`UNKNOWN`].
+    fn signal(&mut self, to: NodeId, exchange: u32, number: u32) {
+        let part = Message::Part {
+            exchange,
+            number,
+            whole: false,
+            entries: Vec::new(),
+            marker: None,
+        };
+        self.send(to, Way::Stream, &part);
+    }
+
+    /// Resends the unconfirmed parts if the first of them was sent before an echoed probe.
+    fn resend_lost(&mut self, to: NodeId, transfer: &mut Transfer, probe: u32) {
+        let first = transfer.unconfirmed.front();
+        if first.is_none_or(|part| part.probes >= probe) {
+            return;
+        }
+        // A marker that still waits for the disk is not lost, and must not be sent early.
+        let is_held = transfer.has_marker && self.held_out.iter().any(|held| held.1 == to);
+        let count = transfer.unconfirmed.len() - usize::from(is_held);
+        for part in transfer.unconfirmed.iter_mut().take(count) {
+            (part.sent_at, part.probes) = (self.now, transfer.probes);
+            let send = Output::Send(to, Way::Stream, part.bytes.clone());
+            self.outputs.push_back(send);
+        }
+    }
+
+    /// Whether the peer is below a local floor and needs a reset.
+    fn has_missed(&self, has: &Has) -> bool {
+        let is_missed =
+            |(slot, known): (Slot, &Known)| known.floor > 0 && has.reach(slot) < known.floor;
+        !Defect::FloorIgnored.is_in(self.config.defect) && (0..).zip(&self.known).any(is_missed)
+    }
+
+    /// Queues every live entry that the peer lacks and that no earlier scan has found.
+    fn queue_missing(&self, transfer: &mut Transfer) {
+        let mut lists: VecDeque<Vec<(At, Slot, u64)>> = VecDeque::new();
+        transfer.scanned.resize(self.known.len(), Seen::default());
+        let mut all = transfer.has.seen.iter().peekable();
+        for ((slot, known), scanned) in (0..).zip(&self.known).zip(&mut transfer.scanned) {
+            if let Some((_, has)) = all.next_if(|(of, _)| **of == slot) {
+                scanned.join(has);
+            }
+            // Entries are listed newest first, so the scan ends at the oldest one that is missing.
+            let Some(oldest) = known.seen.first_not_in(scanned) else {
+                continue;
+            };
+            let mut found: Vec<(At, Slot, u64)> = self
+                .table
+                .of_origin(slot)
+                .map(|at| (at, slot, self.table.dot(at).1))
+                .take_while(|(_, _, seq)| *seq >= oldest)
+                .filter(|(_, _, seq)| !scanned.has(*seq))
+                .collect();
+            scanned.clone_from(&known.seen);
+            found.reverse();
+            if Some(slot) == self.mine {
+                lists.push_front(found);
+            } else {
+                lists.push_back(found);
+            }
+        }
+        // Interleave the origins, so that none waits behind a long one.
+        let mut lists: VecDeque<_> = lists.iter().map(|list| list.chunks(64)).collect();
+        while let Some(mut list) = lists.pop_front() {
+            if let Some(chunk) = list.next() {
+                transfer.queue.extend(chunk);
+                lists.push_back(list);
+            }
+        }
+    }
+
+    /// Sends new parts until the window is full or the marker is out.
+    fn fill_window(&mut self, to: NodeId, transfer: &mut Transfer) {
+        while transfer.has_room() {
+            let number = transfer.next();
+            let (entries, size) = self.fill_part(transfer, transfer.pace.room());
+            transfer.pace.filled(number, size);
+            if transfer.queue.is_empty() {
+                // The marker carries the current vector, so entries that arrived meanwhile go
+                // first.
+                self.queue_missing(transfer);
+            }
+            let cut = self.cut_short(transfer, &entries);
+            let is_last = transfer.queue.is_empty();
+            let bytes = Message::Part {
+                exchange: transfer.exchange,
+                number,
+                whole: transfer.resets,
+                entries,
+                marker: is_last.then(|| Box::new(self.marker(transfer, cut))),
+            }
+            .encode();
+            transfer.unconfirmed.push_back(InFlight {
+                bytes: bytes.clone(),
+                size: transfer.pace.size(),
+                sent_at: self.now,
+                probes: transfer.probes,
+            });
+            // Parts must arrive in order, so only a one-part exchange may use a datagram.
+            let way = match number == 0 && is_last {
+                true => self.way(bytes.len()),
+                false => Way::Stream,
+            };
+            if is_last {
+                transfer.has_marker = true;
+                transfer.queue.shrink_to_fit();
+                self.send_from_disk(to, way, bytes);
+            } else {
+                self.outputs.push_back(Output::Send(to, way, bytes));
+            }
+        }
+    }
+
+    /// Sends a marker once everything that its vector claims is on disk.
+    fn send_from_disk(&mut self, to: NodeId, way: Way, bytes: Vec<u8>) {
+        let is_changed = !self.batch.learned.is_empty() || !self.batch.writes.is_empty();
+        let flush = if is_changed {
+            Some(FlushId(self.flush + 1))
+        } else {
+            self.at_disk.back().map(|(flush, _)| *flush)
+        };
+        // The oldest marker stays, or requests that are faster than the disk would never get a
+        // response.
+        let mut is_oldest = true;
+        self.held_out
+            .retain(|held| held.1 != to || std::mem::take(&mut is_oldest));
+        match flush {
+            Some(flush) => self.held_out.push_back((flush, to, way, bytes)),
+            None => self.outputs.push_back(Output::Send(to, way, bytes)),
+        }
+    }
+
+    /// Takes entries until they exceed `room` bytes. Returns them by origin, and their size.
+    fn fill_part(&self, transfer: &mut Transfer, room: usize) -> (Vec<(Origin, Vec<Sent>)>, usize) {
+        let mut groups: Vec<(Origin, Vec<Sent>)> = Vec::new();
+        let mut bytes = 32;
+        while bytes < room && !self.is_cut(bytes) {
+            let Some((at, slot, seq)) = transfer.queue.pop_front() else {
+                break;
+            };
+            if !self.table.is(at, slot, seq) {
+                // Superseded since it was queued.
+                continue;
+            }
+            let origin = self.known[usize::from(slot)].origin;
+            let over = self.contexts.get(&at).map_or(0, |c| c.over.len() + 1);
+            bytes += size_of(seq, self.table.key(at).len(), self.table.value(at), over);
+            match groups.last_mut() {
+                Some((last, group)) if *last == origin => group.push(self.entry(at)),
+                _ => {
+                    groups.push((origin, vec![self.entry(at)]));
+                    bytes += 12;
+                }
+            }
+        }
+        (groups, bytes)
+    }
+
+    fn is_cut(&self, bytes: usize) -> bool {
+        Defect::TruncateAndAdvance.is_in(self.config.defect) && bytes >= 120
+    }
+
+    /// The rule of Scuttlebutt, for tests: what is claimed ends with the last thing sent.
+    fn cut_short(
+        &self,
+        transfer: &mut Transfer,
+        entries: &[(Origin, Vec<Sent>)],
+    ) -> Option<Vector> {
+        let is_cut = Defect::TruncateAndAdvance.is_in(self.config.defect);
+        if !is_cut || transfer.queue.is_empty() {
+            return None;
+        }
+        let mut vector = Vector::default();
+        for (origin, group) in entries {
+            let last = group.last().map_or(0, |sent| sent.seq);
+            vector.seen.push((*origin, Seen::up_to(last)));
+        }
+        transfer.queue.clear();
+        Some(vector)
+    }
+
+    fn marker(&self, transfer: &Transfer, cut: Option<Vector>) -> Marker {
+        let live = transfer.resets.then(|| self.all_live());
+        Marker {
+            vector: cut.unwrap_or_else(|| self.vector()),
+            floors: self.floors_of(|_| true),
+            live,
+        }
+    }
+}

@@ -1,0 +1,264 @@
+//! What replication costs on slow and broken links.
+
+use base::{Duration, NodeId, Origin, Time, Way};
+use world::{Link, Packet};
+
+use super::SECOND;
+use super::scene::Scene;
+use crate::{Config, Input, Message, Output, Store, Vector};
+
+const MILLI: Duration = Duration::from_millis(1);
+
+fn link(delay_ms: u64, kbits: u64) -> Link {
+    Link {
+        bytes_per_second: kbits * 125,
+        ..Link::distant(delay_ms)
+    }
+}
+
+/// Two stores, of which the second has missed `count` values of `size` bytes. With `resets`, it has
+/// also missed a collected delete.
+fn backlog(link: Link, count: usize, size: usize, resets: bool) -> Scene {
+    let mut scene = Scene::new(2, 1);
+    let away = scene.take_out(2);
+    scene.connect_all();
+    for n in 0..count {
+        scene.put(1, &format!("{n:05}"), &"x".repeat(size));
+    }
+    if resets {
+        scene.put(1, "gone", "x");
+        scene.delete(1, "gone");
+    }
+    scene.run(4 * SECOND);
+    scene.world.network.default = link;
+    scene.bring_back(2, away);
+    scene.connect_all();
+    scene
+}
+
+fn has_converged(scene: &Scene) -> bool {
+    scene.store(1).vector() == scene.store(2).vector()
+}
+
+/// Runs until the stores agree, calling `each` every 100 ms. Returns how long that took.
+fn converge(scene: &mut Scene, mut each: impl FnMut(&mut Scene, u32)) -> Duration {
+    for step in 0..3_000 {
+        if has_converged(scene) {
+            assert!(scene.are_equal());
+            return 100 * step * MILLI;
+        }
+        each(scene, step);
+        scene.run(100 * MILLI);
+    }
+    panic!("no convergence after {} bytes", scene.sent(1));
+}
+
+fn part_number(packet: &Packet) -> Option<u32> {
+    match Message::decode(&packet.bytes) {
+        Ok(Message::Part { number, .. }) => Some(number),
+        _ => None,
+    }
+}
+
+/// Delivers what is in flight, and the responses, except for the packets that `is_lost` selects.
+fn deliver_except(scene: &mut Scene, mut is_lost: impl FnMut(&Packet) -> bool) {
+    loop {
+        let packets = scene.world.intercept();
+        if packets.is_empty() {
+            return;
+        }
+        for packet in packets.into_iter().filter(|packet| !is_lost(packet)) {
+            scene.deliver(packet);
+        }
+    }
+}
+
+#[test]
+fn a_backlog_crosses_any_link_about_once_and_at_its_speed() {
+    for (delay, kbits) in [(20, 100), (75, 3_000), (300, 1_000), (1, 100_000)] {
+        for (count, size, resets) in [(2_000, 500, false), (2_000, 500, true), (16, 62_500, true)] {
+            let mut scene = backlog(link(delay, kbits), count, size, resets);
+            let took = converge(&mut scene, |_, _| {});
+            let case = format!("{kbits} kbit/s, {size} bytes: {took:?}, {}", scene.sent(1));
+            assert!(scene.sent(1) < 1_300_000, "{case}");
+            let limit = 10_500_000 / kbits + 16 * delay + 500;
+            assert!(took < Duration::from_millis(limit), "{case}");
+            assert_eq!(scene.store(2).counters().resets > 0, resets, "{case}");
+        }
+    }
+}
+
+#[test]
+fn a_slow_link_has_at_most_three_seconds_of_data_queued() {
+    for kbits in [100, 200, 400, 1_000] {
+        let mut scene = backlog(link(20, kbits), 4_000, 100, false);
+        converge(&mut scene, |scene, step| {
+            let carried = u64::from(step) * kbits * 125 / 10;
+            let queued = scene.sent(1).saturating_sub(carried);
+            assert!(queued <= 3 * kbits * 125, "{kbits} kbit/s: {queued}");
+        });
+    }
+}
+
+#[test]
+fn frequent_pulls_do_not_restart_a_slow_exchange() {
+    let mut scene = backlog(link(600, 1_000), 2_000, 500, false);
+    converge(&mut scene, |scene, _| {
+        let pull = Message::Pull(0).encode();
+        scene.give(2, Input::Received(NodeId(1), Way::Datagram, pull));
+    });
+    assert!(scene.sent(1) < 1_400_000, "{}", scene.sent(1));
+}
+
+#[test]
+fn an_exchange_resumes_after_each_broken_connection() {
+    for resets in [false, true] {
+        let mut scene = backlog(link(20, 200), 2_000, 500, resets);
+        let mut breaks = 0;
+        let took = converge(&mut scene, |scene, step| {
+            if step % 80 == 79 {
+                breaks += u64::from(!scene.world.intercept().is_empty());
+            }
+        });
+        let sent = scene.sent(1);
+        assert!(breaks >= 5 && took < 100 * SECOND, "{breaks}, {took:?}");
+        assert!(sent < 1_100_000 + breaks * 40_000, "{breaks}, {sent}");
+    }
+}
+
+#[test]
+fn a_lost_marker_is_sent_again_without_the_rest_of_the_reset() {
+    let mut scene = backlog(link(1, 0), 2_000, 500, true);
+    deliver_except(&mut scene, |packet| {
+        let message = Message::decode(&packet.bytes);
+        matches!(message, Ok(Message::Part { marker, .. }) if marker.is_some())
+    });
+    assert!(scene.store(2).is_empty());
+    assert!(converge(&mut scene, |_, _| {}) < 4 * SECOND);
+    assert!(scene.sent(1) < 1_200_000, "{}", scene.sent(1));
+}
+
+#[test]
+fn parts_after_a_gap_are_kept_but_their_marker_is_not() {
+    let mut scene = backlog(link(1, 0), 25, 500, false);
+    deliver_except(&mut scene, |packet| part_number(packet) == Some(1));
+    assert_eq!(scene.store(2).len(), 17);
+    assert!(!has_converged(&scene));
+}
+
+#[test]
+fn a_restarted_sender_is_asked_again_within_seconds() {
+    let mut scene = backlog(link(20, 1_000), 2_000, 500, false);
+    scene.run(7 * SECOND);
+    assert!(!has_converged(&scene));
+    scene.boot(1);
+    scene.connect_all();
+    assert!(converge(&mut scene, |_, _| {}) < 6 * SECOND);
+}
+
+/// Released versions send no probes.
+#[test]
+fn a_sender_that_cannot_resume_gets_a_new_request() {
+    let mut scene = backlog(link(1, 0), 2_000, 500, true);
+    deliver_except(&mut scene, |packet| part_number(packet) == Some(5));
+    for _ in 0..13 {
+        scene.world.skip(SECOND);
+        (1..=2).for_each(|id| scene.give(id, Input::Tick));
+        deliver_except(&mut scene, |packet| part_number(packet) >= Some(1 << 31));
+    }
+    assert!(has_converged(&scene));
+}
+
+/// Released versions accept only consecutive parts, and confirm every fourth.
+#[test]
+fn a_receiver_that_cannot_resume_gets_consecutive_parts() {
+    let mut scene = backlog(link(1, 0), 100, 20_000, false);
+    scene.world.intercept();
+    let mut request = Message::Vector {
+        exchange: 7,
+        answer: false,
+        vector: Vector::default(),
+    };
+    let (mut next, mut count) = (0, 0);
+    loop {
+        scene.give(1, Input::Received(NodeId(2), Way::Stream, request.encode()));
+        let before = next;
+        for packet in scene.world.intercept() {
+            let Ok(Message::Part {
+                number,
+                entries,
+                marker,
+                ..
+            }) = Message::decode(&packet.bytes)
+            else {
+                continue;
+            };
+            assert_eq!(number, next);
+            next += 1;
+            count += entries.iter().map(|(_, group)| group.len()).sum::<usize>();
+            if marker.is_some() {
+                assert_eq!(count, 100);
+                return;
+            }
+        }
+        assert!(next > before);
+        request = Message::More(7, next / 4 * 4);
+    }
+}
+
+/// Feeds a store a message at `millis`, and returns the id of the request that it sends.
+fn request_after(store: &mut Store, millis: u64, message: &Message) -> Option<u32> {
+    let input = Input::Received(NodeId(2), Way::Datagram, message.encode());
+    store.handle(Time(millis * 1_000), input);
+    let outputs: Vec<Output> = std::iter::from_fn(|| store.poll()).collect();
+    outputs.iter().find_map(|output| match output {
+        Output::Send(_, _, bytes) => match Message::decode(bytes) {
+            Ok(Message::Vector { exchange, .. }) => Some(exchange),
+            _ => None,
+        },
+        _ => None,
+    })
+}
+
+#[test]
+fn the_request_timeout_rises_and_falls_with_the_latency() {
+    let mut store = Store::new(Config::lan(NodeId(1), Origin(1), 1), Vec::new()).unwrap();
+    let (live, frontier) = (vec![NodeId(2)], vec![NodeId(2)]);
+    store.handle(Time::ZERO, Input::Peers { live, frontier });
+    let pull = Message::Pull(1);
+    let mut now = 0;
+    let mut timeout_after = |latencies: &[u64]| {
+        for latency in latencies {
+            now += 11_000;
+            let response = Message::Part {
+                exchange: request_after(&mut store, now, &pull).unwrap(),
+                number: 0,
+                whole: false,
+                entries: Vec::new(),
+                marker: Some(Box::default()),
+            };
+            now += latency;
+            request_after(&mut store, now, &response);
+        }
+        request_after(&mut store, now, &pull).unwrap();
+        (1..).find(|wait| request_after(&mut store, now + wait, &pull).is_some())
+    };
+    assert_eq!(timeout_after(&[700]), Some(1_400));
+    assert_eq!(timeout_after(&[1, 1, 1, 1]), Some(20));
+}
+
+#[test]
+fn a_stream_of_changes_costs_each_node_about_one_copy_per_peer() {
+    for (nodes, limit) in [(3, 300), (6, 800)] {
+        let mut scene = Scene::new(nodes, 1);
+        scene.world.network.default = Link::lan();
+        for n in 0..2_000 {
+            scene.put(n % nodes + 1, &format!("{n:020}"), &"x".repeat(80));
+            scene.run(2 * MILLI);
+        }
+        scene.run(2 * SECOND);
+        assert!(scene.stores().all(|store| store.len() == 2_000));
+        let each = (1..=nodes).map(|id| scene.sent(id)).sum::<u64>() / nodes / 2_000;
+        assert!(each <= limit, "{nodes} nodes: {each} bytes");
+    }
+}
