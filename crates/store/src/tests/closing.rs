@@ -224,7 +224,7 @@ fn only_the_oldest_and_the_newest_marker_for_each_peer_wait_for_the_disk() {
     assert!(!std::iter::from_fn(|| store.poll()).any(|o| is_sent(&o)));
     store.handle(Time(6), Input::Persisted(FlushId(2)));
     let parts = std::iter::from_fn(|| store.poll()).filter_map(|output| match output {
-        Output::Send(_, _, bytes) => match Message::decode(bytes) {
+        Output::Send(_, _, bytes) => match Message::decode(&bytes) {
             Ok(Message::Part { exchange, .. }) => Some(exchange),
             _ => None,
         },
