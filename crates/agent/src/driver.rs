@@ -480,6 +480,7 @@ impl Driver {
         }
         let end = self.handle.clock.now() + Duration::from_secs(1);
         while self.synced < self.last_batch {
+            self.disk.expedite();
             match messages.recv_timeout(end.since(self.handle.clock.now())) {
                 Ok(Message::Persisted(batch)) => {
                     self.synced = batch;

@@ -19,6 +19,9 @@ impl Driver {
                 self.unsynced_since
                     .get_or_insert_with(|| self.handle.clock.now());
                 self.disk.write(batch, writes);
+                if !self.waiting.is_empty() {
+                    self.disk.expedite();
+                }
             }
             Output::View(view) => {
                 if let Some(fleet) = view.fleet().filter(|_| !self.is_leaving) {

@@ -1,13 +1,15 @@
 //! The store file: a crash-safe embedded database (redb) with a writer thread.
 //!
 //! The thread groups pending writes into one commit and reports when it is synced. Callers never
-//! wait. Only the latest value of each key is queued, so the queue is bounded by the number of
-//! targets. If the disk fails, checks continue, API writes are refused, and the commit is retried
-//! every second. Start reading at [`Disk`]; `disk/file.rs` opens and verifies the file.
+//! wait. Under a sustained load, commits are 100 to 250 ms apart unless a client waits for one.
+//! Only the latest value of each key is queued, so the queue is bounded by the number of targets.
+//! If the disk fails, checks continue, API writes are refused, and the commit is retried every
+//! second. Start reading at [`Disk`]; `disk/file.rs` opens and verifies the file.
 
 mod backend;
 mod file;
 mod loss;
+mod pacer;
 mod restore;
 mod snapshot;
 
@@ -20,12 +22,13 @@ use std::thread::JoinHandle;
 use std::time::Instant;
 
 use arc_swap::ArcSwapOption;
-use base::Duration;
+use base::{Duration, Time};
 use health::{Batch, Write};
 use redb::{ReadableDatabase, ReadableTableMetadata};
 use tokio::sync::oneshot;
 
 use file::RECORDS;
+use pacer::Pacer;
 
 pub use file::{OpenError, Store, open};
 pub use restore::{RestoreError, Restored, restore};
@@ -61,6 +64,8 @@ struct Waiting {
     last: Batch,
     /// Snapshot requests to serve after these writes.
     readers: Vec<oneshot::Sender<Snapshot>>,
+    /// The newest batch that must not wait for the pacer.
+    urgent: Batch,
     is_closed: bool,
 }
 
@@ -134,6 +139,14 @@ impl Disk {
         self.inbox.arrived.notify_one();
     }
 
+    /// Commits the queued batches without waiting for further ones, because a client or the
+    /// shutdown waits for them.
+    pub fn expedite(&self) {
+        let mut waiting = self.inbox.lock();
+        waiting.urgent = waiting.last;
+        self.inbox.arrived.notify_one();
+    }
+
     /// Requests a snapshot that includes all earlier writes. If the disk is failing, `reader` is
     /// dropped.
     pub fn snapshot(&self, reader: oneshot::Sender<Snapshot>) {
@@ -173,10 +186,11 @@ impl Inbox {
         self.waiting.lock().expect("the lock is not poisoned")
     }
 
-    /// Waits until there is more than `seen`, the inbox is closed, or `most` has passed.
-    fn wait(&self, seen: Batch, most: Duration) {
+    /// Waits until `is_due` holds, a snapshot is requested, the inbox is closed, or `most` has
+    /// passed.
+    fn wait(&self, most: Duration, is_due: impl Fn(&Waiting) -> bool) {
         let nothing_new = |waiting: &mut Waiting| {
-            waiting.last == seen && waiting.readers.is_empty() && !waiting.is_closed
+            !is_due(waiting) && waiting.readers.is_empty() && !waiting.is_closed
         };
         let waited = self
             .arrived
@@ -200,14 +214,20 @@ impl Writer {
     fn run(mut self, synced: &impl Fn(Batch)) {
         self.count();
         let mut seen = Batch(0);
+        let (mut pacer, started) = (Pacer::default(), Instant::now());
+        let now = || Time::ZERO + started.elapsed();
         loop {
-            self.inbox.wait(seen, RETRY);
+            self.inbox.wait(RETRY, |it| it.last != seen);
+            self.inbox.wait(pacer.delay(now()), |it| it.urgent > seen);
             std::thread::sleep(GROUP);
             let before = seen;
             let (is_closed, readers) = self.take(&mut seen);
             let is_idle = self.pending.is_empty() && self.store.database.is_some();
             if seen == before && is_idle && readers.is_empty() && !is_closed {
                 continue;
+            }
+            if !is_idle {
+                pacer.charge(now(), self.pending.len());
             }
             self.commit();
             self.serve_snapshots(readers);
@@ -557,6 +577,53 @@ mod tests {
         }
         let each = syncs.written.load(Relaxed) / 20;
         assert!(each <= 40_000, "{each}");
+    }
+
+    /// Each change replaces one of the first three in ten entries, as in a 30% outage.
+    #[test]
+    fn a_stream_of_changes_writes_at_most_2_kb_for_each() {
+        let directory = tempfile::tempdir().unwrap();
+        let (name, value) = (|n: u64| format!("{n:08}"), "x".repeat(100));
+        let records = (0..10_000).map(|n| set(&name(n), &value));
+        write_and_close(directory.path(), vec![records.collect()]);
+        let (store, _) = open(directory.path()).unwrap();
+        let syncs = Arc::clone(&store.syncs);
+        let disk = Disk::start(store, |_| {});
+        let started = Instant::now();
+        for n in 1..2_500 {
+            if n == 500 {
+                // The initial burst is over.
+                syncs.written.store(0, Relaxed);
+            }
+            let old = Write::Remove(Key::Status(name(n / 3 * 10 + n % 3).into()));
+            disk.write(Batch(n), vec![old, set(&name(10_000 + n), &value)]);
+            std::thread::sleep(Duration::from_millis(2 * n).saturating_sub(started.elapsed()));
+        }
+        let each = syncs.written.load(Relaxed) / 2_000;
+        assert!(each <= 2_000, "{each}");
+    }
+
+    #[test]
+    fn a_client_that_waits_for_each_write_is_not_paced() {
+        let directory = tempfile::tempdir().unwrap();
+        let (sender, synced) = std::sync::mpsc::channel();
+        let disk = Disk::start(open(directory.path()).unwrap().0, move |batch| {
+            sender.send(batch).unwrap()
+        });
+        let commit = |n| {
+            let started = Instant::now();
+            disk.write(
+                Batch(n),
+                (0..32).map(|i| set(&i.to_string(), "x")).collect(),
+            );
+            disk.expedite();
+            synced.recv().unwrap();
+            started.elapsed()
+        };
+        // After the burst, paced commits of this size are 250 ms apart.
+        let mut latencies: Vec<Duration> = (1..=40).map(commit).collect();
+        latencies.sort();
+        assert!(latencies[20] < Duration::from_millis(200), "{latencies:?}");
     }
 
     #[test]
