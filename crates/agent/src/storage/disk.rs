@@ -104,6 +104,10 @@ impl Disk {
     ///
     /// If the store is not writable yet, the thread retries every second.
     pub fn start(store: Store, synced: impl Fn(Batch) + Send + 'static) -> Self {
+        Self::start_paced(store, Pacer::default(), synced)
+    }
+
+    fn start_paced(store: Store, pacer: Pacer, synced: impl Fn(Batch) + Send + 'static) -> Self {
         let inbox = Arc::new(Inbox::default());
         let state = Arc::new(DiskState::default());
         state.is_failing.store(store.database.is_none(), Relaxed);
@@ -117,7 +121,7 @@ impl Disk {
         };
         let thread = std::thread::Builder::new()
             .name("disk".into())
-            .spawn(move || writer.run(&synced))
+            .spawn(move || writer.run(pacer, &synced))
             .expect("a thread can be started at boot");
         Self {
             inbox,
@@ -211,10 +215,10 @@ struct Writer {
 }
 
 impl Writer {
-    fn run(mut self, synced: &impl Fn(Batch)) {
+    fn run(mut self, mut pacer: Pacer, synced: &impl Fn(Batch)) {
         self.count();
         let mut seen = Batch(0);
-        let (mut pacer, started) = (Pacer::default(), Instant::now());
+        let started = Instant::now();
         let now = || Time::ZERO + started.elapsed();
         loop {
             self.inbox.wait(RETRY, |it| it.last != seen);
@@ -604,26 +608,16 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_waits_for_each_write_is_not_paced() {
+    fn a_write_that_a_client_waits_for_is_not_paced() {
         let directory = tempfile::tempdir().unwrap();
+        let (store, _) = open(directory.path()).unwrap();
         let (sender, synced) = std::sync::mpsc::channel();
-        let disk = Disk::start(open(directory.path()).unwrap().0, move |batch| {
-            sender.send(batch).unwrap()
-        });
-        let commit = |n| {
-            let started = Instant::now();
-            disk.write(
-                Batch(n),
-                (0..32).map(|i| set(&i.to_string(), "x")).collect(),
-            );
-            disk.expedite();
-            synced.recv().unwrap();
-            started.elapsed()
-        };
-        // After the burst, paced commits of this size are 250 ms apart.
-        let mut latencies: Vec<Duration> = (1..=40).map(commit).collect();
-        latencies.sort();
-        assert!(latencies[20] < Duration::from_millis(200), "{latencies:?}");
+        let pacer = Pacer::exhausted_for(Duration::from_hours(1));
+        let disk = Disk::start_paced(store, pacer, move |batch| sender.send(batch).unwrap());
+        disk.write(Batch(1), vec![set("a", "x")]);
+        assert!(synced.recv_timeout(Duration::from_millis(200)).is_err());
+        disk.expedite();
+        assert_eq!(synced.recv_timeout(Duration::from_mins(1)), Ok(Batch(1)));
     }
 
     #[test]

@@ -20,6 +20,13 @@ pub(super) struct Pacer {
 }
 
 impl Pacer {
+    #[cfg(test)]
+    pub(super) fn exhausted_for(span: Duration) -> Self {
+        Self {
+            full_at: Time::ZERO + BURST + span,
+        }
+    }
+
     /// How long the next commit should wait.
     pub(super) fn delay(&self, now: Time) -> Duration {
         self.full_at.since(now).saturating_sub(BURST)
