@@ -14,7 +14,7 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use arc_swap::ArcSwap;
 use base::{Duration, Slot, Time, Wall};
@@ -28,8 +28,8 @@ use health::alerting::{self, AlertStatus, Kind, Patterns, Silence, Subject, Warn
 use health::announcement::Change;
 use health::history::{LastRun, Slice};
 use health::{
-    Account, Answer, Cause, Counts, Definition, Diff, Heartbeat, Missing, Observer, Recency, Row,
-    State, Status, View, split_zone,
+    Account, Answer, Cause, Census, Definition, Diff, Heartbeat, Missing, Observer, Overview,
+    Recency, Row, State, Status, View, split_zone,
 };
 use ipnet::IpNet;
 use net::clock::Clock;
@@ -95,6 +95,8 @@ pub struct NodeHandle {
     pub(crate) latencies: Latencies,
     pub(crate) applied: Applied,
     pub(crate) joining: ArcSwap<joining::Joining>,
+    /// Only readers update it, so a node without readers does not count its targets.
+    census: Mutex<Census>,
     requests: Box<dyn RequestQueue>,
 }
 
@@ -296,6 +298,7 @@ impl NodeHandle {
             latencies: Latencies::default(),
             applied: Applied::default(),
             joining: ArcSwap::default(),
+            census: Mutex::default(),
             requests,
         }
     }
@@ -520,13 +523,11 @@ impl NodeHandle {
         Recency::new(&self.view.load(), self, now).status(row)
     }
 
-    /// Counts the targets of `view` by [`Self::state`]. O(n) in targets.
+    /// Counts the targets of the current view. The cost grows with the changes since the last call.
     #[must_use]
-    pub fn counts(&self, view: &View, now: Time) -> Counts {
-        let (recency, mut counts) = (Recency::new(view, self, now), Counts::default());
-        view.rows(None)
-            .for_each(|row| counts.add(recency.state(row)));
-        counts
+    pub fn overview(&self) -> Overview {
+        let mut census = self.census.lock().expect("the lock is not poisoned");
+        census.update(&self.view.load_full(), self, self.clock.now())
     }
 }
 

@@ -299,11 +299,15 @@ const SPREAD: Duration = Duration::from_secs(2);
 /// use this rule. `spacing` is the time between an owner's watermarks.
 pub(crate) fn is_stale(
     age: Option<Duration>,
-    (interval, timeout): (Duration, Duration),
+    pace: (Duration, Duration),
     spacing: Duration,
 ) -> bool {
-    let most = interval * 2 + timeout + Duration::from_secs(5) + spacing;
-    age.is_none_or(|age| age > most)
+    age.is_none_or(|age| age > recent_for(pace) + spacing)
+}
+
+/// How long a result is recent, not counting the spacing of watermarks.
+pub(crate) fn recent_for((interval, timeout): (Duration, Duration)) -> Duration {
+    interval * 2 + timeout + Duration::from_secs(5)
 }
 
 #[cfg(test)]

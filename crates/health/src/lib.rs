@@ -91,4 +91,4 @@ pub use recorder::Recorder;
 pub use row::{OpenRow, Row};
 pub use status::{State, Status, Transition};
 pub use uplink::{Connection, Scope};
-pub use view::{Counts, Observer, Recency, View};
+pub use view::{Census, Counts, Flags, Group, Observer, Overview, Placement, Recency, View};

@@ -138,13 +138,30 @@ pub(crate) fn decode_status(bytes: &[u8]) -> Result<(Status, Counters), DecodeEr
 
 /// The number of the last transition in an encoded status that was read before.
 pub(crate) fn transition_in(bytes: &[u8]) -> u32 {
+    let number = field_in(bytes, 3).and_then(|mut field| field.small("transition").ok());
+    number.unwrap_or(0)
+}
+
+/// Reads only `since` from a valid encoded status.
+pub(crate) fn since_in(bytes: &[u8]) -> Wall {
+    let since = field_in(bytes, 2).and_then(|mut field| field.signed().ok());
+    since.map(Wall).unwrap_or_default()
+}
+
+/// Reads only the reason from a valid encoded status.
+pub(crate) fn reason_in(bytes: &[u8]) -> Reason {
+    let stored = field_in(bytes, 4).and_then(|mut field| field.small("reason").ok());
+    stored.map_or(Reason::None, Reason::from_stored)
+}
+
+fn field_in(bytes: &[u8], wanted: u64) -> Option<Reader<'_>> {
     let mut r = Reader::new(bytes);
-    while let Ok(Some((tag, mut field))) = r.field() {
-        if tag == 3 {
-            return field.small("transition").unwrap_or(0);
+    loop {
+        let (tag, field) = r.field().ok()??;
+        if tag == wanted {
+            return Some(field);
         }
     }
-    0
 }
 
 fn put_transition(w: &mut Writer, transition: &Transition) {

@@ -12,6 +12,7 @@ use crate::definition::Source;
 use crate::definition::{self, Definition, Locations};
 use crate::fleet::Votes;
 use crate::heartbeat::FIRST_HEARTBEAT;
+use crate::outcome::Reason;
 use crate::record;
 use crate::status::{State, Status};
 use crate::status_entry::StatusEntry;
@@ -154,6 +155,11 @@ impl Row {
         Arc::ptr_eq(&self.status, entry)
     }
 
+    /// Whether `other` is a clone of this row, and not only equal to it.
+    pub(crate) fn is_clone_of(&self, other: &Self) -> bool {
+        self.keeps(&other.definition) && self.keeps_entry(&other.status) && self.at == other.at
+    }
+
     /// The API defines the same name, and the file wins.
     #[must_use]
     pub const fn shadowed(&self) -> bool {
@@ -289,7 +295,12 @@ impl Row {
     /// Since when it is in its state.
     #[must_use]
     pub fn since(&self) -> Wall {
-        self.entry().status.since
+        record::since_in(self.status_bytes())
+    }
+
+    /// The reason for its state, read without decoding its status.
+    pub(crate) fn reason(&self) -> Reason {
+        record::reason_in(self.status_bytes())
     }
 
     /// What others saw when the last verdict was made.
@@ -301,13 +312,13 @@ impl Row {
     /// Whether it fails, and not enough others could be asked whether they see the same.
     #[must_use]
     pub fn is_unconfirmed(&self) -> bool {
-        self.state == State::Unknown && self.status().is_unconfirmed()
+        self.state == State::Unknown && self.reason() == Reason::Unconfirmed
     }
 
     /// Whether it is unknown because none of its zones has a live node.
     #[must_use]
     pub fn has_no_live_node(&self) -> bool {
-        self.state == State::Unknown && self.status().reason == crate::Reason::NoLiveNode
+        self.state == State::Unknown && self.reason() == Reason::NoLiveNode
     }
 
     /// Whether it is a `push` target whose job has never reported, and is not late yet.
@@ -342,7 +353,6 @@ mod tests {
     use super::*;
     use crate::definition::{ProbeSpec, encode};
     use crate::fleet::Vote;
-    use crate::outcome::Reason;
     use crate::testing::definition;
 
     /// Definitions that differ in everything that is read without making the type.
@@ -408,6 +418,7 @@ mod tests {
             assert_eq!(row.is_paused(), definition.paused);
             assert_eq!(row.definition(), definition);
             assert_eq!((row.state(), row.transition()), (State::Down, 2));
+            assert_eq!((row.since(), row.reason()), (Wall(-9), Reason::Refused));
             assert_eq!((row.source, row.shadowed()), (Source::File, true));
         }
     }

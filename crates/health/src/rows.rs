@@ -61,6 +61,11 @@ impl Rows {
         self.chunks[chunk] = Arc::clone(&from.chunks[chunk]);
     }
 
+    /// Whether both hold this chunk in the same memory, or neither holds it.
+    pub(crate) fn shares(&self, chunk: usize, other: &Self) -> bool {
+        self.chunks.get(chunk).map(Arc::as_ptr) == other.chunks.get(chunk).map(Arc::as_ptr)
+    }
+
     fn make_room(&mut self, chunk: usize) {
         while self.chunks.len() <= chunk {
             self.chunks.push(Arc::new([const { None }; CHUNK]));

@@ -4,7 +4,9 @@
 //! chunks and swaps the whole. Readers hold a view as long as they like and take no lock.
 //! Figures (latency, last check) are not in it: they change with every outcome.
 
+mod census;
 mod index;
+mod overview;
 mod recency;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,9 +19,11 @@ use crate::definition::{is_zone_check, split_zone};
 use crate::fleet::{self, Fleet, Freshness, Owned};
 use crate::pause::Pauses;
 use crate::row::{OpenRow, Row};
-use crate::rows::{Rows, place};
+use crate::rows::{self, Rows, place};
 use crate::status::State;
 
+pub use census::Census;
+pub use overview::{Flags, Group, Overview};
 pub use recency::{Observer, Recency};
 
 /// How many targets are in each state.
@@ -73,8 +77,22 @@ impl Counts {
     }
 }
 
+/// Identifies the definitions, owners and members of a view. Views that differ only in statuses and
+/// watermarks share it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Placement(Arc<()>);
+
+impl Placement {
+    /// Whether nothing that it identifies has changed. `==` always holds, so that equal views are
+    /// equal.
+    #[must_use]
+    pub fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
 /// How many targets' owners share a counted pointer.
-const CHUNK: usize = 64;
+const CHUNK: usize = 2 * rows::CHUNK;
 
 /// Everything that can be asked about all targets, at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,6 +111,7 @@ pub struct View {
     /// Owner and standbys by slot, in chunks.
     owners: Vec<Arc<[Owned; CHUNK]>>,
     fleet: Option<Arc<Fleet>>,
+    placement: Placement,
 }
 
 impl View {
@@ -110,6 +129,7 @@ impl View {
             pauses: Arc::default(),
             owners: Vec::new(),
             fleet: None,
+            placement: Placement::default(),
         }
     }
 
@@ -262,20 +282,58 @@ impl View {
 
     /// This view with other owners. Touched chunks are copied once.
     pub(crate) fn with_owners(mut self, changes: impl IntoIterator<Item = (Slot, Owned)>) -> Self {
+        let mut has_moved = false;
         for (slot, owned) in changes {
+            has_moved |= self.owned(slot).three != owned.three;
             let (chunk, at) = (slot.index() / CHUNK, slot.index() % CHUNK);
             while self.owners.len() <= chunk {
                 self.owners.push(Arc::new([Owned::default(); CHUNK]));
             }
             Arc::make_mut(&mut self.owners[chunk])[at] = owned;
         }
+        if has_moved {
+            self.placement = Placement::default();
+        }
         self
     }
 
     /// This view of another state of the cluster.
     pub(crate) fn with_fleet(mut self, fleet: Arc<Fleet>) -> Self {
+        let has_same_members = self.fleet.as_ref().is_some_and(|old| {
+            Arc::ptr_eq(&old.members, &fleet.members)
+                && Arc::ptr_eq(&old.names, &fleet.names)
+                && (old.is_ready, old.is_alone) == (fleet.is_ready, fleet.is_alone)
+        });
+        if !has_same_members {
+            self.placement = Placement::default();
+        }
         self.fleet = Some(fleet);
         self
+    }
+
+    /// Identifies everything that decides where the history of the targets is kept.
+    #[must_use]
+    pub const fn placement(&self) -> &Placement {
+        &self.placement
+    }
+
+    /// The slots whose row or owners differ from those in `old`. Skips the chunks that both share.
+    fn changed_since<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = Slot> + 'a {
+        let is_shared = move |first: usize| {
+            let owners = |view: &Self| view.owners.get(first / CHUNK).map(Arc::as_ptr);
+            self.rows.shares(first / rows::CHUNK, &old.rows) && owners(self) == owners(old)
+        };
+        let firsts = (0..self.rows.room().max(old.rows.room())).step_by(rows::CHUNK);
+        firsts
+            .filter(move |first| !is_shared(*first))
+            .flat_map(|first| first..first + rows::CHUNK)
+            .map(|at| Slot(at as u32))
+            .filter(move |&slot| match (self.row(slot), old.row(slot)) {
+                (Some(row), Some(was)) => {
+                    !row.is_clone_of(was) || self.owned(slot) != old.owned(slot)
+                }
+                (row, was) => row.is_some() || was.is_some(),
+            })
     }
 
     pub(crate) fn with_pauses(mut self, changed: Option<Arc<Pauses>>) -> Self {
@@ -373,6 +431,7 @@ impl View {
         }
         if is_redefined {
             next.index = index::Index::default();
+            next.placement = Placement::default();
         }
         if !renamed.is_empty() {
             // The name index costs O(n), so a mere status change must not rebuild it.

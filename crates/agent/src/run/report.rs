@@ -92,7 +92,7 @@ fn status(handle: &NodeHandle, liveness: Liveness) -> String {
         Liveness::Running => {}
     }
     let view = handle.view.load();
-    let counts = handle.counts(&view, handle.clock.now());
+    let counts = handle.overview().counts;
     let targets = match counts.total() {
         1 => "1 target".to_owned(),
         many => format!("{many} targets"),

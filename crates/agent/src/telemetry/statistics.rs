@@ -133,6 +133,30 @@ impl Statistics {
         (at > 0).then_some(Time(at))
     }
 
+    /// The last result of `slot`, even if inconclusive. Cheaper than [`Self::read`].
+    #[must_use]
+    pub fn last(&self, slot: Slot) -> Option<Past> {
+        self.with(slot, Entry::last)?
+    }
+
+    /// The phases of the last result of `slot`, if there is one.
+    #[must_use]
+    pub fn phases(&self, slot: Slot) -> Option<Phases> {
+        self.with(slot, |entry| entry.last().map(|_| entry.phases()))?
+    }
+
+    /// The expiry time of the last certificate that `slot` presented.
+    #[must_use]
+    pub fn cert_expiry(&self, slot: Slot) -> Option<Wall> {
+        self.with(slot, Entry::cert_expiry)?
+    }
+
+    /// Set if the last check of `slot` needed the OpenSSL fallback.
+    #[must_use]
+    pub fn tls_fallback(&self, slot: Slot) -> Option<Arc<TlsFallback>> {
+        self.with(slot, |entry| entry.tls_fallback.load_full())?
+    }
+
     /// The last outcomes of `slot`, oldest first.
     #[must_use]
     pub fn recent(&self, slot: Slot) -> Vec<Past> {
@@ -199,18 +223,30 @@ impl Entry {
         let [upper, lower] = &self.address;
         let bits = u128::from(upper.load(Relaxed)) << 64 | u128::from(lower.load(Relaxed));
         let http_status = self.http_status.load(Relaxed);
-        let cert_expiry = self.cert_expiry.load(Relaxed);
         let detail = self.detail.load_full();
         Reading {
             checked_at: (checked_at > 0).then_some(Time(checked_at)),
-            last: self.past(written.wrapping_sub(1)),
-            phases: Phases(std::array::from_fn(|i| self.phases[i].load(Relaxed))),
+            last: self.last(),
+            phases: self.phases(),
             detail: detail.map(|detail| Arc::<str>::clone(&detail)),
             address: (bits != 0).then(|| Ipv6Addr::from_bits(bits).to_canonical()),
             http_status: (http_status > 0).then_some(http_status),
-            cert_expiry: (cert_expiry != 0).then_some(Wall(cert_expiry)),
+            cert_expiry: self.cert_expiry(),
             tls_fallback: self.tls_fallback.load_full(),
         }
+    }
+
+    fn last(&self) -> Option<Past> {
+        self.past(self.written.load(Relaxed).checked_sub(1)?)
+    }
+
+    fn phases(&self) -> Phases {
+        Phases(std::array::from_fn(|i| self.phases[i].load(Relaxed)))
+    }
+
+    fn cert_expiry(&self) -> Option<Wall> {
+        let at = self.cert_expiry.load(Relaxed);
+        (at != 0).then_some(Wall(at))
     }
 
     fn recent(&self) -> Vec<Past> {

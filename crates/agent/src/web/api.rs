@@ -36,6 +36,7 @@ pub(crate) mod zones;
 use std::sync::Arc;
 
 use axum::routing::{MethodRouter, get, post};
+use health::Overview;
 use tokio::sync::Semaphore;
 
 use crate::handle::NodeHandle;
@@ -46,7 +47,7 @@ pub(crate) use extract::{App, Name, read_limited};
 use extract::{Authorized, NoQuery};
 pub(crate) use failure::{error_of, failure};
 pub(crate) use filter::Filter;
-pub(crate) use overview::{Freshness, Group, Overview};
+pub(crate) use overview::Freshness;
 pub(crate) use problem::{ErrorText, Problem};
 pub(crate) use query::Query;
 pub(crate) use target::order;

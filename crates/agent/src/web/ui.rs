@@ -10,6 +10,7 @@ mod detail;
 mod editor;
 mod form;
 mod format;
+mod found;
 mod groups;
 mod layout;
 mod list;

@@ -2,6 +2,7 @@
 
 use axum::Router;
 use axum::http::StatusCode;
+use health::{Reason, State};
 use roundsman_agent::web;
 
 use crate::fake;
@@ -85,6 +86,51 @@ async fn search_and_paging_work_by_links_alone() {
             .await
             .contains("Nothing matches")
     );
+}
+
+/// The names in the table on all pages of a filter.
+async fn listed(router: &Router, filter: &str) -> Vec<String> {
+    let (mut names, mut page) = (Vec::new(), 1);
+    loop {
+        let text = html(router, &format!("/?page={page}&{filter}")).await;
+        let rows = text.split("<tr data-key=\"").skip(1);
+        names.extend(rows.filter_map(|row| Some(row.split_once('"')?.0.to_owned())));
+        if !text.contains("rel=\"next\"") {
+            return names;
+        }
+        page += 1;
+    }
+}
+
+#[tokio::test]
+async fn the_pages_of_a_filter_list_the_same_targets_as_the_api_also_after_changes() {
+    let handle = fake::populated(320);
+    let router = web::router(handle.clone());
+    for (name, to) in [("shop-eu-0000", State::Down), ("login-eu-0001", State::Up)] {
+        fake::change(&handle, name, to, Reason::None);
+        for filter in [
+            "",
+            "state=down,paused",
+            "state=unknown",
+            "state=up",
+            "stale=true",
+            "stale=false&group=web",
+            "state=unknown&label=team%3Dinfra",
+        ] {
+            let text = html(&router, &format!("/v1/targets?limit=1000&{filter}")).await;
+            let list: serde_json::Value = serde_json::from_str(&text).unwrap();
+            let mut items = list["items"].as_array().unwrap().clone();
+            assert!(!items.is_empty(), "{filter}");
+            let view = handle.view.load_full();
+            items.sort_by_key(|item| {
+                let stored = view.get(item["name"].as_str().unwrap()).unwrap().state();
+                let rank = State::ALL.iter().position(|state| *state == stored);
+                (rank, item["state"] == "up")
+            });
+            let names = Vec::from_iter(items.iter().map(|item| item["name"].as_str().unwrap()));
+            assert_eq!(listed(&router, filter).await, names, "{filter}");
+        }
+    }
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 
 use arc_swap::ArcSwap;
 use base::{Duration, Time, Wall};
-use health::View;
+use health::Placement;
 use health::history::{History, Input, Output, Question, Replicas, Tally};
 
 use super::inbox::{Command, Inbox, Readers};
@@ -36,8 +36,8 @@ pub(super) struct Worker {
     wall: Wall,
     readers: BTreeMap<u64, Readers>,
     last_number: u64,
-    /// The view and the readiness from which the layout was last made.
-    laid_out: (Weak<View>, bool),
+    /// The placement and the readiness from which the layout was last made.
+    laid_out: (Placement, bool),
     layout_at: Time,
     running_at: Time,
     /// Whether no target that is up was stale, and when to search again.
@@ -61,7 +61,7 @@ impl Worker {
             wall,
             readers: BTreeMap::new(),
             last_number: 0,
-            laid_out: (Weak::new(), false),
+            laid_out: (Placement::default(), false),
             layout_at: Time::ZERO,
             running_at: Time::ZERO,
             is_current: (false, Time::ZERO),
@@ -167,14 +167,14 @@ impl Worker {
     /// Passes on the members and replicas of a new view. Returns `false` if that has to wait.
     fn lay_out(&mut self, context: &dyn NodeContext) -> bool {
         let (is_checking, view, me) = (context.is_checking(), context.view(), context.name());
-        if self.laid_out.0.as_ptr() == Arc::as_ptr(&view) && self.laid_out.1 == is_checking {
+        if self.laid_out.0.is_same(view.placement()) && self.laid_out.1 == is_checking {
             return true;
         }
         if self.now < self.layout_at && self.laid_out.1 == is_checking {
             return false;
         }
-        self.laid_out = (Arc::downgrade(&view), is_checking);
-        let rows = view.all_rows().count();
+        self.laid_out = (view.placement().clone(), is_checking);
+        let rows = view.len() + view.zone_checks(None).len();
         self.layout_at = self.now + LAYOUT_EVERY + LAYOUT_EACH * rows as u32;
         self.feed(Input::Layout(Replicas::new(&view).layout(me, is_checking)));
         true

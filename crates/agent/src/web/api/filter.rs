@@ -1,7 +1,7 @@
 //! Selects targets by state, group, labels and free text, for the API and the UI.
 
 use base::Time;
-use health::{Row, State, View};
+use health::{Flags, Row, State, View};
 
 use super::failure::error_of;
 use super::{Problem, Query};
@@ -37,8 +37,21 @@ impl Filter {
         })
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        *self == Self::default()
+    /// Whether [`Self::admits`] alone decides.
+    pub(crate) const fn is_by_state_only(&self) -> bool {
+        self.group.is_none() && self.labels.is_empty() && self.text.is_none()
+    }
+
+    /// Whether it looks for stale targets, which the stored states do not reveal.
+    pub(crate) fn seeks_stale(&self) -> bool {
+        let has = |state| self.states.contains(&state);
+        self.stale == Some(true) || has(State::Unknown) && !has(State::Up)
+    }
+
+    /// Whether a target with these flags meets the conditions `state` and `stale`.
+    pub(crate) fn admits(&self, flags: Flags) -> bool {
+        (self.states.is_empty() || self.states.contains(&flags.state()))
+            && self.stale.is_none_or(|stale| stale == flags.is_stale())
     }
 
     /// The targets after `after` that may match, by name; [`Self::matches`] decides.
@@ -60,13 +73,17 @@ impl Filter {
     pub(crate) fn matches(&self, handle: &NodeHandle, row: &Row, now: Time) -> bool {
         self.has_state(handle, row, now)
             && self
-                .group
-                .as_deref()
-                .is_none_or(|group| row.group() == Some(group))
-            && self.labels.iter().all(|wanted| has_label(row, wanted))
-            && self
                 .stale
                 .is_none_or(|stale| handle.is_stale(row, now) == stale)
+            && self.describes(handle, row)
+    }
+
+    /// Whether `row` meets the conditions `group`, `label` and `q`.
+    pub(crate) fn describes(&self, handle: &NodeHandle, row: &Row) -> bool {
+        self.group
+            .as_deref()
+            .is_none_or(|group| row.group() == Some(group))
+            && self.labels.iter().all(|wanted| has_label(row, wanted))
             && self
                 .text
                 .as_deref()

@@ -14,12 +14,11 @@ use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use base::Time;
-use health::{Row, View};
+use health::{Flags, Row};
 
 use super::App;
 use crate::handle::NodeHandle;
-use families::{Family, PER_TARGET, node};
+use families::{Family, PER_TARGET, Scrape, node};
 use writer::Writer;
 use zones::{PER_ZONE, Uptimes, ZoneFamily};
 
@@ -30,11 +29,13 @@ const ROWS: usize = 256;
 
 /// `GET /metrics`. The query string is ignored, because scrapers add their own parameters.
 pub(super) async fn exposition(State(app): App) -> Response {
-    let mut exposition = Exposition::of(Arc::clone(&app.handle));
-    if !exposition.zone_families.is_empty() {
-        exposition.uptimes = zones::fetch(&app.handle, &exposition.view, &app.zone_uptimes).await;
-        exposition.now = app.handle.clock.now();
-    }
+    let handle = &app.handle;
+    let per_target = handle.settings.load().metrics.per_target;
+    let uptimes = match per_target {
+        true => zones::fetch(handle, &handle.view.load_full(), &app.zone_uptimes).await,
+        false => Uptimes::new(),
+    };
+    let exposition = Exposition::of(Arc::clone(handle), per_target, uptimes);
     let chunks = exposition.map(Ok::<_, Infallible>);
     let kind = [(
         header::CONTENT_TYPE,
@@ -45,9 +46,7 @@ pub(super) async fn exposition(State(app): App) -> Response {
 
 /// Yields the response in chunks: the node's metrics, then each per-target and per-zone family.
 struct Exposition {
-    handle: Arc<NodeHandle>,
-    view: Arc<View>,
-    now: Time,
+    scrape: Scrape,
     has_begun: bool,
     families: &'static [Family],
     zone_families: &'static [ZoneFamily],
@@ -57,26 +56,24 @@ struct Exposition {
 }
 
 impl Exposition {
-    fn of(handle: Arc<NodeHandle>) -> Self {
-        let (families, zone_families) = match handle.settings.load().metrics.per_target {
+    fn of(handle: Arc<NodeHandle>, per_target: bool, uptimes: Uptimes) -> Self {
+        let (families, zone_families) = match per_target {
             true => (PER_TARGET, PER_ZONE),
             false => Default::default(),
         };
         Self {
-            view: handle.view.load_full(),
-            now: handle.clock.now(),
-            handle,
+            scrape: Scrape::of(handle),
             has_begun: false,
             families,
             zone_families,
-            uptimes: Uptimes::new(),
+            uptimes,
             after: None,
         }
     }
 
     /// Whether this node exports the targets that no node owns: the first live member does.
     fn exports_unowned(&self) -> bool {
-        self.view.fleet().is_none_or(|fleet| {
+        self.scrape.overview.view.fleet().is_none_or(|fleet| {
             let first = fleet.members.iter().find(|seat| seat.state == "alive");
             first.is_none_or(|seat| seat.name == fleet.me)
         })
@@ -89,12 +86,14 @@ impl Exposition {
             out.family(family.name, "gauge", family.help);
         }
         let rows: Vec<&Row> = self
+            .scrape
+            .overview
             .view
             .zone_checks(self.after.as_deref())
             .take(ROWS)
             .collect();
         for row in &rows {
-            family.write(row, &self.handle, &self.uptimes, &mut out);
+            family.write(row, &self.scrape.handle, &self.uptimes, &mut out);
         }
         self.after = rows.get(ROWS - 1).map(|row| row.title());
         if self.after.is_none() {
@@ -111,8 +110,11 @@ impl Iterator for Exposition {
         let mut out = Writer::default();
         if !self.has_begun {
             self.has_begun = true;
-            node(&self.handle, &self.view, self.now, &mut out);
-            zones::live_nodes(&self.handle, &self.view, &mut out);
+            let Scrape {
+                handle, overview, ..
+            } = &self.scrape;
+            node(handle, overview, &mut out);
+            zones::live_nodes(handle, overview, &mut out);
             return Some(out.into_bytes());
         }
         let Some((family, rest)) = self.families.split_first() else {
@@ -121,15 +123,20 @@ impl Iterator for Exposition {
         if self.after.is_none() {
             out.family(family.name, "gauge", family.help);
         }
-        let rows: Vec<&Row> = self.view.rows(self.after.as_deref()).take(ROWS).collect();
-        let (handle, exports_unowned) = (&*self.handle, self.exports_unowned());
-        for row in &rows {
-            if handle.is_checked_here(row) || exports_unowned && row.has_no_live_node() {
-                (family.write)(row, handle, &mut out);
+        let exports_unowned = self.exports_unowned();
+        let is_exported =
+            |flags: Flags| flags.is_checked_here() || exports_unowned && flags.has_no_live_node();
+        let rows = self
+            .scrape
+            .overview
+            .rows(self.after.as_deref(), &is_exported);
+        self.after = None;
+        for (count, (row, flags)) in (1..=ROWS).zip(rows) {
+            (family.write)(&self.scrape, row, flags, &mut out);
+            if count == ROWS {
+                self.after = Some(row.title());
             }
         }
-        let last = rows.last().filter(|_| rows.len() == ROWS);
-        self.after = last.map(|row| row.title());
         if self.after.is_none() {
             self.families = rest;
         }

@@ -4,10 +4,10 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use health::{Counts, Seat};
+use health::{Counts, Flags, Seat};
 use serde_json::{Value, json};
 
-use super::zones::{owned, zone_checks_by_node};
+use super::zones::owned;
 use super::{App, Freshness, JsonResult, NoQuery, OPENAPI};
 use crate::handle::joining::JoinFailure;
 use crate::telemetry::meters::Lag;
@@ -62,9 +62,8 @@ fn lag(lag: &Lag) -> Value {
 /// `GET /v1/members`.
 pub(super) async fn members(State(app): App, _: NoQuery) -> JsonResult {
     let identity = &app.handle.identity;
-    let view = app.handle.view.load_full();
-    let zone_checks = zone_checks_by_node(&app.handle, &view);
-    if let Some(fleet) = view.fleet() {
+    let overview = app.overview(Freshness::ThisView);
+    if let Some(fleet) = overview.view.fleet() {
         let items: Vec<Value> = fleet
             .members
             .iter()
@@ -72,7 +71,7 @@ pub(super) async fn members(State(app): App, _: NoQuery) -> JsonResult {
                 member(
                     seat,
                     MemberLink::of(&app.handle, fleet, seat),
-                    owned(seat, &zone_checks),
+                    owned(seat, &overview),
                 )
             })
             .collect();
@@ -94,8 +93,8 @@ pub(super) async fn members(State(app): App, _: NoQuery) -> JsonResult {
             "incarnation": identity.incarnation,
             "zone": &*identity.zone,
             "weight": identity.weight,
-            "owned": view.rows(None).filter(|row| app.handle.is_checked_here(row)).count(),
-            "zone_checks": zone_checks.values().sum::<u32>(),
+            "owned": overview.count(&Flags::is_checked_here),
+            "zone_checks": overview.zone_checks.values().sum::<usize>(),
             "draining": false,
             "version": env!("CARGO_PKG_VERSION"),
             "file_in_effect": true,

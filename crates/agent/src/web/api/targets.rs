@@ -149,10 +149,18 @@ impl Page {
         view: &'a View,
         filter: &Filter,
     ) -> (Vec<&'a Row>, Option<String>) {
-        let now = handle.clock.now();
-        let mut found = filter
-            .candidates(view, self.after.as_deref())
-            .filter(|row| filter.matches(handle, row, now));
+        let (now, after) = (handle.clock.now(), self.after.as_deref());
+        // Stale targets are rare, and a scan would judge every other target on its way to them.
+        let overview =
+            (filter.is_by_state_only() && filter.seeks_stale()).then(|| handle.overview());
+        let candidates: Box<dyn Iterator<Item = &'a Row>> = match &overview {
+            Some(overview) => {
+                let rows = overview.rows(after, &|flags| filter.admits(flags));
+                Box::new(rows.filter_map(|(row, _)| view.get(row.name())))
+            }
+            None => Box::new(filter.candidates(view, after)),
+        };
+        let mut found = candidates.filter(|row| filter.matches(handle, row, now));
         let rows: Vec<&Row> = found.by_ref().take(self.limit).collect();
         let last = rows.last().filter(|_| found.next().is_some());
         let next = last.map(|row| BASE64_URL_SAFE_NO_PAD.encode(row.name()));

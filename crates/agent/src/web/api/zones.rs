@@ -1,12 +1,11 @@
 //! Targets with `from`: their zones, and the state and history of each zone.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::Time;
 use config_reader::text::{millis, rfc3339, whole_millis};
 use health::history::{Past, Slice};
-use health::{DownIf, Locations, Row, Seat, View};
+use health::{DownIf, Locations, Overview, Row, Seat, View};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -127,29 +126,10 @@ pub(crate) fn selected<'a>(view: &'a View, name: &str, query: &Query) -> Result<
     })
 }
 
-/// How many per-zone checks each node runs. The ownership counts include them.
-pub(crate) fn zone_checks_by_node<'a>(
-    handle: &'a NodeHandle,
-    view: &'a View,
-) -> BTreeMap<&'a str, u32> {
-    let mut counts = BTreeMap::new();
-    for row in view.zone_checks(None) {
-        let owner = match view.fleet() {
-            Some(_) => view.owners(row.slot).next(),
-            None => handle.is_checked_here(row).then_some(&handle.identity.name),
-        };
-        if let Some(owner) = owner {
-            *counts.entry(&**owner).or_default() += 1;
-        }
-    }
-    counts
-}
-
-/// The targets and the per-zone checks that a member owns.
-pub(crate) fn owned(seat: &Seat, zone_checks: &BTreeMap<&str, u32>) -> (u32, u32) {
-    let checks = zone_checks
-        .get(&*seat.name)
-        .map_or(0, |count| seat.owned.min(*count));
+/// The targets and the per-zone checks that a member owns. Its seat counts both together.
+pub(crate) fn owned(seat: &Seat, overview: &Overview) -> (u32, u32) {
+    let checks = overview.zone_checks.get(&seat.name);
+    let checks = checks.map_or(0, |count| seat.owned.min(*count as u32));
     (seat.owned - checks, checks)
 }
 

@@ -1,11 +1,10 @@
 //! A strip of groups: each with its counts as a bar, the worst first.
 
-use health::State;
+use health::{Group, Overview, State};
 use maud::{Markup, html};
 
 use super::options::ListOptions;
 use super::parts;
-use crate::web::api::{Group, Overview};
 
 /// How many groups are shown; the rest are found by search.
 const SHOWN: usize = 24;

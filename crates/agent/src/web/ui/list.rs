@@ -6,6 +6,7 @@ use health::history::Past;
 use health::{Finding, OpenRow, Row};
 use maud::{Markup, html};
 
+use super::found::Found;
 use super::options::ListOptions;
 use super::{parts, timeline};
 use crate::handle::NodeHandle;
@@ -28,9 +29,6 @@ targets:
 /// The window of each row's uptime bar.
 pub(super) const WINDOW: Duration = Duration::from_hours(24);
 
-/// The matching targets in five buckets, worst first.
-pub(super) type Buckets<'a> = [Vec<&'a Row>; 5];
-
 #[derive(Debug)]
 pub(super) struct Shown<'a> {
     pub(super) rows: Vec<&'a Row>,
@@ -40,13 +38,13 @@ pub(super) struct Shown<'a> {
 }
 
 impl<'a> Shown<'a> {
-    pub(super) fn of(buckets: &Buckets<'a>, page: usize) -> Self {
-        let found: usize = buckets.iter().map(Vec::len).sum();
+    pub(super) fn of(matches: &Found<'a>, page: usize) -> Self {
+        let found = matches.count();
         let pages = found.div_ceil(ROWS).max(1);
         let page = page.min(pages);
-        let rows = buckets.iter().flatten().skip((page - 1) * ROWS).take(ROWS);
+        let rows = matches.worst_first().skip((page - 1) * ROWS).take(ROWS);
         Self {
-            rows: rows.copied().collect(),
+            rows: rows.collect(),
             found,
             page,
             pages,

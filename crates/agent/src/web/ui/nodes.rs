@@ -1,8 +1,6 @@
 //! The list of cluster members with their state, target count and link.
 
-use std::collections::BTreeMap;
-
-use health::{Fleet, Seat};
+use health::{Overview, Seat};
 use maud::{Markup, html};
 
 use super::parts;
@@ -17,13 +15,9 @@ const ANOTHER_FILE: &str = "This node's config file is not in effect: deploy the
      `roundsman reload --force` on this node";
 
 /// Renders the members, or an empty placeholder for a standalone node.
-pub(super) fn strip(
-    handle: &NodeHandle,
-    fleet: Option<&Fleet>,
-    zone_checks: &BTreeMap<&str, u32>,
-) -> Markup {
+pub(super) fn strip(handle: &NodeHandle, overview: &Overview) -> Markup {
     let joining = handle.joining.load();
-    let Some(fleet) = fleet else {
+    let Some(fleet) = overview.view.fleet() else {
         return html! { section.groups data-live="nodes" aria-label="Nodes" {} };
     };
     let mut seats: Vec<&Seat> = fleet.members.iter().filter(|s| s.state != "left").collect();
@@ -37,7 +31,7 @@ pub(super) fn strip(
                 @else { (seen) " of " (known) " reachable" }
             } }
             ul {
-                @for seat in seats.iter().take(SHOWN) { li { (one(seat, &fleet.me, MemberLink::of(handle, fleet, seat), owned(seat, zone_checks))) } }
+                @for seat in seats.iter().take(SHOWN) { li { (one(seat, &fleet.me, MemberLink::of(handle, fleet, seat), owned(seat, overview))) } }
             }
             @if hidden > 0 { p.more { "and " (hidden) " more" } }
             @for failure in joining.failures.iter().take(SHOWN) {

@@ -1,20 +1,15 @@
 //! `/`: counts, groups, the wall, and the targets, worst first.
 
-use std::sync::Arc;
-
 use axum::response::Response;
-use base::Time;
-use health::{Row, View};
+use health::Overview;
 use maud::{Markup, html};
 
-use super::list::Buckets;
+use super::found::Found;
 use super::options::ListOptions;
 use super::{Viewer, bad_request, groups, list, nodes, parts, sinks, wall};
-use crate::handle::NodeHandle;
 use crate::handle::latency;
 use crate::storage::history::slice;
-use crate::web::api::zones::zone_checks_by_node;
-use crate::web::api::{Filter, Freshness, Overview, Query};
+use crate::web::api::{Freshness, Query};
 
 /// `GET /`.
 pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
@@ -24,22 +19,21 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
     };
     let handle = &*viewer.app.handle;
     let overview = viewer.app.overview(Freshness::ThisView);
-    let view = Arc::clone(&overview.view);
-    let now = handle.clock.now();
-    let buckets = bucket(handle, &view, &options.filter, now);
-    let shown = list::Shown::of(&buckets, options.page);
-    latency::refresh(handle, &view, &shown.rows, latency::TIMEOUT).await;
+    let view = &*overview.view;
+    let found = Found::of(handle, &overview, &options.filter);
+    let shown = list::Shown::of(&found, options.page);
+    latency::refresh(handle, view, &shown.rows, latency::TIMEOUT).await;
     let wall = handle.clock.wall();
     let slices = vec![slice(list::WINDOW, wall)];
-    let rows = (&*view, &*shown.rows);
+    let rows = (view, &*shown.rows);
     let history = handle.recall(rows, slices).await;
     let content = html! {
         (tiles(&overview, &options))
         div.floor {
             (sinks::strip(&handle.board.load()))
-            (nodes::strip(handle, view.fleet().map(|fleet| &**fleet), &zone_checks_by_node(handle, &view)))
+            (nodes::strip(handle, &overview))
             (groups::strip(&overview, &options))
-            (wall::show(&view, &buckets, handle, now, options.query.get("wall")))
+            (wall::show(view, &found, options.query.get("wall")))
             section.list aria-label="Targets" {
                 @if !options.is_fragment { (search(&overview, &options)) }
                 (list::show(handle, &shown, &history.pasts, &options, view.is_empty()))
@@ -47,28 +41,6 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
         }
     };
     viewer.live_page("", &content, options.is_fragment)
-}
-
-fn bucket<'a>(handle: &NodeHandle, view: &'a View, filter: &Filter, now: Time) -> Buckets<'a> {
-    let mut buckets = Buckets::default();
-    let all = filter.is_empty();
-    for row in filter.candidates(view, None) {
-        if all || filter.matches(handle, row, now) {
-            buckets[rank(handle, row, now)].push(row);
-        }
-    }
-    buckets
-}
-
-pub(super) fn rank(handle: &NodeHandle, row: &Row, now: Time) -> usize {
-    match row.state() {
-        health::State::Down => 0,
-        health::State::Unknown if row.is_unconfirmed() => 0,
-        health::State::Unknown => 1,
-        health::State::Up if handle.state(row, now) == health::State::Up => 3,
-        health::State::Up => 2,
-        health::State::Paused => 4,
-    }
 }
 
 fn tiles(overview: &Overview, options: &ListOptions) -> Markup {

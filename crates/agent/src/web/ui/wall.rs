@@ -3,56 +3,49 @@
 //! It is limited to 5,000 squares and less than a megabyte. The script downloads it again only when
 //! a square has changed.
 
-use base::Time;
 use config_reader::text::encode_segment;
 use health::{Row, View};
 use maud::{Markup, html};
 
-use super::list::Buckets;
-use crate::handle::NodeHandle;
+use super::found::{Found, RANKS, rank};
 
 /// With fewer targets, the table is enough.
 const FROM: usize = 200;
-/// The class of each bucket: down, unknown, stale, up and paused.
-const LETTERS: [&str; 5] = ["d", "q", "s", "u", "p"];
+/// The class of each rank: down, unknown, stale, up and paused.
+const LETTERS: [&str; RANKS] = ["d", "q", "s", "u", "p"];
 const SQUARES: usize = 5_000;
 const BYTES: usize = 900_000;
 /// The approximate size of a square's markup, excluding its name.
 const SQUARE_BYTES: usize = 80;
 
 /// Renders the wall, or an empty placeholder. `seen` is the version that the browser already has.
-pub(super) fn show(
-    view: &View,
-    buckets: &Buckets<'_>,
-    handle: &NodeHandle,
-    now: Time,
-    seen: Option<&str>,
-) -> Markup {
-    let mut rows: Vec<&Row> = buckets.iter().flatten().copied().collect();
-    let bytes: usize = rows
-        .iter()
-        .map(|row| row.name().len() * 3 + SQUARE_BYTES)
-        .sum();
-    if view.len() <= FROM || rows.is_empty() || rows.len() > SQUARES || bytes > BYTES {
-        return html! { section.wall data-live="wall" {} };
+pub(super) fn show(view: &View, found: &Found<'_>, seen: Option<&str>) -> Markup {
+    let (count, placeholder) = (found.count(), html! { section.wall data-live="wall" {} });
+    if view.len() <= FROM || !(1..=SQUARES).contains(&count) {
+        return placeholder;
     }
-    rows.sort_unstable_by(|a, b| a.name().cmp(b.name()));
-    let letters: Vec<(&Row, &str)> = rows
+    let letters = found
+        .by_name()
+        .map(|(row, flags)| (row, LETTERS[rank(flags)]));
+    let letters: Vec<(&Row, &str)> = letters.collect();
+    let sizes = letters
         .iter()
-        .map(|row| (*row, LETTERS[super::overview::rank(handle, row, now)]))
-        .collect();
+        .map(|(row, _)| row.name().len() * 3 + SQUARE_BYTES);
+    if sizes.sum::<usize>() > BYTES {
+        return placeholder;
+    }
     let version = version(&letters);
     if seen == Some(&version) {
         return html! { section.wall data-live="wall" data-same {} };
     }
-    let size = match rows.len() {
+    let size = match count {
         0..=600 => "large",
         601..=2_000 => "medium",
         _ => "small",
     };
     html! {
         section.wall data-live="wall" data-version=(version) aria-label="All matching targets, by name" {
-            h2 { "At a glance " small { (rows.len()) " by name" } }
+            h2 { "At a glance " small { (count) " by name" } }
             div class={ "squares " (size) } {
                 @for (row, letter) in letters { (square(row, letter)) }
             }

@@ -1,24 +1,52 @@
 //! The families of `/metrics`: names, help, and where each number comes from.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use base::{Time, Way};
+use base::Way;
 use health::alerting::label_name;
-use health::{Finding, Phase, Row, State, View};
+use health::{Finding, Flags, Overview, Phase, Row, State, View};
 use transport::Reason;
 
-use super::writer::Writer;
+use super::writer::{Seconds, Writer};
 use crate::handle::{NodeHandle, latency};
 use crate::telemetry::meters::{ALERTED, IGNORED, Meters};
-use crate::web::api::overview::is_unowned;
 use crate::web::link::MemberLink;
+
+/// The labels of `roundsman_target_state` that `metrics.labels` cannot replace.
+const STATE_LABELS: [&str; 3] = ["target", "group", "state"];
+
+/// What all series of one response share.
+pub(super) struct Scrape {
+    pub(super) handle: Arc<NodeHandle>,
+    pub(super) overview: Overview,
+    /// The keys in `metrics.labels`, each with its name in the response.
+    labels: Vec<(String, String)>,
+}
+
+impl Scrape {
+    pub(super) fn of(handle: Arc<NodeHandle>) -> Self {
+        let mut labels: Vec<(String, String)> = Vec::new();
+        for key in &handle.settings.load().metrics.labels {
+            let name = label_name(key);
+            if !STATE_LABELS.contains(&&*name) && labels.iter().all(|(_, known)| *known != name) {
+                labels.push((String::from(&**key), name));
+            }
+        }
+        Self {
+            overview: handle.overview(),
+            handle,
+            labels,
+        }
+    }
+}
 
 /// A family with series for each target; the names are blackbox_exporter's.
 #[derive(Debug)]
 pub(super) struct Family {
     pub(super) name: &'static str,
     pub(super) help: &'static str,
-    pub(super) write: fn(&Row, &NodeHandle, &mut Writer),
+    pub(super) write: fn(&Scrape, &Row, Flags, &mut Writer),
 }
 
 pub(super) const PER_TARGET: &[Family] = &[
@@ -54,85 +82,77 @@ pub(super) const PER_TARGET: &[Family] = &[
     },
 ];
 
-fn state(row: &Row, handle: &NodeHandle, out: &mut Writer) {
-    let settings = handle.settings.load();
-    let definition = (!settings.metrics.labels.is_empty()).then(|| row.definition());
-    let mut labels = vec![
-        ("target".to_owned(), row.name()),
-        ("group".to_owned(), row.group().unwrap_or("")),
-        (
-            "state".to_owned(),
-            handle.state(row, handle.clock.now()).name(),
-        ),
-    ];
-    for wanted in &settings.metrics.labels {
-        let own = definition.iter().flat_map(|definition| &definition.labels);
-        let value = own.into_iter().find(|(key, _)| **key == **wanted);
-        let name = label_name(wanted);
-        if !labels.iter().any(|(known, _)| *known == name) {
-            labels.push((name, value.map_or("", |(_, value)| value)));
-        }
+fn state(scrape: &Scrape, row: &Row, flags: Flags, out: &mut Writer) {
+    let values = [row.name(), row.group().unwrap_or(""), flags.state().name()];
+    let mut labels = Vec::with_capacity(values.len() + scrape.labels.len());
+    labels.extend(STATE_LABELS.into_iter().zip(values));
+    for (wanted, name) in &scrape.labels {
+        let label = row.labels().find(|(key, _)| key == wanted);
+        labels.push((name, label.map_or("", |(_, value)| value)));
     }
-    let labels: Vec<(&str, &str)> = labels
-        .iter()
-        .map(|(name, value)| (&**name, *value))
-        .collect();
     out.sample("roundsman_target_state", &labels, 1);
 }
 
-fn success(row: &Row, handle: &NodeHandle, out: &mut Writer) {
-    let statistics = &handle.statistics;
-    let mut last = handle.reading(row).last.map(|last| last.finding);
-    if matches!(last, Some(Finding::Inconclusive(_))) {
-        let recent = statistics.recent(row.slot);
-        let mut findings = recent.iter().map(|past| past.finding);
-        last = findings.rfind(|finding| !matches!(finding, Finding::Inconclusive(_)));
-    }
-    let passed = match row.is_overall() {
-        true => (row.state() == State::Up || row.is_outage()).then(|| !row.is_outage()),
-        false => last.map(|finding| finding == Finding::Passed),
+fn success(scrape: &Scrape, row: &Row, flags: Flags, out: &mut Writer) {
+    let is_outage = flags.is_outage();
+    let passed = match flags.is_overall() {
+        true => (row.state() == State::Up || is_outage).then_some(!is_outage),
+        false => last_conclusive(&scrape.handle, row).map(|finding| finding == Finding::Passed),
     };
-    if let Some(passed) = passed
-        .filter(|passed| !passed && row.is_outage() || !handle.is_stale(row, handle.clock.now()))
-    {
+    if let Some(passed) = passed.filter(|passed| !passed && is_outage || !flags.is_stale()) {
         out.sample("probe_success", &[("target", row.name())], u8::from(passed));
     }
 }
 
-fn duration(row: &Row, handle: &NodeHandle, out: &mut Writer) {
-    let latency = match row.is_overall() {
+fn last_conclusive(handle: &NodeHandle, row: &Row) -> Option<Finding> {
+    let is_conclusive = |finding: &Finding| !matches!(finding, Finding::Inconclusive(_));
+    let last = handle.statistics.last(row.slot)?.finding;
+    if is_conclusive(&last) {
+        return Some(last);
+    }
+    let recent = handle.statistics.recent(row.slot);
+    recent.iter().map(|past| past.finding).rfind(is_conclusive)
+}
+
+fn duration(scrape: &Scrape, row: &Row, flags: Flags, out: &mut Writer) {
+    let handle = &*scrape.handle;
+    let latency = match flags.is_overall() {
         true => latency::last_known(handle, row),
-        false => handle.statistics.read(row.slot).last.map(|it| it.latency),
+        false => handle.statistics.last(row.slot).map(|it| it.latency),
     };
     if let Some(latency) = latency {
         let labels = [("target", row.name())];
-        out.sample("probe_duration_seconds", &labels, latency.as_secs_f64());
+        out.sample("probe_duration_seconds", &labels, Seconds(latency));
     }
 }
 
-fn http_duration(row: &Row, handle: &NodeHandle, out: &mut Writer) {
-    let reading = handle.reading(row);
-    let is_http = matches!(probes::kind_of(row.probe_tag()), "http" | "http_steps");
-    if reading.last.is_none() || !is_http {
+fn http_duration(scrape: &Scrape, row: &Row, flags: Flags, out: &mut Writer) {
+    let is_http = || matches!(probes::kind_of(row.probe_tag()), "http" | "http_steps");
+    let phases = scrape.handle.statistics.phases(row.slot);
+    let Some(phases) = phases.filter(|_| !flags.is_overall() && is_http()) else {
         return;
-    }
+    };
+    let name = row.name();
     for phase in Phase::ALL {
-        let labels = [("target", row.name()), ("phase", phase.name())];
-        let span = reading.phases.get(phase);
-        out.sample("probe_http_duration_seconds", &labels, span.as_secs_f64());
+        let labels = [("target", name), ("phase", phase.name())];
+        out.sample(
+            "probe_http_duration_seconds",
+            &labels,
+            Seconds(phases.get(phase)),
+        );
     }
 }
 
-fn cert_expiry(row: &Row, handle: &NodeHandle, out: &mut Writer) {
-    let expiry = match row.is_overall() {
+fn cert_expiry(scrape: &Scrape, row: &Row, flags: Flags, out: &mut Writer) {
+    let handle = &*scrape.handle;
+    let expiry = match flags.is_overall() {
         true => {
-            let view = handle.view.load();
-            let zones = view.zone_rows(row);
+            let zones = scrape.overview.view.zone_rows(row);
             zones
                 .filter_map(|(_, row)| latency::cert_expiry(handle, row))
                 .min()
         }
-        false => handle.statistics.read(row.slot).cert_expiry,
+        false => handle.statistics.cert_expiry(row.slot),
     };
     if let Some(at) = expiry {
         let labels = [("target", row.name())];
@@ -144,12 +164,12 @@ fn cert_expiry(row: &Row, handle: &NodeHandle, out: &mut Writer) {
     }
 }
 
-fn tls_fallback(row: &Row, handle: &NodeHandle, out: &mut Writer) {
-    let fallback = |row: &Row| handle.statistics.read(row.slot).tls_fallback;
-    let found = match row.is_overall() {
-        true => handle
+fn tls_fallback(scrape: &Scrape, row: &Row, flags: Flags, out: &mut Writer) {
+    let fallback = |row: &Row| scrape.handle.statistics.tls_fallback(row.slot);
+    let found = match flags.is_overall() {
+        true => scrape
+            .overview
             .view
-            .load()
             .zone_rows(row)
             .find_map(|it| fallback(it.1)),
         false => fallback(row),
@@ -165,9 +185,10 @@ fn tls_fallback(row: &Row, handle: &NodeHandle, out: &mut Writer) {
 }
 
 /// Writes the metrics that are not per target.
-pub(super) fn node(handle: &NodeHandle, view: &View, now: Time, out: &mut Writer) {
+pub(super) fn node(handle: &NodeHandle, overview: &Overview, out: &mut Writer) {
+    let view = &*overview.view;
     checks(&handle.meters, out);
-    targets(handle, view, now, out);
+    targets(handle, overview, out);
     cluster(&handle.meters, view, out);
     joining(handle, out);
     links(handle, view, out);
@@ -216,32 +237,31 @@ fn checks(meters: &Meters, out: &mut Writer) {
     }
 }
 
-fn targets(handle: &NodeHandle, view: &View, now: Time, out: &mut Writer) {
+fn targets(handle: &NodeHandle, overview: &Overview, out: &mut Writer) {
     let name = "roundsman_targets";
     out.family(name, "gauge", "Targets by state.");
-    let counts = handle.counts(view, now);
     for state in State::ALL {
-        out.sample(name, &[("state", state.name())], counts.of(state));
+        out.sample(name, &[("state", state.name())], overview.counts.of(state));
     }
     let name = "roundsman_targets_unconfirmed";
     let help = "Failing targets whose state is unknown because too few members respond to \
              confirm the outage.";
-    let count = |is: &dyn Fn(&Row) -> bool| view.rows(None).filter(|row| is(row)).count();
-    out.single(name, "gauge", help, count(&Row::is_unconfirmed));
-    let stale = count(&|row| handle.is_stale(row, now));
+    out.single(name, "gauge", help, overview.unconfirmed);
     let help = "Targets whose next conclusive check is overdue.";
-    out.single("roundsman_targets_stale", "gauge", help, stale);
+    out.single("roundsman_targets_stale", "gauge", help, overview.stale);
     let help = "Targets that no live node checks.";
-    let unowned = count(&|row| is_unowned(view, row, now));
-    out.single("roundsman_targets_unowned", "gauge", help, unowned);
+    out.single("roundsman_targets_unowned", "gauge", help, overview.unowned);
     let help = "Targets that this node checks.";
-    let owned = count(&|row| handle.is_checked_here(row));
+    let owned = overview.count(&Flags::is_checked_here);
     out.single("roundsman_owned_targets", "gauge", help, owned);
     let help = "Per-zone checks that this node runs for targets with from.each.";
-    let owned = view
-        .zone_checks(None)
-        .filter(|row| handle.is_checked_here(row));
-    out.single("roundsman_owned_zone_checks", "gauge", help, owned.count());
+    let owned = overview.zone_checks.get(&handle.identity.name);
+    out.single(
+        "roundsman_owned_zone_checks",
+        "gauge",
+        help,
+        owned.unwrap_or(&0),
+    );
 }
 
 fn joining(handle: &NodeHandle, out: &mut Writer) {

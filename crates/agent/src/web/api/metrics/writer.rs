@@ -1,8 +1,33 @@
 //! Prometheus' text format, line by line.
 
-use std::fmt::{Display, Write};
+use std::fmt::{self, Display, Write};
 
 use axum::body::Bytes;
+use base::Duration;
+
+/// Displays like [`Duration::as_secs_f64`], but avoids the slow formatting of floats for latencies.
+#[derive(Debug)]
+pub(super) struct Seconds(pub(super) Duration);
+
+impl Display for Seconds {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.0.as_secs() > 0 {
+            return self.0.as_secs_f64().fmt(f);
+        }
+        let (mut text, mut end) = (*b"0.000000000", 1);
+        let (mut rest, mut at) = (self.0.subsec_nanos(), text.len());
+        while rest > 0 {
+            let digit = (rest % 10) as u8;
+            if digit > 0 {
+                end = end.max(at);
+            }
+            at -= 1;
+            text[at] += digit;
+            rest /= 10;
+        }
+        f.write_str(str::from_utf8(&text[..end]).expect("digits are ASCII"))
+    }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Writer(String);
@@ -40,6 +65,12 @@ impl Writer {
     }
 
     fn escaped(&mut self, text: &str) {
+        if !text
+            .bytes()
+            .any(|byte| matches!(byte, b'\\' | b'"' | b'\n'))
+        {
+            return self.0.push_str(text);
+        }
         for character in text.chars() {
             match character {
                 '\\' => self.0.push_str("\\\\"),
@@ -50,7 +81,7 @@ impl Writer {
         }
     }
 
-    fn line(&mut self, text: std::fmt::Arguments<'_>) {
+    fn line(&mut self, text: fmt::Arguments<'_>) {
         writeln!(self.0, "{text}").expect("writing to a string cannot fail");
     }
 }
@@ -58,6 +89,19 @@ impl Writer {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn seconds_are_written_like_floats() {
+        let micros = (0..1_200_000)
+            .step_by(37)
+            .chain([10, 500_000, 999_999, 1_000_000]);
+        for span in micros
+            .map(Duration::from_micros)
+            .chain([Duration::from_nanos(1)])
+        {
+            assert_eq!(Seconds(span).to_string(), span.as_secs_f64().to_string());
+        }
+    }
 
     #[test]
     fn label_values_are_escaped() {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use base::{Duration, Time};
-use health::{Locations, Row, View, split_zone};
+use health::{Overview, Row, View, split_zone};
 use tokio::sync::Mutex;
 
 use super::writer::Writer;
@@ -129,9 +129,9 @@ pub(super) async fn fetch(handle: &NodeHandle, view: &View, cache: &UptimeCache)
 }
 
 /// Writes the live nodes of each zone that has members or leaves a target unchecked.
-pub(super) fn live_nodes(handle: &NodeHandle, view: &View, out: &mut Writer) {
+pub(super) fn live_nodes(handle: &NodeHandle, overview: &Overview, out: &mut Writer) {
     let mut zones = BTreeMap::new();
-    match view.fleet() {
+    match overview.view.fleet() {
         None => drop(zones.insert(handle.identity.zone.clone(), 1)),
         Some(fleet) => {
             for seat in fleet.members.iter().filter(|seat| seat.state != "left") {
@@ -140,12 +140,8 @@ pub(super) fn live_nodes(handle: &NodeHandle, view: &View, out: &mut Writer) {
             }
         }
     }
-    for row in view.all_rows().filter(|row| row.has_no_live_node()) {
-        let from = row.locations();
-        let named = from.as_ref().and_then(Locations::named);
-        for zone in named.into_iter().flat_map(|zones| zones.iter()) {
-            zones.entry(zone.clone()).or_default();
-        }
+    for zone in &overview.unchecked_zones {
+        zones.entry(zone.clone()).or_default();
     }
     let name = "roundsman_zone_live_nodes";
     out.family(name, "gauge", "Alive or suspect members, by zone.");

@@ -1,0 +1,178 @@
+//! Counts the targets of successive views without decoding them all for each reader.
+//!
+//! Views share their unchanged chunks, so the counts follow the rows that differ. Staleness also
+//! depends on time. For each row, the census keeps eight bytes that can prove its result recent,
+//! and leaves only the rows without such proof to [`Recency`]. Start reading at [`Census::update`].
+
+mod counters;
+mod evidence;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::{Duration, Slot, Time};
+
+use super::overview::{Flags, Overview};
+use super::{Observer, Recency, View};
+use crate::definition::split_zone;
+use crate::{Row, State};
+use counters::Counters;
+use evidence::{Evidence, Moment};
+
+/// Up to this many stale targets are judged again in every update.
+const FEW_STALE: usize = 1_000;
+/// With more, they stay stale for this long per stale target, unless their rows change.
+const STALE_FOR_EACH: Duration = Duration::from_micros(10);
+
+/// The counts of the last view that a reader asked for. Serves one [`Observer`].
+#[derive(Debug)]
+pub struct Census {
+    view: Arc<View>,
+    /// By slot.
+    flags: Vec<Flags>,
+    counters: Counters,
+    evidence: Evidence,
+    /// For a target with `each`, the per-zone check that last supported its state.
+    supporters: BTreeMap<Slot, Slot>,
+    /// When the stale targets were last judged.
+    judged_at: Time,
+    decoded: usize,
+}
+
+impl Default for Census {
+    fn default() -> Self {
+        Self {
+            view: Arc::new(View::empty()),
+            flags: Vec::new(),
+            counters: Counters::default(),
+            evidence: Evidence::default(),
+            supporters: BTreeMap::new(),
+            judged_at: Time::ZERO,
+            decoded: 0,
+        }
+    }
+}
+
+impl Census {
+    /// Counts `view` as `observer` shows it at `now`, which must not decrease between calls.
+    ///
+    /// Decodes only the rows that have changed since the last call or may be stale. A target is
+    /// never counted as up without a recent result.
+    pub fn update(&mut self, view: &Arc<View>, observer: &dyn Observer, now: Time) -> Overview {
+        let moment = Moment::new(view, observer, now);
+        // The names decide what each row's list of owners means.
+        let names = |view: &View| view.fleet().map(|fleet| Arc::clone(&fleet.names));
+        if names(view) != names(&self.view) || !self.evidence.is_valid(&moment) {
+            *self = Self::default();
+        }
+        self.decoded = 0;
+        self.follow_changes(view, &moment);
+        self.judge(&moment);
+        self.counters.overview(view, &self.flags)
+    }
+
+    /// How many times the last update had to decode a row, which is most of its cost.
+    #[must_use]
+    pub const fn decoded(&self) -> usize {
+        self.decoded
+    }
+
+    fn follow_changes(&mut self, view: &Arc<View>, moment: &Moment<'_>) {
+        let old = std::mem::replace(&mut self.view, Arc::clone(view));
+        let slots = view.rows.room().max(self.flags.len());
+        self.flags.reserve_exact(slots - self.flags.len());
+        self.flags.resize(slots, Flags::default());
+        self.evidence.make_room(slots);
+        let me = moment.observer.identity().0;
+        for slot in view.changed_since(&old) {
+            self.decoded += 1;
+            let flags = std::mem::take(&mut self.flags[slot.index()]);
+            if let Some(row) = old.row(slot) {
+                self.counters.remove((&old, me), row, flags);
+                self.forget_supporter(&old, row);
+            }
+            if let Some(row) = view.row(slot) {
+                let flags = flags_of(row, &moment.recency());
+                self.flags[slot.index()] = flags;
+                self.counters.add((view, me), row, flags);
+                self.evidence.reset(slot, row, moment);
+            }
+        }
+    }
+
+    fn forget_supporter(&mut self, view: &View, changed: &Row) {
+        let target = match split_zone(changed.name()) {
+            (target, Some(_)) => view.get(target),
+            (_, None) => Some(changed),
+        };
+        if let Some(target) = target {
+            self.supporters.remove(&target.slot);
+        }
+    }
+
+    /// Updates which targets are stale.
+    fn judge(&mut self, moment: &Moment<'_>) {
+        let (view, stale) = (moment.view, self.counters.stale());
+        let judges_stale =
+            stale <= FEW_STALE || moment.now >= self.judged_at + STALE_FOR_EACH * stale as u32;
+        if judges_stale {
+            self.judged_at = moment.now;
+        }
+        self.evidence.prepare(moment);
+        for slot in (0..self.flags.len() as u32).map(Slot) {
+            let flags = self.flags[slot.index()];
+            if !flags.has(Flags::TARGET) || flags.is_stale() && !judges_stale {
+                continue;
+            }
+            let is_stale = !self.is_proven_recent(slot, flags, moment)
+                && self.decode_and_judge(view.at(slot), moment);
+            if is_stale != flags.is_stale() {
+                let judged = flags.with(Flags::STALE, is_stale);
+                self.counters.replace(view.at(slot), flags, judged);
+                self.flags[slot.index()] = judged;
+            }
+        }
+    }
+
+    fn is_proven_recent(&mut self, slot: Slot, flags: Flags, moment: &Moment<'_>) -> bool {
+        if !flags.is_overall() || flags.stored_state() == State::Paused {
+            return self.evidence.is_recent(slot, flags, moment);
+        }
+        let Some(&zone) = self.supporters.get(&slot) else {
+            return false;
+        };
+        let evidence = &mut self.evidence;
+        (flags.is_checked_here() || evidence.is_recent(slot, flags, moment))
+            && evidence.is_recent(zone, self.flags[zone.index()], moment)
+    }
+
+    /// Whether `row` is stale. For a target with `each`, also notes why it is not.
+    fn decode_and_judge(&mut self, row: &Row, moment: &Moment<'_>) -> bool {
+        self.decoded += 1;
+        if moment.recency().is_stale(row) {
+            return true;
+        }
+        let mut zones = moment.view.zone_rows(row).map(|(_, zone)| zone);
+        let supporter = zones.find(|zone| {
+            let flags = self.flags[zone.slot.index()];
+            (row.state() != State::Up || zone.state() == State::Up)
+                && self.evidence.is_recent(zone.slot, flags, moment)
+        });
+        if let Some(zone) = supporter {
+            self.supporters.insert(row.slot, zone.slot);
+        }
+        false
+    }
+}
+
+/// The flags that do not depend on time.
+fn flags_of(row: &Row, recency: &Recency<'_>) -> Flags {
+    Flags::of(row.state())
+        .with(Flags::TARGET, row.zone().is_none())
+        .with(Flags::UNCONFIRMED, row.is_unconfirmed())
+        .with(Flags::NO_LIVE_NODE, row.has_no_live_node())
+        .with(Flags::OVERALL, row.is_overall())
+        .with(Flags::CHECKED_HERE, recency.is_checked_here(row))
+}

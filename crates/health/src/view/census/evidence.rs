@@ -1,0 +1,197 @@
+//! Proves that a row's check is recent without decoding the row.
+//!
+//! [`Recency`] defines what is recent. Each proof here is sufficient for it, and none is necessary:
+//! a missing proof costs time, but changes no count.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::{Duration, Slot, Time, Wall, hash64};
+
+use crate::fleet::{self, AcceptedWatermark, Basis, Owned};
+use crate::view::overview::Flags;
+use crate::{Observer, Reason, Recency, Row, State, View};
+
+/// How far the wall clock may move against the monotonic clock before all proofs are discarded.
+const DRIFT: Duration = Duration::from_millis(500);
+/// The class of a row that nothing can prove recent.
+const NO_CLASS: u16 = u16::MAX;
+
+/// An interval and a timeout.
+type Pace = (Duration, Duration);
+
+/// The inputs of one update.
+pub(super) struct Moment<'a> {
+    pub(super) view: &'a View,
+    pub(super) observer: &'a dyn Observer,
+    pub(super) now: Time,
+    second: u32,
+    wall: Wall,
+}
+
+impl<'a> Moment<'a> {
+    pub(super) fn new(view: &'a Arc<View>, observer: &'a dyn Observer, now: Time) -> Self {
+        Self {
+            view,
+            observer,
+            now,
+            second: second_of(now),
+            wall: observer.wall(),
+        }
+    }
+
+    pub(super) const fn recency(&self) -> Recency<'a> {
+        Recency::new(self.view, self.observer, self.now)
+    }
+
+    fn age(&self, at: Wall) -> Duration {
+        Duration::from_millis(self.wall.0.abs_diff(at.0))
+    }
+
+    /// The wall time at which the monotonic clock started.
+    fn start(&self) -> Wall {
+        self.wall.plus_micros(-self.now.0.cast_signed())
+    }
+}
+
+fn second_of(time: Time) -> u32 {
+    u32::try_from(time.0 / 1_000_000).unwrap_or(u32::MAX)
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Entry {
+    /// The row's status or this node's own check is recent before this second.
+    until: u32,
+    class: u16,
+    /// The lowest bits of the name's hash, to rule out that a watermark excepts the row.
+    name: u16,
+}
+
+/// The evidence that all rows with one pace share.
+#[derive(Debug)]
+struct Class {
+    pace: Pace,
+    /// How long a result is recent, without the spacing of watermarks, which can shrink.
+    recent_for: Duration,
+    is_last_run_recent: bool,
+    /// The watermarks that are recent, by the index of their owner.
+    watermarks: Vec<Option<AcceptedWatermark>>,
+}
+
+impl Class {
+    fn covers(&self, owned: Owned, name: u16) -> bool {
+        let Some(Some(watermark)) = self.watermarks.get(usize::from(owned.three[0])) else {
+            return false;
+        };
+        owned.epoch <= watermark.epoch
+            && !owned.is_fallback
+            && watermark.except.iter().all(|hash| *hash as u16 != name)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Evidence {
+    /// By slot.
+    entries: Vec<Entry>,
+    classes: Vec<Class>,
+    by_pace: BTreeMap<Pace, u16>,
+    /// [`Moment::start`] of the first update.
+    start: Option<Wall>,
+}
+
+impl Evidence {
+    /// Whether the proofs that were derived from the wall clock still hold.
+    pub(super) fn is_valid(&self, moment: &Moment<'_>) -> bool {
+        let drift = |start: Wall| Duration::from_millis(start.0.abs_diff(moment.start().0));
+        self.start.is_none_or(|start| drift(start) <= DRIFT)
+    }
+
+    pub(super) fn make_room(&mut self, slots: usize) {
+        self.entries.reserve_exact(slots - self.entries.len());
+        self.entries.resize(slots, Entry::default());
+    }
+
+    /// Replaces what is known of a slot whose row or owner has changed.
+    pub(super) fn reset(&mut self, slot: Slot, row: &Row, moment: &Moment<'_>) {
+        let is_unchecked = || matches!(row.reason(), Reason::NoLiveNode | Reason::Unchecked);
+        let (until, class) = match row.state() {
+            State::Paused => (u32::MAX, NO_CLASS),
+            State::Unknown if is_unchecked() => (0, NO_CLASS),
+            State::Unknown | State::Up | State::Down => {
+                let pace = row.pace();
+                // The clock may drift from one limit to the other, and times are rounded.
+                let age = moment.age(row.since()) + DRIFT * 3;
+                let left = fleet::recent_for(pace).saturating_sub(age);
+                (second_of(moment.now + left), self.class_of(pace))
+            }
+        };
+        let name = hash64(row.name().as_bytes()) as u16;
+        self.entries[slot.index()] = Entry { until, class, name };
+    }
+
+    fn class_of(&mut self, pace: Pace) -> u16 {
+        if let Some(&class) = self.by_pace.get(&pace) {
+            return class;
+        }
+        let class = u16::try_from(self.classes.len()).unwrap_or(NO_CLASS);
+        if class != NO_CLASS {
+            self.by_pace.insert(pace, class);
+            self.classes.push(Class {
+                pace,
+                recent_for: fleet::recent_for(pace),
+                is_last_run_recent: false,
+                watermarks: Vec::new(),
+            });
+        }
+        class
+    }
+
+    /// Judges the evidence that rows share. Must precede [`Self::is_recent`] in each update.
+    pub(super) fn prepare(&mut self, moment: &Moment<'_>) {
+        self.start.get_or_insert_with(|| moment.start());
+        let last_run = moment.observer.last_run().filter(|it| it.was_current);
+        let last_run = last_run.map(|it| moment.age(it.until));
+        let spacing = moment.view.fleet().map_or(Duration::ZERO, |it| it.spacing);
+        for class in &mut self.classes {
+            let pace = class.pace;
+            let is_recent = |age| !fleet::is_stale(age, pace, spacing);
+            class.is_last_run_recent = is_recent(last_run);
+            class.watermarks.clear();
+            if let Some(fleet) = moment.view.cluster() {
+                let recent = (0..fleet.names.len() as u16).map(|owner| {
+                    let bases = [Basis::Settled, Basis::Progress].into_iter();
+                    let watermarks = bases.filter_map(|it| fleet.watermark_of(owner, pace.0, it));
+                    let watermark = watermarks.max_by_key(|it| it.at)?;
+                    is_recent(Some(watermark.at.age(moment.now))).then(|| watermark.clone())
+                });
+                class.watermarks.extend(recent);
+            }
+        }
+    }
+
+    /// Whether the check of the row in `slot` is certainly recent.
+    pub(super) fn is_recent(&mut self, slot: Slot, flags: Flags, moment: &Moment<'_>) -> bool {
+        let entry = &mut self.entries[slot.index()];
+        if moment.second < entry.until {
+            return true;
+        }
+        let Some(class) = self.classes.get(usize::from(entry.class)) else {
+            return false;
+        };
+        let owned = moment.view.owned(slot);
+        let carried = || owned.carried.get().map(|at| at.age(moment.now));
+        if class.is_last_run_recent
+            || class.covers(owned, entry.name)
+            || carried().is_some_and(|age| age <= class.recent_for)
+        {
+            return true;
+        }
+        let result = match flags.stored_state() {
+            _ if !flags.is_checked_here() => None,
+            State::Up => moment.observer.last_pass(slot),
+            State::Unknown | State::Down | State::Paused => moment.observer.last_check(slot),
+        };
+        entry.until = result.map_or(0, |at| second_of(at + class.recent_for));
+        moment.second < entry.until
+    }
+}

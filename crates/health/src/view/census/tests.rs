@@ -1,0 +1,430 @@
+//! Compares the census with a pass over all rows, and counts the rows that it decodes.
+
+use std::cell::Cell;
+
+use base::{NodeId, Rng, Version, Wall, hash64};
+
+use super::*;
+use crate::fleet::{AcceptedWatermark, Basis, Dated, Fleet, Owned, Seat};
+use crate::history::LastRun;
+use crate::testing::definition;
+use crate::view::Group;
+use crate::{Counts, Definition, DownIf, Locations, OpenRow, Reason, Source, Status};
+
+const NODES: [&str; 3] = ["n0", "n1", "n2"];
+const ZONES: [&str; 2] = ["east", "west"];
+const INTERVALS: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(60)];
+
+/// The node `n0` with its clocks, its results and its view.
+struct Rig {
+    view: Arc<View>,
+    now: Time,
+    wall: Wall,
+    checks: BTreeMap<Slot, Time>,
+    passes: BTreeMap<Slot, Time>,
+    last_run: Option<LastRun>,
+    lookups: Cell<usize>,
+}
+
+impl Observer for Rig {
+    fn identity(&self) -> (&str, &str) {
+        (NODES[0], ZONES[0])
+    }
+
+    fn last_check(&self, slot: Slot) -> Option<Time> {
+        self.lookups.set(self.lookups.get() + 1);
+        self.checks.get(&slot).copied()
+    }
+
+    fn last_pass(&self, slot: Slot) -> Option<Time> {
+        self.lookups.set(self.lookups.get() + 1);
+        self.passes.get(&slot).copied()
+    }
+
+    fn wall(&self) -> Wall {
+        self.wall
+    }
+
+    fn last_run(&self) -> Option<LastRun> {
+        self.last_run
+    }
+}
+
+impl Rig {
+    fn new() -> Self {
+        Self {
+            view: Arc::new(View::empty()),
+            now: Time(100_000_000),
+            wall: Wall(1_700_000_000_000),
+            checks: BTreeMap::new(),
+            passes: BTreeMap::new(),
+            last_run: None,
+            lookups: Cell::new(0),
+        }
+    }
+
+    fn wait(&mut self, ms: u64) {
+        self.now += Duration::from_millis(ms);
+        self.wall.0 += ms.cast_signed();
+    }
+
+    fn check(&mut self, slot: Slot, has_passed: bool) {
+        self.checks.insert(slot, self.now);
+        if has_passed {
+            self.passes.insert(slot, self.now);
+        }
+    }
+
+    fn set_rows(&mut self, rows: impl IntoIterator<Item = (Slot, Option<Row>)>) {
+        self.view = Arc::new(self.view.with(Version::default(), rows));
+    }
+
+    fn set_owners(&mut self, owners: impl IntoIterator<Item = (Slot, Owned)>) {
+        self.view = Arc::new(View::clone(&self.view).with_owners(owners));
+    }
+
+    fn set_fleet(&mut self, fleet: Fleet) {
+        self.view = Arc::new(View::clone(&self.view).with_fleet(Arc::new(fleet)));
+    }
+
+    /// Three live nodes whose watermarks cover all their targets now.
+    fn fleet(&self) -> Fleet {
+        let seat = |name: &str| Seat {
+            id: NodeId(1),
+            name: name.into(),
+            address: ([127, 0, 0, 1], 7718).into(),
+            state: "alive",
+            incarnation: 1,
+            zone: "".into(),
+            weight: 1,
+            is_draining: false,
+            owned: 0,
+            wire: 1,
+            file: None,
+        };
+        let watermark = AcceptedWatermark {
+            at: Dated::of(self.now),
+            epoch: 1,
+            except: Vec::new(),
+        };
+        let keys = (0..3).flat_map(|owner| INTERVALS.map(|interval| (owner, interval)));
+        Fleet {
+            me: NODES[0].into(),
+            members: NODES.map(seat).into(),
+            names: Arc::new(NODES.map(Arc::from).into()),
+            watermarks: keys
+                .map(|(owner, interval)| ((owner, interval, Basis::Settled), watermark.clone()))
+                .collect(),
+            ..Fleet::default()
+        }
+    }
+
+    fn update(&self, census: &mut Census) -> Overview {
+        self.lookups.set(0);
+        census.update(&self.view, self, self.now)
+    }
+}
+
+fn row(slot: Slot, definition: Definition, status: (State, Reason, Wall)) -> (Slot, Option<Row>) {
+    let (state, reason, since) = status;
+    let status = Status::new(since).changed(state, since, reason, None, 1);
+    let row = OpenRow::new(slot, definition.into(), (Source::File, false), status, None);
+    (slot, Some(row.row().clone()))
+}
+
+fn plain(name: &str) -> Definition {
+    Definition::clone(&definition(name))
+}
+
+fn pick<T: Copy>(rng: &mut Rng, from: &[T]) -> T {
+    from[rng.below(from.len() as u64) as usize]
+}
+
+/// Few enough for changes to interact, and spread over several chunks.
+fn any_slot(rng: &mut Rng) -> Slot {
+    Slot(rng.below(12) as u32 * 13)
+}
+
+fn change_row(rig: &mut Rig, rng: &mut Rng) {
+    let target = format!("t{}", rng.below(6));
+    let zone = pick(rng, &ZONES);
+    let only = Some(Locations::Only(Locations::zones([zone])));
+    let (name, from) = match rng.below(8) {
+        0..3 => (crate::zone_check_name(&target, zone).to_string(), only),
+        3..5 => (target, Some(Locations::Each(None, DownIf::Any))),
+        5 => (target, only),
+        _ => (target, None),
+    };
+    let known = rig.view.find(&name).map(|row| row.slot);
+    let slot = known.unwrap_or_else(|| any_slot(rng));
+    let definition = Definition {
+        interval: pick(rng, &INTERVALS),
+        timeout: Duration::from_secs(pick(rng, &[1, 9])),
+        group: pick(rng, &[None, Some("a"), Some("b")]).map(Into::into),
+        from,
+        ..plain(&name)
+    };
+    let (state, reason) = match rng.below(12) {
+        0 => (State::Down, Reason::Refused),
+        1 => (State::Paused, Reason::None),
+        2 => (State::Unknown, Reason::None),
+        3 => (State::Unknown, Reason::Unconfirmed),
+        4 => (State::Unknown, Reason::NoLiveNode),
+        5 => (State::Unknown, Reason::Unchecked),
+        _ => (State::Up, Reason::None),
+    };
+    let since = Wall(rig.wall.0 + pick(rng, &[0, -20_000, -900_000, -900_000, 30_000]));
+    if rng.chance(30) {
+        rig.checks.remove(&slot);
+        rig.passes.remove(&slot);
+    }
+    rig.set_rows([row(slot, definition, (state, reason, since))]);
+}
+
+fn change_owner(rig: &mut Rig, rng: &mut Rng) {
+    let mut owned = Owned {
+        three: [rng.below(4) as u16, rng.below(4) as u16, 2],
+        is_fallback: rng.chance(10),
+        epoch: rng.below(3) as u32,
+        ..Owned::default()
+    };
+    if rng.chance(20) {
+        owned.carried.raise(Dated::of(rig.now));
+    }
+    rig.set_owners([(any_slot(rng), owned)]);
+}
+
+fn change_fleet(rig: &mut Rig, rng: &mut Rng) {
+    let mut fleet = rig.fleet();
+    fleet.watermarks.retain(|_| rng.chance(80));
+    for ((.., basis), watermark) in &mut fleet.watermarks {
+        *basis = if rng.chance(30) {
+            Basis::Progress
+        } else {
+            Basis::Settled
+        };
+        watermark.at = Dated::ago(rig.now, Duration::from_secs(rng.below(40)));
+        let excepted = rig.view.all_rows().filter(|_| rng.chance(15));
+        watermark.except = excepted.map(|row| hash64(row.name().as_bytes())).collect();
+    }
+    if rng.chance(30) {
+        Arc::make_mut(&mut fleet.members)[1].state = "dead";
+    }
+    if rng.chance(5) {
+        Arc::make_mut(&mut fleet.names).truncate(1);
+    }
+    let was_alone = rig.view.fleet().is_none();
+    fleet.is_alone = was_alone != rng.chance(15);
+    fleet.spacing = Duration::from_secs(pick(rng, &[0, 10]));
+    rig.set_fleet(fleet);
+}
+
+fn change_anything(rig: &mut Rig, rng: &mut Rng) {
+    match rng.below(100) {
+        0..20 => change_row(rig, rng),
+        20..22 => rig.set_rows([(any_slot(rng), None)]),
+        22..35 => change_owner(rig, rng),
+        35..43 => change_fleet(rig, rng),
+        43..65 => rig.check(any_slot(rng), rng.chance(70)),
+        65 => rig.wall.0 += pick(rng, &[-60_000, -400, 400, 60_000]),
+        66 => {
+            let (until, was_current) = (rig.wall, rng.chance(50));
+            rig.last_run = Some(LastRun { until, was_current });
+        }
+        67..85 => rig.wait(rng.below(1_000)),
+        _ => rig.wait(rng.below(15_000)),
+    }
+}
+
+/// Asserts that `overview` equals what a pass over all rows finds.
+fn assert_exact(rig: &Rig, overview: &Overview, context: &str) {
+    let (view, recency) = (&*rig.view, Recency::new(&rig.view, rig, rig.now));
+    let mut groups: BTreeMap<_, Group> = BTreeMap::new();
+    let (mut counts, mut unowned) = (Counts::default(), 0);
+    for row in view.rows(None) {
+        let flags = overview.flags(row);
+        assert_eq!(
+            (flags.state(), flags.is_stale(), flags.is_outage()),
+            (recency.state(row), recency.is_stale(row), row.is_outage()),
+            "{context}: {}",
+            row.name()
+        );
+        let is_checked_here = recency.is_checked_here(row);
+        assert_eq!(flags.is_checked_here(), is_checked_here, "{context}");
+        let name = row.group();
+        let group = groups.entry((name.is_none(), name)).or_default();
+        group.name = name.map(Arc::from);
+        group.counts.add(recency.state(row));
+        group.stale += usize::from(recency.is_stale(row));
+        group.unconfirmed += usize::from(row.is_unconfirmed());
+        counts.add(recency.state(row));
+        let freshness = view.freshness(row, rig.now);
+        unowned += usize::from(freshness.map_or(row.has_no_live_node(), |it| !it.is_owned));
+    }
+    let groups: Vec<Group> = groups.into_values().collect();
+    assert_eq!(overview.groups, groups, "{context}");
+    let totals = (overview.counts, overview.unowned);
+    assert_eq!(totals, (counts, unowned), "{context}");
+    let outages = view.rows(None).filter(|row| row.is_outage());
+    assert_eq!(overview.outages(), outages.count(), "{context}");
+    for after in [None, Some("t2")] {
+        let stale = Vec::from_iter(view.rows(after).filter(|row| recency.is_stale(row)));
+        let found = overview.rows(after, &Flags::is_stale).map(|(row, _)| row);
+        assert_eq!(Vec::from_iter(found), stale, "{context}");
+        assert!(
+            after.is_some() || overview.stale == stale.len(),
+            "{context}"
+        );
+    }
+}
+
+fn assert_exact_zones(rig: &Rig, overview: &Overview, context: &str) {
+    let (view, recency) = (&*rig.view, Recency::new(&rig.view, rig, rig.now));
+    let mut zone_checks = BTreeMap::new();
+    for row in view.zone_checks(None) {
+        let owner = match view.fleet() {
+            Some(_) => view.owners(row.slot).next().cloned(),
+            None => recency.is_checked_here(row).then(|| NODES[0].into()),
+        };
+        if let Some(owner) = owner {
+            *zone_checks.entry(owner).or_default() += 1;
+        }
+    }
+    assert_eq!(overview.zone_checks, zone_checks, "{context}");
+    let unchecked = view.all_rows().filter(|row| row.has_no_live_node());
+    let named = unchecked.filter_map(|row| row.locations()?.named().cloned());
+    let zones = Locations::zones(named.flat_map(|zones| zones.to_vec()));
+    assert_eq!(overview.unchecked_zones, zones.to_vec(), "{context}");
+}
+
+#[test]
+fn the_counts_equal_a_pass_over_all_rows_after_any_changes() {
+    for seed in world::seeds(200) {
+        let (mut rng, mut rig, mut census) = (Rng::new(seed), Rig::new(), Census::default());
+        for step in 0..600 {
+            change_anything(&mut rig, &mut rng);
+            if rng.chance(60) {
+                let (overview, context) = (rig.update(&mut census), format!("{seed}/{step}"));
+                assert_exact(&rig, &overview, &context);
+                assert_exact_zones(&rig, &overview, &context);
+            }
+        }
+    }
+}
+
+const TARGETS: u32 = 3_000;
+
+fn numbered(n: u32, state: State) -> (Slot, Option<Row>) {
+    let definition = plain(&format!("t{n:04}"));
+    row(Slot(n), definition, (state, Reason::None, Wall(0)))
+}
+
+fn spread_over_three_nodes(rig: &mut Rig) {
+    let owned = |n| Owned {
+        three: [(n % 3) as u16; 3],
+        ..Owned::default()
+    };
+    rig.set_owners((0..TARGETS).map(|n| (Slot(n), owned(n))));
+    rig.set_fleet(rig.fleet());
+}
+
+#[test]
+fn in_a_cluster_only_changed_and_stale_rows_are_decoded_however_rarely_it_is_read() {
+    let (mut rig, mut census) = (Rig::new(), Census::default());
+    rig.set_rows((0..TARGETS).map(|n| numbered(n, State::Up)));
+    spread_over_three_nodes(&mut rig);
+    assert_eq!(rig.update(&mut census).counts.up, 3_000);
+    for (n, ms) in [(1, 10), (2, 30_000), (3, 3_600_000)] {
+        rig.wait(ms);
+        let mut fleet = rig.fleet();
+        fleet.watermarks[2].1.except = vec![hash64(b"t0100")];
+        rig.set_fleet(fleet);
+        rig.set_rows([numbered(n * 700, State::Down)]);
+        let overview = rig.update(&mut census);
+        assert_eq!((overview.outages(), overview.stale), (n as usize, 1));
+        assert_eq!((census.decoded(), rig.lookups.get()), (2, 1));
+    }
+}
+
+#[test]
+fn a_lone_node_decodes_no_row_and_looks_up_its_results_only_when_they_would_expire() {
+    let (mut rig, mut census) = (Rig::new(), Census::default());
+    rig.set_rows((0..TARGETS).map(|n| numbered(n, State::Up)));
+    (0..TARGETS).for_each(|n| rig.check(Slot(n), true));
+    rig.update(&mut census);
+    for lookups in [0, 0, 3_000, 0] {
+        rig.wait(10_000);
+        (0..TARGETS).for_each(|n| rig.check(Slot(n), true));
+        assert_eq!(rig.update(&mut census).counts.up, 3_000);
+        assert_eq!((census.decoded(), rig.lookups.get()), (0, lookups));
+    }
+}
+
+#[test]
+fn targets_with_several_zones_are_not_decoded_again() {
+    let (mut rig, mut census) = (Rig::new(), Census::default());
+    rig.set_rows((0..TARGETS).map(|n| {
+        let target = format!("t{}", n / 3);
+        let definition = match ZONES.get(n as usize % 3) {
+            Some(zone) => plain(&crate::zone_check_name(&target, zone)),
+            None => Definition {
+                from: Some(Locations::Each(None, DownIf::Any)),
+                ..plain(&target)
+            },
+        };
+        row(Slot(n), definition, (State::Up, Reason::None, Wall(0)))
+    }));
+    spread_over_three_nodes(&mut rig);
+    rig.update(&mut census);
+    rig.wait(60_000);
+    rig.set_fleet(rig.fleet());
+    assert_eq!(rig.update(&mut census).counts.up, 1_000);
+    assert_eq!(census.decoded(), 0);
+}
+
+#[test]
+fn many_targets_become_stale_at_once_and_are_judged_again_only_after_a_delay() {
+    let (mut rig, mut census) = (Rig::new(), Census::default());
+    rig.set_rows((0..TARGETS).map(|n| numbered(n, State::Up)));
+    spread_over_three_nodes(&mut rig);
+    rig.wait(27_000);
+    assert_eq!(rig.update(&mut census).counts.up, 3_000);
+    rig.wait(1);
+    assert_eq!(rig.update(&mut census).counts.up, 0);
+    rig.set_fleet(rig.fleet());
+    rig.wait(29);
+    assert_eq!(
+        (rig.update(&mut census).stale, census.decoded()),
+        (3_000, 0)
+    );
+    rig.wait(1);
+    assert_eq!(rig.update(&mut census).counts.up, 3_000);
+}
+
+#[test]
+fn only_definitions_owners_and_members_change_the_placement() {
+    let mut rig = Rig::new();
+    rig.set_rows([numbered(0, State::Up)]);
+    spread_over_three_nodes(&mut rig);
+    let mut changes_it = |change: &dyn Fn(&mut Rig)| {
+        let before = rig.view.placement().clone();
+        change(&mut rig);
+        !before.is_same(rig.view.placement())
+    };
+    let next_watermarks = |rig: &mut Rig| {
+        let fleet = rig.view.fleet().map(|fleet| Fleet::clone(fleet));
+        let watermarks = Vec::new();
+        rig.set_fleet(Fleet {
+            watermarks,
+            ..fleet.unwrap_or_default()
+        });
+    };
+    assert!(!changes_it(&|rig| rig.set_rows([numbered(0, State::Down)])));
+    assert!(!changes_it(&next_watermarks));
+    assert!(changes_it(&|rig| rig.set_rows([numbered(1, State::Up)])));
+    assert!(changes_it(&|rig| rig.set_rows([(Slot(1), None)])));
+    assert!(changes_it(
+        &|rig| rig.set_owners([(Slot(0), Owned::default())])
+    ));
+    assert!(changes_it(&|rig| rig.set_fleet(Fleet::default())));
+}

@@ -1,0 +1,194 @@
+//! The counts of one view at one time, and each target's part in them.
+//!
+//! A [`super::Census`] produces it. Readers use it to count and select targets without decoding
+//! their rows.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::Slot;
+
+use super::{Counts, View};
+use crate::{Row, State};
+
+/// What is counted of one row, in a byte.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Flags(pub(super) u8);
+
+impl Flags {
+    /// The two lowest bits hold the stored state.
+    const STATES: [State; 4] = [State::Unknown, State::Up, State::Down, State::Paused];
+    /// Unset for per-zone checks and empty slots.
+    pub(super) const TARGET: u8 = 1 << 2;
+    pub(super) const STALE: u8 = 1 << 3;
+    pub(super) const UNCONFIRMED: u8 = 1 << 4;
+    pub(super) const NO_LIVE_NODE: u8 = 1 << 5;
+    pub(super) const OVERALL: u8 = 1 << 6;
+    pub(super) const CHECKED_HERE: u8 = 1 << 7;
+
+    pub(super) const fn of(state: State) -> Self {
+        Self(state as u8)
+    }
+
+    pub(super) const fn with(self, flag: u8, is_set: bool) -> Self {
+        Self(self.0 & !flag | if is_set { flag } else { 0 })
+    }
+
+    pub(super) const fn has(self, flag: u8) -> bool {
+        self.0 & flag != 0
+    }
+
+    /// See [`Row::state`].
+    #[must_use]
+    pub const fn stored_state(self) -> State {
+        Self::STATES[self.0 as usize % Self::STATES.len()]
+    }
+
+    /// See [`super::Recency::state`].
+    #[must_use]
+    pub const fn state(self) -> State {
+        match self.stored_state() {
+            State::Up if self.is_stale() => State::Unknown,
+            state => state,
+        }
+    }
+
+    /// See [`super::Recency::is_stale`].
+    #[must_use]
+    pub const fn is_stale(self) -> bool {
+        self.has(Self::STALE)
+    }
+
+    /// See [`super::Recency::is_checked_here`].
+    #[must_use]
+    pub const fn is_checked_here(self) -> bool {
+        self.has(Self::CHECKED_HERE)
+    }
+
+    /// See [`Row::is_outage`].
+    #[must_use]
+    pub const fn is_outage(self) -> bool {
+        matches!(self.stored_state(), State::Down) || self.has(Self::UNCONFIRMED)
+    }
+
+    /// See [`Row::has_no_live_node`].
+    #[must_use]
+    pub const fn has_no_live_node(self) -> bool {
+        self.has(Self::NO_LIVE_NODE)
+    }
+
+    /// See [`Row::is_overall`].
+    #[must_use]
+    pub const fn is_overall(self) -> bool {
+        self.has(Self::OVERALL)
+    }
+}
+
+/// One value for each combination of [`Flags`].
+pub(super) type ByFlags<T> = [T; 256];
+
+/// The counts of one group's targets.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Group {
+    /// `None` for the targets without a group.
+    pub name: Option<Arc<str>>,
+    /// Targets by the state that is shown.
+    pub counts: Counts,
+    /// Targets without a recent result.
+    pub stale: usize,
+    /// Failing targets without a quorum.
+    pub unconfirmed: usize,
+}
+
+/// The counts of one view at one time.
+#[derive(Debug)]
+pub struct Overview {
+    /// The view that was counted.
+    pub view: Arc<View>,
+    /// Targets by the state that is shown.
+    pub counts: Counts,
+    /// Targets without a recent result.
+    pub stale: usize,
+    /// Failing targets without a quorum. Their state is `unknown`, but the UI shows them as
+    /// outages.
+    pub unconfirmed: usize,
+    /// Targets that no live node checks.
+    pub unowned: usize,
+    /// By name; the targets without a group last.
+    pub groups: Vec<Group>,
+    /// How many per-zone checks each node runs.
+    pub zone_checks: BTreeMap<Arc<str>, usize>,
+    /// The zones that are named by a target or per-zone check without a live node.
+    pub unchecked_zones: Vec<Arc<str>>,
+    /// By slot.
+    pub(super) flags: Box<[Flags]>,
+    pub(super) targets: ByFlags<usize>,
+}
+
+impl Overview {
+    /// How many targets are down or unconfirmed.
+    #[must_use]
+    pub const fn outages(&self) -> usize {
+        self.counts.down + self.unconfirmed
+    }
+
+    /// The flags of a target of [`Self::view`].
+    #[must_use]
+    pub fn flags(&self, target: &Row) -> Flags {
+        self.flags[target.slot.index()]
+    }
+
+    /// How many targets have flags that are `wanted`. O(1) in targets.
+    #[must_use]
+    pub fn count(&self, wanted: &dyn Fn(Flags) -> bool) -> usize {
+        self.select(wanted).1
+    }
+
+    /// The targets whose flags are `wanted`, by name; those after `after` only if given.
+    ///
+    /// The rows of other targets are not read, and the search ends at the last match.
+    pub fn rows<'a>(
+        &'a self,
+        after: Option<&str>,
+        wanted: &dyn Fn(Flags) -> bool,
+    ) -> impl Iterator<Item = (&'a Row, Flags)> + use<'a> {
+        let (wanted, left) = self.select(wanted);
+        Matches {
+            overview: self,
+            slots: self.view.by_name[self.view.position_after(after)..].iter(),
+            wanted,
+            left,
+        }
+    }
+
+    fn select(&self, wanted: &dyn Fn(Flags) -> bool) -> (ByFlags<bool>, usize) {
+        let (mut selected, mut total) = ([false; 256], 0);
+        for (bits, &count) in (0..=u8::MAX).zip(&self.targets) {
+            if count > 0 && wanted(Flags(bits)) {
+                selected[usize::from(bits)] = true;
+                total += count;
+            }
+        }
+        (selected, total)
+    }
+}
+
+struct Matches<'a> {
+    overview: &'a Overview,
+    slots: std::slice::Iter<'a, Slot>,
+    wanted: ByFlags<bool>,
+    /// An upper bound of the remaining matches.
+    left: usize,
+}
+
+impl<'a> Iterator for Matches<'a> {
+    type Item = (&'a Row, Flags);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.left = self.left.checked_sub(1)?;
+        let Overview { view, flags, .. } = self.overview;
+        let is_wanted = |slot: &&Slot| self.wanted[usize::from(flags[slot.index()].0)];
+        let &slot = self.slots.find(is_wanted)?;
+        Some((view.at(slot), flags[slot.index()]))
+    }
+}
