@@ -7,7 +7,7 @@
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicI64, AtomicU16, AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, AtomicU32, AtomicU64};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use base::{Duration, Slot, Time, Wall};
@@ -21,6 +21,8 @@ const PAGE: usize = 256;
 #[derive(Debug, Default)]
 pub struct Statistics {
     pages: ArcSwap<Vec<Page>>,
+    has_cert_expiry: AtomicBool,
+    has_tls_fallback: AtomicBool,
 }
 
 type Page = Arc<[ArcSwapOption<Entry>; PAGE]>;
@@ -91,7 +93,25 @@ impl Statistics {
     ///
     /// Only the driver calls this. Slots that are not initialized are ignored.
     pub fn record(&self, slot: Slot, at: Time, wall: Wall, finding: Finding, outcome: &Outcome) {
+        if outcome.cert_expiry.is_some() && !self.has_cert_expiry() {
+            self.has_cert_expiry.store(true, Relaxed);
+        }
+        if outcome.tls_fallback.is_some() {
+            self.has_tls_fallback.store(true, Relaxed);
+        }
         self.with(slot, |entry| entry.record(at, wall, finding, outcome));
+    }
+
+    /// Whether any result has ever had a certificate.
+    #[must_use]
+    pub fn has_cert_expiry(&self) -> bool {
+        self.has_cert_expiry.load(Relaxed)
+    }
+
+    /// Whether any result has ever needed the OpenSSL fallback.
+    #[must_use]
+    pub fn has_tls_fallback(&self) -> bool {
+        self.has_tls_fallback.load(Relaxed)
     }
 
     /// The current statistics of `slot`; empty if it was never checked.

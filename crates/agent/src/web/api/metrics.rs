@@ -18,7 +18,7 @@ use health::{Flags, Row};
 
 use super::App;
 use crate::handle::NodeHandle;
-use families::{Family, PER_TARGET, Scrape, node};
+use families::{Family, PER_TARGET, Scrape, Target, node};
 use writer::Writer;
 use zones::{PER_ZONE, Uptimes, ZoneFamily};
 
@@ -124,19 +124,25 @@ impl Iterator for Exposition {
             out.family(family.name, "gauge", family.help);
         }
         let exports_unowned = self.exports_unowned();
-        let is_exported =
-            |flags: Flags| flags.is_checked_here() || exports_unowned && flags.has_no_live_node();
+        let may_occur = (family.may_occur)(&self.scrape.handle.statistics);
+        let is_exported = |flags: Flags| {
+            (flags.is_checked_here() || exports_unowned && flags.has_no_live_node())
+                && (may_occur || flags.is_overall())
+        };
+        // Rows are scattered in memory. Short loops let the processor load several at once.
         let rows = self
             .scrape
             .overview
             .rows(self.after.as_deref(), &is_exported);
-        self.after = None;
-        for (count, (row, flags)) in (1..=ROWS).zip(rows) {
-            (family.write)(&self.scrape, row, flags, &mut out);
-            if count == ROWS {
-                self.after = Some(row.title());
-            }
+        let rows: Vec<(&Row, Flags)> = rows.take(ROWS).collect();
+        let targets = rows
+            .into_iter()
+            .map(|(row, flags)| (row, row.name(), flags));
+        let targets: Vec<Target<'_>> = targets.collect();
+        for &target in &targets {
+            (family.write)(&self.scrape, target, &mut out);
         }
+        self.after = targets.get(ROWS - 1).map(|(row, ..)| row.title());
         if self.after.is_none() {
             self.families = rest;
         }

@@ -11,6 +11,7 @@ use transport::Reason;
 use super::writer::{Seconds, Writer};
 use crate::handle::{NodeHandle, latency};
 use crate::telemetry::meters::{ALERTED, IGNORED, Meters};
+use crate::telemetry::statistics::Statistics;
 use crate::web::link::MemberLink;
 
 /// The labels of `roundsman_target_state` that `metrics.labels` cannot replace.
@@ -46,44 +47,55 @@ impl Scrape {
 pub(super) struct Family {
     pub(super) name: &'static str,
     pub(super) help: &'static str,
-    pub(super) write: fn(&Scrape, &Row, Flags, &mut Writer),
+    /// `false` if only targets with `each` can have a series, so that no others need to be read.
+    pub(super) may_occur: fn(&Statistics) -> bool,
+    pub(super) write: fn(&Scrape, Target<'_>, &mut Writer),
 }
+
+/// A row with its name and its flags.
+pub(super) type Target<'a> = (&'a Row, &'a str, Flags);
 
 pub(super) const PER_TARGET: &[Family] = &[
     Family {
         name: "probe_success",
         help: "Whether the last conclusive check passed. Absent if it passed but is no longer recent.",
+        may_occur: |_| true,
         write: success,
     },
     Family {
         name: "probe_duration_seconds",
         help: "Duration of the last check.",
+        may_occur: |_| true,
         write: duration,
     },
     Family {
         name: "probe_http_duration_seconds",
         help: "Duration of each phase of the last HTTP check.",
+        may_occur: |_| true,
         write: http_duration,
     },
     Family {
         name: "probe_ssl_earliest_cert_expiry",
         help: "Earliest expiry time in the certificate chain, in seconds since the epoch.",
+        may_occur: Statistics::has_cert_expiry,
         write: cert_expiry,
     },
     Family {
         name: "roundsman_target_tls_fallback_info",
         help: "Present if the last check needed the OpenSSL fallback, with the TLS version and cipher suite.",
+        may_occur: Statistics::has_tls_fallback,
         write: tls_fallback,
     },
     Family {
         name: "roundsman_target_state",
         help: "1 for the target's current state. Includes the labels listed in metrics.labels.",
+        may_occur: |_| true,
         write: state,
     },
 ];
 
-fn state(scrape: &Scrape, row: &Row, flags: Flags, out: &mut Writer) {
-    let values = [row.name(), row.group().unwrap_or(""), flags.state().name()];
+fn state(scrape: &Scrape, (row, name, flags): Target<'_>, out: &mut Writer) {
+    let values = [name, row.group().unwrap_or(""), flags.state().name()];
     let mut labels = Vec::with_capacity(values.len() + scrape.labels.len());
     labels.extend(STATE_LABELS.into_iter().zip(values));
     for (wanted, name) in &scrape.labels {
@@ -93,14 +105,14 @@ fn state(scrape: &Scrape, row: &Row, flags: Flags, out: &mut Writer) {
     out.sample("roundsman_target_state", &labels, 1);
 }
 
-fn success(scrape: &Scrape, row: &Row, flags: Flags, out: &mut Writer) {
+fn success(scrape: &Scrape, (row, name, flags): Target<'_>, out: &mut Writer) {
     let is_outage = flags.is_outage();
     let passed = match flags.is_overall() {
         true => (row.state() == State::Up || is_outage).then_some(!is_outage),
         false => last_conclusive(&scrape.handle, row).map(|finding| finding == Finding::Passed),
     };
     if let Some(passed) = passed.filter(|passed| !passed && is_outage || !flags.is_stale()) {
-        out.sample("probe_success", &[("target", row.name())], u8::from(passed));
+        out.sample("probe_success", &[("target", name)], u8::from(passed));
     }
 }
 
@@ -114,25 +126,24 @@ fn last_conclusive(handle: &NodeHandle, row: &Row) -> Option<Finding> {
     recent.iter().map(|past| past.finding).rfind(is_conclusive)
 }
 
-fn duration(scrape: &Scrape, row: &Row, flags: Flags, out: &mut Writer) {
+fn duration(scrape: &Scrape, (row, name, flags): Target<'_>, out: &mut Writer) {
     let handle = &*scrape.handle;
     let latency = match flags.is_overall() {
         true => latency::last_known(handle, row),
         false => handle.statistics.last(row.slot).map(|it| it.latency),
     };
     if let Some(latency) = latency {
-        let labels = [("target", row.name())];
+        let labels = [("target", name)];
         out.sample("probe_duration_seconds", &labels, Seconds(latency));
     }
 }
 
-fn http_duration(scrape: &Scrape, row: &Row, flags: Flags, out: &mut Writer) {
+fn http_duration(scrape: &Scrape, (row, name, flags): Target<'_>, out: &mut Writer) {
     let is_http = || matches!(probes::kind_of(row.probe_tag()), "http" | "http_steps");
     let phases = scrape.handle.statistics.phases(row.slot);
     let Some(phases) = phases.filter(|_| !flags.is_overall() && is_http()) else {
         return;
     };
-    let name = row.name();
     for phase in Phase::ALL {
         let labels = [("target", name), ("phase", phase.name())];
         out.sample(
@@ -143,7 +154,7 @@ fn http_duration(scrape: &Scrape, row: &Row, flags: Flags, out: &mut Writer) {
     }
 }
 
-fn cert_expiry(scrape: &Scrape, row: &Row, flags: Flags, out: &mut Writer) {
+fn cert_expiry(scrape: &Scrape, (row, name, flags): Target<'_>, out: &mut Writer) {
     let handle = &*scrape.handle;
     let expiry = match flags.is_overall() {
         true => {
@@ -155,7 +166,7 @@ fn cert_expiry(scrape: &Scrape, row: &Row, flags: Flags, out: &mut Writer) {
         false => handle.statistics.cert_expiry(row.slot),
     };
     if let Some(at) = expiry {
-        let labels = [("target", row.name())];
+        let labels = [("target", name)];
         out.sample(
             "probe_ssl_earliest_cert_expiry",
             &labels,
@@ -164,7 +175,7 @@ fn cert_expiry(scrape: &Scrape, row: &Row, flags: Flags, out: &mut Writer) {
     }
 }
 
-fn tls_fallback(scrape: &Scrape, row: &Row, flags: Flags, out: &mut Writer) {
+fn tls_fallback(scrape: &Scrape, (row, name, flags): Target<'_>, out: &mut Writer) {
     let fallback = |row: &Row| scrape.handle.statistics.tls_fallback(row.slot);
     let found = match flags.is_overall() {
         true => scrape
@@ -176,7 +187,7 @@ fn tls_fallback(scrape: &Scrape, row: &Row, flags: Flags, out: &mut Writer) {
     };
     if let Some(tls) = found {
         let labels = [
-            ("target", row.name()),
+            ("target", name),
             ("version", &tls.version),
             ("cipher", &tls.cipher),
         ];
