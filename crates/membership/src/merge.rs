@@ -183,7 +183,13 @@ impl Membership {
         let id = record.member.id;
         let n = self.table.size() + usize::from(!lived);
         let fixed = Defect::FixedSuspicion.is_in(self.config.defect);
-        let suspicion = Suspicion::new(now, n, self.config.probe_every, fixed);
+        let every = self.config.probe_every;
+        let rtt = self
+            .table
+            .get(id)
+            .map(|known| known.rtt)
+            .unwrap_or_default();
+        let suspicion = Suspicion::new(now + rtt.reconnection(every), n, every, fixed);
         record.suspicion = Some(suspicion);
         self.counters.suspicions += 1;
         self.table.remove_tombstone(id);
