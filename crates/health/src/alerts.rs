@@ -161,6 +161,8 @@ pub(crate) struct Alerts {
     subjects: BTreeMap<Arc<str>, Arc<Subject>>,
     /// When each flapping subject counts as stable. A wrong wall clock cannot bring this forward.
     unsettled: BTreeMap<Arc<str>, Time>,
+    /// Until when the status may still arrive that another node's new delivery record is about.
+    awaited: BTreeMap<Arc<str>, Time>,
     silences: Silences,
     /// When this process received each silence.
     silences_received: BTreeMap<Arc<str>, Time>,
@@ -200,6 +202,7 @@ impl Alerts {
             quiet: Arc::new(quiet),
             subjects: BTreeMap::new(),
             unsettled: BTreeMap::new(),
+            awaited: BTreeMap::new(),
             silences: Silences::new(patterns),
             silences_received: BTreeMap::new(),
             deliveries: BTreeMap::new(),
@@ -302,7 +305,8 @@ impl Alerts {
     /// Ends flapping for subjects that have been stable long enough; no input would signal that.
     fn calm_down(&mut self, now: Time, wall: Wall) {
         self.unsettled.retain(|_, until| *until > now);
-        if let Some(until) = self.unsettled.values().min() {
+        self.awaited.retain(|_, until| *until > now);
+        if let Some(until) = self.unsettled.values().chain(self.awaited.values()).min() {
             self.wake(*until);
         }
         let mut next = None;
@@ -361,7 +365,9 @@ impl Alerts {
                 failure: failure.cloned(),
                 rejected: failures.get(sender::REJECTED).cloned(),
                 is_avoided: (delivery.sink.as_ref()).is_some_and(|sink| {
-                    sink.error(&self.avoided).is_some() || sink.is_lossy(&self.avoided)
+                    sink.error(&self.avoided).is_some()
+                        || sink.is_lossy(&self.avoided)
+                        || delivery.settled_at > self.looked
                 }),
             }
         });
@@ -525,12 +531,13 @@ impl Alerts {
         match key {
             Key::Delivery(sink, id) => {
                 let record = DeliveryRecord::decode_all(entries.iter().map(Vec::as_slice));
+                let is_out = self.is_out(&id);
                 let delivery = self.deliveries.entry(sink).or_default();
                 delivery.invalidate(&id);
                 if record.is_empty() {
                     delivery.records.remove(&id);
-                } else {
-                    delivery.records.insert(id, record);
+                } else if delivery.records.insert(Arc::clone(&id), record).is_none() && !is_out {
+                    self.awaited.insert(id, now + MERGE);
                 }
             }
             Key::Failure(sink, node) => {

@@ -263,7 +263,7 @@ impl History {
             Input::Ask(question) => self.ask(question),
             Input::Layout(layout) => self.set_layout(layout),
             // After a crash, the next process must find the gaps that are not stored yet.
-            Input::Running(_) if self.has_unstored_absence() => {}
+            Input::Running(_) if self.has_unstored_absence() => self.keep_first_absence(),
             Input::Running(was_current) => {
                 let until = self.wall;
                 LastRun { until, was_current }.write(&mut self.shelf);

@@ -30,6 +30,8 @@ const WATCH: Duration = Duration::from_millis(250);
 const RETURNED: Duration = Duration::from_mins(5);
 /// The most alerts in one message.
 const ITEMS_MAX: usize = 10_000;
+/// The time in which the alerts from a disconnection are batched and sent, by whichever node.
+const BACKLOG: Duration = Duration::from_secs(30);
 
 impl Alerts {
     /// Rebuilds a sink's queue from the current state.
@@ -42,6 +44,12 @@ impl Alerts {
     ) {
         delivery.queue.clear();
         delivery.outdated.clear();
+        if sink.error(&self.avoided).is_some() {
+            delivery.settled_at = Time(u64::MAX);
+        } else if delivery.settled_at > now {
+            delivery.settled_at = delivery.settled_at.min(now + BACKLOG);
+            self.wake(delivery.settled_at);
+        }
         delivery.returned.retain(|_, at| now.since(*at) < RETURNED);
         delivery.held.retain(|id, _| self.subjects.contains_key(id));
         if !self.is_complete || now < self.hold_until {
@@ -73,6 +81,7 @@ impl Alerts {
             sink,
             subjects: &self.subjects,
             unsettled: &self.unsettled,
+            awaited: &self.awaited,
             silences: &mut self.silences,
             now,
             wall,

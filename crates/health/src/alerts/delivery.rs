@@ -50,6 +50,8 @@ pub(super) struct Delivery {
     pub(super) returned: BTreeMap<Arc<str>, Time>,
     /// Since when a message has been delayed for batching.
     pub(super) begins_since: Option<Time>,
+    /// A dead man's switch that was unreachable is not called before this.
+    pub(super) settled_at: Time,
     pub(super) ends_since: Option<Time>,
     pub(super) faults_since: Option<Time>,
     /// The start of the next round of repeats, and what the current round has delivered.

@@ -28,6 +28,7 @@ pub(super) struct Sight<'a> {
     pub(super) sink: &'a Sink,
     pub(super) subjects: &'a BTreeMap<Arc<str>, Arc<Subject>>,
     pub(super) unsettled: &'a BTreeMap<Arc<str>, Time>,
+    pub(super) awaited: &'a BTreeMap<Arc<str>, Time>,
     pub(super) silences: &'a mut Silences,
     pub(super) now: Time,
     pub(super) wall: Wall,
@@ -305,6 +306,9 @@ impl Sight<'_> {
 
     /// Whether the incident of a record is still open.
     fn lasts(&self, id: &Arc<str>, record: &DeliveryRecord) -> bool {
+        if self.awaited.contains_key(id) {
+            return true;
+        }
         let Some(subject) = self.subjects.get(id) else {
             // A node that has just started does not know yet which nodes are missing.
             return is_node(id) || self.awaits_targets;

@@ -160,6 +160,15 @@ impl Cluster {
         ids
     }
 
+    /// Forgets a member that another node has forgotten, if it has not been seen since the boot.
+    /// Membership spreads this only for members that it knows.
+    pub(crate) fn forget_remembered(&mut self, id: NodeId) {
+        if self.peers.forget_remembered(id) {
+            self.is_count_old = true;
+            self.effects.push_back(Effect::Members);
+        }
+    }
+
     /// Advertises whether this node accepts targets, if that has changed.
     pub(super) fn describe(&mut self) {
         let mut meta = self.membership.me().meta.clone();

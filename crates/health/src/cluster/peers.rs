@@ -421,6 +421,11 @@ impl Peers {
         of_name.map(|(id, _)| id).collect()
     }
 
+    /// Forgets one remembered member, and returns whether there was one.
+    pub(super) fn forget_remembered(&mut self, id: NodeId) -> bool {
+        self.remembered.remove(&id).is_some()
+    }
+
     /// Everybody alive but this node.
     pub(super) fn others(&self, me: NodeId, membership: &Membership) -> Vec<NodeId> {
         let lives = |m: &&Member| m.id != me && matches!(m.state, State::Alive | State::Suspect);

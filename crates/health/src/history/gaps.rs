@@ -10,12 +10,14 @@ use std::collections::BTreeMap;
 use base::{Duration, Slot, Time, Wall};
 
 use super::shelf::Place;
-use super::{Cell, History, Record, Ring, Terms};
+use super::{Cell, History, LastRun, Record, Ring, Terms};
 
 /// The time that peers have to send their history, and this node to take over its targets.
 const SETTLE: Duration = Duration::from_secs(30);
 /// A node gets an input every second, so it was not running during a longer silence.
 const ASLEEP: Duration = Duration::from_secs(5);
+/// How long a node without a last run counts as having been stopped.
+const FIRST_ABSENCE: Duration = Duration::from_hours(1);
 /// How many milliseconds of a takeover neither owner records.
 const TAKEOVER: i64 = 5_000;
 
@@ -77,11 +79,17 @@ impl Gaps {
         self.settled_at = now + SETTLE;
     }
 
-    /// The latest time at which the previous owner of a target can have checked it, as far as this
-    /// node can tell. `at` is the time of the takeover.
-    pub(super) fn last_watched(&self, at: Wall) -> Wall {
+    /// When the previous owner of a target last checked it, as far as this node can tell. `at` is the
+    /// time of the takeover, and `good_for` how long a result is valid.
+    pub(super) fn last_watched(&self, at: Wall, good_for: Duration) -> Wall {
         let absent_ms = self.absence.map_or(0, |(from, until)| until.0 - from.0);
-        Wall(at.0 - absent_ms.max(0))
+        // The last check was up to an interval before a long absence.
+        let interval_ms = if absent_ms > TAKEOVER {
+            good_for.as_millis() as i64 / 3
+        } else {
+            0
+        };
+        Wall(at.0 - absent_ms.max(0) - interval_ms)
     }
 
     /// Removes a target's gap if peers have recorded that time, and returns whether it did. Only
@@ -221,6 +229,20 @@ impl History {
             && (!self.gaps.pending.is_empty()
                 || !self.replication.layout.is_joined
                 || self.by_name.is_empty())
+    }
+
+    /// Makes the next process repeat the search for gaps. Without any last run in the file, it would
+    /// take this process's cells for the end of the absence.
+    pub(super) fn keep_first_absence(&mut self) {
+        if self.last_run.is_none() && !self.gaps.pending.is_empty() {
+            let until = Wall(self.wall.0 - FIRST_ABSENCE.as_millis() as i64);
+            let from = self.gaps.absence.map_or(until, |(from, _)| from.max(until));
+            let last_run = LastRun {
+                until: from,
+                was_current: false,
+            };
+            self.last_run.insert(last_run).write(&mut self.shelf);
+        }
     }
 
     /// Whether a target has a gap that peers may still turn out to have covered.

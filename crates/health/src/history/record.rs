@@ -67,7 +67,11 @@ impl History {
                 is_excused,
             } => {
                 let at = self.date(at);
-                let checked = self.gaps.last_watched(at).max(since).min(at);
+                let good_for = self
+                    .at(slot)
+                    .map(|it| it.terms.good_for)
+                    .unwrap_or_default();
+                let checked = self.gaps.last_watched(at, good_for).max(since).min(at);
                 if let Some(running) = self.at(slot) {
                     running.resume(checked, is_excused);
                 }

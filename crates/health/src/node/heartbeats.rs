@@ -57,8 +57,18 @@ pub(super) struct Heartbeats {
     draining_until: Time,
     /// When a heartbeat that was due last caused a test of the uplink.
     tested_at: Time,
-    /// The members that are out of reach and since when, by the hash of their name.
-    missing: BTreeMap<u64, (Arc<str>, Time)>,
+    /// The members that are or were just now out of reach, by the hash of their name.
+    missing: BTreeMap<u64, Missing>,
+}
+
+#[derive(Debug)]
+struct Missing {
+    name: Arc<str>,
+    since: Time,
+    /// When it returned, if it has.
+    returned: Option<Time>,
+    /// It went missing again soon after a return, so its heartbeats may not have got through.
+    has_relapsed: bool,
 }
 
 impl Heartbeats {
@@ -116,7 +126,18 @@ impl Node {
         let role = self.active[slot.index()].role;
         let writes = matches!(role, Role::Owner | Role::HandingOver);
         self.refresh_job(&name);
-        if writes && !self.heartbeats.has_record(&name) {
+        // A target without a status is new, so an older record is that of a deleted namesake.
+        let job = self
+            .heartbeats
+            .jobs
+            .get_mut(&name)
+            .filter(|_| status.transition == 0);
+        let defined = self.now - Duration::from_millis(now.wall.0.abs_diff(status.since.0));
+        let is_leftover = job.is_some_and(|job| {
+            job.arrived(now).is_some_and(|at| at + REJOIN < defined)
+                || !job.overdue(push, now).is_zero()
+        });
+        if writes && (is_leftover || !self.heartbeats.has_record(&name)) {
             self.set_job(&name, Record::expecting(now.wall), true);
             self.store_job(&name);
         }
@@ -205,9 +226,11 @@ impl Node {
     fn obstacle(&self, name: &str) -> Option<Arc<str>> {
         let missing = &self.heartbeats.missing;
         let receiver = self.heartbeats.jobs.get(name)?.record.receiver;
-        let is_recent = |(_, since): &&(Arc<str>, Time)| self.now.since(*since) < PARTITION_MAX;
-        let (node, _) = (receiver.and_then(|it| missing.get(&it)))
-            .or_else(|| missing.values().find(is_recent))?;
+        let is_away = |it: &&Missing| it.returned.is_none() || it.has_relapsed;
+        let is_recent = |it: &&Missing| self.now.since(it.since) < PARTITION_MAX;
+        let node = (receiver.and_then(|it| missing.get(&it)).filter(is_away))
+            .or_else(|| missing.values().filter(is_away).find(is_recent))?;
+        let node = &node.name;
         Some(format!("the heartbeat is late, unless it was sent to node {node}").into())
     }
 
@@ -468,10 +491,21 @@ impl Node {
         }
         let key = |name: &str| hash64(name.as_bytes());
         let missing = self.cluster.missing().map(|(name, _)| name);
-        let missing = missing.chain(&self.suspects);
-        let since = |name| heartbeats.missing.get(&key(name)).map_or(now, |it| it.1);
-        let missing = missing.map(|it| (key(it), (Arc::clone(it), since(it))));
-        heartbeats.missing = missing.collect();
+        let missing: BTreeSet<&Arc<str>> = missing.chain(&self.suspects).collect();
+        heartbeats.missing.retain(|_, it| {
+            missing.contains(&it.name) || now.since(*it.returned.get_or_insert(now)) < REJOIN
+        });
+        for name in missing {
+            let entry = heartbeats.missing.entry(key(name)).or_insert(Missing {
+                name: Arc::clone(name),
+                since: now,
+                returned: None,
+                has_relapsed: false,
+            });
+            if entry.returned.take().is_some() {
+                (entry.since, entry.has_relapsed) = (now, true);
+            }
+        }
         for member in self.cluster.living_members() {
             let since = before.get(&key(&member.name)).copied();
             let reachable = &mut heartbeats.reachable;

@@ -200,6 +200,7 @@ impl Node {
             return;
         };
         self.origins.gone.insert(node);
+        self.cluster.forget_remembered(node);
         for origin in origins {
             self.cluster.retire(now, origin);
         }

@@ -16,10 +16,15 @@ const CUT_OFF: Duration = Duration::from_secs(10);
 
 impl Verdicts {
     /// Once a second. A node that hears nobody distrusts itself, and needs about ten seconds for
-    /// each member that it declares dead. Its gaps must not wait for that.
+    /// each member that it declares dead. Its gaps must not wait for that. Over a lossy uplink, packets
+    /// still arrive, but peers are suspected and their results do not get through.
     pub(super) fn update_contact(&mut self, cx: &Context<'_>) {
-        let is_cut_off =
+        let is_silent =
             cx.cluster.living_in(None) > 1 && cx.now.since(cx.cluster.last_packet) > CUT_OFF;
+        let mut members = cx.cluster.membership.members();
+        let is_cut_off = is_silent
+            || self.uplink.is_disconnected()
+                && members.any(|it| it.state == membership::State::Suspect);
         if std::mem::replace(&mut self.is_cut_off, is_cut_off) != is_cut_off {
             self.effects.push_back(Effect::AllGapsChanged);
         }
