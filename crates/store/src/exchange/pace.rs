@@ -13,8 +13,10 @@ const MIN: usize = 1 << 10;
 const MAX: usize = 64 << 10;
 /// The size doubles while a confirmation takes at most this much longer than the fastest one.
 const QUEUEING: Duration = Duration::from_millis(250);
-/// The size halves if a confirmation takes longer than this, and twice as long as the fastest one.
-const SLOW: Duration = Duration::from_millis(1_600);
+/// The size does not grow if a confirmation takes longer. This allows for a satellite link.
+const SLOW: Duration = Duration::from_millis(1_200);
+/// The size halves if a confirmation takes longer.
+const CONGESTED: Duration = Duration::from_millis(1_600);
 
 #[derive(Clone, Debug)]
 pub(super) struct Pace {
@@ -28,7 +30,7 @@ impl Pace {
     pub(super) const fn new() -> Self {
         Self {
             size: INITIAL,
-            fastest: Duration::MAX,
+            fastest: SLOW,
             excess: 0,
         }
     }
@@ -54,9 +56,9 @@ impl Pace {
     /// Adapts to a part that was filled at `size` and confirmed after `latency`.
     pub(super) fn confirmed(&mut self, size: usize, latency: Duration) {
         self.fastest = self.fastest.min(latency);
-        if latency > SLOW.max(self.fastest * 2) {
+        if latency > CONGESTED {
             self.size = self.size.min(size / 2).max(MIN);
-        } else if latency <= self.fastest + QUEUEING {
+        } else if latency <= SLOW.min(self.fastest + QUEUEING) {
             self.size = self.size.max(size * 2).min(MAX);
         }
     }
