@@ -223,6 +223,7 @@ impl Uplink {
     }
 
     fn update(&mut self, now: Time) {
+        let was_lost = self.is_lost();
         for (location, path) in Location::ALL.into_iter().zip(&mut self.paths) {
             path.needed = self.witnesses.needed(location);
             let tests = self.witnesses.of(location);
@@ -250,6 +251,10 @@ impl Uplink {
                 path.restored = Some(now);
             }
             path.proven = tests.filter_map(|tests| tests.proven).max();
+        }
+        if self.is_lost() && !was_lost && !self.configured.is_empty() {
+            // No timeout will cause a round now, and an untested sink would not be avoided.
+            self.witnesses.request();
         }
         self.report();
         let avoided = self.witnesses.avoided(now);

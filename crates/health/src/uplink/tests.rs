@@ -175,6 +175,14 @@ fn a_sink_is_avoided_until_the_node_has_caught_up_after_its_return() {
 }
 
 #[test]
+fn sinks_are_tested_when_the_configured_servers_stop_responding() {
+    let mut rig = Rig::with([sinks(&["chat"]), Input::Configured(vec!["far".into()])]);
+    rig.silent = vec![server("chat"), server("far")];
+    rig.wait(10);
+    assert!(rig.unreachable.contains(&"chat".into()));
+}
+
+#[test]
 fn working_sinks_are_not_contacted_without_a_reason() {
     let mut rig = Rig::with([sinks(&["chat", "chat", "pager"])]);
     rig.wait(3_600);
