@@ -367,6 +367,7 @@ impl Alerts {
                 is_avoided: (delivery.sink.as_ref()).is_some_and(|sink| {
                     sink.error(&self.avoided).is_some()
                         || sink.is_lossy(&self.avoided)
+                        || delivery.avoided_since.is_some()
                         || delivery.settled_at > self.looked
                 }),
             }
@@ -534,10 +535,17 @@ impl Alerts {
                 let is_out = self.is_out(&id);
                 let delivery = self.deliveries.entry(sink).or_default();
                 delivery.invalidate(&id);
+                let is_new = |new: &DeliveryRecord| {
+                    let mut known = delivery.records.get(&id).into_iter().flatten();
+                    !known.any(|it| (it.kind, it.began) == (new.kind, new.began))
+                };
+                if !is_out && record.iter().any(is_new) {
+                    self.awaited.insert(Arc::clone(&id), now + MERGE);
+                }
                 if record.is_empty() {
                     delivery.records.remove(&id);
-                } else if delivery.records.insert(Arc::clone(&id), record).is_none() && !is_out {
-                    self.awaited.insert(id, now + MERGE);
+                } else {
+                    delivery.records.insert(id, record);
                 }
             }
             Key::Failure(sink, node) => {

@@ -32,6 +32,8 @@ const RETURNED: Duration = Duration::from_mins(5);
 const ITEMS_MAX: usize = 10_000;
 /// The time in which the alerts from a disconnection are batched and sent, by whichever node.
 const BACKLOG: Duration = Duration::from_secs(30);
+/// A shorter failure leaves no backlog. On a lossy link it recurs, and must not stop a switch.
+const DISCONNECTION_MIN: Duration = Duration::from_secs(20);
 
 impl Alerts {
     /// Rebuilds a sink's queue from the current state.
@@ -45,9 +47,13 @@ impl Alerts {
         delivery.queue.clear();
         delivery.outdated.clear();
         if sink.error(&self.avoided).is_some() {
-            delivery.settled_at = Time(u64::MAX);
-        } else if delivery.settled_at > now {
-            delivery.settled_at = delivery.settled_at.min(now + BACKLOG);
+            delivery.avoided_since.get_or_insert(now);
+        } else if let Some(since) = delivery.avoided_since.take()
+            && now.since(since) >= DISCONNECTION_MIN
+        {
+            delivery.settled_at = now + BACKLOG;
+        }
+        if delivery.settled_at > now {
             self.wake(delivery.settled_at);
         }
         delivery.returned.retain(|_, at| now.since(*at) < RETURNED);

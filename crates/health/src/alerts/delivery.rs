@@ -50,6 +50,8 @@ pub(super) struct Delivery {
     pub(super) returned: BTreeMap<Arc<str>, Time>,
     /// Since when a message has been delayed for batching.
     pub(super) begins_since: Option<Time>,
+    /// Since when the sink's servers have failed their tests.
+    pub(super) avoided_since: Option<Time>,
     /// A dead man's switch that was unreachable is not called before this.
     pub(super) settled_at: Time,
     pub(super) ends_since: Option<Time>,

@@ -346,3 +346,57 @@ fn a_recovery_is_not_retried_after_the_receiver_has_expired_the_alert() {
     office.pass(2);
     assert!(office.entries.is_empty());
 }
+
+#[test]
+fn a_switch_waits_after_a_disconnection_but_not_after_a_single_failed_test() {
+    for (seconds, waits) in [(5, false), (60, true)] {
+        let mut office = Office::with(Sink {
+            servers: vec!["switch:443".into()],
+            ..Sink::new("switch")
+        });
+        office.give(Input::Avoid(Avoided {
+            unreachable: [("switch:443".into(), "timed out".into())].into(),
+            ..Avoided::default()
+        }));
+        office.seconds(seconds);
+        assert!(office.core.board.sinks[0].is_avoided);
+        office.give(Input::Avoid(Avoided::default()));
+        office.seconds(1);
+        assert_eq!(office.core.board.sinks[0].is_avoided, waits);
+        office.seconds(30);
+        assert!(!office.core.board.sinks[0].is_avoided);
+    }
+}
+
+#[test]
+fn a_delivery_record_that_precedes_its_outage_ends_nothing_beside_a_warning() {
+    let mut office = Office::new();
+    let incident = |kind, began| Incident {
+        kind,
+        began,
+        level: subject::CERTAIN,
+        floor: began,
+    };
+    let slow = incident(Kind::Slow, office.wall());
+    office.becomes("web", State::Up, |it| it.incidents = [slow.clone()].into());
+    office.pass(1);
+    assert_eq!(office.heard(), ["Begins 0 web"]);
+
+    // Another node has notified an outage, of which the record arrives first.
+    let outage = incident(Kind::Outage, office.wall());
+    let key = Key::Delivery("oncall".into(), "web".into());
+    let mut records = DeliveryRecord::decode_all([office.entries[&key].as_slice()]);
+    records.push(DeliveryRecord {
+        is_delivered: true,
+        times: 1,
+        ..DeliveryRecord::new(&outage, office.wall())
+    });
+    let entries = vec![DeliveryRecord::encode_all(&records)];
+    office.give(Input::Stored(key, entries));
+    office.seconds(1);
+    office.becomes("web", State::Down, |it| {
+        it.incidents = [outage, slow].into();
+    });
+    office.pass(1);
+    assert_eq!(office.heard(), [""; 0]);
+}
