@@ -629,12 +629,21 @@ fn watching() -> Node {
 }
 
 #[test]
-fn a_crash_or_sleep_is_partial_only_if_it_outlasts_a_result() {
-    for (seconds, is_partial) in [(0, false), (8, false), (12, true), (400_000, true)] {
+fn a_crash_or_sleep_is_partial_only_if_it_may_outlast_a_result() {
+    // A result lasts 10 s, or three intervals. After a crash, the time of the last check is lost: it
+    // may have been a whole interval earlier, so an absence of 8 s may have outlasted it.
+    for (seconds, after_sleep, after_crash) in [
+        (0, false, false),
+        (6, false, false),
+        (8, false, true),
+        (12, true, true),
+        (400_000, true, true),
+    ] {
         let mut asleep = watching();
         asleep.pass(seconds * 1_000);
         let restarted = watching().restarted(seconds.cast_signed() * 1_000);
-        for mut node in [asleep, restarted.take_over("a", &[])] {
+        let restarted = restarted.take_over("a", &[]);
+        for (mut node, is_partial) in [(asleep, after_sleep), (restarted, after_crash)] {
             node.watch(5, PASSED);
             let mut node = node.restarted(0);
             for ring in Ring::ALL {
