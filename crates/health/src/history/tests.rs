@@ -630,8 +630,8 @@ fn watching() -> Node {
 
 #[test]
 fn a_crash_or_sleep_is_partial_only_if_it_may_outlast_a_result() {
-    // A result lasts 10 s, or three intervals. After a crash, the time of the last check is lost: it
-    // may have been a whole interval earlier, so an absence of 8 s may have outlasted it.
+    // A result lasts 10 s. After a crash, the time of the last check is unknown: it may have been
+    // a whole interval earlier, so an absence of 8 s may have outlasted the result.
     for (seconds, after_sleep, after_crash) in [
         (0, false, false),
         (6, false, false),
