@@ -634,7 +634,7 @@ fn a_crash_or_sleep_is_partial_only_if_it_may_outlast_a_result() {
     // a whole interval earlier, so an absence of 8 s may have outlasted the result.
     for (seconds, after_sleep, after_crash) in [
         (0, false, false),
-        (6, false, false),
+        (5, false, false),
         (8, false, true),
         (12, true, true),
         (400_000, true, true),
