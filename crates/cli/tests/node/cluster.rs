@@ -131,15 +131,14 @@ fn three_nodes_share_the_targets_and_a_kill_of_one_is_no_alarm() {
     let targets = Targets::start();
     let config = config(&targets, 30);
     let mut fleet = Fleet::start(3, &config);
-    fleet.wait_until("all answer alike", |fleet| fleet.agrees());
-    let owned: Vec<u64> = fleet.nodes[0].get("/v1/members")["items"]
-        .as_array()
-        .expect("members")
-        .iter()
-        .map(|m| m["owned"].as_u64().expect("a number"))
-        .collect();
-    assert_eq!(owned.iter().sum::<u64>(), 30);
-    assert!(owned.iter().all(|n| *n > 2), "{owned:?}");
+    // The nodes can agree on every target before the last one has taken its share.
+    fleet.wait_until("each node owns a share, and all agree", |fleet| {
+        let members = fleet.nodes[0].get("/v1/members");
+        let items = members["items"].as_array().expect("members").iter();
+        let owned: Vec<u64> = items.filter_map(|m| m["owned"].as_u64()).collect();
+        let is_shared = owned.len() == 3 && owned.iter().all(|n| *n > 2);
+        is_shared && owned.iter().sum::<u64>() == 30 && fleet.agrees()
+    });
 
     targets.set(7, Mode::Status503);
     let down = |node: &Node| node.get("/v1/targets/t7")["state"] == "down";
