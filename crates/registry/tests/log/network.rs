@@ -149,9 +149,11 @@ async fn a_follower_forwards_and_reports_a_write_as_refused_only_if_it_was_not_s
     for relay in &relays {
         relay.is_frozen.send_replace(true);
     }
-    let mut watch = log.watch("k".into(), revision);
     let sent = put(&log, "k2".to_owned()).await;
     assert!(matches!(sent, Err(Error::Unknown(_))), "{sent:?}");
+    // A watch forwards a read. Started earlier, it could take the follower's only pooled connection,
+    // and the write would not be sent.
+    let mut watch = log.watch("k".into(), revision);
     until("a lost quorum", || {
         (!follower.statistics().is_ready).then_some(())
     })
