@@ -176,6 +176,7 @@ pub(crate) enum ExitReason {
 /// The longest handover. With the rest of the shutdown it must fit the 10 s that container runtimes
 /// allow.
 const DRAIN: Duration = Duration::from_secs(6);
+const FLUSH: Duration = Duration::from_secs(2);
 
 pub(crate) struct Parts {
     pub(crate) node: Node,
@@ -466,11 +467,12 @@ impl Driver {
         }
     }
 
-    /// Flushes pending writes, waiting at most a second for the disk.
+    /// Waits for notifications in flight and flushes pending writes, for at most [`FLUSH`].
     fn shut_down(mut self, messages: &Receiver<Message>) {
         self.urgent.set_responder(None);
         self.take_heartbeats();
         self.feed(Input::Stop);
+        self.dispatcher.cancel_unsent();
         self.history.is_due = true;
         self.hand_over();
         self.handle.history.stop();
@@ -478,14 +480,15 @@ impl Driver {
             // Give the leave message time to go out.
             transport.close(Duration::from_millis(300));
         }
-        let end = self.handle.clock.now() + Duration::from_secs(1);
-        while self.synced < self.last_batch {
+        let end = self.handle.clock.now() + FLUSH;
+        while self.synced < self.last_batch || self.node.is_notifying() {
             self.disk.expedite();
             match messages.recv_timeout(end.since(self.handle.clock.now())) {
                 Ok(Message::Persisted(batch)) => {
                     self.synced = batch;
                     self.feed(Input::Persisted(batch));
                 }
+                Ok(Message::Alerted(id, answer)) => self.feed(Input::Alerted(id, answer)),
                 Ok(_) => {}
                 Err(_) => return,
             }

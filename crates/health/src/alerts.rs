@@ -105,6 +105,8 @@ pub(crate) enum Input {
     Reconnected,
     /// The records come from a backup.
     Restored,
+    /// The process is about to exit, so no further message may be started.
+    Stopping,
 }
 
 /// What is to be done.
@@ -173,6 +175,7 @@ pub(crate) struct Alerts {
     awaits_targets: bool,
     /// The records come from a backup, and have not been examined yet.
     is_restored: bool,
+    is_stopping: bool,
     /// Some target has `from`, so members of older releases must not send.
     pub(crate) needs_zones: bool,
     hold_until: Time,
@@ -210,6 +213,7 @@ impl Alerts {
             is_complete: false,
             awaits_targets: false,
             is_restored: false,
+            is_stopping: false,
             needs_zones: false,
             hold_until: Time::ZERO,
             is_news: false,
@@ -229,6 +233,11 @@ impl Alerts {
         self.deliveries
             .values()
             .any(|delivery| delivery.sink.is_some())
+    }
+
+    /// Whether the response to a message is outstanding.
+    pub(crate) fn is_sending(&self) -> bool {
+        self.deliveries.values().any(|it| !it.attempts.is_empty())
     }
 
     /// Whether a subject is tracked: it has an incident, or a sink has a delivery record for it.
@@ -295,6 +304,7 @@ impl Alerts {
             Input::Answered(id, answer) => self.answered(now, wall, id, &answer),
             Input::Avoid(servers) => self.avoid(servers),
             Input::Restored => self.is_restored = true,
+            Input::Stopping => self.stop(wall),
             Input::StoodStill => self.hold_until = now + CATCH_UP,
             // A node that comes and goes must not stop all notifications.
             Input::Reconnected if now < self.hold_until + MERGE / 2 => {}
@@ -579,7 +589,8 @@ impl Alerts {
             | Key::Isolation(_)
             | Key::Dropped(_)
             | Key::Able(_)
-            | Key::Faults(_) => {}
+            | Key::Faults(_)
+            | Key::Gaps(_) => {}
         }
     }
 

@@ -1,13 +1,16 @@
 //! Targets that no node can check. A gap that lasts as long as a verdict would is an incident.
 //!
-//! Every node derives the gaps from what it knows, and stores nothing: a disconnected node must not
-//! overwrite the status of a target that others can check. Does not know who is notified.
+//! Every node derives the gaps from what it knows, and stores no status: a disconnected node must not
+//! overwrite that of a target that others can check. It stores one start per cause, so that a restart
+//! does not postpone the incidents. Does not know who is notified.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use base::wire::{Reader, Writer};
 use base::{Duration, Slot, Time, Wall};
 
+use crate::alerts::after;
 use crate::definition::Definition;
 use crate::outcome::{Doubt, Reason};
 
@@ -15,6 +18,8 @@ use crate::outcome::{Doubt, Reason};
 const GRACE: Duration = Duration::from_secs(25);
 /// A job has had its own grace period before its check becomes inconclusive.
 const GRACE_OF_JOBS: Duration = Duration::from_secs(10);
+/// A gap from before a restart becomes an incident no sooner, in case the node is still connecting.
+const GRACE_OF_RESUMED: Duration = Duration::from_secs(5);
 /// The most characters of a cause's detail.
 const DETAIL_MAX: usize = 200;
 
@@ -65,10 +70,21 @@ impl Cause {
 
 #[derive(Debug)]
 struct Gap {
+    /// When this process found it, and when it began.
     since: (Time, Wall),
     reason: Arc<str>,
     /// When it becomes an incident; `None` once it is one.
     due: Option<Time>,
+}
+
+/// The gaps with one reason.
+#[derive(Debug, Default)]
+struct Group {
+    count: usize,
+    /// The latest start, so that no gap inherits an earlier one than its own.
+    since: Wall,
+    /// The longest time in which a restarted node finds one of them again.
+    found_within: Duration,
 }
 
 /// The open gaps.
@@ -76,14 +92,19 @@ struct Gap {
 pub(crate) struct Gaps {
     open: BTreeMap<Slot, Gap>,
     timers: BTreeSet<(Time, Slot)>,
+    groups: BTreeMap<Arc<str>, Group>,
+    /// The groups of the previous process, each with the time until which it can be resumed.
+    inherited: BTreeMap<Arc<str>, (Group, Time)>,
+    stored: Vec<u8>,
 }
 
 impl Gaps {
-    /// Opens a gap unless it is open. Returns its start if it has become an incident.
+    /// Opens a gap unless it is open. Returns its start if it has become an incident. `floor` is the
+    /// last time at which the target is known to have had a result.
     pub(crate) fn open(
         &mut self,
-        since: (Time, Wall),
-        slot: Slot,
+        (now, wall): (Time, Wall),
+        (slot, floor): (Slot, Wall),
         definition: &Definition,
         cause: &Cause,
     ) -> Option<Wall> {
@@ -92,12 +113,52 @@ impl Gaps {
                 true => GRACE_OF_JOBS,
                 false => GRACE + definition.timeout,
             };
-            let due = since.0 + definition.interval * (u32::from(definition.rule.fall) - 1) + grace;
-            self.timers.insert((due, slot));
-            let (reason, due) = (Arc::clone(&cause.reason), Some(due));
+            let mut wait = definition.interval * (u32::from(definition.rule.fall) - 1) + grace;
+            let inherited = self.inherited.get(&cause.reason);
+            let since = inherited.map_or(wall, |(it, _)| it.since.max(floor).min(wall));
+            if since < wall {
+                let left = u64::try_from(after(since, wait).0.saturating_sub(wall.0));
+                wait = Duration::from_millis(left.unwrap_or(0)).max(GRACE_OF_RESUMED);
+            }
+            self.timers.insert((now + wait, slot));
+            let reason = Arc::clone(&cause.reason);
+            let group = self.groups.entry(Arc::clone(&reason)).or_default();
+            (group.count, group.since) = (group.count + 1, group.since.max(since));
+            group.found_within = group.found_within.max(definition.interval + grace);
+            let (since, due) = ((now, since), Some(now + wait));
             Gap { since, reason, due }
         });
         gap.due.is_none().then_some(gap.since.1)
+    }
+
+    /// Reads the value that the previous process has stored.
+    pub(crate) fn restore(&mut self, now: Time, value: &[u8]) {
+        self.stored = value.to_vec();
+        let mut r = Reader::new(value);
+        while let (Ok(reason), Ok(since), Ok(millis)) = (r.text(), r.signed(), r.number()) {
+            let group = Group {
+                count: 0,
+                since: Wall(since),
+                found_within: Duration::from_millis(millis.min(u32::MAX.into())),
+            };
+            let until = now + group.found_within;
+            self.inherited.insert(reason.into(), (group, until));
+        }
+    }
+
+    /// The value to store, if it has changed. It is empty without gaps.
+    pub(crate) fn take_change(&mut self, now: Time) -> Option<Vec<u8>> {
+        self.inherited.retain(|_, (_, until)| *until > now);
+        let inherited = self.inherited.iter().map(|(reason, it)| (reason, &it.0));
+        let groups: BTreeMap<_, _> = inherited.chain(&self.groups).collect();
+        let mut w = Writer::new();
+        for (reason, group) in groups {
+            w.bytes(reason.as_bytes());
+            w.signed(group.since.0);
+            w.number(crate::clock::micros(group.found_within) / 1_000);
+        }
+        let value = w.finish();
+        (std::mem::replace(&mut self.stored, value) != self.stored).then(|| self.stored.clone())
     }
 
     pub(crate) fn is_open(&self, slot: Slot) -> bool {
@@ -105,8 +166,17 @@ impl Gaps {
     }
 
     pub(crate) fn close(&mut self, slot: Slot) {
-        if let Some(Gap { due: Some(due), .. }) = self.open.remove(&slot) {
+        let Some(gap) = self.open.remove(&slot) else {
+            return;
+        };
+        if let Some(due) = gap.due {
             self.timers.remove(&(due, slot));
+        }
+        let group = self.groups.get_mut(&gap.reason).expect("it was counted");
+        group.count -= 1;
+        if group.count == 0 {
+            self.groups.remove(&gap.reason);
+            self.inherited.remove(&gap.reason);
         }
     }
 

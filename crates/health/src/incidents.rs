@@ -144,6 +144,16 @@ impl Incidents {
         self.is_watching
     }
 
+    /// Whether the response to a notification is outstanding.
+    pub(crate) fn is_sending(&self) -> bool {
+        self.core.is_sending()
+    }
+
+    /// Whether a peer could take over as sender without repeating or inventing a notification.
+    pub(crate) fn is_settled(&self) -> bool {
+        !self.is_sending() && self.unsafe_yet.is_empty()
+    }
+
     pub(crate) const fn warnings(&self) -> &Warnings {
         &self.warnings
     }
@@ -359,11 +369,15 @@ impl Incidents {
                 self.members_are_old();
             }
             Key::Faults(node) => self.apply_faults(cx, node, &live),
+            Key::Gaps(node) if cx.is_booting && *node == cx.cluster.name => {
+                self.gaps
+                    .restore(cx.now, live.last().map_or(&[], Vec::as_slice));
+            }
             // This node may be the next sender and then needs the target's current state.
             Key::Delivery(_, subject) if !self.core.is_out(subject) => {
                 self.touch_named(cx, subject);
             }
-            Key::Delivery(..) | Key::Failure(..) | Key::Silence(_) => {}
+            Key::Delivery(..) | Key::Failure(..) | Key::Silence(_) | Key::Gaps(_) => {}
         }
         self.handle(cx, alerts::Input::Stored(key, live));
     }

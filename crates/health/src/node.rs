@@ -460,6 +460,13 @@ impl Node {
         self.cluster.responder()
     }
 
+    /// Whether an [`Input::Alerted`] is outstanding. An exit before it arrives can repeat the
+    /// notification, or cause the recovery of an alert that was never sent.
+    #[must_use]
+    pub fn is_notifying(&self) -> bool {
+        self.incidents.is_sending()
+    }
+
     /// What was dropped of what other nodes sent.
     #[must_use]
     pub const fn dropped(&self) -> Dropped {
@@ -515,6 +522,7 @@ impl Node {
     fn stop(&mut self) {
         self.is_stopping = true;
         self.flush_at = self.now;
+        self.alert(crate::alerts::Input::Stopping);
     }
 
     fn row(&self, slot: Slot) -> &Row {

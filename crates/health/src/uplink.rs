@@ -47,6 +47,8 @@ pub(crate) enum Input {
     Peers { any: bool, other_zones: bool },
     /// Something suggests that the uplink may be lost.
     Suspicion,
+    /// A refusal waits for a test. No timeout has passed, so any delay would be noticed.
+    Refusal,
     /// Peers have reached a target that timed out here.
     Outvoted,
     /// The result of an [`Output::Test`].
@@ -78,6 +80,8 @@ pub(crate) struct Attempt {
     pub(crate) interval: Duration,
     /// The target was up before.
     pub(crate) is_up: bool,
+    /// If the check was refused: the start of the first of the last two refusals in a row.
+    pub(crate) refused_since: Option<Time>,
 }
 
 /// How often a target has responded during the witnesses' current silence; kept with the target.
@@ -117,6 +121,10 @@ struct Path {
     needed: Option<Rank>,
     /// Its witnesses are servers. Only their tests fail on a lossy link.
     has_servers: bool,
+    /// Its witnesses can show whether the router resets connections.
+    shows_resets: bool,
+    /// When it was last seen to do so.
+    resets_until: Time,
     hosts: Hosts,
 }
 
@@ -169,7 +177,7 @@ pub(crate) struct Uplink {
 
 impl Uplink {
     pub(crate) fn handle(&mut self, now: Time, input: Input) {
-        let has_changed = !matches!(input, Input::Suspicion | Input::Tick);
+        let has_changed = !matches!(input, Input::Suspicion | Input::Refusal | Input::Tick);
         let has_new_witnesses =
             has_changed && !matches!(input, Input::Tested(..) | Input::Outvoted);
         match input {
@@ -184,6 +192,7 @@ impl Uplink {
                 self.peers = peers.into_iter().flatten().collect();
             }
             Input::Suspicion => self.witnesses.request(),
+            Input::Refusal => self.witnesses.request_urgently(),
             Input::Outvoted => self.outvoted = self.outvoted.saturating_add(1),
             Input::Tested(witness, connection) => self.witnesses.finish(now, &witness, connection),
             Input::Tick => {}
@@ -229,6 +238,10 @@ impl Uplink {
             let tests = self.witnesses.of(location);
             path.has_servers =
                 path.needed.is_some_and(Rank::is_server) && tests.clone().any(Tests::is_server);
+            if path.shows_resets && path.is_lost {
+                path.resets_until = now;
+            }
+            path.shows_resets = tests.clone().any(Tests::shows_resets);
             let mut results = tests.clone().map(|tests| tests.last.as_ref());
             let is_lost = results.clone().next().is_some()
                 && (results.clone()).all(|it| !matches!(it, None | Some(Connection::Prompt(_))));
@@ -288,6 +301,19 @@ impl Uplink {
         &self.paths[Location::Public as usize]
     }
 
+    /// Whether a refusal from there needs a witness, like a timeout. Some routers reset all
+    /// connections while their uplink is down.
+    pub(crate) fn doubts_refusals(&self, location: Location) -> bool {
+        location == Location::Public && self.public().shows_resets
+    }
+
+    /// Notes that a check of a public target was not refused by a router.
+    pub(crate) fn passed_router(&mut self, now: Time, started: Time) {
+        if self.public().shows_resets && self.witnesses.contradict_refusals(now, started) {
+            self.handle(now, Input::Refusal);
+        }
+    }
+
     /// Notes that a target on another machine has responded.
     pub(crate) fn responded(&mut self, now: Time, location: Location, so_far: &mut Responses) {
         if std::mem::take(&mut self.outvoted) > 0 {
@@ -315,6 +341,9 @@ impl Uplink {
         attempt: &Attempt,
         responses: &mut Responses,
     ) -> Proof {
+        if let Some(since) = attempt.refused_since {
+            return self.public().prove_refusal(attempt.started, since);
+        }
         if self.is_contradicted() {
             return Proof::Missing;
         }
@@ -350,6 +379,19 @@ impl Uplink {
 impl Path {
     const fn penalty(&self) -> i8 {
         if self.has_servers { RESPONSES_AGAIN } else { 0 }
+    }
+
+    /// A test after the previous refusal suffices, so that the verdict need not wait for another.
+    fn prove_refusal(&self, started: Time, since: Time) -> Proof {
+        if !self.shows_resets {
+            Proof::Given
+        } else if self.is_lost || started < self.resets_until {
+            Proof::Missing
+        } else if self.proven >= Some(since) {
+            Proof::Given
+        } else {
+            Proof::Pending
+        }
     }
 
     fn prove(&self, started: Time, is_independent: bool) -> Proof {

@@ -73,7 +73,7 @@ pub(crate) enum Effect {
 #[derive(Debug, Default)]
 pub(crate) struct Verdicts {
     uplink: Uplink,
-    /// Timeouts that would make a verdict, and wait for a witness.
+    /// Timeouts and refusals that would make a verdict, and wait for a witness.
     unproven: BTreeMap<Slot, (Attempt, Probed)>,
     /// Peers count as alive, but none has been heard for a while.
     is_cut_off: bool,

@@ -103,6 +103,8 @@ pub struct Site {
     pub loss: u64,
     /// The bandwidth of its uplink in each direction, in kbit/s; 0 for that of the local network.
     pub kbits: u64,
+    /// While it is offline, its router resets connections to targets and sinks.
+    pub resets: bool,
 }
 
 /// What a site's router lets through between nodes.

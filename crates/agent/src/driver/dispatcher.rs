@@ -14,7 +14,7 @@ use health::alerting::{Answer, Message};
 use net::http_client::HttpClient;
 use notify::{Alerting, Origin, recovery_of, test_message};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::handle::NodeHandle;
@@ -35,6 +35,7 @@ pub(crate) struct Dispatcher {
     config: Arc<ArcSwap<Alerting>>,
     client: Arc<HttpClient>,
     runtime: tokio::runtime::Handle,
+    is_stopping: watch::Sender<bool>,
 }
 
 impl Dispatcher {
@@ -44,7 +45,9 @@ impl Dispatcher {
         let (deliveries, inbox) = unbounded_channel();
         let config = Arc::new(ArcSwap::from_pointee(Alerting::default()));
         let client = Arc::new(HttpClient::new());
+        let is_stopping = watch::Sender::new(false);
         let worker = Worker {
+            is_stopping: is_stopping.clone(),
             handle: Arc::clone(handle),
             config: Arc::clone(&config),
             client: Arc::clone(&client),
@@ -59,6 +62,7 @@ impl Dispatcher {
             config,
             client,
             runtime: runtime.handle().clone(),
+            is_stopping,
         };
         let thread = std::thread::Builder::new().name("alerts".into());
         thread.spawn(move || runtime.block_on(Arc::new(worker).work(inbox)))?;
@@ -78,6 +82,11 @@ impl Dispatcher {
         let done: Done = Box::new(done);
         // The thread outlives `self`, so this cannot fail.
         let _ = self.deliveries.send((message, done));
+    }
+
+    /// Refuses all deliveries, present and future, that have not begun to send.
+    pub(crate) fn cancel_unsent(&self) {
+        self.is_stopping.send_replace(true);
     }
 
     /// Tests whether a server responds. `done` may block.
@@ -117,6 +126,7 @@ impl Dispatcher {
 }
 
 struct Worker {
+    is_stopping: watch::Sender<bool>,
     handle: Arc<NodeHandle>,
     config: Arc<ArcSwap<Alerting>>,
     client: Arc<HttpClient>,
@@ -184,10 +194,17 @@ impl Worker {
         let (origin, client) = (self.origin(), Arc::new(self.client.for_delivery()));
         let (worker, message) = (Arc::clone(self), Arc::new(message));
         let (sent, progress) = (Arc::clone(&message), Arc::clone(&client));
+        let mut is_stopping = self.is_stopping.subscribe();
         let delivery = async move {
-            match way {
-                Some(way) => way.channel.deliver(&sent, &origin, &client).await,
-                None => Answer::Refused("the sink is no longer configured".into()),
+            let Some(way) = way else {
+                return Answer::Refused("the sink is no longer configured".into());
+            };
+            let cancelled =
+                async { is_stopping.wait_for(|it| *it).await.is_ok() && !client.may_have_sent() };
+            tokio::select! {
+                biased;
+                true = cancelled => Answer::Refused("the node is stopping".into()),
+                answer = way.channel.deliver(&sent, &origin, &client) => answer,
             }
         };
         dispatch(delivery, timeout, move |answer| {

@@ -69,6 +69,7 @@ impl Driver {
         }
         self.history.leaving_since = None;
         self.feed(Input::Leave(remaining));
+        self.dispatcher.cancel_unsent();
     }
 
     pub(super) fn record_check(&mut self, slot: Slot, at: Wall, finding: Finding, took: Duration) {

@@ -116,6 +116,36 @@ fn targets_that_no_node_can_check_make_one_message_for_their_team() {
 }
 
 #[test]
+fn sigterm_while_connecting_to_a_sink_causes_no_recovery() {
+    let (targets, (judge, hook)) = (Targets::start(), Judge::start());
+    // It never completes a TLS handshake, so no request is sent.
+    let mute = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = mute.local_addr().expect("an address");
+    let working = with_hook(&targets, 2, hook);
+    let mut node =
+        Node::start(&working.replace(&format!("http://{hook}"), &format!("https://{address}")));
+    targets.set(0, Mode::Status503);
+    let _connection = mute.accept().expect("the node connects");
+    node.signal("TERM");
+    assert_eq!(node.wait_end(), Some(0));
+
+    targets.set(0, Mode::Up);
+    // The sink starts to work only after the recovery, or it would rightly receive the outage.
+    node.write_config(&working.replace(&hook.to_string(), "127.0.0.1:1"));
+    node.spawn();
+    node.wait_ready();
+    node.wait("t0 is up", || node.state("t0") == "up");
+    node.write_config(&working);
+    node.signal("HUP");
+    // A recovery of t0 would be sent no later than that of t1.
+    targets.set(1, Mode::Status503);
+    node.wait("the outage of t1 is notified", || judge.of("t1").0 > 0);
+    targets.set(1, Mode::Up);
+    node.wait("its recovery is notified", || judge.of("t1").1 > 0);
+    assert_eq!(judge.of("t0"), (0, 0));
+}
+
+#[test]
 fn every_outage_and_its_end_are_told_though_each_sender_is_killed() {
     let (targets, (judge, hook)) = (Targets::start(), Judge::start());
     let mut fleet = Fleet::start(3, &with_hook(&targets, 12, hook));

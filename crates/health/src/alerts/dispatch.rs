@@ -68,7 +68,8 @@ impl Alerts {
     /// Takes the most urgent message that may be sent now.
     fn next_batch(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) -> Option<Batch> {
         let usable_since = *delivery.usable_since.get_or_insert(now);
-        if delivery.queue.is_empty() || now < self.hold_until || !self.is_sender(delivery) {
+        let is_held = now < self.hold_until || self.is_stopping;
+        if delivery.queue.is_empty() || is_held || !self.is_sender(delivery) {
             return None;
         }
         let overtakes = delivery.attempts.last().map(|last| last.started + SLOW);

@@ -11,6 +11,7 @@
 //! | `d`, node | this node is dead, and membership has dropped it |
 //! | `k`, node | the sinks that this node knows |
 //! | `f`, node | the faults of this node |
+//! | `g`, node | since when this node has seen gaps, by cause |
 
 use std::sync::Arc;
 
@@ -26,6 +27,7 @@ pub(crate) enum Key {
     Dropped(Arc<str>),
     Able(Arc<str>),
     Faults(Arc<str>),
+    Gaps(Arc<str>),
 }
 
 impl Key {
@@ -40,6 +42,7 @@ impl Key {
             Self::Isolation(node) => (b'b', node.as_bytes().to_vec()),
             Self::Dropped(node) => (b'd', node.as_bytes().to_vec()),
             Self::Able(node) => (b'k', node.as_bytes().to_vec()),
+            Self::Gaps(node) => (b'g', node.as_bytes().to_vec()),
             Self::Faults(node) => (b'f', node.as_bytes().to_vec()),
         };
         [&[b'n', kind], &rest[..]].concat()
@@ -62,6 +65,7 @@ impl Key {
             b'b' => Some(Self::Isolation(text.into())),
             b'd' => Some(Self::Dropped(text.into())),
             b'k' => Some(Self::Able(text.into())),
+            b'g' => Some(Self::Gaps(text.into())),
             b'f' => Some(Self::Faults(text.into())),
             _ => None,
         }
@@ -85,6 +89,7 @@ mod tests {
             Key::Dropped(a()),
             Key::Able(b()),
             Key::Faults(a()),
+            Key::Gaps(a()),
         ];
         for key in keys {
             assert_eq!(Key::of(&key.to_bytes()), Some(key));

@@ -23,7 +23,13 @@ impl Alerts {
         self.each_sink(|this, sink, delivery| {
             if let Some(at) = delivery.attempts.iter().position(|a| a.id == id) {
                 let attempt = delivery.attempts.remove(at);
-                this.conclude(sink, delivery, (now, wall), &attempt.batch, answer);
+                match answer {
+                    // The agent has cancelled it, which says nothing about the sink.
+                    Answer::Refused(_) if this.is_stopping => {
+                        this.record(sink, delivery, wall, &attempt.batch, answer);
+                    }
+                    _ => this.conclude(sink, delivery, (now, wall), &attempt.batch, answer),
+                }
             } else if let Some(at) = delivery.late.iter().position(|a| a.id == id)
                 && let Some(attempt) = delivery.late.remove(at)
                 && !Defect::LateAnswersAreForgotten.is_in(this.defect)
@@ -35,6 +41,18 @@ impl Alerts {
                     }
                     _ => this.record(sink, delivery, wall, &attempt.batch, answer),
                 }
+            }
+        });
+    }
+
+    /// Withdraws the messages that the agent does not have yet. Their records would cause recoveries.
+    pub(super) fn stop(&mut self, wall: Wall) {
+        self.is_stopping = true;
+        let cancelled = Answer::Refused("the node is stopping".into());
+        self.each_sink(|this, sink, delivery| {
+            let unsent = delivery.attempts.extract_if(.., |it| it.unsent.is_some());
+            for attempt in unsent.collect::<Vec<_>>() {
+                this.record(sink, delivery, wall, &attempt.batch, &cancelled);
             }
         });
     }

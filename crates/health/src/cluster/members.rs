@@ -21,6 +21,8 @@ pub(super) const ALONE_AFTER: Duration = Duration::from_secs(5);
 pub(super) const SEEK_EVERY: Duration = Duration::from_secs(2);
 /// The same among more than a dozen members.
 const SEEK_SLOWLY: Duration = Duration::from_secs(30);
+/// How long after the start the members that had left are remembered; membership keeps them as long.
+const DEPARTED_FOR: Duration = Duration::from_hours(24);
 /// The most join addresses kept for retries; further ones are only passed to membership.
 const JOIN_MAX: usize = 1_024;
 /// Accusations that are remembered at most.
@@ -35,6 +37,10 @@ impl Cluster {
     pub(super) fn seek(&mut self) {
         if self.now < self.seek_at || self.is_leaving {
             return;
+        }
+        if self.now.since(self.began()) >= DEPARTED_FOR && self.peers.forget_departed() {
+            self.is_count_old = true;
+            self.effects.push_back(Effect::Members);
         }
         let living = self.membership.living();
         let is_small = living <= DIRECT_MAX;

@@ -24,6 +24,8 @@ pub(crate) struct Known {
     pub(crate) former: BTreeMap<NodeId, Other>,
     /// Members from before the node ran alone. They stay on disk but are not counted or contacted.
     pub(crate) aside: BTreeMap<NodeId, Other>,
+    /// Members that have left. They matter only because `each: all` still includes their zones.
+    pub(crate) departed: BTreeMap<NodeId, Other>,
     /// Addresses of the config where a member has been met.
     pub(crate) met: BTreeSet<SocketAddr>,
     /// This data directory has never seen another member.
@@ -49,6 +51,7 @@ impl Known {
             others: BTreeMap::new(),
             former: BTreeMap::new(),
             aside: BTreeMap::new(),
+            departed: BTreeMap::new(),
             met: BTreeSet::new(),
             met_nobody: true,
             first_sync: FirstSync::NoContact,
@@ -89,6 +92,7 @@ impl Known {
     /// Sets the remembered members aside, for a node that now runs alone.
     pub(crate) fn alone(mut self) -> Self {
         self.aside.append(&mut self.others);
+        self.departed.clear();
         self
     }
 
@@ -126,6 +130,10 @@ impl Known {
                 5 => {
                     let (id, other) = remembered(&mut field)?;
                     known.former.insert(id, other);
+                }
+                9 => {
+                    let (id, other) = remembered(&mut field)?;
+                    known.departed.insert(id, other);
                 }
                 6 => {
                     let address = field.text()?.parse().map_err(|_| DecodeError::NotText)?;
@@ -191,6 +199,8 @@ pub(super) struct Peers {
     former: BTreeMap<NodeId, Other>,
     given_up: BTreeMap<NodeId, Vec<NodeId>>,
     aside: BTreeMap<NodeId, Other>,
+    /// Members that had left before this process started, and that membership does not know.
+    departed: BTreeMap<NodeId, Other>,
     met: BTreeSet<SocketAddr>,
     met_nobody: bool,
     pub(super) first_sync: FirstSync,
@@ -212,6 +222,7 @@ impl Peers {
             former: known.former,
             given_up: BTreeMap::new(),
             aside: known.aside,
+            departed: known.departed,
             met: known.met,
             first_sync: known.first_sync,
             told: (Vec::new(), Vec::new()),
@@ -235,6 +246,8 @@ impl Peers {
         }
         // A node that lost its disk comes back with another id under its name.
         self.remembered.retain(|_, other| other.name != member.name);
+        self.departed
+            .retain(|of, other| *of != id && other.name != member.name);
         if is_living(member.state) {
             self.dead_since.remove(&id);
         } else {
@@ -418,12 +431,28 @@ impl Peers {
         let of_name = self
             .remembered
             .extract_if(.., |_, other| &*other.name == name);
-        of_name.map(|(id, _)| id).collect()
+        let departed = self
+            .departed
+            .extract_if(.., |_, other| &*other.name == name);
+        of_name.chain(departed).map(|(id, _)| id).collect()
     }
 
     /// Forgets one remembered member, and returns whether there was one.
     pub(super) fn forget_remembered(&mut self, id: NodeId) -> bool {
-        self.remembered.remove(&id).is_some()
+        self.remembered
+            .remove(&id)
+            .or(self.departed.remove(&id))
+            .is_some()
+    }
+
+    /// The zones of the members that had left before this process started.
+    pub(super) fn departed_zones(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.departed.values().filter_map(|it| it.zone.as_ref())
+    }
+
+    /// Forgets those members, and returns whether there were any.
+    pub(super) fn forget_departed(&mut self) -> bool {
+        !std::mem::take(&mut self.departed).is_empty()
     }
 
     /// Everybody alive but this node.
@@ -476,11 +505,17 @@ impl Peers {
     ) -> Vec<u8> {
         let mut others: BTreeMap<NodeId, Other> = self.remembered.clone();
         others.extend(self.aside.clone());
-        for member in members.filter(|m| m.id != me && m.state != State::Left) {
+        let mut departed = self.departed.clone();
+        for member in members.filter(|m| m.id != me) {
+            let list = match member.state {
+                State::Left if self.living(&member.name).is_some() => continue,
+                State::Left => &mut departed,
+                _ => &mut others,
+            };
             let name = Arc::clone(&member.name);
             let address = member.address;
             let zone = zone_of(member).cloned();
-            others.insert(
+            list.insert(
                 member.id,
                 Other {
                     name,
@@ -504,6 +539,7 @@ impl Peers {
             FirstSync::Done => {}
         }
         let former = self.former.iter().map(|(id, other)| (5, *id, other));
+        let former = former.chain(departed.iter().map(|(id, other)| (9, *id, other)));
         for (tag, id, other) in others
             .iter()
             .map(|(id, other)| (2, *id, other))

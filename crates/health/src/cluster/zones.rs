@@ -31,7 +31,7 @@ impl Cluster {
         let left = self.membership.members().filter(|m| m.state == State::Left);
         // A node that has come back in another zone does not keep its former zone known.
         let left = left.filter(|member| self.peers.living(&member.name).is_none());
-        let left = left.filter_map(zone_of);
+        let left = left.filter_map(zone_of).chain(self.peers.departed_zones());
         self.zones = left.map(|zone| (Arc::clone(zone), Vec::new())).collect();
         for id in counted {
             let member = self.membership.member(id);

@@ -19,6 +19,8 @@ pub(crate) struct Record {
     pub(super) order: i64,
     /// `None` until the job reports for the first time.
     pub(crate) last: Option<Heartbeat>,
+    /// The order of a deleted namesake's record, which this wait for the first heartbeat replaces.
+    pub(super) replaces: Option<i64>,
     /// The time of arrival on each clock that disagrees with the others; sorted, never empty.
     pub(crate) stamps: Vec<Wall>,
     /// A hash of the name of the node that received the heartbeat.
@@ -50,6 +52,18 @@ impl Record {
             stamps: vec![now],
             ..Self::default()
         }
+    }
+
+    /// The record of a new job that has the name of this one's. Only a later heartbeat outranks it.
+    pub(crate) fn of_namesake(&self, now: Wall) -> Self {
+        let mut record = Self {
+            order: now.0.max(self.order.saturating_add(1)),
+            replaces: Some(self.order),
+            failure: self.failure.clone(),
+            ..Self::expecting(now)
+        };
+        record.settle_failure();
+        record
     }
 
     /// The record that replaces `previous` when a heartbeat arrives.
@@ -85,11 +99,11 @@ impl Record {
         }
     }
 
-    /// Identifies the heartbeat; the greater one wins. Without any heartbeat the earlier wait wins.
-    pub(super) fn rank(&self) -> (bool, i64, Option<u64>) {
+    /// Identifies the heartbeat; the greater one wins. Of two waits for the same job the earlier wins.
+    pub(super) fn rank(&self) -> (Option<i64>, bool, i64, Option<u64>) {
         match self.last {
-            Some(_) => (true, self.order, self.receiver),
-            None => (false, self.order.saturating_neg(), None),
+            Some(_) => (Some(self.order), false, 0, self.receiver),
+            None => (self.replaces, true, self.order.saturating_neg(), None),
         }
     }
 
@@ -151,6 +165,9 @@ impl Record {
         if self.is_extension_used {
             w.field_bytes(10, &[]);
         }
+        if let Some(order) = self.replaces {
+            w.field(11, |w| w.signed(order));
+        }
         w.finish()
     }
 
@@ -175,6 +192,7 @@ impl Record {
                     });
                 }
                 10 => record.is_extension_used = true,
+                11 => record.replaces = Some(field.signed()?),
                 _ => {}
             }
         }
@@ -219,7 +237,7 @@ mod tests {
             extension: Duration::from_secs(5),
             ..Record::after(None, run(false), Wall(9))
         };
-        for record in [Record::expecting(Wall(1)), full] {
+        for record in [Record::expecting(Wall(1)), full.of_namesake(Wall(20)), full] {
             assert_eq!(Record::decode(&record.encode()), Ok(record));
         }
     }

@@ -45,10 +45,14 @@ impl Incidents {
         }
     }
 
-    /// Ends the warnings of a node that is no longer a member.
+    /// Ends the warnings of a node that is no longer a member, and deletes the starts of its gaps.
     pub(crate) fn delete_faults_of(&mut self, cx: &mut Context<'_>, name: &str) {
         if self.faults.has_entry(name) {
             self.write_entry(cx, Key::Faults(name.into()), None);
+        }
+        let gaps = Key::Gaps(name.into());
+        if cx.cluster.store.get(&gaps.to_bytes()).is_some() {
+            self.write_entry(cx, gaps, None);
         }
     }
 

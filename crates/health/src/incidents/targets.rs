@@ -8,7 +8,7 @@ use std::sync::Arc;
 use base::{Duration, Slot, Wall};
 
 use super::Incidents;
-use crate::alerts::{self, Subject};
+use crate::alerts::{self, Key, Subject};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition::split_zone;
@@ -29,6 +29,10 @@ impl Incidents {
     pub(crate) fn review(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         self.core.await_targets(cx.cluster.revisions.is_pending());
         self.touched.extend(self.gaps.poll(cx.now));
+        if let Some(value) = self.gaps.take_change(cx.now) {
+            let key = Key::Gaps(Arc::clone(&cx.cluster.name));
+            self.write_entry(cx, key, Some(value).filter(|it| !it.is_empty()));
+        }
         let pending = std::mem::take(&mut self.pending);
         for (&slot, &until) in pending
             .iter()
@@ -90,7 +94,12 @@ impl Incidents {
             || Defect::IncidentsNeedNoEvidence.is_in(cx.defect);
         let waited = self.pending.remove(&slot).flatten();
         let gap = match (&row, &cause) {
-            (Some(row), Some(cause)) => self.gaps.open((now, wall), slot, &row.definition, cause),
+            (Some(row), Some(cause)) => {
+                let has_had_result = cx.active[slot.index()].passed.get().is_some();
+                let floor = if has_had_result { wall } else { gap_floor(row) };
+                self.gaps
+                    .open((now, wall), (slot, floor), &row.definition, cause)
+            }
             // A cause that comes and goes, such as a node on a lossy link, must not restart the gap.
             (Some(row), None) if self.gaps.is_open(slot) && !is_confirmed && !row.is_outage() => {
                 self.pending.insert(slot, None);

@@ -137,8 +137,12 @@ impl Node {
             job.arrived(now).is_some_and(|at| at + REJOIN < defined)
                 || !job.overdue(push, now).is_zero()
         });
-        if writes && (is_leftover || !self.heartbeats.has_record(&name)) {
-            self.set_job(&name, Record::expecting(now.wall), true);
+        let record = match self.heartbeats.jobs.get(&name).filter(|_| writes) {
+            Some(job) => is_leftover.then(|| job.record.of_namesake(now.wall)),
+            None => writes.then(|| Record::expecting(now.wall)),
+        };
+        if let Some(record) = record {
+            self.set_job(&name, record, true);
             self.store_job(&name);
         }
         if writes {

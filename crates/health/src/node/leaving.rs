@@ -4,6 +4,7 @@ use base::{Duration, Slot};
 
 use super::Node;
 use crate::active_checks::{ActiveCheck, Role};
+use crate::alerts;
 use crate::input::{Answer, Output, Request};
 
 /// How long a node that leaves waits for anybody who could take its targets.
@@ -50,6 +51,7 @@ impl Node {
         let now = self.now;
         self.leaving.get_or_insert((now, now + within));
         self.cluster.drain_away(now);
+        self.alert(alerts::Input::Stopping);
         self.housekeeping_at = now + LOOK_EVERY;
     }
 
@@ -66,7 +68,8 @@ impl Node {
         let is_alone = self.cluster.membership.living() <= 1;
         // If all nodes stop together, none takes over. Wait briefly for one that is just starting.
         let is_last = now >= since + HEIR_PATIENCE && !self.cluster.is_anybody_usable();
-        if is_alone || is_last || now >= until || !self.active.iter().any(is_held) {
+        let is_handed_over = is_last || !self.active.iter().any(is_held);
+        if is_alone || now >= until || is_handed_over && self.incidents.is_settled() {
             self.leaving = None;
             self.cluster.leave(now);
         }

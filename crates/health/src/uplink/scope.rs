@@ -50,11 +50,13 @@ impl Location {
     pub(super) const ALL: [Self; 3] = [Self::Site, Self::Private, Self::Public];
 }
 
-/// The result of a connection test. A refusal is a response too.
+/// The result of a connection test.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Connection {
     /// Three attempts, of at most four, got a response without a retransmission.
     Prompt(Scope),
+    /// The same, but the response was a refusal, which a router can send in the server's name.
+    Refused(Scope),
     /// The server responded, but the path is slow or loses packets.
     Slow(Scope),
     /// There was no response. The scope is unknown if the name could not be resolved.

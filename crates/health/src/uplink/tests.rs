@@ -73,6 +73,7 @@ impl Rig {
             address,
             interval: Duration::from_secs(2),
             is_up: true,
+            refused_since: None,
         };
         self.wait(1);
         if self.uplink.judge(self.now, &attempt, &mut responses) == Proof::Pending {

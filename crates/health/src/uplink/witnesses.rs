@@ -11,6 +11,7 @@ use super::scope::{Connection, Location, Scope};
 
 /// The least time between two rounds of tests.
 const ROUND_EVERY: Duration = Duration::from_secs(1);
+const URGENT_ROUND_EVERY: Duration = Duration::from_millis(200);
 /// How often configured witnesses, and those that have failed, are tested without demand.
 const RETEST_EVERY: Duration = Duration::from_secs(5);
 /// How long peers have to respond.
@@ -71,6 +72,19 @@ impl Rank {
     }
 }
 
+/// Whether a server beyond the uplink accepts connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Acceptance {
+    /// It never has, or it is really refusing them. Its refusals are responses.
+    Unknown,
+    Accepts,
+    /// It has stopped since this time. The router may be resetting all connections instead.
+    Refuses(Time),
+    /// A public target has responded since, at this time. Either the uplink is back, or the
+    /// next refusal is real.
+    Contradicted(Time),
+}
+
 /// The test results of one witness.
 #[derive(Debug)]
 pub(super) struct Tests {
@@ -81,6 +95,7 @@ pub(super) struct Tests {
     /// The start of the latest prompt test.
     pub(super) proven: Option<Time>,
     pub(super) last: Option<Connection>,
+    acceptance: Acceptance,
     /// How many prompt tests must still follow before one counts.
     doubts: u8,
     /// Since when, and until when, the link counts as lossy.
@@ -96,6 +111,15 @@ impl Tests {
         self.rank.is_some_and(Rank::is_server)
     }
 
+    /// Whether its tests can show if the router resets connections.
+    pub(super) fn shows_resets(&self) -> bool {
+        match self.acceptance {
+            Acceptance::Unknown => false,
+            Acceptance::Accepts => self.is_prompt(),
+            Acceptance::Refuses(_) | Acceptance::Contradicted(_) => true,
+        }
+    }
+
     fn is_prompt(&self) -> bool {
         matches!(self.last, Some(Connection::Prompt(_)))
     }
@@ -105,7 +129,8 @@ impl Tests {
 #[derive(Debug, Default)]
 pub(super) struct Witnesses {
     all: BTreeMap<Witness, Tests>,
-    is_requested: bool,
+    /// A round is requested, this long after the last one.
+    requested: Option<Duration>,
     last_round: Option<Time>,
     retest_at: Time,
 }
@@ -121,12 +146,13 @@ impl Witnesses {
         });
         for (witness, rank) in new {
             self.all.entry(witness).or_insert_with(|| {
-                self.is_requested = true;
+                self.requested.get_or_insert(ROUND_EVERY);
                 Tests {
                     rank: Some(rank),
                     running: None,
                     proven: None,
                     last: None,
+                    acceptance: Acceptance::Unknown,
                     doubts: 0,
                     lossy: None,
                     failing_since: None,
@@ -157,8 +183,12 @@ impl Witnesses {
         self.all.values().filter(counts)
     }
 
-    pub(super) const fn request(&mut self) {
-        self.is_requested = true;
+    pub(super) fn request(&mut self) {
+        self.requested.get_or_insert(ROUND_EVERY);
+    }
+
+    pub(super) const fn request_urgently(&mut self) {
+        self.requested = Some(URGENT_ROUND_EVERY);
     }
 
     /// The start of the test of `witness` that is in progress.
@@ -174,7 +204,7 @@ impl Witnesses {
         }
         self.retest_at = now + RETEST_EVERY;
         if is_round {
-            (self.is_requested, self.last_round) = (false, Some(now));
+            (self.requested, self.last_round) = (None, Some(now));
         }
         let mut started = Vec::new();
         for (witness, tests) in &mut self.all {
@@ -188,8 +218,20 @@ impl Witnesses {
     }
 
     fn round_at(&self) -> Option<Time> {
-        let earliest = self.last_round.map_or(Time::ZERO, |at| at + ROUND_EVERY);
-        self.is_requested.then_some(earliest)
+        let pause = self.requested?;
+        Some(self.last_round.map_or(Time::ZERO, |at| at + pause))
+    }
+
+    /// A check that started at this time has reached a public address. Returns whether any server
+    /// was refusing then.
+    pub(super) fn contradict_refusals(&mut self, now: Time, started: Time) -> bool {
+        let mut is_contradicted = false;
+        for tests in self.all.values_mut() {
+            if matches!(tests.acceptance, Acceptance::Refuses(since) if since <= started) {
+                (tests.acceptance, is_contradicted) = (Acceptance::Contradicted(now), true);
+            }
+        }
+        is_contradicted
     }
 
     /// Records the result of a test.
@@ -203,7 +245,9 @@ impl Witnesses {
         let was_prompt = tests.is_prompt();
         let was_slow = matches!(tests.last, Some(Connection::Slow(_)));
         let scope = match &connection {
-            Connection::Prompt(scope) | Connection::Slow(scope) => Some(*scope),
+            Connection::Prompt(scope) | Connection::Refused(scope) | Connection::Slow(scope) => {
+                Some(*scope)
+            }
             Connection::Failed(scope, _) => *scope,
         };
         if let (Some(Rank::PrivateSink | Rank::PublicSink), Some(scope)) = (tests.rank, scope) {
@@ -213,6 +257,27 @@ impl Witnesses {
                 Scope::Public => Some(Rank::PublicSink),
             };
         }
+        let connection = match (connection, tests.acceptance) {
+            (Connection::Refused(scope), Acceptance::Unknown) => Connection::Prompt(scope),
+            (Connection::Refused(scope), Acceptance::Contradicted(at)) if at <= started => {
+                (tests.acceptance, tests.failing_since) = (Acceptance::Unknown, None);
+                Connection::Prompt(scope)
+            }
+            (Connection::Refused(scope), acceptance) => {
+                if acceptance == Acceptance::Accepts {
+                    tests.acceptance = Acceptance::Refuses(now);
+                }
+                Connection::Failed(Some(scope), "connection refused".into())
+            }
+            (connection, acceptance) => {
+                let is_beyond = tests.rank >= Some(Rank::PublicSink);
+                let accepts = is_beyond && matches!(connection, Connection::Prompt(_));
+                if accepts || acceptance != Acceptance::Unknown {
+                    tests.acceptance = Acceptance::Accepts;
+                }
+                connection
+            }
+        };
         if let Connection::Failed(..) = connection {
             tests.failing_since.get_or_insert(started);
         } else if let Some(since) = tests.failing_since.take()

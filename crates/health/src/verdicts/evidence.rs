@@ -8,7 +8,7 @@ use crate::cluster::Notice;
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::input::{Output, Probed};
-use crate::outcome::{Doubt, Finding};
+use crate::outcome::{Doubt, Finding, Reason};
 use crate::status::State;
 use crate::uplink::{self, Attempt, Connection, Location, Proof, Responses, Scope, Witness};
 use crate::verdict;
@@ -34,18 +34,25 @@ impl Verdicts {
     fn prove(&mut self, cx: &mut Context<'_>, probed: &Probed, finding: Finding) -> Proof {
         let location = self.location(cx, probed);
         let active = &mut cx.active[probed.slot.index()];
+        let is_refusal = finding == Finding::Failed(Reason::Refused);
         match finding {
             _ if probed.local => return Proof::Given,
             Finding::Inconclusive(_) => return Proof::Given,
             Finding::Failed(reason) if reason.is_timeout() => {}
+            _ if is_refusal && self.uplink.doubts_refusals(location) => {}
             Finding::Passed | Finding::Failed(_) => {
+                if !is_refusal && probed.address.is_some() && location == Location::Public {
+                    self.uplink.passed_router(cx.now, active.last_start);
+                }
                 let responses = &mut active.responses;
                 self.uplink.responded(cx.now, location, responses);
                 return Proof::Given;
             }
         }
         let (mut counters, rule, role) = (active.counters, active.rule, active.role);
+        let since = active.last_start - active.interval * u32::from(counters.failures > 0);
         let attempt = Attempt {
+            refused_since: is_refusal.then_some(since),
             started: active.last_start,
             location,
             address: probed.address,
@@ -64,6 +71,9 @@ impl Verdicts {
         }
         if !decides || role == Role::ActiveStandby {
             return Proof::Given;
+        }
+        if is_refusal {
+            self.uplink.handle(cx.now, uplink::Input::Refusal);
         }
         let timeout = (attempt, probed.clone());
         self.unproven.entry(probed.slot).or_insert(timeout);
@@ -185,6 +195,10 @@ impl Verdicts {
             };
             let (_, probed) = self.unproven.remove(&slot).expect("it was just read");
             self.apply_finding(cx, slot, finding, probed.detail);
+        }
+        if !self.unproven.is_empty() {
+            // The test may have been running already when these checks started.
+            self.suspect_uplink(cx);
         }
     }
 }

@@ -63,29 +63,35 @@ impl HttpClient {
 }
 
 /// Repeats a successful attempt, because one can be luck on a link that loses most packets.
-async fn grade(address: SocketAddr, (scope, took): (Scope, Duration)) -> Connection {
+async fn grade(address: SocketAddr, (scope, took, _): Response) -> Connection {
     // Each retransmission is a miss. The uplink may have returned during the handshake.
     let mut misses = u8::from(took > PROMPT) + u8::from(took > PROMPT * 2);
     let mut prompt = u8::from(misses == 0);
+    let mut is_accepted = false;
     while prompt < PROMPT_MIN {
         if misses > 1 {
             return Connection::Slow(scope);
         }
         match attempt(address, PROMPT).await {
-            Ok(_) => prompt += 1,
+            Ok((.., accepts)) => (prompt, is_accepted) = (prompt + 1, accepts),
             Err(_) => misses += 1,
         }
     }
-    Connection::Prompt(scope)
+    match is_accepted {
+        true => Connection::Prompt(scope),
+        false => Connection::Refused(scope),
+    }
 }
 
-/// Where the server is, and how long it took to respond.
-async fn attempt(address: SocketAddr, limit: Duration) -> Result<(Scope, Duration), String> {
+/// Where the server is, how long it took to respond, and whether it accepted the connection.
+type Response = (Scope, Duration, bool);
+
+async fn attempt(address: SocketAddr, limit: Duration) -> Result<Response, String> {
     let started = Instant::now();
-    let source = match timeout(limit, TcpStream::connect(address)).await {
-        Ok(Ok(stream)) => stream.local_addr().ok().map(|source| source.ip()),
+    let (source, is_accepted) = match timeout(limit, TcpStream::connect(address)).await {
+        Ok(Ok(stream)) => (stream.local_addr().ok().map(|source| source.ip()), true),
         Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {
-            crate::connect::source_towards(address)
+            (crate::connect::source_towards(address), false)
         }
         Ok(Err(error)) => return Err(format!("{address}: {error}")),
         Err(_) => return Err(format!("{address}: no response within {limit:?}")),
@@ -94,5 +100,5 @@ async fn attempt(address: SocketAddr, limit: Duration) -> Result<(Scope, Duratio
         true => Scope::Local,
         false => Scope::of(address.ip()),
     };
-    Ok((scope, started.elapsed()))
+    Ok((scope, started.elapsed(), is_accepted))
 }

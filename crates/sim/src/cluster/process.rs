@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
-use health::alerting::{self, AlertStatus};
+use health::alerting::{self, AlertStatus, Answer};
 use health::packet::{Responder, is_urgent};
 use health::{Cause, Definition, File, Finding, Input, Node, Output, Probed, split_zone};
 use links::Router;
@@ -22,6 +22,8 @@ use crate::scenario::Action;
 
 /// The agent's shortest sleep.
 const TICK: Duration = Duration::from_millis(8);
+/// How long a stopping agent waits for the responses of sinks.
+const FLUSH: Duration = Duration::from_secs(2);
 /// The outputs of a shorter turn take effect at once, which saves an event per input.
 const NOTICEABLE: Duration = Duration::from_millis(1);
 /// This many ticks in a row without an output or a later deadline are a busy loop.
@@ -82,6 +84,8 @@ pub(super) struct Process {
     pub(super) board: Arc<AlertStatus>,
     /// When each target's host name was last resolved.
     pub(super) resolved: BTreeMap<usize, Time>,
+    /// The notifications in flight, each with its result and the time at which that is known.
+    pub(super) responses: BTreeMap<u64, (Time, Answer)>,
     /// When the dead man's switch is called next.
     pub(super) alive_at: Time,
     /// API requests that wait for earlier ones, as steps and targets, and the number in progress.
@@ -116,6 +120,7 @@ impl Process {
             checks: BTreeMap::new(),
             board: Arc::default(),
             resolved: BTreeMap::new(),
+            responses: BTreeMap::new(),
             alive_at: Time::ZERO,
             requests: Default::default(),
             polls: Default::default(),
@@ -138,6 +143,9 @@ impl Process {
     }
 
     fn handle(&mut self, now: Time, input: Input) -> Vec<Output> {
+        if let Input::Alerted(id, _) = &input {
+            self.responses.remove(id);
+        }
         self.node.handle(self.clock.local(now), input);
         std::iter::from_fn(|| self.node.poll()).collect()
     }
@@ -240,6 +248,12 @@ impl Cluster {
         let (now, process) = (self.now, self.process(node));
         let mut outputs = process.turn.replace(Vec::new()).unwrap_or_default();
         outputs.extend(process.handle(now, Input::Stop));
+        // The agent cancels the deliveries that have sent nothing, and waits briefly for the others.
+        for (id, (due, answer)) in std::mem::take(&mut process.responses) {
+            if due <= now + FLUSH || matches!(answer, Answer::Refused(_)) {
+                outputs.extend(process.handle(now, Input::Alerted(id, answer)));
+            }
+        }
         self.execute_all(node, outputs);
         self.save_history(node);
         self.machines[node].disk.flush();
@@ -291,6 +305,8 @@ impl Cluster {
             Output::Persist { batch, writes } => self.commit(node, batch, writes),
             Output::Send(to, way, bytes) => self.transmit(node, to, way, bytes),
             Output::Alert(message) => {
+                let unsent = (now, Answer::Refused("cancelled".into()));
+                process.responses.insert(message.id, unsent);
                 let latency = Duration::from_millis(5) + self.up_to(Duration::from_millis(100));
                 self.send_at(now + latency, node, Message::Deliver(message));
             }

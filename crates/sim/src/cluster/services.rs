@@ -44,15 +44,22 @@ impl Cluster {
         loss == 0 || self.rng.below(1_000) >= loss || self.rng.below(1_000) >= loss
     }
 
+    /// Whether a node's router resets a connection in the name of the server.
+    fn is_reset(&self, node: usize, path: Path) -> bool {
+        matches!(path, Path::SourceOffline) && self.env.sites[self.env.nodes[node].1].resets
+    }
+
     pub(super) fn start_probe(&mut self, node: usize, check: Check) {
         let (now, env) = (self.now, Rc::clone(&self.env));
         let defined = &self.process(node).checks[&check.slot];
         let (target, definition) = (defined.target, Arc::clone(&defined.definition));
         let (timeout, is_vote) = (definition.timeout, check.ticket.0 >= VOTE_TICKETS);
         let (finding, took) = self.probe(node, target, timeout);
+        let is_reset = self.is_reset(node, env.path_to_target(node, target, now));
         let response = match finding {
             Finding::Passed => Some(Response::Good),
             Finding::Failed(Reason::Timeout(_)) => Some(Response::Missing),
+            Finding::Failed(_) if is_reset => Some(Response::Missing),
             Finding::Failed(_) => Some(Response::Bad),
             Finding::Inconclusive(_) => None,
         };
@@ -118,7 +125,11 @@ impl Cluster {
         };
         // A prompt handshake loses neither of its two packets.
         let arrived = (0..4).filter(|_| loss == 0 || (0..2).all(|_| self.rng.below(1_000) >= loss));
-        let (result, took) = if arrived.count() >= 3 {
+        let is_prompt = arrived.count() >= 3;
+        let is_down = env.meets(&[Action::SinkDown], sink, node, now).is_some();
+        let (result, took) = if is_prompt && is_down || self.is_reset(node, path) {
+            (Connection::Refused(scope), Duration::from_millis(20))
+        } else if is_prompt {
             (Connection::Prompt(scope), Duration::from_millis(20))
         } else if self.gets_through(path) {
             (Connection::Slow(scope), SINK_CONNECT_TIMEOUT)
@@ -147,6 +158,9 @@ impl Cluster {
             {
                 return (Finding::Inconclusive(Doubt::NameServer), timeout);
             }
+        }
+        if self.is_reset(node, env.path_to_target(node, target, now)) {
+            return (Finding::Failed(Reason::Refused), Duration::from_millis(1));
         }
         if !self.gets_through(env.path_to_target(node, target, now)) {
             return (timed_out(Phase::Connect), timeout);
@@ -292,6 +306,8 @@ impl Cluster {
                 alerts: message.items.iter().map(alert).collect(),
             });
         }
+        let response = (self.now + took, answer.clone());
+        self.process(node).responses.insert(message.id, response);
         let answered = Message::Input(Input::Alerted(message.id, answer));
         self.send_at(self.now + took, node, answered);
     }

@@ -39,6 +39,7 @@ impl Draw {
                 delay: Duration::from_millis(self.pick(&[1, 5, 20, 60])),
                 loss: self.pick(&[0, 0, 0, 5]),
                 kbits: self.pick(&[0, 0, 5_000, 50_000]),
+                resets: false,
             };
             self.scenario.sites.push(site);
         }

@@ -75,6 +75,24 @@ fn a_recreated_job_inherits_nothing() {
 }
 
 #[test]
+fn a_job_that_is_removed_while_its_owner_is_away_leaves_nothing_to_a_namesake() {
+    for away in ["n1", "n2", "n3"] {
+        let mut script = script(3, 20);
+        script.step("fail job");
+        expect(&mut script, 70, State::Down);
+        script.during(15, &format!("partition {away}"));
+        script.wait(1);
+        let others = ["n1", "n2", "n3"].into_iter().filter(|it| *it != away);
+        let others = others.collect::<Vec<_>>().join(",");
+        script.step(&format!("reload {others} targets=other"));
+        script.wait(30);
+        script.step(&format!("reload {others} targets=job"));
+        expect(&mut script, 24, State::Up);
+        expect(&mut script, 8, State::Down);
+    }
+}
+
+#[test]
 fn a_job_removed_while_its_node_was_stopped_leaves_nothing_behind() {
     let [mut script, _] = scripts();
     script.wait(1);

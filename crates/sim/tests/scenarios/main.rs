@@ -6,6 +6,7 @@ mod defects;
 mod files;
 mod forecast;
 mod generated;
+mod incidents;
 mod jobs;
 mod links;
 mod listed;

@@ -1,0 +1,94 @@
+//! What sinks receive when nodes restart during an incident, or a router answers for the targets.
+
+use sim::Run;
+
+use crate::script::holds;
+
+/// The seconds at which sinks received problems (`true`) and recoveries of the targets with a prefix.
+fn alerts(run: &Run, prefix: &str) -> Vec<(u64, bool)> {
+    let notifications = run.record.notifications.iter();
+    let all = notifications.flat_map(|it| it.alerts.iter().map(move |alert| (it.at, alert)));
+    all.filter(|(_, alert)| alert.name.starts_with(prefix))
+        .map(|(at, alert)| (at.0 / 1_000_000, alert.end.is_none()))
+        .collect()
+}
+
+#[test]
+fn a_restart_loop_does_not_postpone_the_alert_about_a_gap() {
+    for (nodes, action) in [(1, "kill"), (1, "stop"), (3, "kill")] {
+        let mut text = format!(
+            "end 200s\nnode n count={nodes}\nnode far zone=far\n\
+             target db from=far interval=10s\nsink hook\n30s.. kill far\n"
+        );
+        for at in (50..200).step_by(20) {
+            text += &format!("{at}s {action} n*\n");
+        }
+        let first = alerts(&holds(&text), "db").first().copied();
+        assert!(matches!(first, Some((..=125, true))), "{first:?}\n{text}");
+    }
+}
+
+#[test]
+fn a_gap_after_a_result_does_not_inherit_the_start_of_an_earlier_one() {
+    let run = holds(
+        "end 160s\nsite home\nnode n1 site=home\ntarget web by_name=true interval=5s\n\
+         sink mail private=true site=home\n0s..20s no-dns home\n15s..80s kill n1\n\
+         90s kill n1\n90s..110s no-dns home",
+    );
+    assert_eq!(alerts(&run, "web"), []);
+}
+
+#[test]
+fn an_alert_that_is_cancelled_by_a_shutdown_has_no_recovery() {
+    // One of these times falls into the first attempt to connect.
+    for (nodes, at) in [1, 3]
+        .into_iter()
+        .flat_map(|it| (33..45).map(move |at| (it, at)))
+    {
+        let run = holds(&format!(
+            "end 150s\nsite cloud\nnode n count={nodes}\ntarget db local=true interval=2s\n\
+             sink hook site=cloud\n30s..50s refuse db\n31s..70s offline cloud\n{at}s..55s stop n*"
+        ));
+        assert_eq!(alerts(&run, "db"), [], "{nodes} nodes stop at {at} s");
+    }
+}
+
+#[test]
+fn a_restart_does_not_end_an_outage_that_only_a_stopped_zone_has_seen() {
+    let run = holds(
+        "end 200s\nnode a zone=a\nnode b zone=b\ntarget web each=any interval=5s\nsink hook\n\
+         20s.. refuse web by=b\n60s.. stop b\n100s stop a",
+    );
+    assert!(
+        matches!(alerts(&run, "web")[..], [(_, true)]),
+        "{:?}",
+        alerts(&run, "web")
+    );
+}
+
+#[test]
+fn a_router_that_resets_connections_causes_no_outage() {
+    for (nodes, targets, fall) in [(1, 1, 3), (1, 6, 1), (2, 6, 3)] {
+        let run = holds(&format!(
+            "end 240s\nsite home resets=true\nnode n count={nodes} site=home\n\
+             target web count={targets} interval=5s fall={fall}\nsink hook\n\
+             30s..120s offline home\n180s.. refuse web*"
+        ));
+        let alerts = alerts(&run, "web");
+        assert_eq!(alerts.len(), targets, "{alerts:?}");
+        assert!(
+            alerts.iter().all(|it| matches!(it, (180.., true))),
+            "{alerts:?}"
+        );
+    }
+}
+
+#[test]
+fn a_sink_that_refuses_connections_does_not_hide_an_outage() {
+    let run = holds(
+        "end 120s\nnode n1\ntarget web interval=5s\ntarget other interval=5s\nsink hook\n\
+         sink mail private=true\n20s.. sink-down hook\n30s.. refuse web",
+    );
+    let mut alerts = run.record.notifications.iter().flat_map(|it| &it.alerts);
+    assert_eq!(alerts.next().map(|it| it.alertname), Some("TargetDown"));
+}
