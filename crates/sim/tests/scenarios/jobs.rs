@@ -80,14 +80,15 @@ fn a_job_that_is_removed_while_its_owner_is_away_leaves_nothing_to_a_namesake() 
         let mut script = script(3, 20);
         script.step("fail job");
         expect(&mut script, 70, State::Down);
-        script.during(15, &format!("partition {away}"));
+        script.during(50, &format!("kill {away}"));
         script.wait(1);
         let others = ["n1", "n2", "n3"].into_iter().filter(|it| *it != away);
         let others = others.collect::<Vec<_>>().join(",");
         script.step(&format!("reload {others} targets=other"));
-        script.wait(30);
+        script.wait(40);
         script.step(&format!("reload {others} targets=job"));
-        expect(&mut script, 24, State::Up);
+        expect(&mut script, 5, State::Up);
+        expect(&mut script, 19, State::Up);
         expect(&mut script, 8, State::Down);
     }
 }
