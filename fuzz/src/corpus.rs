@@ -75,6 +75,7 @@ pub(crate) fn statuses() -> Vec<Piece> {
                         timeout: Duration::from_secs(2),
                         local: true,
                         address: None,
+                        is_routed: false,
                         latency: None,
                         cert_expiry: None,
                         detail: Some("connection refused".into()),

@@ -162,6 +162,7 @@ fn answer(now: Time, output: &Output) -> Option<Input> {
             timeout: Duration::from_secs(1),
             local: true,
             address: None,
+            is_routed: false,
             latency: None,
             cert_expiry: None,
             detail: None,

@@ -153,6 +153,7 @@ fn passed(check: Check) -> Probed {
         timeout: Duration::from_secs(2),
         local: false,
         address: None,
+        is_routed: false,
         latency: None,
         cert_expiry: None,
         detail: None,

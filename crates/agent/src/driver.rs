@@ -35,6 +35,7 @@ use health::{
     Batch, Cause, Definition, Diff, Dropped, File, Finding, Input, Node, Probed, Request,
 };
 use net::guard::Guard;
+use net::subnets::Subnets;
 use probes::{Finished, Job, Shared, Workers};
 use tokio::sync::oneshot;
 use transport::{Arrival, Transport};
@@ -160,6 +161,7 @@ pub(crate) struct Driver {
     api_refused: u64,
     history: HistoryBuffer,
     faults: Faults,
+    subnets: Subnets,
 }
 
 /// Why the driver exited without [`Message::Stop`].
@@ -248,6 +250,7 @@ impl Driver {
             api_refused: 0,
             history: HistoryBuffer::default(),
             faults: Faults::default(),
+            subnets: Subnets::default(),
         };
         driver.faults.secret_files = parts.secret_files;
         driver.apply_node_settings();
@@ -440,6 +443,7 @@ impl Driver {
                 timeout: finished.timeout,
                 local: finished.local,
                 address: finished.outcome.address,
+                is_routed: (finished.outcome.address).is_some_and(|it| self.subnets.is_routed(it)),
                 latency: Some(finished.outcome.phases.total()).filter(|took| !took.is_zero()),
                 cert_expiry: finished.outcome.cert_expiry,
                 // A status that is up keeps no detail, unless its job has yet to report.

@@ -74,8 +74,8 @@ const MERGE: Duration = Duration::from_secs(2);
 /// The least time between two evaluations; it grows with the number of subjects.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 const LOOK_PER_SUBJECT: Duration = Duration::from_micros(40);
-/// The pause between two turns of silence matching, which leaves time for checks.
-const MATCH_EVERY: Duration = Duration::from_millis(10);
+/// The pause between two slices of an evaluation or of silence matching, which leaves time for checks.
+pub(crate) const SLICE_EVERY: Duration = Duration::from_millis(10);
 
 /// The stored warnings, by target.
 pub(crate) type Warnings = BTreeMap<Arc<str>, Arc<[Warning]>>;
@@ -173,8 +173,8 @@ pub(crate) struct Alerts {
     is_complete: bool,
     /// A revision is not applied yet, so a missing subject may be a target that is about to appear.
     awaits_targets: bool,
-    /// The records come from a backup, and have not been examined yet.
-    is_restored: bool,
+    /// When the records were restored from a backup, until all have been examined.
+    restored: Option<Wall>,
     is_stopping: bool,
     /// Some target has `from`, so members of older releases must not send.
     pub(crate) needs_zones: bool,
@@ -183,6 +183,9 @@ pub(crate) struct Alerts {
     is_news: bool,
     looked: Time,
     wake: Option<Time>,
+    /// The most subjects that one turn evaluates per sink, and when the evaluation continues.
+    slice: usize,
+    next_slice: Option<Time>,
     /// When there is work that needs no evaluation.
     next_dispatch: Option<Time>,
     /// When one of the node's targets was last seen to be failing without a verdict.
@@ -194,7 +197,12 @@ pub(crate) struct Alerts {
 }
 
 impl Alerts {
-    pub(crate) fn new(me: Arc<str>, patterns: Patterns, defect: Option<Defect>) -> Self {
+    pub(crate) fn new(
+        me: Arc<str>,
+        patterns: Patterns,
+        slice: usize,
+        defect: Option<Defect>,
+    ) -> Self {
         let quiet = Quiet {
             patterns,
             ..Quiet::default()
@@ -212,13 +220,15 @@ impl Alerts {
             avoided: Avoided::default(),
             is_complete: false,
             awaits_targets: false,
-            is_restored: false,
+            restored: None,
             is_stopping: false,
             needs_zones: false,
             hold_until: Time::ZERO,
             is_news: false,
             looked: Time::ZERO,
             wake: None,
+            slice,
+            next_slice: None,
             next_dispatch: None,
             failing: None,
             last: 0,
@@ -247,12 +257,21 @@ impl Alerts {
             || deliveries.any(|delivery| delivery.records.contains_key(id))
     }
 
+    /// The subjects that this process knows to have an outage.
+    pub(crate) fn outages(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.subjects.keys().filter(|id| self.has_outage(id))
+    }
+
+    /// Whether a subject is among those.
+    pub(crate) fn has_outage(&self, id: &str) -> bool {
+        let subject = self.subjects.get(id);
+        subject.is_some_and(|subject| subject.incident(Kind::Outage).is_some())
+    }
+
     /// Whether a subject has an outage, or a sink may have been notified of one.
     pub(crate) fn is_out(&self, id: &str) -> bool {
-        let subject = self.subjects.get(id);
         let mut records = self.deliveries.values().flat_map(|it| it.records(id));
-        subject.is_some_and(|subject| subject.incident(Kind::Outage).is_some())
-            || records.any(|record| record.kind == Kind::Outage)
+        self.has_outage(id) || records.any(|record| record.kind == Kind::Outage)
     }
 
     /// The start of the latest outage of a subject that a sink may have been notified of.
@@ -293,17 +312,12 @@ impl Alerts {
                 self.seat(wall);
             }
             Input::Subject(id, subject) => self.subject(now, wall, id, subject),
-            Input::Complete => {
-                self.is_complete = true;
-                if std::mem::take(&mut self.is_restored) {
-                    self.doubt_deliveries(wall);
-                }
-            }
+            Input::Complete => self.is_complete = true,
             Input::Stored(key, entries) => self.stored(now, key, &entries),
             Input::Safe(write) => self.safe(now, write),
             Input::Answered(id, answer) => self.answered(now, wall, id, &answer),
             Input::Avoid(servers) => self.avoid(servers),
-            Input::Restored => self.is_restored = true,
+            Input::Restored => self.restored = Some(wall),
             Input::Stopping => self.stop(wall),
             Input::StoodStill => self.hold_until = now + CATCH_UP,
             // A node that comes and goes must not stop all notifications.
@@ -368,6 +382,7 @@ impl Alerts {
             let failure = postponed
                 .or(failures.get(sender::THROTTLED))
                 .or(failures.of_all(order))
+                .or(failures.get(sender::FAILING))
                 .or(delivery.unserved.as_ref());
             Standing {
                 name: Arc::clone(name),
@@ -398,10 +413,13 @@ impl Alerts {
 
     /// When [`Self::turn`] is due.
     pub(crate) fn deadline(&self) -> Option<Time> {
-        [self.next_evaluation(), self.next_dispatch]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            self.next_slice.or(self.next_evaluation()),
+            self.next_dispatch,
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     fn next_evaluation(&self) -> Option<Time> {
@@ -419,7 +437,7 @@ impl Alerts {
         for delivery in self.deliveries.values_mut() {
             // The entry stays: its delivery records mirror the store, whatever the config says.
             (delivery.sink, delivery.is_elsewhere) = (None, false);
-            delivery.queue.clear();
+            delivery.invalidate_all();
         }
         for name in &plan.elsewhere {
             self.deliveries
@@ -581,8 +599,8 @@ impl Alerts {
                 // The queues may hold alerts that are silenced now.
                 self.deliveries
                     .values_mut()
-                    .for_each(|delivery| delivery.queue.clear());
-                self.dispatch_at(now + MATCH_EVERY);
+                    .for_each(Delivery::invalidate_all);
+                self.dispatch_at(now + SLICE_EVERY);
             }
             Key::Warnings(_)
             | Key::Heartbeat(_)
@@ -601,15 +619,17 @@ impl Alerts {
             return;
         }
         self.next_dispatch = None;
-        if self.next_evaluation().is_some_and(|due| due <= now) {
+        let is_evaluating = self.next_slice.is_some();
+        if !is_evaluating && self.next_evaluation().is_some_and(|due| due <= now) {
             (self.looked, self.is_news, self.wake) = (now, false, None);
             self.calm_down(now, wall);
+            self.doubt_deliveries(now, wall);
             self.forget_old_silences(now, wall);
             self.refresh_silences(now, wall);
             self.each_sink(|this, sink, delivery| {
-                this.evaluate(sink, delivery, (now, wall), fails)
+                this.begin_evaluation(sink, delivery, (now, wall))
             });
-            self.forget_the_well();
+            self.next_slice = Some(now);
             if let Some(next) = self.quiet.next(wall) {
                 self.wake_at(now, wall, next);
             }
@@ -617,8 +637,16 @@ impl Alerts {
             self.silences.resume(&self.subjects);
             self.is_news = true;
         }
+        if self.next_slice.take_if(|at| *at <= now).is_some() {
+            self.each_sink(|this, sink, delivery| {
+                this.continue_evaluation(sink, delivery, (now, wall), fails)
+            });
+            if self.next_slice.is_none() {
+                self.forget_the_well();
+            }
+        }
         if self.silences.has_backlog() {
-            self.dispatch_at(now + MATCH_EVERY);
+            self.dispatch_at(now + SLICE_EVERY);
         }
         self.each_sink(|this, sink, delivery| this.dispatch(sink, delivery, (now, wall)));
         self.renew_board();

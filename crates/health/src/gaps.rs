@@ -70,8 +70,9 @@ impl Cause {
 
 #[derive(Debug)]
 struct Gap {
-    /// When this process found it, and when it began.
-    since: (Time, Wall),
+    since: Wall,
+    /// From then on it becomes an incident together with another that has the same reason.
+    joins_at: Time,
     reason: Arc<str>,
     /// When it becomes an incident; `None` once it is one.
     due: Option<Time>,
@@ -125,10 +126,20 @@ impl Gaps {
             let group = self.groups.entry(Arc::clone(&reason)).or_default();
             (group.count, group.since) = (group.count + 1, group.since.max(since));
             group.found_within = group.found_within.max(definition.interval + grace);
-            let (since, due) = ((now, since), Some(now + wait));
-            Gap { since, reason, due }
+            let joins_at = now
+                + if definition.probe.is_push() {
+                    GRACE_OF_JOBS / 2
+                } else {
+                    GRACE
+                };
+            Gap {
+                since,
+                joins_at,
+                reason,
+                due: Some(now + wait),
+            }
         });
-        gap.due.is_none().then_some(gap.since.1)
+        gap.due.is_none().then_some(gap.since)
     }
 
     /// Reads the value that the previous process has stored.
@@ -192,7 +203,7 @@ impl Gaps {
         }
         let is_due = |(due, slot): &(Time, Slot)| {
             let gap = &self.open[slot];
-            *due <= now || now.since(gap.since.0) >= GRACE && reasons.contains(&gap.reason)
+            *due <= now || gap.joins_at <= now && reasons.contains(&gap.reason)
         };
         let due: Vec<Slot> = self.timers.extract_if(.., is_due).map(|it| it.1).collect();
         for slot in &due {

@@ -54,6 +54,9 @@ pub(crate) struct Incidents {
     /// Targets whose rows have changed, and those that are gone.
     touched: Vec<Slot>,
     gone: Vec<Arc<str>>,
+    /// The most touched targets that one turn examines, and when it is the turn of the rest.
+    slice: usize,
+    backlog_at: Option<Time>,
     gaps: Gaps,
     /// Targets whose `from` an operator has changed since their outage began.
     relocated: BTreeSet<Slot>,
@@ -85,10 +88,15 @@ impl Incidents {
         me: Arc<str>,
         patterns: Patterns,
         probes: ProbeKinds,
+        slice: usize,
         defect: Option<Defect>,
     ) -> Self {
+        // More than a slice of a revision can touch, so that one causes no backlog.
+        let slice = slice.max(1).saturating_mul(4);
         Self {
-            core: Alerts::new(me, patterns, defect),
+            core: Alerts::new(me, patterns, slice, defect),
+            slice,
+            backlog_at: None,
             is_watching: false,
             touched: Vec::new(),
             gone: Vec::new(),
@@ -168,10 +176,13 @@ impl Incidents {
     }
 
     pub(crate) fn deadline(&self) -> Option<Time> {
-        self.core.deadline()
+        self.backlog_at.or(self.core.deadline())
     }
 
     pub(crate) fn is_due(&self, now: Time) -> bool {
+        if let Some(at) = self.backlog_at {
+            return at <= now;
+        }
         let has_news = self.are_members_old || !self.touched.is_empty() || !self.gone.is_empty();
         has_news || self.core.deadline().is_some_and(|due| due <= now)
     }
@@ -227,6 +238,7 @@ impl Incidents {
     pub(crate) fn note_stall(&mut self, cx: &mut Context<'_>, away: Duration) {
         if away > STOOD_STILL && self.is_watching {
             self.handle(cx, alerts::Input::StoodStill);
+            self.doubt_outages(cx, away);
         }
     }
 
@@ -239,6 +251,11 @@ impl Incidents {
         fails: &dyn Fn(&Context<'_>) -> bool,
     ) {
         self.update_subjects(cx, verdicts, pauses);
+        // A subject that is still missing would look like a recovery.
+        self.backlog_at = (!self.touched.is_empty()).then(|| cx.now + alerts::SLICE_EVERY);
+        if self.backlog_at.is_some() {
+            return;
+        }
         let wall = cx.wall();
         self.core.await_targets(cx.cluster.revisions.is_pending());
         self.core.needs_zones = cx.targets.has_zones;

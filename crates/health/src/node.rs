@@ -252,7 +252,13 @@ impl Node {
             seq: 0,
         };
         let me = Arc::clone(&config.cluster.name);
-        let incidents = Incidents::new(me, config.patterns, config.probes, config.defect);
+        let incidents = Incidents::new(
+            me,
+            config.patterns,
+            config.probes,
+            config.slice,
+            config.defect,
+        );
         Ok(Self {
             now: Time::ZERO,
             clock: NodeClock::default(),

@@ -489,6 +489,8 @@ pub struct Probed {
     pub local: bool,
     /// The address that was probed, if there was one.
     pub address: Option<IpAddr>,
+    /// That address is private, but outside this node's subnet.
+    pub is_routed: bool,
     /// How long the target took to respond, if that is known.
     pub latency: Option<Duration>,
     /// When the certificate expires, if the probe saw one.

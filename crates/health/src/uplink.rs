@@ -47,8 +47,8 @@ pub(crate) enum Input {
     Peers { any: bool, other_zones: bool },
     /// Something suggests that the uplink may be lost.
     Suspicion,
-    /// A refusal waits for a test. No timeout has passed, so any delay would be noticed.
-    Refusal,
+    /// A verdict waits for a test although no timeout has passed, so any delay would be noticed.
+    Urgent,
     /// Peers have reached a target that timed out here.
     Outvoted,
     /// The result of an [`Output::Test`].
@@ -80,8 +80,10 @@ pub(crate) struct Attempt {
     pub(crate) interval: Duration,
     /// The target was up before.
     pub(crate) is_up: bool,
-    /// If the check was refused: the start of the first of the last two refusals in a row.
-    pub(crate) refused_since: Option<Time>,
+    /// The target's address refused the connection.
+    pub(crate) is_refusal: bool,
+    /// A test that started at this time or later can prove the failure.
+    pub(crate) since: Time,
 }
 
 /// How often a target has responded during the witnesses' current silence; kept with the target.
@@ -166,7 +168,7 @@ pub(crate) struct Uplink {
     peers: Vec<(Witness, Rank)>,
     witnesses: Witnesses,
     /// By [`Location`].
-    paths: [Path; 3],
+    paths: [Path; 4],
     /// The number of [`Input::Outvoted`] since any target has responded.
     outvoted: u8,
     is_reported_lost: bool,
@@ -177,7 +179,7 @@ pub(crate) struct Uplink {
 
 impl Uplink {
     pub(crate) fn handle(&mut self, now: Time, input: Input) {
-        let has_changed = !matches!(input, Input::Suspicion | Input::Refusal | Input::Tick);
+        let has_changed = !matches!(input, Input::Suspicion | Input::Urgent | Input::Tick);
         let has_new_witnesses =
             has_changed && !matches!(input, Input::Tested(..) | Input::Outvoted);
         match input {
@@ -192,7 +194,7 @@ impl Uplink {
                 self.peers = peers.into_iter().flatten().collect();
             }
             Input::Suspicion => self.witnesses.request(),
-            Input::Refusal => self.witnesses.request_urgently(),
+            Input::Urgent => self.witnesses.request_urgently(),
             Input::Outvoted => self.outvoted = self.outvoted.saturating_add(1),
             Input::Tested(witness, connection) => self.witnesses.finish(now, &witness, connection),
             Input::Tick => {}
@@ -287,9 +289,13 @@ impl Uplink {
 
     /// Whether this node is disconnected according to servers that used to respond. Silent peers
     /// alone may be dead instead.
-    pub(crate) fn is_disconnected(&self) -> bool {
-        let path = self.public();
-        path.is_lost && path.silence > 0 && path.has_servers
+    pub(crate) const fn is_disconnected(&self) -> bool {
+        self.is_lost() && self.has_servers()
+    }
+
+    /// Whether the witnesses for public targets are servers, and have responded before.
+    pub(crate) const fn has_servers(&self) -> bool {
+        self.public().silence > 0 && self.public().has_servers
     }
 
     /// Whether peers reach the targets and this node reaches none.
@@ -310,7 +316,7 @@ impl Uplink {
     /// Notes that a check of a public target was not refused by a router.
     pub(crate) fn passed_router(&mut self, now: Time, started: Time) {
         if self.public().shows_resets && self.witnesses.contradict_refusals(now, started) {
-            self.handle(now, Input::Refusal);
+            self.handle(now, Input::Urgent);
         }
     }
 
@@ -323,6 +329,11 @@ impl Uplink {
         for path in &mut self.paths[..=location as usize] {
             path.hosts.responded(now);
         }
+        self.count_response(location, so_far);
+    }
+
+    /// Notes that a target has responded, without concluding anything about others.
+    pub(crate) fn count_response(&self, location: Location, so_far: &mut Responses) {
         let path = &self.paths[location as usize];
         let count = match so_far.silence == path.silence {
             _ if !path.is_lost && path.silence > 0 => 0,
@@ -341,8 +352,8 @@ impl Uplink {
         attempt: &Attempt,
         responses: &mut Responses,
     ) -> Proof {
-        if let Some(since) = attempt.refused_since {
-            return self.public().prove_refusal(attempt.started, since);
+        if attempt.is_refusal {
+            return self.public().prove_refusal(attempt.started, attempt.since);
         }
         if self.is_contradicted() {
             return Proof::Missing;
@@ -363,7 +374,7 @@ impl Uplink {
         if is_weak && path.hosts.explain(now, attempt) {
             return Proof::Missing;
         }
-        path.prove(attempt.started, is_independent)
+        path.prove((attempt.started, attempt.since), is_independent)
     }
 
     /// Whether a heartbeat that was due at `due` could have arrived. The previous one arrived at
@@ -372,7 +383,7 @@ impl Uplink {
         let path = self.public();
         let is_independent =
             previous.is_some() && (path.silence == 0 || previous > path.silent_since);
-        path.prove(due, is_independent)
+        path.prove((due, due), is_independent)
     }
 }
 
@@ -381,7 +392,6 @@ impl Path {
         if self.has_servers { RESPONSES_AGAIN } else { 0 }
     }
 
-    /// A test after the previous refusal suffices, so that the verdict need not wait for another.
     fn prove_refusal(&self, started: Time, since: Time) -> Proof {
         if !self.shows_resets {
             Proof::Given
@@ -394,12 +404,12 @@ impl Path {
         }
     }
 
-    fn prove(&self, started: Time, is_independent: bool) -> Proof {
+    fn prove(&self, (started, since): (Time, Time), is_independent: bool) -> Proof {
         if self.needed.is_none() || is_independent && self.silent_since.is_some() {
             Proof::Given
         } else if self.is_lost || self.restored.is_some_and(|at| started < at + STEADY) {
             Proof::Missing
-        } else if self.proven >= Some(started) {
+        } else if self.proven >= Some(since) {
             Proof::Given
         } else {
             Proof::Pending

@@ -222,6 +222,7 @@ mod tests {
             timeout: Duration::from_secs(1),
             local,
             address: None,
+            is_routed: false,
             latency: None,
             cert_expiry: None,
             detail: None,

@@ -15,6 +15,7 @@ pub mod recycle;
 pub mod remarks;
 pub mod resolver;
 mod socks;
+pub mod subnets;
 pub mod tls;
 pub mod trace;
 

@@ -200,6 +200,10 @@ pub struct Target {
     pub local: bool,
     /// Its address is a host name.
     pub by_name: bool,
+    /// It has a private address, which other sites reach through their uplinks.
+    pub vpn: bool,
+    /// A program checks it, so every failure is an exit status and no address is known.
+    pub plugin: bool,
     /// The length of its URL's path.
     pub path: u32,
     /// If above zero, it is a job that must send a heartbeat this often.
@@ -257,6 +261,8 @@ impl Default for Target {
             site: String::new(),
             local: false,
             by_name: false,
+            vpn: false,
+            plugin: false,
             path: 0,
             every: Duration::ZERO,
             cron: false,

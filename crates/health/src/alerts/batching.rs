@@ -9,15 +9,15 @@ use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
 
-use super::Alerts;
 use super::delivery::{Alert, Batch, Delivery, Priority};
 use super::due::{Due, Sight};
 use super::faults::GATHER;
 use super::message::Act;
 use super::plan::Sink;
 use super::retry::Retries;
-use super::sender::{Failure, REJECTED, THROTTLED};
+use super::sender::{FAILING, Failure, REJECTED, THROTTLED};
 use super::subject::{Kind, after};
+use super::{Alerts, SLICE_EVERY};
 use crate::defect::Defect;
 
 /// The longest delay for batching.
@@ -36,13 +36,12 @@ const BACKLOG: Duration = Duration::from_secs(30);
 const DISCONNECTION_MIN: Duration = Duration::from_secs(20);
 
 impl Alerts {
-    /// Rebuilds a sink's queue from the current state.
-    pub(super) fn evaluate(
+    /// Begins to rebuild a sink's queue from the current state.
+    pub(super) fn begin_evaluation(
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
         (now, wall): (Time, Wall),
-        fails: &dyn Fn() -> bool,
     ) {
         delivery.queue.clear();
         delivery.outdated.clear();
@@ -83,6 +82,21 @@ impl Alerts {
             }
             self.wake(delivery.repeat_at);
         }
+        delivery.groups.clear();
+        delivery.evaluation = Some(Due::default());
+    }
+
+    /// Evaluates a slice of the subjects, and fills the queue after the last.
+    pub(super) fn continue_evaluation(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        (now, wall): (Time, Wall),
+        fails: &dyn Fn() -> bool,
+    ) {
+        let Some(mut due) = delivery.evaluation.take() else {
+            return;
+        };
         let sight = Sight {
             sink,
             subjects: &self.subjects,
@@ -93,9 +107,14 @@ impl Alerts {
             wall,
             awaits_targets: self.awaits_targets,
             defect: self.defect,
-            due: Due::default(),
+            due: &mut due,
         };
-        let mut due = sight.compare(delivery);
+        if !sight.compare(delivery, self.slice) {
+            (delivery.evaluation, self.next_slice) = (Some(due), Some(now + SLICE_EVERY));
+            return;
+        }
+        // Subjects may have changed between the slices.
+        due.alerts.retain(|it| !delivery.outdated.contains(&it.id));
         if sink.is_lossy(&self.avoided) {
             let lacks_uplink = |id: &str| self.subjects.get(id).is_some_and(|it| it.lacks_uplink());
             due.alerts
@@ -108,10 +127,13 @@ impl Alerts {
             alert.record.group = delivery.retries.get(alert).map_or(0, |retry| retry.group);
         }
         self.drop_needless_recoveries(sink, delivery, &mut due.alerts);
-        if !due.is_incomplete {
+        if !due.is_incomplete && delivery.outdated.is_empty() {
             delivery.retries.retain(&due.alerts);
             if due.alerts.is_empty() && delivery.attempts.is_empty() {
                 self.clear_failures(sink, delivery, now);
+                if !due.has_pending {
+                    self.set_failure(sink, delivery, now, FAILING.into(), None);
+                }
             }
         }
         self.enqueue(sink, delivery, due, (now, wall), fails);

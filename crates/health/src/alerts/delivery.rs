@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use base::{Time, Wall};
 
+use super::due::Due;
 use super::message::{Act, Message};
 use super::plan::Sink;
 use super::record::DeliveryRecord;
@@ -32,9 +33,11 @@ pub(super) struct Delivery {
     /// The sink has requested a pause until this time.
     pub(super) postponed: Option<(Time, Failure)>,
 
+    /// The evaluation in progress. The queue is empty meanwhile.
+    pub(super) evaluation: Option<Due>,
     /// The messages that the last evaluation found due, most urgent first.
     pub(super) queue: VecDeque<Batch>,
-    /// Subjects that have changed since then, and whose queued alerts are void.
+    /// Subjects that have changed since it began, and whose queued alerts are void.
     pub(super) outdated: BTreeSet<Arc<str>>,
     /// Every recorded group, with the most severe kind of incident that is still open in it.
     pub(super) groups: BTreeMap<u64, Option<Kind>>,
@@ -146,9 +149,15 @@ impl Delivery {
         }
     }
 
+    /// Voids all alerts until the next evaluation.
+    pub(super) fn invalidate_all(&mut self) {
+        self.queue.clear();
+        self.evaluation = None;
+    }
+
     /// Voids the queued alerts of a subject until the next evaluation.
     pub(super) fn invalidate(&mut self, id: &Arc<str>) {
-        if !self.queue.is_empty() {
+        if !self.queue.is_empty() || self.evaluation.is_some() {
             self.outdated.insert(Arc::clone(id));
         }
     }

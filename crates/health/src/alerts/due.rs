@@ -2,7 +2,9 @@
 //!
 //! Start reading at [`Sight::compare`]. Does not know which node sends, or in which messages.
 
+use std::collections::btree_map::Range;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
@@ -34,10 +36,10 @@ pub(super) struct Sight<'a> {
     pub(super) wall: Wall,
     pub(super) awaits_targets: bool,
     pub(super) defect: Option<Defect>,
-    pub(super) due: Due,
+    pub(super) due: &'a mut Due,
 }
 
-/// The result of an evaluation.
+/// The result of an evaluation, so far.
 #[derive(Debug, Default)]
 pub(super) struct Due {
     pub(super) alerts: Vec<Alert>,
@@ -45,20 +47,36 @@ pub(super) struct Due {
     pub(super) next: Option<Wall>,
     /// Some incidents have not been matched against the silences yet.
     pub(super) is_incomplete: bool,
+    /// Some incidents that the sink has not received wait for a result.
+    pub(super) has_pending: bool,
+    /// The last subject whose incidents were compared, and the last whose records were.
+    subject: Option<Arc<str>>,
+    record: Option<Arc<str>>,
+    has_dependents: bool,
+    has_all_problems: bool,
 }
 
 impl Sight<'_> {
-    pub(super) fn compare(mut self, delivery: &mut Delivery) -> Due {
-        for (id, subject) in self.subjects {
-            for incident in &subject.incidents {
-                if let Some(record) = self.problem(delivery, id, subject, incident) {
-                    self.push(id, Act::Begins, record);
+    /// Continues with up to `slice` subjects and as many records. Returns whether none is left.
+    pub(super) fn compare(mut self, delivery: &mut Delivery, slice: usize) -> bool {
+        if !self.due.has_all_problems {
+            let mut subjects = following(self.subjects, self.due.subject.as_deref());
+            for (id, subject) in subjects.by_ref().take(slice) {
+                for incident in &subject.incidents {
+                    if let Some(record) = self.problem(delivery, id, subject, incident) {
+                        self.push(id, Act::Begins, record);
+                    }
                 }
+                self.due.has_dependents |= !subject.depends_on.is_empty();
+                self.due.subject = Some(Arc::clone(id));
             }
+            if subjects.next().is_some() {
+                return false;
+            }
+            self.due.has_all_problems = true;
+            self.suppress_dependents(delivery);
         }
-        self.suppress_dependents(delivery);
-        self.recoveries_and_repeats(delivery);
-        self.due
+        self.recoveries_and_repeats(delivery, slice)
     }
 
     fn push(&mut self, id: &Arc<str>, act: Act, record: DeliveryRecord) {
@@ -117,6 +135,8 @@ impl Sight<'_> {
             .filter(|record| record.is(incident));
         let known = known.max_by_key(|record| (record.is_delivered, record.level, record.at));
         if incident.level == PENDING || !self.is_for_sink(subject, incident) {
+            let is_sent = known.is_some_and(|it| it.is_delivered);
+            self.due.has_pending |= incident.level == PENDING && !is_sent;
             return None;
         }
         let record = match known {
@@ -222,7 +242,7 @@ impl Sight<'_> {
     fn suppress_dependents(&mut self, delivery: &mut Delivery) {
         delivery.explained.clear();
         let subjects = self.subjects;
-        if subjects.values().all(|s| s.depends_on.is_empty()) {
+        if !self.due.has_dependents {
             return;
         }
         let outages = self
@@ -278,9 +298,11 @@ impl Sight<'_> {
             .retain(|a| a.record.kind != Kind::Outage || !delivery.explained.contains(&a.id));
     }
 
-    fn recoveries_and_repeats(&mut self, delivery: &mut Delivery) {
-        let mut groups = BTreeMap::new();
-        for (id, records) in &delivery.records {
+    fn recoveries_and_repeats(&mut self, delivery: &mut Delivery, slice: usize) -> bool {
+        let groups = &mut delivery.groups;
+        let mut all = following(&delivery.records, self.due.record.as_deref());
+        for (id, records) in all.by_ref().take(slice) {
+            self.due.record = Some(Arc::clone(id));
             for record in records {
                 let open: &mut Option<Kind> = groups.entry(record.group).or_default();
                 if !self.lasts(id, record) {
@@ -301,7 +323,7 @@ impl Sight<'_> {
                 }
             }
         }
-        delivery.groups = groups;
+        all.next().is_none()
     }
 
     /// Whether the incident of a record is still open.
@@ -331,6 +353,11 @@ impl Sight<'_> {
                 | Kind::Overload => false,
             }
     }
+}
+
+/// The entries after the key `last`, or all.
+fn following<'a, T>(map: &'a BTreeMap<Arc<str>, T>, last: Option<&str>) -> Range<'a, Arc<str>, T> {
+    map.range::<str, _>((last.map_or(Unbounded, Excluded), Unbounded))
 }
 
 /// When the incident of a certificate came to its present level: so many days before the certificate

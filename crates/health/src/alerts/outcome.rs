@@ -9,12 +9,12 @@ use super::message::{Act, Answer};
 use super::plan::Sink;
 use super::record::DeliveryRecord;
 use super::retry::Diagnosis;
-use super::sender::{Failure, REJECTED, THROTTLED};
+use super::sender::{FAILING, Failure, REJECTED, THROTTLED};
 use super::subject::after;
 use super::{Alerts, Key, Output};
 use crate::defect::Defect;
 
-/// After a restore, an incident that was sent more recently than this is not sent again.
+/// After a restore, an incident is sent again only this long after it was sent last.
 const RECENT: Duration = Duration::from_mins(1);
 
 impl Alerts {
@@ -80,6 +80,7 @@ impl Alerts {
         let why = match answer {
             Answer::Delivered => {
                 delivery.retries.succeeded(&batch.alerts);
+                self.set_failure(sink, delivery, now, FAILING.into(), None);
                 return self.set_failure(sink, delivery, now, me, None);
             }
             Answer::Partial(reached, why) => {
@@ -130,6 +131,10 @@ impl Alerts {
         // Even a rejection passes the sink on: secrets and routes differ between nodes.
         if diagnosis != Diagnosis::Splitting {
             self.set_failure(sink, delivery, now, me, Some(failure));
+        }
+        let failures = &delivery.failures;
+        if let (Some(failure), None) = (failures.of_all(&delivery.order), failures.get(FAILING)) {
+            self.set_failure(sink, delivery, now, FAILING.into(), Some(failure.clone()));
         }
     }
 
@@ -201,11 +206,20 @@ impl Alerts {
     }
 
     /// Has the open incidents sent again: sinks may have received their recoveries since a backup.
-    pub(super) fn doubt_deliveries(&mut self, wall: Wall) {
+    pub(super) fn doubt_deliveries(&mut self, now: Time, wall: Wall) {
+        let Some(restored) = self.restored else {
+            return;
+        };
+        if after(restored, RECENT) <= wall {
+            self.restored = None;
+        }
+        self.wake(now + Duration::from_secs(1));
         let mut writes = Vec::new();
         for (sink, delivery) in &mut self.deliveries {
             for (id, records) in &mut delivery.records {
-                if records.iter().any(|it| after(it.at, RECENT) > wall) {
+                let is_recent =
+                    |it: &DeliveryRecord| it.at > restored || after(it.at, RECENT) > wall;
+                if records.iter().any(is_recent) || !records.iter().any(|it| it.is_delivered) {
                     continue;
                 }
                 records.iter_mut().for_each(|it| it.is_delivered = false);

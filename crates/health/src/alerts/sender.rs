@@ -18,6 +18,8 @@ const STANDS_BACK: Duration = Duration::from_mins(10);
 pub(super) const REJECTED: &str = "";
 /// The same for a pause that the sink has requested, which does not change the sender.
 pub(super) const THROTTLED: &str = " ";
+/// The same once all nodes have failed. The sink stays failing when a node without a failure joins.
+pub(super) const FAILING: &str = "  ";
 
 /// That a node could not reach a sink.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -27,6 +27,9 @@ struct Office {
     others_fail: bool,
 }
 
+/// The most subjects that a turn evaluates.
+const SLICE: usize = 100;
+
 impl Office {
     fn with(sink: Sink) -> Self {
         let plan = Plan {
@@ -36,7 +39,7 @@ impl Office {
             is_new: false,
         };
         let mut office = Self {
-            core: Alerts::new("a".into(), Patterns::default(), None),
+            core: Alerts::new("a".into(), Patterns::default(), SLICE, None),
             now: Time(1_000_000),
             entries: BTreeMap::new(),
             plan,
@@ -62,7 +65,7 @@ impl Office {
 
     /// Another process takes over, with what is written down.
     fn boot(&mut self) {
-        self.core = Alerts::new("a".into(), Patterns::default(), None);
+        self.core = Alerts::new("a".into(), Patterns::default(), SLICE, None);
         for (key, value) in self.entries.clone() {
             self.give(Input::Stored(key, vec![value]));
         }
@@ -593,4 +596,22 @@ fn what_both_sides_of_a_cut_have_told_is_not_told_again() {
     office.is("db", State::Down);
     office.pass(5);
     assert_eq!(office.heard(), ["Begins 0 db"]);
+}
+
+#[test]
+fn a_large_outage_is_evaluated_over_several_turns_and_sent_as_one_message() {
+    let mut office = Office::new();
+    office.seconds(1);
+    let names: Vec<String> = (0..SLICE * 5).map(|nth| format!("t{nth:03}")).collect();
+    office.others_fail = true;
+    names.iter().for_each(|name| office.is(name, State::Down));
+    office.seconds(1);
+    (office.others_fail, office.now) = (false, office.now + Duration::from_secs(60));
+    office.turn();
+    // This one has been evaluated, and recovers before the last is.
+    office.is(&names[0], State::Up);
+    assert!(office.attempted.is_empty());
+    office.seconds(5);
+    let sent = Vec::from_iter(office.heard.iter().map(|it| (it.act, it.items.len())));
+    assert_eq!(sent, [(Act::Begins, names.len() - 1)]);
 }

@@ -81,6 +81,9 @@ pub(crate) struct VoteRound {
     pub(crate) seats: usize,
     /// The highest member count that a voter has reported.
     pub(crate) members: usize,
+    /// Most members were dead when the voters were chosen. Their return must not complete the
+    /// quorum, because it may also have ended the failure.
+    pub(crate) is_minority: bool,
     pub(crate) stage: Stage,
 }
 
@@ -329,7 +332,9 @@ impl VoteRound {
         now: Time,
         is_quorate: &impl Fn(Option<&Zones>, Time, usize) -> bool,
     ) -> Option<Ruling> {
-        if self.has_enough_failures() && is_quorate(self.zones.as_ref(), self.since, self.members) {
+        let is_quorate =
+            || !self.is_minority && is_quorate(self.zones.as_ref(), self.since, self.members);
+        if self.has_enough_failures() && is_quorate() {
             Some(Ruling::Down)
         } else if self.count(true) * 2 > self.seats + 1 {
             Some(Ruling::Outvoted)
@@ -447,6 +452,7 @@ mod tests {
             voters: voters.iter().map(|&id| (NodeId(id), None)).collect(),
             seats,
             members: 0,
+            is_minority: false,
             stage: Stage::Asked,
         }
     }

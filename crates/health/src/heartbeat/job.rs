@@ -47,6 +47,8 @@ pub(crate) struct Job {
     basis: Basis,
     /// The age at which the next heartbeat is due; cached because calendars are slow.
     due: Option<Duration>,
+    /// Since when this process has waited for the job without interruption, past its deadline.
+    pub(crate) waits_since: Option<Time>,
     /// When a check here first found the target down.
     pub(crate) down_since: Option<Time>,
     /// A notification about the target has been recorded since it was last up.
@@ -65,6 +67,7 @@ impl Job {
                 Basis::Guess
             },
             due: None,
+            waits_since: None,
             down_since: None,
             is_notified: false,
         };
@@ -203,6 +206,13 @@ impl Job {
             self.record.extension = age + wait;
         }
         is_needed
+    }
+
+    /// Notes a check that has found an extended deadline. Returns whether the run that the extension
+    /// waited for could not be received either.
+    pub(crate) fn has_waited_in_vain(&mut self, push: &Push, now: Now) -> bool {
+        let waited = now.time.since(*self.waits_since.get_or_insert(now.time));
+        !self.record.extension.is_zero() && waited > push.every + push.grace
     }
 
     /// Whether the run that an extension waits for is due, and no owner has noted that yet.

@@ -45,6 +45,15 @@ impl Incidents {
         self.pending = pending;
     }
 
+    /// Makes all outages pending after a long stall, in which they may have ended.
+    pub(super) fn doubt_outages(&mut self, cx: &Context<'_>, away: Duration) {
+        let outages = self.core.outages().take_while(|_| away > OLD);
+        for entry in outages.filter_map(|name| cx.known(name)) {
+            self.pending.insert(entry.slot, Some(cx.now + CONFIRM_MAX));
+            self.touched.push(entry.slot);
+        }
+    }
+
     pub(super) fn update_subjects(
         &mut self,
         cx: &mut Context<'_>,
@@ -57,7 +66,10 @@ impl Incidents {
                 self.handle(cx, alerts::Input::Subject(name, None));
             }
         }
-        let mut touched = std::mem::take(&mut self.touched);
+        let mut touched = match self.touched.len().saturating_sub(self.slice) {
+            0 => std::mem::take(&mut self.touched),
+            rest => self.touched.split_off(rest),
+        };
         // A per-zone check has no alerts of its own, but its gap may be the last of its target.
         touched = Vec::from_iter(touched.into_iter().filter_map(|slot| {
             match split_zone(cx.targets.rows.get(slot)?.name()) {
@@ -123,9 +135,11 @@ impl Incidents {
             let until = waited.unwrap_or(now + CONFIRM_MAX + rise * u32::from(is_reconnected));
             let is_late = alerts::after(row.status.since, OLD) < wall
                 && (waited.is_some()
-                    || !self.core.is_out(row.name())
+                    || !self.core.has_outage(row.name())
                     || is_reconnected && cx.owns(slot));
-            if is_confirmed || !is_late || until <= now {
+            let is_recovering =
+                cx.active[slot.index()].counters.successes > 0 && now < until + rise;
+            if is_confirmed || !is_late || until <= now && !is_recovering {
                 return Some(subject);
             }
             self.pending.insert(slot, Some(until));

@@ -189,6 +189,9 @@ impl Node {
         {
             // The deadline is extended, but nobody knows whether the job still runs.
             return Outcome::new(Finding::Inconclusive(Doubt::NothingAnswers));
+        } else if finding == waiting.finding && job.has_waited_in_vain(push, now) {
+            outcome.finding = Finding::Inconclusive(Doubt::NothingAnswers);
+            return outcome;
         } else if writes && job.is_awaited_run_due(push, now) {
             job.record.is_extension_used = true;
             self.store_job(&name);
@@ -425,6 +428,10 @@ impl Node {
             self.heartbeats.draining_until = self.now + wait;
         }
         if away > LONG_STALL {
+            self.heartbeats
+                .jobs
+                .values_mut()
+                .for_each(|job| job.waits_since = None);
             self.heartbeats_refused();
         }
     }

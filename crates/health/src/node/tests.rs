@@ -209,6 +209,7 @@ fn probed(check: Check, finding: Finding) -> Input {
         timeout: SECOND,
         local: false,
         address: Some(crate::testing::host(check.slot, [198, 18])),
+        is_routed: false,
         latency: None,
         cert_expiry: None,
         detail: None,

@@ -40,14 +40,16 @@ impl Scope {
 pub(crate) enum Location {
     /// It has a private address and is restricted to this node's zone.
     Site,
-    /// It has a private address, which may be at the far end of a VPN.
+    /// It has a private address in this node's subnet.
     Private,
+    /// It has another private address, which may be at the far end of a VPN.
+    Routed,
     /// It has another address, or none.
     Public,
 }
 
 impl Location {
-    pub(super) const ALL: [Self; 3] = [Self::Site, Self::Private, Self::Public];
+    pub(super) const ALL: [Self; 4] = [Self::Site, Self::Private, Self::Routed, Self::Public];
 }
 
 /// The result of a connection test.

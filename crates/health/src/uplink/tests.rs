@@ -69,11 +69,12 @@ impl Rig {
     fn times_out(&mut self, address: Option<IpAddr>, mut responses: Responses) -> Proof {
         let attempt = Attempt {
             started: self.now + Duration::from_millis(1),
+            since: self.now + Duration::from_millis(1),
             location: location(address),
             address,
             interval: Duration::from_secs(2),
             is_up: true,
-            refused_since: None,
+            is_refusal: false,
         };
         self.wait(1);
         if self.uplink.judge(self.now, &attempt, &mut responses) == Proof::Pending {

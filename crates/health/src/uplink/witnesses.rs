@@ -169,7 +169,8 @@ impl Witnesses {
             _ if best == Rank::Configured => best,
             Location::Site => Rank::Peer,
             Location::Private if self.all.contains_key(&Witness::OtherZone) => Rank::OtherZone,
-            Location::Private => Rank::PrivateSink,
+            Location::Routed if best >= Rank::OtherZone => Rank::OtherZone,
+            Location::Private | Location::Routed => Rank::PrivateSink,
             // Only the best kind counts, because the others may share the uplink.
             Location::Public => best.max(Rank::Quorum),
         };

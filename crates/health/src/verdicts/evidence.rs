@@ -35,13 +35,19 @@ impl Verdicts {
         let location = self.location(cx, probed);
         let active = &mut cx.active[probed.slot.index()];
         let is_refusal = finding == Finding::Failed(Reason::Refused);
+        let is_timeout = matches!(finding, Finding::Failed(reason) if reason.is_timeout());
         match finding {
             _ if probed.local => return Proof::Given,
             Finding::Inconclusive(_) => return Proof::Given,
-            Finding::Failed(reason) if reason.is_timeout() => {}
-            _ if is_refusal && self.uplink.doubts_refusals(location) => {}
+            _ if is_timeout || is_refusal && self.uplink.doubts_refusals(location) => {}
+            // A plugin or a name server may or may not depend on the uplink.
+            Finding::Failed(_) if probed.address.is_none() && self.uplink.has_servers() => {}
+            _ if probed.address.is_none() => {
+                self.uplink.count_response(location, &mut active.responses);
+                return Proof::Given;
+            }
             Finding::Passed | Finding::Failed(_) => {
-                if !is_refusal && probed.address.is_some() && location == Location::Public {
+                if !is_refusal && location == Location::Public {
                     self.uplink.passed_router(cx.now, active.last_start);
                 }
                 let responses = &mut active.responses;
@@ -50,9 +56,11 @@ impl Verdicts {
             }
         }
         let (mut counters, rule, role) = (active.counters, active.rule, active.role);
-        let since = active.last_start - active.interval * u32::from(counters.failures > 0);
+        // After a quick failure, the test that the previous one has caused saves a wait.
+        let is_repeated = !is_timeout && counters.failures > 0;
         let attempt = Attempt {
-            refused_since: is_refusal.then_some(since),
+            is_refusal: is_refusal && probed.address.is_some(),
+            since: active.last_start - active.interval * u32::from(is_repeated),
             started: active.last_start,
             location,
             address: probed.address,
@@ -72,8 +80,8 @@ impl Verdicts {
         if !decides || role == Role::ActiveStandby {
             return Proof::Given;
         }
-        if is_refusal {
-            self.uplink.handle(cx.now, uplink::Input::Refusal);
+        if !is_timeout {
+            self.uplink.handle(cx.now, uplink::Input::Urgent);
         }
         let timeout = (attempt, probed.clone());
         self.unproven.entry(probed.slot).or_insert(timeout);
@@ -91,6 +99,7 @@ impl Verdicts {
         match probed.address.map(Scope::of) {
             Some(Scope::Public) | None => Location::Public,
             Some(_) if cx.targets.has_zones && is_in_zone() => Location::Site,
+            Some(Scope::Private) if probed.is_routed => Location::Routed,
             Some(Scope::Private | Scope::Local) => Location::Private,
         }
     }

@@ -90,6 +90,7 @@ impl Verdicts {
         let since = now
             .0
             .saturating_sub(crate::clock::micros(definition.interval * beats) + 1);
+        let is_minority = members.len() * 2 <= cluster.quorum_in(electorate).members();
         let vote_round = VoteRound {
             id: 0,
             slot,
@@ -102,6 +103,7 @@ impl Verdicts {
             voters: voters.iter().map(|id| (*id, None)).collect(),
             seats,
             members: 0,
+            is_minority,
             stage: Stage::Asked,
         };
         let Some(id) = cluster.vote_rounds.open(vote_round) else {

@@ -54,7 +54,7 @@ impl Cluster {
         let defined = &self.process(node).checks[&check.slot];
         let (target, definition) = (defined.target, Arc::clone(&defined.definition));
         let (timeout, is_vote) = (definition.timeout, check.ticket.0 >= VOTE_TICKETS);
-        let (finding, took) = self.probe(node, target, timeout);
+        let (mut finding, took) = self.probe(node, target, timeout);
         let is_reset = self.is_reset(node, env.path_to_target(node, target, now));
         let response = match finding {
             Finding::Passed => Some(Response::Good),
@@ -70,6 +70,9 @@ impl Cluster {
             is_vote,
             response,
         }));
+        if env.original(target).plugin && matches!(finding, Finding::Failed(_)) {
+            finding = Finding::Failed(Reason::Exit(2));
+        }
         let kind = if is_vote { "votes on" } else { "checks" };
         let name = &env.targets[target].name;
         self.trace(node, Some(name), || format!("{kind} {name}: {finding:?}"));
@@ -86,7 +89,8 @@ impl Cluster {
             late: Duration::ZERO,
             timeout,
             local: env.original(target).local,
-            address: Some(self.address_of_target(node, target)),
+            address: (!env.original(target).plugin).then(|| self.address_of_target(node, target)),
+            is_routed: env.original(target).vpn,
             latency: Some(took),
             cert_expiry: has_certificate.then(|| Wall(EPOCH_MS.cast_signed() + days * DAY_MS)),
             detail: None,
@@ -99,7 +103,8 @@ impl Cluster {
         let (env, site) = (&self.env, self.env.targets[target].site);
         let name = &env.original(target).name;
         let [.., a, b] = base::hash64(name.as_bytes()).to_be_bytes();
-        let is_private = site == env.nodes[node].1 && !env.sites[site].access.is_dialable();
+        let is_private = env.original(target).vpn
+            || site == env.nodes[node].1 && !env.sites[site].access.is_dialable();
         IpAddr::from(if is_private {
             [10, 0, a, b]
         } else {
@@ -204,6 +209,7 @@ impl Cluster {
             timeout: self.process(node).checks[&check.slot].definition.timeout,
             local: true,
             address: None,
+            is_routed: false,
             latency: None,
             cert_expiry: None,
             detail: outcome.detail,

@@ -92,3 +92,19 @@ fn a_sink_that_refuses_connections_does_not_hide_an_outage() {
     let mut alerts = run.record.notifications.iter().flat_map(|it| &it.alerts);
     assert_eq!(alerts.next().map(|it| it.alertname), Some("TargetDown"));
 }
+
+#[test]
+fn a_lost_uplink_is_no_outage_of_a_plugin_or_of_a_target_behind_a_vpn() {
+    for (kind, nodes) in [("plugin", 1), ("plugin", 2), ("vpn", 1), ("vpn", 2)] {
+        let run = holds(&format!(
+            "end 260s\nsite home access=nat\nnode n count={nodes} site=home\n\
+             target erp {kind}=true interval=5s\nsink hook\nsink mail private=true site=home\n\
+             30s..120s offline home\n200s.. drop erp"
+        ));
+        let mut notifications = run.record.notifications.iter();
+        let is_down = |it: &sim::Alert| it.alertname == "TargetDown";
+        let down = notifications.find(|it| it.alerts.iter().any(is_down));
+        let at = down.map(|it| it.at.0 / 1_000_000);
+        assert!(matches!(at, Some(200..230)), "{kind} on {nodes}: {at:?}");
+    }
+}

@@ -398,6 +398,7 @@ impl Scene {
                         timeout: Duration::from_millis(500),
                         local: is_local || !self.hosts[at].is_remote,
                         address: Some(crate::testing::host(slot, [10, 1])),
+                        is_routed: false,
                         latency: None,
                         cert_expiry: None,
                         detail: None,
