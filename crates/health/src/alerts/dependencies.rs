@@ -20,6 +20,13 @@ impl Graph {
         )
     }
 
+    /// Keeps the edges for which `keeps` returns true, given the target and its dependency.
+    pub(super) fn retain(&mut self, keeps: impl Fn(usize, usize) -> bool) {
+        for (node, parents) in self.0.iter_mut().enumerate() {
+            parents.retain(|parent| keeps(node, *parent));
+        }
+    }
+
     pub(super) fn parents(&self, node: usize) -> &[usize] {
         &self.0[node]
     }

@@ -266,7 +266,9 @@ impl Sight<'_> {
                     .any(|record| record.is_delivered && record.is(outage))
                 || Defect::UnnotifiedCauseSuppresses.is_in(self.defect)
         };
-        let graph = Graph::new(down.iter().map(|(id, s, _)| (&***id, &*s.depends_on)));
+        let mut graph = Graph::new(down.iter().map(|(id, s, _)| (&***id, &*s.depends_on)));
+        // A dependency that cannot be checked may be healthy, so it explains only other gaps.
+        graph.retain(|node, parent| down[node].1.is_unchecked || !down[parent].1.is_unchecked);
         // For each outage: whether the sink knows of it or its cause, and when a cause last ended.
         let mut causes = vec![(false, None); down.len()];
         let mut explained = Vec::new();

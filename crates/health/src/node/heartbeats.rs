@@ -67,6 +67,8 @@ struct Missing {
     since: Time,
     /// When it returned, if it has.
     returned: Option<Time>,
+    /// It has left gracefully, so it receives no heartbeats.
+    has_left: bool,
     /// It went missing again soon after a return, so its heartbeats may not have got through.
     has_relapsed: bool,
 }
@@ -235,8 +237,10 @@ impl Node {
         let receiver = self.heartbeats.jobs.get(name)?.record.receiver;
         let is_away = |it: &&Missing| it.returned.is_none() || it.has_relapsed;
         let is_recent = |it: &&Missing| self.now.since(it.since) < PARTITION_MAX;
-        let node = (receiver.and_then(|it| missing.get(&it)).filter(is_away))
-            .or_else(|| missing.values().filter(is_away).find(is_recent))?;
+        let receiver = receiver.and_then(|it| missing.get(&it)).filter(is_away);
+        let others = missing.values().filter(|it| !it.has_left);
+        let node = (receiver.filter(|it| !it.has_left || is_recent(it)))
+            .or_else(|| others.filter(is_away).find(is_recent))?;
         let node = &node.name;
         Some(format!("the heartbeat is late, unless it was sent to node {node}").into())
     }
@@ -502,17 +506,27 @@ impl Node {
         }
         let key = |name: &str| hash64(name.as_bytes());
         let missing = self.cluster.missing().map(|(name, _)| name);
-        let missing: BTreeSet<&Arc<str>> = missing.chain(&self.suspects).collect();
+        let missing = missing.chain(&self.suspects);
+        let members = self.cluster.membership.members();
+        let left = members
+            .filter(|it| it.state == membership::State::Left)
+            .map(|it| &it.name);
+        let left = left.filter(|name| self.cluster.living(name).is_none());
+        // The value is whether the member has left.
+        let missing = missing.map(|name| (name, false));
+        let missing: BTreeMap<_, _> = left.map(|name| (name, true)).chain(missing).collect();
         heartbeats.missing.retain(|_, it| {
-            missing.contains(&it.name) || now.since(*it.returned.get_or_insert(now)) < REJOIN
+            missing.contains_key(&it.name) || now.since(*it.returned.get_or_insert(now)) < REJOIN
         });
-        for name in missing {
+        for (name, has_left) in missing {
             let entry = heartbeats.missing.entry(key(name)).or_insert(Missing {
                 name: Arc::clone(name),
                 since: now,
                 returned: None,
+                has_left,
                 has_relapsed: false,
             });
+            entry.has_left = has_left;
             if entry.returned.take().is_some() {
                 (entry.since, entry.has_relapsed) = (now, true);
             }

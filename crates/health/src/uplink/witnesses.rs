@@ -22,6 +22,8 @@ const DOUBTS: u8 = 2;
 const OUTAGE_MIN: Duration = Duration::from_secs(5);
 /// The time that a reconnected node needs to find its peers and to check its targets again.
 const SETTLE: Duration = Duration::from_secs(20);
+/// The wait is halved down to this while the uplink keeps failing before it is over.
+const SETTLE_MIN: Duration = Duration::from_secs(5);
 /// A link that stays lossy for this long may be the best that the node has.
 const LOSSY_MAX: Duration = Duration::from_mins(5);
 
@@ -104,6 +106,8 @@ pub(super) struct Tests {
     failing_since: Option<Time>,
     /// Until when the server is avoided after an outage, with the last error.
     settling: Option<(Time, Arc<str>)>,
+    /// The end and the length of the latest such wait.
+    settled: Option<(Time, Duration)>,
 }
 
 impl Tests {
@@ -157,6 +161,7 @@ impl Witnesses {
                     lossy: None,
                     failing_since: None,
                     settling: None,
+                    settled: None,
                 }
             });
         }
@@ -284,9 +289,13 @@ impl Witnesses {
         } else if let Some(since) = tests.failing_since.take()
             && now.since(since) >= OUTAGE_MIN
             && let Some(Connection::Failed(_, error)) = tests.last.take()
-        {
             // On a lossy link, new failures must not prolong the wait for ever.
-            tests.settling.get_or_insert((now + SETTLE, error));
+            && tests.settling.is_none()
+        {
+            // A failure is found only by the next check that times out.
+            let interrupted = tests.settled.filter(|(end, _)| since <= *end + SETTLE_MIN);
+            let wait = interrupted.map_or(SETTLE, |(_, wait)| SETTLE_MIN.max(wait / 2));
+            (tests.settling, tests.settled) = (Some((now + wait, error)), Some((now + wait, wait)));
         }
         tests.last = Some(match connection {
             Connection::Prompt(scope) if tests.doubts > 0 => {

@@ -108,3 +108,23 @@ fn a_lost_uplink_is_no_outage_of_a_plugin_or_of_a_target_behind_a_vpn() {
         assert!(matches!(at, Some(200..230)), "{kind} on {nodes}: {at:?}");
     }
 }
+
+#[test]
+fn a_dependency_that_cannot_be_checked_hides_no_outage() {
+    let run = holds(
+        "end 160s\nnode n count=2\nnode far zone=far\ntarget db from=far interval=5s\n\
+         target shop depends_on=db interval=5s\nsink hook\n20s.. kill far\n90s.. error shop",
+    );
+    assert!(matches!(alerts(&run, "shop")[..], [(90..120, true)]));
+}
+
+#[test]
+fn an_uplink_that_keeps_failing_does_not_hold_back_an_outage() {
+    let mut text = "end 200s\nsite home\nnode n1 site=home\ntarget web interval=2s timeout=1s\n\
+                    target shop interval=2s timeout=1s\nsink hook\n21s.. error shop\n"
+        .to_owned();
+    for at in (20..200).step_by(28) {
+        text += &format!("{at}s..{}s offline home\n", at + 12);
+    }
+    assert!(matches!(alerts(&holds(&text), "shop")[..], [(..100, true)]));
+}

@@ -94,6 +94,18 @@ fn a_job_that_is_removed_while_its_owner_is_away_leaves_nothing_to_a_namesake() 
 }
 
 #[test]
+fn a_job_is_not_down_while_the_node_that_it_reports_to_is_stopped() {
+    for node in ["n1", "n2", "n3"] {
+        let mut script = script(3, 20);
+        script.step(&format!("succeed job by={node}"));
+        script.wait(5);
+        script.begin(&format!("stop {node}"));
+        script.wait(60);
+        assert_eq!(alerts(&script, "job"), ["+TargetUnchecked"]);
+    }
+}
+
+#[test]
 fn a_job_removed_while_its_node_was_stopped_leaves_nothing_behind() {
     let [mut script, _] = scripts();
     script.wait(1);
