@@ -231,7 +231,7 @@ impl Router {
         // The last resort is a stale connection, whose next frame may only be late, or an alias.
         let is_usable = peer.needs_fallback(self.now) || peer.tcp.healthy().is_some();
         let last_resort = peer.tcp.any().filter(|_| is_usable);
-        match (peer.tcp.verified(), peer.relay.via, last_resort) {
+        match (peer.tcp.verified(), peer.next_relay(self.now), last_resort) {
             (Some(connection), ..) | (None, None, Some(connection)) => {
                 self.write(peer, connection, data());
             }
@@ -299,7 +299,7 @@ impl Router {
                         peer.tcp.want(now);
                     }
                 }
-                Some(Message::Pong(sent)) => peer.tcp.rtt.add(now.since(sent)),
+                Some(Message::Pong(sent)) => router.ponged(peer, connection, sent),
                 _ => {}
             }
         });

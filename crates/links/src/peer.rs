@@ -52,6 +52,14 @@ impl Peer {
         }))
     }
 
+    /// The relay for the next message. One that has just timed out may only be late, so it is
+    /// preferred to another node that listens at the peer's address.
+    pub(crate) fn next_relay(&self, now: Time) -> Option<SocketAddr> {
+        let stale = self.relay.stale.filter(|&(_, until)| now < until);
+        let stale = self.listener.and(stale).map(|(via, _)| via);
+        self.relay.via.or(stale)
+    }
+
     pub(crate) fn link(&self) -> Option<Link> {
         if self.udp.has_failed || self.listener.is_some() {
             return self.fallback();

@@ -21,10 +21,14 @@ const QUICK_SEARCHES: u8 = 8;
 const PING: Duration = Duration::from_secs(1);
 /// Added to the timeout of such a ping, for retransmissions on either hop.
 const GRACE: Duration = Duration::from_secs(1);
+/// How long a relay that has timed out remains the last resort.
+const STALE: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(crate) struct Relay {
     pub(crate) via: Option<SocketAddr>,
+    /// The relay that timed out last, and until when it may be used.
+    pub(crate) stale: Option<(SocketAddr, Time)>,
     pub(crate) rtt: Rtt,
     pinged: Time,
     /// The time by which a message must arrive through the relay.
@@ -131,6 +135,9 @@ impl Router {
         let is_direct = peer.is_direct() && !peer.udp.is_testing();
         let relay = &mut peer.relay;
         let has_expired = relay.expires.is_some_and(|due| now >= due);
+        if has_expired {
+            relay.stale = relay.via.map(|via| (via, now + STALE));
+        }
         if is_direct || has_expired || peer.tcp.verified().is_some() {
             (relay.via, relay.expires) = (None, None);
         }

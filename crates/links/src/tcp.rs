@@ -27,7 +27,7 @@ const BACKOFF: [Duration; 2] = [Duration::from_millis(125), Duration::from_secs(
 const REDIAL: Duration = Duration::from_secs(60);
 /// The interval between requests that the peer dial.
 const REQUEST: Duration = Duration::from_secs(1);
-/// A process that still sends this long after another appeared at its address was not restarted.
+/// A process that still responds this long after another appeared at its address was not restarted.
 const OVERLAP: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
@@ -206,23 +206,28 @@ impl Router {
         }
     }
 
-    /// Records that bytes arrived, and rejects one of two live processes that share the address.
+    /// Records that bytes arrived.
     pub(crate) fn progressed(&mut self, peer: &mut Peer, connection: Connection) {
         let now = self.now;
         let Some(open) = peer.tcp.find(connection) else {
             return;
         };
         (open.heard, open.is_stale) = (now, false);
-        let (instance, opened, is_dialed) = (open.instance, open.opened, open.is_dialed);
-        let is_alias = open.is_alias;
-        if now.since(opened) > BACKOFF[1] {
+        if now.since(open.opened) > BACKOFF[1] {
             peer.tcp.backoff = Duration::ZERO;
         }
-        if is_alias {
+    }
+
+    /// Handles the response to a ping, and rejects one of two live processes that share the address.
+    /// No other frame proves that its sender lives: the kernel retransmits it after an exit.
+    pub(crate) fn ponged(&mut self, peer: &mut Peer, connection: Connection, sent: Time) {
+        peer.tcp.rtt.add(self.now.since(sent));
+        let Some(open) = peer.tcp.find(connection).filter(|it| !it.is_alias) else {
             return;
-        }
+        };
+        let (instance, opened, is_dialed) = (open.instance, open.opened, open.is_dialed);
         let overlaps = |other: u64, since: Time| {
-            other != instance && since > opened && now.since(since) > OVERLAP
+            other != instance && since > opened && sent.since(since) > OVERLAP
         };
         let mut others = peer.tcp.open.iter().filter(|it| !it.is_alias);
         let newer = others.find(|it| !it.is_stale && overlaps(it.instance, it.opened));
