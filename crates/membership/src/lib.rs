@@ -51,6 +51,7 @@ use crate::message::Message;
 use crate::probe::{IndirectProbe, Probe};
 use crate::push::Push;
 use crate::ring::Ring;
+use crate::rtt::Rtt;
 use crate::table::Table;
 
 /// One node's knowledge of all members.
@@ -63,6 +64,8 @@ pub struct Membership {
     alarms: Alarms,
     phase: Phase,
     awareness: Awareness,
+    /// The round-trip time to all members, which stands in for that of an unmeasured one.
+    rtt: Rtt,
     /// The earliest time at which another pull can improve local health.
     better_at: Time,
     /// Pulls answered in time since one was not.
@@ -107,6 +110,7 @@ impl Membership {
             alarms: Alarms::default(),
             phase: Phase::New,
             awareness: Awareness::new(Defect::NoNacks.is_in(defect)),
+            rtt: Rtt::default(),
             better_at: Time::ZERO,
             pulls_answered: 0,
             push: Push::default(),
@@ -309,7 +313,7 @@ impl Membership {
                 settled,
             } => {
                 self.take_in(now, sender, claims);
-                self.acked(now, (from, sender), seq, digest, settled);
+                self.acked(now, (from, way), sender, seq, digest, settled);
             }
             Message::Ask {
                 seq,

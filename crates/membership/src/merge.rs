@@ -8,6 +8,7 @@ use base::{NodeId, Time};
 
 use crate::alarms::Alarm;
 use crate::message::{Claim, Rank};
+use crate::rtt::Rtt;
 use crate::suspicion::Suspicion;
 use crate::table::{Record, Tombstone};
 use crate::{Defect, Incarnation, Member, Membership, Meta, Output, State};
@@ -184,11 +185,8 @@ impl Membership {
         let n = self.table.size() + usize::from(!lived);
         let fixed = Defect::FixedSuspicion.is_in(self.config.defect);
         let every = self.config.probe_every;
-        let rtt = self
-            .table
-            .get(id)
-            .map(|known| known.rtt)
-            .unwrap_or_default();
+        let rtt = self.table.get(id).map(|known| known.rtt);
+        let rtt = rtt.filter(Rtt::is_measured).unwrap_or(self.rtt);
         let suspicion = Suspicion::new(now + rtt.reconnection(every), n, every, fixed);
         record.suspicion = Some(suspicion);
         self.counters.suspicions += 1;

@@ -295,7 +295,8 @@ impl Membership {
     pub(crate) fn acked(
         &mut self,
         now: Time,
-        (from, sender): (SocketAddr, NodeId),
+        (from, way): (SocketAddr, Way),
+        sender: NodeId,
         seq: u32,
         digest: u64,
         settled: bool,
@@ -315,12 +316,17 @@ impl Membership {
             return;
         };
         let is_direct = sender == probe.target;
-        if is_direct && probe.helpers.is_none() {
-            // Only here is it certain which ping the ack answers, so only this is a valid sample.
-            if let Some(rtt) = self.table.rtt(sender) {
-                rtt.learn(now.since(probe.sent));
-            }
-        } else {
+        // Only the first ping is a datagram. A late ack counts too, or a distant peer would never be
+        // measured, but only up to the timeout, because the peer may have stalled.
+        if is_direct
+            && way == Way::Datagram
+            && let Some(rtt) = self.table.rtt(sender)
+        {
+            let sample = now.since(probe.sent).min(probe.patience);
+            rtt.learn(sample);
+            self.rtt.learn(sample);
+        }
+        if !is_direct || probe.helpers.is_some() {
             self.counters.probes_rescued += 1;
         }
         match probe.purpose {

@@ -570,3 +570,46 @@ fn a_flood_of_names_is_bounded_and_counted_and_no_member_is_lost_to_it() {
         assert!((1..=3).all(lives), "{id}");
     }
 }
+
+/// Nodes 1 and 2, whose round trip takes longer than the timeout of a ping.
+fn distant_pair() -> Scene {
+    let mut scene = Scene::new(1);
+    scene.delay(Duration::from_millis(300));
+    for id in 1..=2 {
+        scene.start(Config::lan(member(id), id));
+        scene.input(id, Input::Join(vec![address(1)]));
+    }
+    scene.run(Duration::from_secs(10));
+    scene
+}
+
+/// Crashes a member, and returns how long node 1 suspects it.
+fn time_to_refute(mut scene: Scene, id: u64) -> Duration {
+    scene.crash(id);
+    scene.run(Duration::from_secs(30));
+    let since = |state: State| {
+        let found = scene.seen.iter().rfind(|(_, by, output)| {
+            matches!(output, Output::Changed(it) if (by.0, it.id.0, it.state) == (1, id, state))
+        });
+        found.expect("it was in this state").0
+    };
+    since(State::Dead).since(since(State::Suspect))
+}
+
+#[test]
+fn a_suspect_whose_acks_are_always_late_has_time_to_reconnect() {
+    let time = time_to_refute(distant_pair(), 2);
+    assert!(time >= Duration::from_secs(4), "{time:?}");
+}
+
+#[test]
+fn a_suspect_that_was_never_measured_has_as_much_time_as_the_others() {
+    let mut scene = distant_pair();
+    scene.start(Config::lan(member(3), 3));
+    scene.input(3, Input::Join(vec![address(1)]));
+    while scene.node(1).living() < 3 {
+        scene.run(Duration::from_millis(10));
+    }
+    let time = time_to_refute(scene, 3);
+    assert!(time >= Duration::from_secs(4), "{time:?}");
+}

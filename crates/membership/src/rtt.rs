@@ -12,12 +12,16 @@ pub(crate) struct Rtt {
 }
 
 impl Rtt {
+    pub(crate) const fn is_measured(&self) -> bool {
+        self.mean_us > 0
+    }
+
     /// Learns from one answer. Samples above a minute count as a minute.
     pub(crate) fn learn(&mut self, sample: Duration) {
         let sample = u64::try_from(sample.as_micros())
             .unwrap_or(u64::MAX)
             .clamp(1, 60_000_000);
-        if self.mean_us == 0 {
+        if !self.is_measured() {
             self.mean_us = sample;
             self.deviation_us = sample / 2;
             return;
@@ -30,7 +34,7 @@ impl Rtt {
     /// Mean and four deviations, between a tenth and a half of `probe_every` (100 and 500 ms by
     /// default); the half while nothing is known.
     pub(crate) fn patience(&self, probe_every: Duration) -> Duration {
-        if self.mean_us == 0 {
+        if !self.is_measured() {
             return probe_every / 2;
         }
         let learned = Duration::from_micros(self.mean_us + 4 * self.deviation_us);

@@ -149,6 +149,11 @@ impl Scene {
         self.world.network.default = Link::lossy(percent * 10);
     }
 
+    /// Every packet takes this long from now on.
+    pub(crate) const fn delay(&mut self, delay: Duration) {
+        self.world.network.default.delay = (delay, delay);
+    }
+
     /// A running member moves to the address of number `to`.
     pub(crate) fn relocate(&mut self, id: u64, to: u64) {
         self.world.readdress(self.host(id), address(to));
