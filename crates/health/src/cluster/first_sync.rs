@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use base::NodeId;
 use membership::{Member, Standing};
 
 use super::members::ALONE_AFTER;
@@ -68,9 +69,18 @@ impl Cluster {
     /// manifest. That also happens when two clusters merge. While a revision is being applied, the
     /// same holds for the targets.
     pub(crate) fn is_store_partial(&self) -> bool {
-        self.is_syncing()
-            || self.revisions.is_applying()
+        self.is_syncing() || self.is_merging()
+    }
+
+    fn is_merging(&self) -> bool {
+        self.revisions.is_applying()
             || self.store.is_catching_up() && !Defect::ChoosesBeforeSync.is_in(self.defect)
+    }
+
+    /// Whether no manifest can still be on its way. The first sync ends only after the revision
+    /// has taken effect, so the repair of that revision must not wait for the end.
+    pub(crate) fn may_repair(&self) -> bool {
+        !self.is_merging() && (!self.is_syncing() || self.has_all_sources())
     }
 
     /// Whether this node is the one to delete what belongs to no target, and knows all targets.
@@ -130,42 +140,54 @@ impl Cluster {
         if self.revisions.is_pending() {
             return;
         }
-        let has_waited = self.now.since(self.began()) >= ALONE_AFTER;
         let is_alone = self.membership.living() == 1;
-        let has_synced = self.sources.values().any(|it| *it == Source::Synced);
-        // Two new nodes may find each other before the cluster responds to either.
-        let has_all = has_live_sources
-            && has_synced
-            && (self.has_config() || !self.lacks_source() && (self.unmet.is_empty() || has_waited));
-        if has_all || self.has_established_config() {
+        if self.has_all_sources() || self.has_established_config() {
             self.set_first_sync(FirstSync::Done);
             self.set_ready();
         } else if is_alone && self.has_own_config() {
             // The peer is gone and has left nothing behind; this node had chosen before it came.
             self.set_first_sync(FirstSync::NoContact);
-        } else if has_live_sources && has_waited && self.revisions.manifest().revision > 0 {
+        } else if has_live_sources && self.has_waited() && self.revisions.manifest().revision > 0 {
             // Check the targets that have arrived while waiting for the rest.
             self.set_ready();
         }
     }
 
-    /// Records finished syncs, and returns whether those live peers that are the most likely to
-    /// have a config are among them.
+    fn has_waited(&self) -> bool {
+        self.now.since(self.began()) >= ALONE_AFTER
+    }
+
+    /// Whether this node has synced with every peer that it needs.
+    fn has_all_sources(&self) -> bool {
+        // Two new nodes may find each other before the cluster responds to either.
+        let has_met_all = self.unmet.is_empty() || self.has_waited();
+        self.pending_source().is_none()
+            && self.sources.values().any(|it| *it == Source::Synced)
+            && (self.has_config() || !self.lacks_source() && has_met_all)
+    }
+
+    /// Records finished syncs, and returns whether no live source is pending.
     fn sync_with_live_sources(&mut self) -> bool {
         let peers = self.living_members().filter(|member| member.id != self.me);
-        let mut peers: Vec<Member> = peers.cloned().collect();
-        for peer in peers.iter().filter(|peer| self.store.has_synced(peer.id)) {
-            self.sources.insert(Arc::clone(&peer.name), Source::Synced);
+        let synced = peers.filter(|peer| self.store.has_synced(peer.id));
+        let synced = Vec::from_iter(synced.map(|peer| (Arc::clone(&peer.name), Source::Synced)));
+        self.sources.extend(synced);
+        let pending = self.pending_source();
+        if let Some(peer) = pending.filter(|_| self.membership.living() > SOURCES_MAX + 1) {
+            // In a large cluster its regular turn may be minutes away.
+            self.store.pull_next_from(peer);
         }
+        pending.is_none()
+    }
+
+    /// The next peer to sync with, among the live ones that are the most likely to have a config.
+    fn pending_source(&self) -> Option<NodeId> {
+        let mut peers = Vec::from_iter(self.living_members().filter(|it| it.id != self.me));
         // An incarnation starts as the time of the boot.
         peers.sort_by_key(|peer| (peer.meta.standing == Standing::Draining, peer.incarnation));
         let is_pending = |peer: &&Member| self.sources.get(&peer.name) != Some(&Source::Synced);
-        let pending = peers.iter().take(SOURCES_MAX).find(is_pending);
-        if let Some(peer) = pending.filter(|_| peers.len() > SOURCES_MAX) {
-            // In a large cluster its regular turn may be minutes away.
-            self.store.pull_next_from(peer.id);
-        }
-        pending.is_none()
+        let pending = peers.into_iter().take(SOURCES_MAX).find(is_pending);
+        pending.map(|peer| peer.id)
     }
 
     /// Whether a peer that may have a config, or the rest of one, went away before the sync.

@@ -217,7 +217,7 @@ impl Node {
             .is_some_and(|mine| mine.sum == sum);
         let needs_repair = has_it && !revisions.is_complete() && revisions.manifest().revision > 0;
         // Unexpected entries may belong to a winning revision whose manifest is still on its way.
-        if !needs_repair || self.cluster.is_store_partial() {
+        if !needs_repair || !self.cluster.may_repair() {
             self.revisions.repair_at = None;
             return;
         }

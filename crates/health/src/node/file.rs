@@ -20,6 +20,10 @@ use crate::input::{Diff, Output};
 
 /// The delay per rank among nodes that would all make the same write.
 pub(super) const RANK: Duration = Duration::from_millis(300);
+/// A large file takes longer to write and to commit, and a second copy costs more. The delay per
+/// rank therefore grows by this much for each byte of the targets, up to [`RANK_MAX`].
+const RANK_PER_BYTE: Duration = Duration::from_micros(10);
+const RANK_MAX: Duration = Duration::from_secs(30);
 /// How often files are compared when nothing happens.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// A difference between files is logged only after this long, to keep rollouts quiet.
@@ -41,6 +45,8 @@ pub(super) struct OwnFile {
     pub(super) reading: Reading,
     /// The content, kept only while it may have to be written.
     targets: Option<Targets>,
+    /// The encoded size of the targets.
+    bytes: u32,
     /// When this node will write each part, unless another node does so first.
     due: BTreeMap<Arc<str>, Time>,
     /// Parts that were reloaded before this node could publish them.
@@ -59,6 +65,12 @@ pub(super) struct OwnFile {
 }
 
 impl OwnFile {
+    /// How long each node that ranks before this one gets to write a part.
+    fn delay_per_rank(&self, part: &str) -> Duration {
+        let bytes = if part == TARGETS { self.bytes } else { 0 };
+        (RANK + RANK_PER_BYTE * bytes).min(RANK_MAX)
+    }
+
     pub(super) fn deadline(&self) -> Option<Time> {
         self.due.values().min().map(|at| (*at).max(self.look_at))
     }
@@ -122,7 +134,10 @@ impl Node {
         if let Some(targets) = &mut targets {
             targets.definitions.sort_by(|a, b| a.name.cmp(&b.name));
             let encoded = targets.definitions.iter().map(|d| definition::encode(d));
-            let sum = encoded.fold(0_u64, |sum, entry| sum.wrapping_add(hash64(&entry)));
+            let (sum, bytes) = encoded.fold((0_u64, 0), |(sum, bytes), entry| {
+                (sum.wrapping_add(hash64(&entry)), bytes + entry.len())
+            });
+            self.own_file.bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
             said.insert(TARGETS.into(), (targets.written, sum));
         }
         if cause == Cause::Wanted {
@@ -325,8 +340,11 @@ impl Node {
             return;
         };
         // Staggered by rank, so that usually only one of the nodes with this file writes it.
-        let after = RANK * self.cluster.before_me(part, &said);
-        let at = *own.due.entry(Arc::clone(part)).or_insert(now + after);
+        let latest = now + own.delay_per_rank(part) * self.cluster.before_me(part, &said);
+        let due = own.due.entry(Arc::clone(part)).or_insert(latest);
+        // A node that ranked before this one may have failed, or turned out to have another file.
+        *due = latest.min(*due);
+        let at = *due;
         if at <= now {
             own.due.remove(part);
             self.write_part(part, None);
