@@ -466,13 +466,19 @@ impl Node {
         self.cluster.dropped()
     }
 
-    /// Targets with concurrent status writes that their owner has not yet collapsed into one.
+    /// Targets with concurrent status writes that their owner has not yet collapsed into one. A
+    /// tombstone counts only on the owner: each node collects it in its own time, and the owner
+    /// cannot supersede one that it has collected.
     #[must_use]
     pub fn siblings(&self) -> Vec<Arc<str>> {
         let key = |row: &Row| crate::cluster::status_key(row.name());
         let store = &self.cluster.store;
         let rows = self.rows.iter().map(|(_, row)| row);
-        let split = rows.filter(|row| store.entries(&key(row)).len() > 1);
+        let split = rows.filter(|row| {
+            let is_owner = self.active[row.slot.index()].role == Role::Owner;
+            let held = store.entries(&key(row)).into_iter();
+            held.filter(|it| is_owner || it.value.is_some()).count() > 1
+        });
         split.map(Row::title).collect()
     }
 
