@@ -127,6 +127,8 @@ pub fn may_contain_secrets(key: &str) -> bool {
 
 /// How soon a first failure is retried, so that a single one does not last until the next refresh.
 const FIRST_RETRY: Duration = Duration::from_secs(3);
+/// The same for further ones. A failure must end before the warning about a returned uplink is due.
+const RETRY: Duration = Duration::from_secs(8);
 
 /// Fetches the list of one source whenever it is due.
 pub struct Fetcher {
@@ -158,8 +160,8 @@ impl Fetcher {
         let refresh = self.refresh;
         self.due = now + refresh;
         let update = self.source.fetch(Poll { refresh, is_forced }).await;
-        if update.error.is_some() && self.error.is_none() {
-            self.due = now + refresh.min(FIRST_RETRY);
+        if update.error.is_some() {
+            self.due = now + refresh.min(self.error.as_ref().map_or(FIRST_RETRY, |_| RETRY));
         }
         self.error.clone_from(&update.error);
         update

@@ -391,7 +391,6 @@ impl Alerts {
                 rejected: failures.get(sender::REJECTED).cloned(),
                 is_avoided: (delivery.sink.as_ref()).is_some_and(|sink| {
                     sink.error(&self.avoided).is_some()
-                        || sink.is_lossy(&self.avoided)
                         || delivery.avoided_since.is_some()
                         || delivery.settled_at > self.looked
                 }),

@@ -45,7 +45,7 @@ impl Alerts {
     ) {
         delivery.queue.clear();
         delivery.outdated.clear();
-        if sink.error(&self.avoided).is_some() {
+        if sink.error(&self.avoided).is_some() || sink.is_lossy(&self.avoided) {
             delivery.avoided_since.get_or_insert(now);
         } else if let Some(since) = delivery.avoided_since.take()
             && now.since(since) >= DISCONNECTION_MIN
@@ -129,11 +129,8 @@ impl Alerts {
         self.drop_needless_recoveries(sink, delivery, &mut due.alerts);
         if !due.is_incomplete && delivery.outdated.is_empty() {
             delivery.retries.retain(&due.alerts);
-            if due.alerts.is_empty() && delivery.attempts.is_empty() {
+            if due.alerts.is_empty() && delivery.attempts.is_empty() && !due.has_pending {
                 self.clear_failures(sink, delivery, now);
-                if !due.has_pending {
-                    self.set_failure(sink, delivery, now, FAILING.into(), None);
-                }
             }
         }
         self.enqueue(sink, delivery, due, (now, wall), fails);
@@ -179,7 +176,7 @@ impl Alerts {
             // The requested pause still applies to the next message.
             failure.is_partial = true;
         }
-        for node in [Arc::clone(&self.me), REJECTED.into(), THROTTLED.into()] {
+        for node in [&*self.me, REJECTED, THROTTLED, FAILING].map(Arc::from) {
             self.set_failure(sink, delivery, now, node, None);
         }
     }

@@ -136,7 +136,7 @@ impl Sight<'_> {
         let known = known.max_by_key(|record| (record.is_delivered, record.level, record.at));
         if incident.level == PENDING || !self.is_for_sink(subject, incident) {
             let is_sent = known.is_some_and(|it| it.is_delivered);
-            self.due.has_pending |= incident.level == PENDING && !is_sent;
+            self.due.has_pending |= incident.level == PENDING && !is_sent && !subject.is_node;
             return None;
         }
         let record = match known {

@@ -44,6 +44,8 @@ pub(super) struct Running {
     is_owner: bool,
     /// The last check did not count, as during maintenance.
     is_excluded: bool,
+    /// The time of this period that was left out after inconclusive checks.
+    omitted_ms: u32,
     /// The time of the last valid result; `None` while this node does not have to check the target.
     checked: Option<Wall>,
     /// No result was expected at the last check.
@@ -76,6 +78,7 @@ impl Running {
             terms,
             is_owner: false,
             is_excluded: false,
+            omitted_ms: 0,
             checked: None,
             is_excused: false,
             shared: None,
@@ -124,6 +127,14 @@ impl Running {
     }
 
     pub(super) fn seen(&mut self, seen: &Seen) {
+        if self.is_owner && self.is_excluded && !self.is_excused && self.state == State::Up {
+            // Several short gaps add up to one that would have outlasted a result.
+            let span = (seen.at.0 - self.until.0).clamp(0, millis(self.terms.good_for));
+            self.omitted_ms = self
+                .omitted_ms
+                .saturating_add(u32::try_from(span).unwrap_or(0));
+            self.counted.is_partial |= i64::from(self.omitted_ms) > millis(self.terms.good_for) * 2;
+        }
         self.account(seen.at);
         (self.is_owner, self.is_excluded, self.inherited) = (true, !seen.counts, None);
         self.enter(seen.state);
@@ -307,6 +318,7 @@ impl Running {
     pub(super) fn reset(&mut self) -> bool {
         (self.saved, self.has_outage, self.content) = (Cell::default(), false, (0, 0));
         self.times.clear();
+        self.omitted_ms = 0;
         !std::mem::take(&mut self.counted).is_empty()
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use base::{Duration, Slot, Wall};
 
 use super::Incidents;
-use crate::alerts::{self, Key, Subject};
+use crate::alerts::{self, Absences, Key, Subject};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition::split_zone;
@@ -47,8 +47,11 @@ impl Incidents {
 
     /// Makes all outages pending after a long stall, in which they may have ended.
     pub(super) fn doubt_outages(&mut self, cx: &Context<'_>, away: Duration) {
-        let outages = self.core.outages().take_while(|_| away > OLD);
-        for entry in outages.filter_map(|name| cx.known(name)) {
+        if away <= OLD {
+            return;
+        }
+        (self.absences, self.are_members_old) = (Absences::default(), true);
+        for entry in self.core.outages().filter_map(|name| cx.known(name)) {
             self.pending.insert(entry.slot, Some(cx.now + CONFIRM_MAX));
             self.touched.push(entry.slot);
         }

@@ -432,6 +432,7 @@ impl Node {
             self.heartbeats.draining_until = self.now + wait;
         }
         if away > LONG_STALL {
+            self.heartbeats.reachable.clear();
             self.heartbeats
                 .jobs
                 .values_mut()

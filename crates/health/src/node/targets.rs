@@ -151,6 +151,8 @@ impl Node {
         if before.is_none() && winner.is_none() {
             return Effect::None;
         }
+        // A new job of this name must inherit nothing, even if the owner has just died.
+        let cleans_up = self.heartbeats.is_push(slot) && self.is_first_standby(slot);
         self.heartbeats.define(slot, winner);
         self.incidents.define(slot, winner);
         let was_owner = self.active[slot.index()].role == Role::Owner;
@@ -167,11 +169,19 @@ impl Node {
             }
         }
         let effect = self.settle(slot, before, after);
-        self.find_leftovers(name, was_owner);
+        if cleans_up && effect == Effect::Removed {
+            self.unwrite_status(name);
+        }
+        self.find_leftovers(name, was_owner || cleans_up);
         if from.is_some() || was_from.is_some() {
             self.define_zone_checks(slot);
         }
         effect
+    }
+
+    fn is_first_standby(&self, slot: Slot) -> bool {
+        let standby = self.cluster.ownership.owners(slot).nth(1);
+        standby.is_some_and(|it| it.name == self.cluster.name)
     }
 
     /// Applies the schedule changes of the current input as one batch.

@@ -1,6 +1,6 @@
 //! What sinks receive when nodes restart during an incident, or a router answers for the targets.
 
-use sim::Run;
+use sim::{Run, State};
 
 use crate::script::holds;
 
@@ -90,7 +90,7 @@ fn a_sink_that_refuses_connections_does_not_hide_an_outage() {
          sink mail private=true\n20s.. sink-down hook\n30s.. refuse web",
     );
     let mut alerts = run.record.notifications.iter().flat_map(|it| &it.alerts);
-    assert_eq!(alerts.next().map(|it| it.alertname), Some("TargetDown"));
+    assert_eq!(alerts.next().map(|it| it.state), Some(State::Down));
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn a_lost_uplink_is_no_outage_of_a_plugin_or_of_a_target_behind_a_vpn() {
              30s..120s offline home\n200s.. drop erp"
         ));
         let mut notifications = run.record.notifications.iter();
-        let is_down = |it: &sim::Alert| it.alertname == "TargetDown";
+        let is_down = |it: &sim::Alert| it.state == State::Down;
         let down = notifications.find(|it| it.alerts.iter().any(is_down));
         let at = down.map(|it| it.at.0 / 1_000_000);
         assert!(matches!(at, Some(200..230)), "{kind} on {nodes}: {at:?}");

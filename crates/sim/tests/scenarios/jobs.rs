@@ -60,6 +60,20 @@ fn alerts(script: &Script, target: &str) -> Vec<String> {
         .collect()
 }
 
+/// The states in the sink's alerts about the job.
+fn notified_states(script: &Script) -> Vec<sim::State> {
+    let cluster = script.cluster();
+    let alerts = cluster
+        .record()
+        .notifications
+        .iter()
+        .flat_map(|it| &it.alerts);
+    alerts
+        .filter(|it| &*it.name == "job")
+        .map(|it| it.state)
+        .collect()
+}
+
 #[test]
 fn a_recreated_job_inherits_nothing() {
     for mut script in scripts() {
@@ -101,7 +115,7 @@ fn a_job_is_not_down_while_the_node_that_it_reports_to_is_stopped() {
         script.wait(5);
         script.begin(&format!("stop {node}"));
         script.wait(60);
-        assert_eq!(alerts(&script, "job"), ["+TargetUnchecked"]);
+        assert_eq!(notified_states(&script), [sim::State::Unknown]);
     }
 }
 
@@ -181,8 +195,11 @@ fn refused_connections_postpone_the_deadline() {
     for mut script in scripts() {
         script.wait(1);
         script.during(90, "overload *");
-        expect(&mut script, 90, State::Unknown);
+        expect(&mut script, 50, State::Unknown);
         assert_eq!(alerts(&script, "job"), [""; 0]);
+        // The next run could not report either, so the job cannot be checked.
+        expect(&mut script, 40, State::Unknown);
+        assert_eq!(notified_states(&script), [sim::State::Unknown]);
         expect(&mut script, 30, State::Down);
     }
 }
