@@ -226,7 +226,10 @@ fn minimized(
                 .all(|it| it.invariant != invariant)
     };
     // Without a witness of the uplink, the violation would have another, unavoidable cause.
-    let has_witness = |it: &Scenario| it.sinks.iter().any(|sink| sink.site.is_empty());
+    let has_witness = |it: &Scenario| {
+        let mut public = it.sinks.iter().filter(|sink| !sink.private).peekable();
+        public.peek().is_some() && public.all(|sink| sink.site.is_empty())
+    };
     let least = sim::minimize(scenario, |it| {
         has_witness(it) == has_witness(scenario) && find(it).is_some() && is_sound(it)
     });

@@ -6,6 +6,7 @@
 
 mod alerts;
 mod config;
+mod faults;
 mod independence;
 mod links;
 mod pairing;
@@ -31,7 +32,7 @@ pub(crate) use truth::{Truth, recovery_time, verdict_time};
 #[serde(rename_all = "kebab-case")]
 pub enum Invariant {
     /// A: if a target fails, or no running node can check it, for T, every matching sink that a
-    /// running node reaches has an open alert that covers it.
+    /// running node reaches has an open alert that covers it. So it has for a node's own fault.
     NoSilence,
     /// A: the dead man's switch is not called while such an alert is missing from any sink.
     HonestSwitch,
@@ -134,11 +135,12 @@ fn seconds(at: Time) -> String {
 /// A checker adds the violations of some invariants.
 type Checker = fn(&Truth<'_>, &mut Violations);
 
-const CHECKERS: [Checker; 21] = [
+const CHECKERS: [Checker; 22] = [
     alerts::no_silence,
     alerts::no_false_page,
     alerts::routing,
     alerts::alert_status,
+    faults::faults,
     pairing::pairing,
     states::no_false_up,
     states::uptime,

@@ -117,6 +117,7 @@ pub fn mixed(seed: u64) -> Scenario {
     let count = draw.between(0, 4);
     draw.outages(count);
     draw.unrelated_change();
+    draw.own_fault();
     draw.finish()
 }
 

@@ -1,14 +1,17 @@
 //! Which alerts a sink must have (invariant A), and which it must not receive (invariant B).
 
+use std::collections::BTreeSet;
+
 use base::{Duration, Time};
 
+use super::faults::is_fault;
 use super::pairing::{Incident, incidents};
 use super::truth::{SECOND, Truth, Verdict, stale_age, verdict_time};
 use super::{Invariant, Violations, seconds};
 use crate::environment::Path;
-use crate::record::{Alert, Notification, Response, State};
+use crate::record::{Alert, Notification, Probe, Response, State};
 use crate::scenario::{Action, Subject, Target};
-use crate::spans::Spans;
+use crate::spans::{Series, Spans};
 
 pub(super) const TARGET_DOWN: &str = "TargetDown";
 pub(super) const NODE_DOWN: &str = "NodeDown";
@@ -66,7 +69,7 @@ impl Truth<'_> {
 
     /// The target that an alert is about.
     pub(super) fn target_of(&self, alertname: &str, name: &str) -> Option<usize> {
-        let is_target = ![NODE_DOWN, ZONE_UNREACHABLE].contains(&alertname);
+        let is_target = ![NODE_DOWN, ZONE_UNREACHABLE].contains(&alertname) && !is_fault(alertname);
         self.env.target(name).filter(|_| is_target)
     }
 
@@ -75,21 +78,22 @@ impl Truth<'_> {
         let Some(node) = self.env.node(name).filter(|_| alertname == NODE_DOWN) else {
             return Spans::default();
         };
-        let effects = self.env.effects.iter().filter(|it| {
-            matches!(it.step.action, Action::Drop | Action::Hang)
-                && !it.step.by.is_empty()
-                && it.step.by.selects(self.node_name(node))
-        });
-        let spans = effects.clone().map(|it| (it.from, it.until));
-        let count = |at| {
-            let active = effects
-                .clone()
-                .filter(|it| (it.from..it.until).contains(&at));
-            active.map(|it| it.on.len()).sum::<usize>()
+        let times_out = |target, node, at| {
+            let faults = [Action::Drop, Action::Hang];
+            self.env.meets(&faults, target, node, at).is_some()
         };
-        spans
-            .filter(|it| count(it.0).max(count(it.1 - SECOND)) >= 5)
-            .collect()
+        let of_target = |target| {
+            self.when(Some((Subject::Target, target)), |_, at| {
+                times_out(target, node, at) && self.members(at).any(|it| !times_out(target, it, at))
+            })
+        };
+        let all = Vec::from_iter((0..self.env.targets.len()).map(of_target));
+        let edges = all.iter().flat_map(Spans::iter).flat_map(<[Time; 2]>::from);
+        let mut is_blocked = Series::default();
+        for at in BTreeSet::from_iter(edges) {
+            is_blocked.set(at, all.iter().filter(|it| it.contains(at)).count() >= 5);
+        }
+        is_blocked.when(|it| *it)
     }
 
     /// When `sender` is connected with the node, or with some node of the zone, that an alert names.
@@ -103,7 +107,7 @@ impl Truth<'_> {
 }
 
 /// When a sink has an open alert with this `alertname` and a name that satisfies `is_named`.
-fn open(
+pub(super) fn open(
     incidents: &[Incident<'_>],
     sink: usize,
     alertname: &str,
@@ -118,13 +122,8 @@ fn open(
         .collect()
 }
 
-/// When a sink has an alert about a target, one of its zones, or a target that it depends on.
-fn covered(
-    truth: &Truth<'_>,
-    incidents: &[Incident<'_>],
-    sink: usize,
-    (target, edition): (usize, &Target),
-) -> Spans {
+/// When a sink has an alert about a target, or about a target that it depends on.
+fn covered(truth: &Truth<'_>, incidents: &[Incident<'_>], sink: usize, target: usize) -> Spans {
     let mut causes = vec![target];
     for at in 0..truth.env.targets.len() {
         let Some(&cause) = causes.get(at) else { break };
@@ -133,14 +132,19 @@ fn covered(
         causes.extend(more.filter(|it| !causes.contains(it)).collect::<Vec<_>>());
     }
     let is_cause = |name: &str| causes[1..].iter().any(|&it| truth.name(it) == name);
-    let is_needed = |zone: &str| {
-        edition.from.selects(zone) || edition.each.is_some() && edition.from.is_empty()
-    };
     open(incidents, sink, TARGET_DOWN, |name| name == truth.name(target))
         // A dependent target has up to five minutes to recover after its cause.
         | &open(incidents, sink, TARGET_DOWN, is_cause).recently(SECOND * 300)
-        // A zone that has returned needs time for its first verdict.
-        | &open(incidents, sink, ZONE_UNREACHABLE, is_needed).recently(verdict_time(edition) + SECOND * 20)
+}
+
+/// When a sink has an alert about one of a target's zones. It explains why there is no result, but
+/// not a failure that the other zones see.
+fn zone_is_notified(incidents: &[Incident<'_>], sink: usize, edition: &Target) -> Spans {
+    let is_needed = |zone: &str| {
+        edition.from.selects(zone) || edition.each.is_some() && edition.from.is_empty()
+    };
+    // A zone that has returned needs time for its first verdict.
+    open(incidents, sink, ZONE_UNREACHABLE, is_needed).recently(verdict_time(edition) + SECOND * 20)
 }
 
 /// From the restore of a backup that was made while an alert was open, if that alert was sent less
@@ -179,10 +183,11 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
         {
             let settings = &truth.env.scenario.sinks[sink];
             let limit = truth.limit(target) + settings.after;
-            let excused = truth.spans(Action::Silence, target)
-                | &truth.rejects(Action::RejectProblems, sink, name);
-            let covered = covered(truth, &incidents, sink, (target, edition));
+            let silenced = truth.spans(Action::Silence, target);
+            let rejected = truth.rejects(Action::RejectProblems, sink, name);
+            let covered = covered(truth, &incidents, sink, target);
             let covered = rolled_back(truth, &covered) | &covered;
+            let zone = zone_is_notified(&incidents, sink, edition);
             let of = |alertname| open(&incidents, sink, alertname, |it| it == name);
             // Of a target that flaps, only outages that last two minutes are notified.
             let flapping = of(FLAPPING);
@@ -193,11 +198,15 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
             };
             let (mut anywhere, mut reported) = (Spans::default(), None);
             for (node, _) in truth.nodes() {
-                let listed = (truth.lists(node, target, edition) & &truth.runs[node]) - &excused;
+                let listed = (truth.lists(node, target, edition) & &truth.runs[node]) - &silenced;
                 let sees = |verdict| verdicts[node].when(|it| *it == Some(verdict));
-                let down = (sees(Verdict::Down) | &can_pass.complement()) & &listed;
-                let sends = truth.reaches(node, sink) & &listed;
-                let mut due = vec![("an outage", missing(&(down.clone() & &sends)))];
+                let down = sees(Verdict::Down) | &can_pass.complement();
+                let seen = sees(Verdict::Down) - &truth.lost_support(node, target, edition);
+                let missing = |during: &Spans| {
+                    (missing(&(down.clone() & during)) - &zone) | &missing(&(seen.clone() & during))
+                };
+                let sends = (truth.reaches(node, sink) & &listed) - &rejected;
+                let mut due = vec![("an outage", missing(&sends))];
                 let partial = (sees(Verdict::Partial) & &sends).held(limit) - &covered;
                 due.push(("a failing zone", partial - &of(PARTIAL)));
                 for (alertname, action) in WARNINGS.into_iter().filter(|_| edition.warn) {
@@ -209,7 +218,7 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                     .filter_map(|(what, times)| Some((times.first()?, node, *what)))
                     .min();
                 reported = reported.into_iter().chain(first).min();
-                anywhere = anywhere | &missing(&down);
+                anywhere = anywhere | &missing(&listed);
             }
             if let Some((at, node, what)) = reported {
                 let (sink, sender) = (&settings.name, truth.node_name(node));
@@ -223,10 +232,6 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                     message,
                 );
             }
-            // After a reconnection, a gap is no longer due and the outage needs its verdict first.
-            let returns = truth.during(|it| it == Action::Offline);
-            let returns = returns.iter().map(|it| it.1 + SECOND * 20);
-            let anywhere = anywhere - &Spans::after(returns, verdict_time(edition));
             if let Some(&at) = truth
                 .record
                 .alive_calls
@@ -242,7 +247,7 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
             failed_runs_are_notified(
                 truth,
                 (target, sink),
-                &(covered | &flapping | &excused),
+                &(covered | &flapping | &silenced | &rejected),
                 violations,
             );
         }
@@ -260,10 +265,11 @@ fn failed_runs_are_notified(
     if !settings.is_job() || !truth.env.scenario.sinks[sink].after.is_zero() {
         return;
     }
-    let troubled =
-        truth.disturbed.clone() | &truth.sink_faults(sink) | &truth.spans(Action::Pause, job);
-    let edits = truth.during(|it| matches!(it, Action::Reload | Action::Delete));
-    let excused = (troubled | &edits).recently(SECOND * 10) | covered;
+    let troubled = Spans::after(truth.changes.iter().copied(), SECOND)
+        | &truth.broken_links()
+        | &truth.sink_faults(sink)
+        | &truth.spans(Action::Pause, job);
+    let excused = (troubled | &truth.removals_of(job)).recently(SECOND * 10) | covered;
     for run in truth.record.probes[job]
         .iter()
         .filter(|it| it.response == Response::Bad)
@@ -289,7 +295,7 @@ fn failed_runs_are_notified(
 pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
     for (request, alert) in truth
         .alerts()
-        .filter(|(_, it)| it.end.is_none() && it.alertname != FLAPPING)
+        .filter(|(_, it)| it.end.is_none() && it.alertname != FLAPPING && !is_fault(it.alertname))
     {
         let target = truth.target_of(alert.alertname, &alert.name);
         let warning = WARNINGS.into_iter().find(|it| it.0 == alert.alertname);
@@ -302,7 +308,7 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
             (None, _) => {
                 let contact = truth.contact(request.node, alert.alertname, &alert.name);
                 (truth.runs[request.node].clone() - &contact)
-                    | &truth.rough
+                    | &truth.broken_links()
                     | &lost_by_others(truth, alert)
                     | &truth.blocked(alert.alertname, &alert.name)
             }
@@ -320,11 +326,10 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
                 .filter(|_| warning.is_some())
                 .map(|it| truth.failing(it))
                 .unwrap_or_default();
-        if !problem
+        let may_be_sent = problem
             .recently(limit)
-            .extended_by(&delayed.recently(limit))
-            .contains(request.at)
-        {
+            .extended_by(&delayed.recently(limit));
+        if !may_be_sent.contains(request.at) {
             let (
                 sink,
                 Alert {
@@ -359,15 +364,35 @@ fn lost_by_others(truth: &Truth<'_>, alert: &Alert) -> Spans {
 
 /// When a node and those that it is connected with may be unable to get a result for a target.
 fn no_result(truth: &Truth<'_>, node: usize, target: usize) -> Spans {
-    let has_none =
-        |it: &Option<Verdict>| matches!(it, Some(Verdict::Unchecked | Verdict::Undefined));
-    let editions = truth.env.editions(target);
-    let of = |edition| {
-        truth.verdicts(target, edition)[node].when(has_none)
-            | &truth.lost_support(node, target, edition)
-            | &truth.has_reported(target, edition).complement()
+    if truth.env.original(target).is_job() {
+        return no_heartbeat(truth, node, target) | &truth.broken_links();
+    }
+    let of = |edition: &Target| {
+        let none = truth.when(Some((Subject::Target, target)), |moment, at| {
+            let has_result = |it: usize| {
+                let sight = truth.sight(target, it, at);
+                truth.is_eligible(edition, it, at)
+                    && sight.is_clear
+                    && !truth.env.is(Action::NoDescriptors, it, at)
+            };
+            moment.sides[node].is_some() && !moment.side(node).any(has_result)
+        });
+        none | &truth.lost_support(node, target, edition)
     };
-    editions.map(of).collect::<Spans>() | &truth.rough
+    truth.env.editions(target).map(of).collect::<Spans>() | &truth.broken_links()
+}
+
+/// When a job is overdue, going by the heartbeats that have reached a node and its peers.
+fn no_heartbeat(truth: &Truth<'_>, node: usize, job: usize) -> Spans {
+    let settings = truth.env.original(job);
+    let is_heard = |it: &&Probe| {
+        let is_connected = |at| truth.moment(at).connects(node, it.node.into());
+        it.response == Response::Good && is_connected(it.at) && is_connected(it.at + SECOND)
+    };
+    let heard = truth.record.probes[job].iter().filter(is_heard);
+    let heard = Spans::after(heard.map(|it| it.at), settings.every);
+    let first = Spans::after([Time::ZERO], settings.every * u32::from(!settings.cron));
+    ((heard | &first).complement() & &truth.runs[node]).held(Target::GRACE - SECOND)
 }
 
 pub(super) fn routing(truth: &Truth<'_>, violations: &mut Violations) {

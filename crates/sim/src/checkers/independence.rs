@@ -49,13 +49,7 @@ pub fn check_independence(
     let steady = Spans::after(steps.chain([Time::ZERO]), limit + after).complement();
     // Which requests get through a congested link is a matter of chance.
     let congested = truths[0].during(|it| it == Action::Congest).recently(limit);
-    // What a node that restarts behind a partition has sent may be known to no other.
     let apart = truths[0].united.complement();
-    let mut restarts = env.effects.iter().filter(|it| it.step.unrelated);
-    let steady = match restarts.any(|it| apart.meets(it.from - limit, it.until + limit)) {
-        true => steady & &truths[0].whole.held(limit),
-        false => steady,
-    };
     let restarted = env
         .effects
         .iter()
@@ -73,9 +67,10 @@ pub fn check_independence(
         .filter(|it| it.1 != FLAPPING && !restarted.contains(&it.2))
         .filter(|it| it.1 != ZONE_UNREACHABLE || !is_added(it.2))
         .collect();
-    let is_forgotten_apart = |name: &str| {
+    let forgotten_apart = |name: &str| {
         let forgets = env.node(name).map(|it| truths[0].spans(Action::Forget, it));
-        forgets.is_some_and(|it| (it & &apart.recently(SECOND * 5)).first().is_some())
+        let first = (forgets.unwrap_or_default() & &apart.recently(SECOND * 5)).first();
+        first.map(Spans::since).unwrap_or_default()
     };
     let mut violations = Violations(Vec::new());
     for (sink, alertname, name) in subjects {
@@ -84,9 +79,10 @@ pub fn check_independence(
             continue;
         }
         let [with, without] = all.each_ref().map(|all| {
-            // The alert about a zone names its nodes.
+            // The alert about a zone that the added target needs names the zone's nodes.
             let node = env.node(name).filter(|_| alertname == NODE_DOWN);
             let zone = node.map(|node| (ZONE_UNREACHABLE, truths[0].zone(node)));
+            let zone = zone.filter(|it| is_added(it.1));
             let own = all.iter().filter(|it| {
                 let about = (it.alertname, it.name);
                 it.sink == sink && (about == (alertname, name) || Some(about) == zone)
@@ -98,7 +94,7 @@ pub fn check_independence(
         // Which side of a partition a heartbeat or a `forget` goes to is a matter of chance too.
         let differs = match target.is_some_and(|it| env.original(it).is_job()) {
             true => differs - &truths[0].united.complement().recently(limit),
-            false if alertname == NODE_DOWN && is_forgotten_apart(name) => continue,
+            false if alertname == NODE_DOWN => differs - &forgotten_apart(name),
             false => differs,
         };
         // A target that never fails is notified in both runs or in neither, whenever that is.

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::Time;
 
-use super::alerts::{FLAPPING, LIMIT, NODE_DOWN, PARTIAL, WARNINGS, ZONE_UNREACHABLE};
+use super::alerts::{FLAPPING, LIMIT, NODE_DOWN, WARNINGS, ZONE_UNREACHABLE};
+use super::faults::is_fault;
 use super::truth::{SECOND, Truth};
 use super::{About, Invariant, Violations, seconds};
+use crate::environment::Path;
 use crate::record::{Alert, Exit, Notification, Probe, Response, State};
 use crate::scenario::Action;
 use crate::spans::{NEVER, Series, Spans};
@@ -17,7 +19,7 @@ pub(super) struct Incident<'a> {
     pub(super) sink: usize,
     pub(super) alertname: &'static str,
     pub(super) name: &'a str,
-    alerts: Vec<(&'a Notification, &'a Alert)>,
+    pub(super) alerts: Vec<(&'a Notification, &'a Alert)>,
 }
 
 impl Incident<'_> {
@@ -57,10 +59,14 @@ pub(super) fn pairing(truth: &Truth<'_>, violations: &mut Violations) {
         );
         let what = format!("{} about {}", incident.alertname, incident.name);
         let about: About = (Some(first.node), target);
-        if alert.end.is_some() && !may_be_lost(truth, incident.sink).meets(Time::ZERO, first.at) {
+        let began = began(truth, alert, first.at).unwrap_or_default();
+        if alert.end.is_some() && !may_be_lost(truth, incident.sink).meets(began, first.at) {
             let message =
                 format!("{sink} received the recovery of a {what} that it never received");
             violations.add(Invariant::RecoveryFollowsProblem, first.at, about, message);
+        }
+        if is_fault(incident.alertname) {
+            continue;
         }
         let mut recoveries = incident.alerts.iter().filter(|it| it.1.end.is_some());
         if let Some((request, alert)) = recoveries
@@ -91,25 +97,36 @@ pub(super) fn pairing(truth: &Truth<'_>, violations: &mut Violations) {
     groups_are_closed(truth, &incidents, violations);
 }
 
+/// When an incident began, unless a wrong clock may have stamped it.
+pub(super) fn began(truth: &Truth<'_>, alert: &Alert, received: Time) -> Option<Time> {
+    let clocks = truth.during(|it| matches!(it, Action::Ahead | Action::Behind));
+    (!clocks.meets(Time::ZERO, received)).then(|| alert.began.min(received) - SECOND / 10)
+}
+
 /// When a sender cannot know whether a sink has received its request.
 fn may_be_lost(truth: &Truth<'_>, sink: usize) -> Spans {
-    let boots = truth.nodes().flat_map(|(_, it)| &it.boots);
-    let exits = Spans::after(boots.map(|it| it.until), SECOND);
     let faults = [Action::SinkHang, Action::RejectProblems].map(|it| truth.spans(it, sink));
-    // A node may lose a peer while that one's request is failing.
     let side = |node, at| truth.moment(at).side(node).count();
-    let splits = truth.nodes().flat_map(|(node, _)| {
+    let interruptions = truth.nodes().map(|(node, record)| {
+        let exits = Spans::after(record.boots.iter().map(|it| it.until), SECOND);
+        // A node may lose a peer while its request is failing.
         let failing = (truth.runs[node].clone() - &truth.reaches(node, sink)).held(SECOND);
         let changes = truth.changes.windows(2);
         let is_split = |it: &&[Time]| side(node, it[1]) < side(node, it[0]);
         let splits = changes.filter(is_split).map(|it| it[1]);
-        Vec::from_iter(splits.filter(|at| failing.contains(*at)))
+        let splits = Spans::after(splits.filter(|at| failing.contains(*at)), SECOND);
+        // A node stops its requests once it has found that the sink's server does not respond.
+        let has_no_path =
+            |_: &_, at| !matches!(truth.env.path_to_sink(node, sink, at), Path::Open(..));
+        let is_idle = truth.when(None, has_no_path).held(SECOND * 30);
+        (exits | &splits | &truth.spans(Action::Stall, node)) - &is_idle
     });
-    let splits = Spans::after(splits, SECOND);
-    Spans::from_iter(faults)
-        | &exits
-        | &splits
-        | &truth.during(|it| matches!(it, Action::Stall | Action::Congest))
+    // The peers of a node with a bad link may learn that it tries, but not that it has failed.
+    let links = match truth.runs.len() {
+        1 => Spans::default(),
+        _ => truth.broken_links(),
+    };
+    Spans::from_iter(faults) | &interruptions.collect() | &links | &truth.data_losses()
 }
 
 /// Whether something justifies a recovery.
@@ -120,23 +137,29 @@ fn has_evidence(
     alert: &Alert,
 ) -> bool {
     let opened = incident.alerts[0].0.at;
-    let has_happened = |actions: &[Action]| {
-        truth
-            .during(|it| actions.contains(&it))
-            .meets(Time::ZERO, request.at)
-    };
+    let has_happened = |steps: Spans| steps.meets(Time::ZERO, request.at);
     let target = truth.target_of(alert.alertname, &alert.name);
     let earliest = opened - target.map_or(LIMIT, |it| truth.limit(it));
-    let since = match has_happened(&[Action::Ahead, Action::Behind]) {
-        true => earliest,
-        false => alert.began.min(opened) - SECOND / 10,
-    };
-    let edits = [Action::Reload, Action::Deploy, Action::Put, Action::Delete];
+    let since = began(truth, alert, opened).unwrap_or(earliest);
     let Some(target) = target else {
-        let has_left = |(_, it): (usize, &crate::NodeRecord)| {
-            it.boots
-                .iter()
-                .any(|it| it.exit == Exit::Stopped && it.until <= request.at)
+        let has_left = |(node, it): (usize, &crate::NodeRecord)| {
+            let is_named = match alert.alertname {
+                NODE_DOWN => truth.env.node(&alert.name) == Some(node),
+                _ => truth.zone(node) == &*alert.name,
+            };
+            let stops = it.boots.iter().filter(|it| it.exit == Exit::Stopped);
+            let stops = Spans::after(stops.map(|it| it.until), SECOND);
+            let steps = [Action::Forget, Action::Rename, Action::Standalone];
+            let steps = Spans::from_iter(steps.map(|it| truth.spans(it, node)));
+            is_named
+                && (has_happened(steps)
+                    || alert.alertname == NODE_DOWN && stops.meets(since - LIMIT, request.at))
+        };
+        // A zone has no incident once no target needs it.
+        let is_unneeded = |(target, it): (usize, &crate::scenario::Target)| {
+            alert.alertname == ZONE_UNREACHABLE
+                && (it.each.is_some() || it.from.selects(&alert.name))
+                && has_happened(truth.edits_of(target))
         };
         // The sender may have learned of the return from another node.
         let has_seen = |(node, _): (usize, _)| {
@@ -145,17 +168,16 @@ fn has_evidence(
             (contact.first()).is_some_and(|at| at <= request.at && met.meets(at, request.at))
         };
         return truth.nodes().any(has_seen)
-            || has_happened(&[Action::Forget, Action::Rename, Action::Standalone])
-            || alert.alertname == ZONE_UNREACHABLE && has_happened(&edits)
-            || truth
-                .nodes()
-                .filter(|it| truth.env.node(&alert.name) == Some(it.0))
-                .any(has_left);
+            || truth.nodes().any(has_left)
+            || truth.editions().any(is_unneeded);
     };
     let (mut editions, original) = (truth.env.editions(target), truth.env.original(target));
     match alert.end {
-        Some("deleted") => return has_happened(&edits),
-        Some("paused") => return has_happened(&[Action::Pause]) || editions.any(|it| it.paused),
+        Some("deleted") => return has_happened(truth.removals_of(target)),
+        Some("paused") => {
+            return has_happened(truth.spans(Action::Pause, target))
+                || editions.any(|it| it.paused);
+        }
         _ if truth.spans(Action::Pause, target).meets(since, request.at) => return true,
         _ if editions.any(|it| (&it.from, it.each) != (&original.from, original.each)) => {
             return true;
@@ -197,51 +219,36 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
         ..
     } = *incident.alerts[0].0;
     let target = truth.target_of(incident.alertname, incident.name);
-    let is_over = match target {
+    if incident.alertname == NODE_DOWN && incident.name.ends_with('+') {
+        return Spans::default();
+    }
+    let is_over = |node| match target {
         Some(target) => {
             let warning = WARNINGS.into_iter().find(|it| it.0 == incident.alertname);
             let warned = warning
                 .map(|it| truth.spans(it.1, target))
                 .unwrap_or_default();
-            let checked = |edition| {
-                let verdicts = truth.verdicts(target, edition).into_iter();
-                verdicts
-                    .map(|it| it.when(|it| *it == Some(super::truth::Verdict::Unchecked)))
-                    .collect::<Spans>()
-            };
-            let unchecked: Spans = truth.env.editions(target).map(checked).collect();
-            // A zone that has failed must be back, because missing data ends nothing.
-            let is_each = truth.env.editions(target).any(|it| it.each.is_some())
-                || incident.alertname == PARTIAL;
-            let incomplete = if is_each {
-                truth.whole.complement()
-            } else {
-                unchecked
-            };
             let listed: Spans = truth
                 .nodes()
                 .map(|(_, it)| it.shows(target, |it| it.state != State::Paused))
                 .collect();
-            (truth.healthy(target) - &warned - &incomplete) | &(listed.complement() & &truth.whole)
-        }
-        None if incident.alertname == NODE_DOWN && incident.name.ends_with('+') => {
-            return Spans::default();
+            (truth.sees_pass(node, target) - &truth.failing(target) - &warned)
+                | &(listed.complement() & &truth.whole)
         }
         None => {
-            let contacts = truth
-                .nodes()
-                .map(|(node, _)| truth.contact(node, incident.alertname, incident.name));
-            (contacts.collect::<Spans>() & &truth.whole)
+            truth.contact(node, incident.alertname, incident.name)
                 - &truth.blocked(incident.alertname, incident.name)
         }
     };
-    let can_send = truth.united.clone()
-        - &truth.rough
+    let can_send = truth.broken_links().complement()
         - &truth.rejects(Action::RejectRecoveries, incident.sink, incident.name);
     let limit = target.map_or(LIMIT, |it| truth.limit(it));
     let due = |(node, _)| {
         // Only a node that has met the sender since can know of the alert.
-        let met = truth.when(None, |moment, _| moment.connects(node, sender)) - &truth.rough;
+        let met =
+            truth.when(None, |moment, _| moment.connects(node, sender)) - &truth.broken_links();
+        // Another side of a partition may still have the problem.
+        let can_send = (met.clone() | &truth.united) & &can_send;
         let informed = Spans::since(
             (met & &Spans::since(opened))
                 .held(SECOND * 10)
@@ -249,7 +256,7 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
                 .unwrap_or(NEVER)
                 - SECOND * 10,
         );
-        (truth.reaches(node, incident.sink) & &is_over & &can_send & &informed).held(limit)
+        (truth.reaches(node, incident.sink) & &is_over(node) & &can_send & &informed).held(limit)
     };
     let nodes = truth.nodes().filter(|_| truth.survives(opened - SECOND));
     nodes.map(due).collect()
@@ -257,7 +264,12 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
 
 fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
     let (mut last, mut opened) = (BTreeMap::new(), BTreeMap::new());
-    let changes = Spans::after(truth.changes[1..].iter().copied(), SECOND) | &truth.disturbed;
+    // A node that stays stopped explains no duplicate.
+    let changes = Spans::after(truth.changes[1..].iter().copied(), SECOND)
+        | &truth.united.complement()
+        | &truth.broken_links()
+        | &truth.lossy
+        | &truth.during(|it| matches!(it, Action::Starve | Action::SlowDisk));
     for (request, alert) in truth.alerts().filter(|it| it.1.alertname != FLAPPING) {
         opened.entry(&alert.key).or_insert(request.at);
         // A failure that was unconfirmed at first is notified again when it is confirmed.
@@ -271,16 +283,14 @@ fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
         else {
             continue;
         };
+        let target = truth.target_of(alert.alertname, &alert.name);
         let faults = changes.clone()
             | &truth.sink_faults(request.sink)
-            | &truth.during(|it| matches!(it, Action::Reload | Action::Put));
+            | &target.map(|it| truth.removals_of(it)).unwrap_or_default();
         // Each side of a partition may have opened the incident, and has a group to close.
         let since = alert.end.map_or(then, |_| opened[&alert.key]);
         if !faults.meets(since - LIMIT, request.at) {
-            let (sink, target) = (
-                &truth.env.scenario.sinks[request.sink].name,
-                truth.target_of(alert.alertname, &alert.name),
-            );
+            let sink = &truth.env.scenario.sinks[request.sink].name;
             let message = format!(
                 "{sink} received the same {} about {} at {}",
                 alert.alertname,

@@ -17,7 +17,7 @@ type Predicate = fn(&Status) -> bool;
 
 impl Truth<'_> {
     /// The start times of a target's passed checks.
-    fn passes(&self, target: usize) -> impl Iterator<Item = Time> {
+    pub(super) fn passes(&self, target: usize) -> impl Iterator<Item = Time> {
         let passed = self.record.probes[target]
             .iter()
             .filter(|it| it.response == Response::Good);
@@ -39,7 +39,7 @@ impl Truth<'_> {
         };
         let received = self.record.probes[target].iter().filter(is_received);
         // A job that is removed and defined again is new.
-        let edits = self.during(|it| matches!(it, Action::Reload | Action::Deploy));
+        let edits = self.removals_of(target);
         let losses = self.data_losses();
         let valid = |it: &Probe| {
             let lost = losses
@@ -57,8 +57,26 @@ impl Truth<'_> {
     pub(super) fn lost_support(&self, node: usize, target: usize, edition: &Target) -> Spans {
         let verdicts = self.verdicts(target, edition);
         let partial = verdicts[node].when(|it| *it == Some(Verdict::Partial));
-        let apart = self.whole.complement();
+        let apart = self.lacks_results(node, target, edition);
         partial.recently(SECOND).extended_by(&apart) & &apart
+    }
+
+    /// When a node may have no results from some zone, or from a node without a working path.
+    fn lacks_results(&self, node: usize, target: usize, edition: &Target) -> Spans {
+        self.verdicts(target, edition)[node].when(|it| *it == Some(Verdict::Undefined))
+            | &self.lacks_zone(node, edition)
+    }
+
+    /// When a target may count as down: from a failure until the nodes can have seen its recovery.
+    fn downtime(&self, target: usize) -> Spans {
+        let sees = |(node, _)| self.sees_pass(node, target);
+        let sees: Vec<Spans> = self.nodes().map(sees).collect();
+        let doubts = self.runs.iter().zip(&sees).map(|it| it.0.clone() - it.1);
+        let blind = Spans::from_iter(sees.clone()).complement() | &doubts.collect();
+        let recovery = self.env.editions(target).map(recovery_time).max();
+        let recovery = recovery.unwrap_or_default() + SECOND * 22;
+        let failing = self.failing(target).recently(recovery);
+        failing.extended_by(&(blind | &self.unsettled()).recently(recovery))
     }
 
     /// The longest time for which a passed check lets a target be shown as up.
@@ -153,10 +171,11 @@ pub(super) fn no_false_up(truth: &Truth<'_>, violations: &mut Violations) {
 }
 
 pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
-    let (end, has_wrong_clock) = (
-        truth.env.end(),
-        truth.during(|it| matches!(it, Action::Ahead | Action::Behind)),
-    );
+    let end = truth.env.end();
+    let clocks = truth.env.effects.iter();
+    let clocks = clocks.filter(|it| matches!(it.step.action, Action::Ahead | Action::Behind));
+    // A clock jumps at the start and at the end of such a step.
+    let clock_error: Duration = clocks.map(|it| it.step.delay * 2).sum();
     for target in 0..truth.env.targets.len() {
         let Some((node, uptime)) = truth
             .nodes()
@@ -164,22 +183,11 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         else {
             continue;
         };
-        let (name, about, limit) = (
-            truth.name(target),
-            (Some(node), Some(target)),
-            truth.limit(target),
-        );
-        // Downtime lasts until the recovery is seen, and a job's until its next run.
-        let down = truth
-            .failing(target)
-            .extended_by(&truth.healthy(target).complement())
-            .recently(limit);
-        let down = down
-            .extended_by(&truth.disturbed.recently(limit))
-            .length(Time::ZERO, end);
+        let (name, about) = (truth.name(target), (Some(node), Some(target)));
+        let down = truth.downtime(target).length(Time::ZERO, end);
         // Both sides of a partition count the time for which they see the target fail.
         let down = down + (truth.failing(target) - &truth.united).length(Time::ZERO, end);
-        if uptime.down > down && has_wrong_clock.first().is_none() {
+        if uptime.down > down + clock_error * u32::from(!down.is_zero()) {
             let message = format!(
                 "{name} has {:?} of downtime, but failed for at most {down:?}",
                 uptime.down
@@ -206,10 +214,7 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
             .nodes()
             .map(|(_, it)| it.shows(target, |it| it.state == State::Paused))
             .collect();
-        let is_edited = truth
-            .during(|it| matches!(it, Action::Reload | Action::Deploy | Action::Delete))
-            .first()
-            .is_some();
+        let is_removed = truth.removals_of(target).first().is_some();
         // A pause that expires while no node runs lasts until one starts.
         let stopped = truth.runs.iter().cloned().collect::<Spans>().complement();
         let excluded = shown.extended_by(&stopped) | &truth.spans(Action::Pause, target);
@@ -231,11 +236,7 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         let outages = outages.iter().map(|it| (it.0 - verdict, it.1));
         let checked = Spans::after(truth.passes(target), stale) | &outages.collect();
         let unchecked = unchecked.min((checked | &excluded).complement().length(first.at, end));
-        if unchecked > stale + SECOND * 10
-            && !uptime.is_partial
-            && !is_edited
-            && has_wrong_clock.first().is_none()
-        {
+        if unchecked > stale + SECOND * 10 + clock_error && !uptime.is_partial && !is_removed {
             let message =
                 format!("the uptime of {name} omits {unchecked:?}, but is not marked as partial");
             violations.add(Invariant::HonestUptime, end, about, message);
@@ -289,27 +290,25 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
             Duration::ZERO
         } + truth.distance() * 4
             + truth.transfer_time();
+        let [down, up] = [verdict_time(edition), recovery_time(edition)].map(|it| it + extra);
         // A failed run is held until its notification is sent, for up to 20 s.
-        let hold = SECOND * 20 * u32::from(edition.is_job());
-        let [down, up] =
-            [verdict_time(edition), recovery_time(edition) + hold].map(|it| it + extra);
-        // The loss of a zone that saw an outage does not end it.
-        let lasts = match edition.each {
-            Some(_) => {
-                truth
-                    .failing(target)
-                    .recently(up)
-                    .extended_by(&truth.whole.complement())
-                    - &truth.whole
-            }
-            None => Spans::default(),
-        };
+        let failures = truth.record.probes[target].iter();
+        let failures = failures.filter(|it| edition.is_job() && it.response == Response::Bad);
+        let held = Spans::after(failures.map(|it| it.at), SECOND * 20);
         let wrong = truth
             .nodes()
             .filter(|it| truth.env.nodes[it.0].0.concurrency >= 100)
             .flat_map(|(node, record)| {
                 let steady = (truth.lists(node, target, edition) & &settled) - &edits;
                 let sees = |verdict| verdicts[node].when(|it| *it == Some(verdict)) & &steady;
+                // The loss of a zone that saw an outage does not end it.
+                let lasts = match edition.each {
+                    Some(_) => {
+                        let apart = truth.lacks_results(node, target, edition);
+                        truth.failing(target).recently(up).extended_by(&apart) & &apart
+                    }
+                    None => held.clone(),
+                };
                 let can_confirm =
                     has_quorum(truth, node, edition) - &truth.lossy.recently(SECOND * 15);
                 // A partial outage does not become a full one when the other zones are lost.
@@ -405,14 +404,11 @@ fn has_quorum(truth: &Truth<'_>, node: usize, edition: &Target) -> Spans {
 
 pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
     let stops = truth.during(|it| it == Action::Stop).recently(SECOND * 15);
-    let departures = [
-        Action::Forget,
-        Action::Standalone,
-        Action::Wipe,
-        Action::Restore,
-        Action::Rename,
-    ];
-    let departures = truth.during(|it| departures.contains(&it));
+    let left =
+        truth.during(|it| matches!(it, Action::Forget | Action::Standalone | Action::Rename));
+    let replaced = truth.during(|it| matches!(it, Action::Wipe | Action::Restore));
+    let departures = replaced.extended_by(&truth.whole.held(SECOND * 30).complement())
+        | &left.first().map(Spans::since).unwrap_or_default();
     let waits = truth.during(|it| it == Action::Stall) | &truth.rough;
     for (node, event) in truth.transitions() {
         let Event { at, target, .. } = event;
@@ -454,7 +450,7 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
                     .all(|it| !it.is_older || edition.from.is_empty())
         });
         let members: Vec<usize> = members
-            .filter(|_| !departures.meets(Time::ZERO, at) && !stops.meets(from, at))
+            .filter(|_| !departures.meets(from, at) && !stops.meets(from, at))
             .collect();
         let connected = members.iter().filter(|&&it| {
             truth
@@ -510,8 +506,7 @@ pub(super) fn honest_age(truth: &Truth<'_>, violations: &mut Violations) {
         .flat_map(|(_, it)| it.late_arrivals.clone())
         .collect();
     arrivals.sort_unstable();
-    let is_recreated = truth.data_losses()
-        | &truth.during(|it| matches!(it, Action::Delete | Action::Reload | Action::Deploy));
+    let losses = truth.data_losses();
     let passes: Vec<Vec<Time>> = (0..truth.env.targets.len())
         .map(|it| truth.passes(it).collect())
         .collect();
@@ -548,7 +543,7 @@ pub(super) fn honest_age(truth: &Truth<'_>, violations: &mut Violations) {
         let missed = made[age.target]
             .iter()
             .find(is_missed)
-            .filter(|_| !is_recreated.meets(Time::ZERO, age.at));
+            .filter(|_| !(truth.removals_of(age.target) | &losses).meets(Time::ZERO, age.at));
         let problem = match missed {
             Some((_, it)) => format!(
                 "its transition {} of {} is missing",

@@ -14,25 +14,20 @@ use crate::spans::Spans;
 const SHOWN_WITHIN: Duration = Duration::from_millis(250);
 
 pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violations) {
-    let resets = truth.during(|it| {
-        matches!(
-            it,
-            Action::Reload | Action::Deploy | Action::Put | Action::Delete
-        )
-    });
-    let resets = resets | &truth.data_losses();
-    for (node, event) in truth.transitions() {
-        let resets = truth.spans(Action::Pause, event.target) | &resets;
+    let losses = truth.data_losses();
+    let resets = |target| truth.edits_of(target) | &truth.spans(Action::Pause, target) | &losses;
+    let transitions = truth.transitions().into_iter();
+    for (node, event) in transitions.filter(|it| it.1.to == Some(State::New)) {
         // A job whose heartbeat is overdue must not stay up.
         let job = truth.env.original(event.target);
         // It may have gone to a node that this one cannot reach.
-        let apart = (truth.united.complement() | &truth.rough).recently(job.every + Target::GRACE);
+        let apart = truth.united.complement() | &truth.broken_links();
+        let apart = apart.recently(job.every + Target::GRACE);
         let reported = || match job.is_job() {
             true => truth.has_reported(event.target, job) - &apart,
             false => Spans::since(Time::ZERO),
         };
-        if event.to == Some(State::New)
-            && !resets.meets(Time::ZERO, event.at)
+        if !resets(event.target).meets(Time::ZERO, event.at)
             && reported().contains(event.at + SECOND)
             && reported().contains(event.at - SECOND)
         {
@@ -59,8 +54,9 @@ pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violati
         let faults = truth.during(|it| {
             (it.is_infrastructure_fault() && it != Action::Stop) || it == Action::Pause
         });
-        let unsure = (Spans::after(crashes, SECOND) | &faults | &resets).recently(SECOND * 3);
+        let faults = Spans::after(crashes, SECOND) | &faults;
         for (target, edition) in truth.editions().filter(|it| !it.1.is_job()) {
+            let unsure = (resets(target) | &faults).recently(SECOND * 3);
             follows_thresholds(truth, (target, edition), &unsure, violations);
         }
     }
@@ -117,8 +113,6 @@ fn follows_thresholds(
 
 pub(super) fn complete_history(truth: &Truth<'_>, violations: &mut Violations) {
     let losses = truth.data_losses().recently(SECOND * 3);
-    let removals =
-        truth.during(|it| matches!(it, Action::Reload | Action::Deploy | Action::Delete));
     let until = losses.first().unwrap_or(truth.env.end());
     if let [node] = &truth.record.nodes[..] {
         let mut violate = |at, target, message| {
@@ -132,7 +126,7 @@ pub(super) fn complete_history(truth: &Truth<'_>, violations: &mut Violations) {
             // A transition that reached the disk just before a restart is not sent again.
             let is_restarted = node.boot(then) != node.boot(event.at);
             let is_next = event.number == number + 1 || is_restarted && event.number > number;
-            if !is_next && !removals.meets(Time::ZERO, event.at) {
+            if !is_next && !truth.removals_of(event.target).meets(Time::ZERO, event.at) {
                 let name = truth.name(event.target);
                 violate(
                     event.at,
@@ -164,7 +158,7 @@ pub(super) fn complete_history(truth: &Truth<'_>, violations: &mut Violations) {
             }
         }
     }
-    if removals.first().is_none() && losses.first().is_none() {
+    if losses.first().is_none() {
         outages_are_merged(truth, violations);
     }
 }
@@ -188,6 +182,9 @@ fn outages_are_merged(truth: &Truth<'_>, violations: &mut Violations) {
         };
         let outage = own().find(|it| it.1.to == Some(State::Down) && it.1.at + SECOND * 30 < end);
         // A status keeps its last eight transitions.
+        if truth.edits_of(target).first().is_some() {
+            continue;
+        }
         if checkers.len() != 1 || edition.each.is_some() || outage.is_none() || own().count() > 8 {
             continue;
         }

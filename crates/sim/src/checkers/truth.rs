@@ -1,12 +1,12 @@
 //! What really happened in a run: which nodes ran and were connected, and what each could see.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Duration, Time};
 
 use crate::environment::{Effect, Environment, Path};
-use crate::record::{NodeRecord, Record};
-use crate::scenario::{Action, DownIf, Subject, Target};
+use crate::record::{NodeRecord, Probe, Record, Response};
+use crate::scenario::{Action, DownIf, Names, Subject, Target};
 use crate::spans::{NEVER, Series, Spans};
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
@@ -75,7 +75,7 @@ pub(super) struct Sight {
     /// The target really fails. A failure that the node's own uplink causes does not count.
     pub(super) can_fail: bool,
     /// The node has a working path, so that exactly one of the two holds.
-    is_clear: bool,
+    pub(super) is_clear: bool,
 }
 
 /// What a group of nodes sees of a target together.
@@ -279,26 +279,83 @@ impl<'a> Truth<'a> {
         series.when(|holds| *holds)
     }
 
-    /// When some running node has a sight of a target that satisfies `holds`.
-    pub(super) fn seen(&self, target: usize, holds: impl Fn(Sight) -> bool) -> Spans {
-        self.when(Some((Subject::Target, target)), |moment, at| {
-            moment
-                .running()
-                .any(|node| holds(self.sight(target, node, at)))
+    /// When it is true that a target fails, from any node that may check it, running or not.
+    pub(super) fn failing(&self, target: usize) -> Spans {
+        self.when(Some((Subject::Target, target)), |_, at| {
+            let mut nodes = (0..self.runs.len()).filter(|&node| self.may_check(target, node, at));
+            nodes.any(|node| self.sight(target, node, at).can_fail)
         })
     }
 
-    /// When it is true that a target fails, from any place where a node is or could be running.
-    pub(super) fn failing(&self, target: usize) -> Spans {
-        self.when(Some((Subject::Target, target)), |_, at| {
-            (0..self.runs.len()).any(|node| self.sight(target, node, at).can_fail)
-        })
+    fn may_check(&self, target: usize, node: usize, at: Time) -> bool {
+        let mut editions = self.env.editions(target);
+        editions.any(|it| self.is_eligible(it, node, at))
     }
 
     /// When every running node sees a target pass.
     pub(super) fn healthy(&self, target: usize) -> Spans {
-        self.seen(target, |it| it.can_fail || !it.is_clear)
-            .complement()
+        self.when(Some((Subject::Target, target)), |moment, at| {
+            let mut sights = moment.running().map(|node| self.sight(target, node, at));
+            sights.all(|it| it.is_clear && !it.can_fail)
+        })
+    }
+
+    /// When a node and those that it is connected with see a target pass, in all of its zones.
+    pub(super) fn sees_pass(&self, node: usize, target: usize) -> Spans {
+        let doubts = self.env.editions(target).map(|edition| {
+            let verdicts = self.verdicts(target, edition);
+            verdicts[node].when(|it| *it != Some(Verdict::Up)) | &self.lacks_zone(node, edition)
+        });
+        doubts.collect::<Spans>().complement()
+    }
+
+    /// When a node may have no results from one of the zones of a target with `each`.
+    pub(super) fn lacks_zone(&self, node: usize, edition: &Target) -> Spans {
+        if edition.each.is_none() {
+            return Spans::default();
+        }
+        let lacks = self.when(None, |moment, at| {
+            let is_present = |zone| moment.side(node).any(|it| self.zone(it) == zone);
+            let members = self.members(at).map(|it| self.zone(it));
+            let mut zones = edition.from.iter().chain(members);
+            zones.any(|it| (edition.from.is_empty() || edition.from.selects(it)) && !is_present(it))
+        });
+        lacks | &self.broken_links()
+    }
+
+    /// When some nodes that count as connected may be unable to exchange messages.
+    pub(super) fn broken_links(&self) -> Spans {
+        self.during(|it| matches!(it, Action::Congest | Action::Cut))
+    }
+
+    /// When an operator added, removed or changed this target.
+    pub(super) fn edits_of(&self, target: usize) -> Spans {
+        self.edits_by(target, |edition| edition)
+    }
+
+    /// When an operator added or removed this target.
+    pub(super) fn removals_of(&self, target: usize) -> Spans {
+        self.edits_by(target, |_| 0)
+    }
+
+    /// The steps that write a target, or a file in which its `version` differs from an earlier one's.
+    fn edits_by(&self, target: usize, version: fn(u32) -> u32) -> Spans {
+        let env = self.env;
+        let in_file = |(names, edition): (&Names, u32)| {
+            let entry = env.edition(target, edition);
+            let entry = entry.filter(|it| !it.api && names.selects(self.name(target)));
+            entry.map(|it| version(it.edition))
+        };
+        let mut seen = BTreeSet::from_iter(env.nodes.iter().map(|it| in_file((&it.0.file, 0))));
+        let is_edit = |it: &&Effect| match it.step.action {
+            Action::Put | Action::Delete => it.on.binary_search(&target).is_ok(),
+            Action::Reload | Action::Deploy => {
+                seen.insert(in_file((&it.step.targets, it.step.edition)));
+                seen.len() > 1
+            }
+            _ => false,
+        };
+        env.effects.iter().filter(is_edit).map(extent).collect()
     }
 
     pub(super) fn sight(&self, target: usize, node: usize, at: Time) -> Sight {
@@ -345,15 +402,21 @@ impl<'a> Truth<'a> {
         }
     }
 
-    /// Whether a node's uplink is lost for just one check of a target with `fall: 1`. When the check
-    /// times out, nothing shows any more that the uplink was the cause.
+    /// Whether a node's uplink returns before its first timeout of a target with `fall: 1` can be
+    /// tested, which takes up to a second. Nothing shows any more that the uplink was the cause.
     fn is_blip(&self, target: usize, node: usize, at: Time) -> bool {
+        if self.env.editions(target).all(|it| it.fall > 1) {
+            return false;
+        }
         let offline = self.spans(Action::Offline, self.env.nodes[node].1);
-        let is_short = |it: &Target| {
-            let (from, until) = offline.around(at).unwrap_or((Time::ZERO, NEVER));
-            it.fall == 1 && until.since(from) < it.interval + it.timeout
+        let (from, until) = offline.around(at).unwrap_or((Time::ZERO, NEVER));
+        let is_lost = |it: &&Probe| {
+            usize::from(it.node) == node
+                && it.response == Response::Missing
+                && (from..until).contains(&it.at)
         };
-        self.env.editions(target).any(is_short)
+        let first = self.record.probes[target].iter().find(is_lost);
+        first.is_some_and(|it| it.at + Duration::from_millis(it.took_ms.into()) + SECOND > until)
     }
 
     /// Whether the config lets a node check an edition of a target.
@@ -526,16 +589,22 @@ impl<'a> Truth<'a> {
         Duration::from_secs(kbits.map_or(0, |kbits| bits / kbits / 1_000) + work)
     }
 
-    /// When a disk was replaced, or may have lost what it had confirmed.
+    /// When a disk was replaced, or refused writes that a later exit may have lost.
     pub(super) fn data_losses(&self) -> Spans {
-        let loses = [Action::Wipe, Action::Restore, Action::FullDisk];
-        let hangs = self
-            .env
-            .effects
-            .iter()
-            .filter(|it| it.step.action == Action::SlowDisk && it.step.delay >= SECOND);
-        let hangs = hangs.map(|it| (it.from, it.until + it.step.delay));
-        self.during(|it| loses.contains(&it)) | &hangs.collect()
+        let exits_after = |it: &Effect| {
+            let mut boots = it.on.iter().flat_map(|&it| &self.record.nodes[it].boots);
+            boots.any(|boot| (it.from..NEVER).contains(&boot.until))
+        };
+        let loses = |it: &&Effect| match it.step.action {
+            Action::Wipe | Action::Restore => true,
+            Action::FullDisk => exits_after(it),
+            Action::SlowDisk => it.step.delay >= SECOND && exits_after(it),
+            _ => false,
+        };
+        let losses = self.env.effects.iter().filter(loses);
+        losses
+            .map(|it| (it.from, extent(it).1 + it.step.delay))
+            .collect()
     }
 
     /// Whether data from `at` must still exist at the end: before each loss of a disk, all members
@@ -585,19 +654,19 @@ impl<'a> Truth<'a> {
             .iter()
             .filter(|it| !it.1)
             .map(|it| (it.0, next_success(it.0 - Duration::from_micros(1))));
+        // A heartbeat within the grace period is punctual.
+        let allowed = settings.every + Target::GRACE - SECOND * 3;
         let overdue = successes
             .clone()
-            .chain([first])
-            .map(|at| (at + settings.every, next_success(at)));
-        // A backup lacks the latest heartbeats.
-        let restores = self.during(|it| it == Action::Restore);
-        let overdue = overdue.chain(restores.iter().map(|it| (it.0, next_success(it.1))));
+            .map(|at| (at, at))
+            .chain([(first, created)])
+            .filter(|it| next_success(it.0).since(it.1) > allowed)
+            .map(|it| (it.0 + settings.every, next_success(it.0)));
         let may_be_late = overdue
             .chain(failures.map(|it| (it.0, it.1 + Duration::from_millis(1))))
             .collect();
         // These start a new period: a deadline belongs to a definition, and to a disk.
-        let edits = self.during(|it| matches!(it, Action::Put | Action::Reload | Action::Deploy));
-        let resets = edits | &self.spans(Action::Pause, job) | &self.data_losses();
+        let resets = self.edits_of(job) | &self.spans(Action::Pause, job) | &self.data_losses();
         let offline = self.during(|it| it == Action::Offline);
         let deaf = self.disturbed.recently(SECOND * 3) | &offline | &self.reconnecting();
         let late = |at: Time| {

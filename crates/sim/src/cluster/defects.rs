@@ -73,6 +73,10 @@ pub enum EdgeDefect {
     DoubtIsResult,
     /// The history does not learn that a node has taken over a target.
     ForgetDowntime,
+    /// The node does not learn of its own faults.
+    HideFault,
+    /// The node does not learn that a fault is over.
+    KeepFault,
 }
 
 impl Cluster {
@@ -93,6 +97,8 @@ impl Cluster {
             (EdgeDefect::InventFailure, Input::Probed(it)) if it.slot == Slot(0) => {
                 it.finding = Finding::Failed(Reason::Refused);
             }
+            (EdgeDefect::HideFault, Input::Fault(_, Some(_)))
+            | (EdgeDefect::KeepFault, Input::Fault(_, None)) => return None,
             (EdgeDefect::LeakRoom, Input::Probed(_)) if self.rng.chance(2) => return None,
             (EdgeDefect::RepeatSeq, Input::Restored(all)) => all.retain(|it| it.key != Key::Origin),
             // The store keeps such a target under `a` and its name.

@@ -20,6 +20,11 @@ pub(super) const READ_TIME: Duration = Duration::from_millis(500);
 pub(super) struct HistoryFile(Arc<Mutex<Vec<u8>>>);
 
 impl HistoryFile {
+    /// Another file with the same contents.
+    pub(super) fn copy(&self) -> Self {
+        Self(Arc::new(Mutex::new(self.bytes().clone())))
+    }
+
     fn bytes(&self) -> MutexGuard<'_, Vec<u8>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

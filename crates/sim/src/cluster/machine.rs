@@ -26,6 +26,7 @@ pub(super) struct Machine {
     /// When the disk has written all the records that it was given.
     disk_idle_at: Time,
     pub(super) history_file: HistoryFile,
+    pub(super) history_backup: HistoryFile,
     /// How much faster its monotonic clock runs, in millionths.
     drift: i64,
     /// The error of its wall clock that NTP leaves, in milliseconds.
@@ -46,6 +47,7 @@ impl Machine {
             disk,
             disk_idle_at: Time::ZERO,
             history_file: HistoryFile::default(),
+            history_backup: HistoryFile::default(),
             drift: rng.below(400).cast_signed() - 200,
             skew_ms: rng.below(40).cast_signed() - 20,
             renames: 0,

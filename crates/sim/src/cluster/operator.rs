@@ -83,11 +83,15 @@ impl Cluster {
             }
             Action::Restore => {
                 machine.disk.roll_back();
+                machine.history_file = machine.history_backup.copy();
                 let mark = (health::Key::RESTORED.to_bytes(), Some(Vec::new()));
                 machine.disk.write(now, &mut Rng::new(0), 0, vec![mark]);
                 machine.disk.flush();
             }
-            Action::Backup => machine.disk.back_up(),
+            Action::Backup => {
+                machine.disk.back_up();
+                machine.history_backup = machine.history_file.copy();
+            }
             Action::Move => machine.moves_to = Some(effect.by.first().copied()),
             Action::Rename => machine.renames += 1,
             Action::Flush => self.network.flush(node),

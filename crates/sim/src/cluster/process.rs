@@ -5,10 +5,11 @@
 //! the agent, so here only a suspended process delays them.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
-use health::alerting::{self, AlertStatus};
+use health::alerting::{self, AlertStatus, Fault};
 use health::packet::{Responder, is_urgent};
 use health::{Cause, Definition, File, Finding, Input, Node, Output, Probed, split_zone};
 use links::Router;
@@ -18,7 +19,7 @@ use super::machine::{Clock, Commits};
 use super::network::Packet;
 use super::{Cluster, cost};
 use crate::record::Exit;
-use crate::scenario::Action;
+use crate::scenario::{Action, Subject};
 
 /// The agent's shortest sleep.
 const TICK: Duration = Duration::from_millis(8);
@@ -82,6 +83,8 @@ pub(super) struct Process {
     pub(super) board: Arc<AlertStatus>,
     /// When each target's host name was last resolved.
     pub(super) resolved: BTreeMap<usize, Time>,
+    /// Whether each part was failing when the node was last told.
+    faults: BTreeMap<Fault, bool>,
     /// When the dead man's switch is called next.
     pub(super) alive_at: Time,
     /// API requests that wait for earlier ones, as steps and targets, and the number in progress.
@@ -116,6 +119,7 @@ impl Process {
             checks: BTreeMap::new(),
             board: Arc::default(),
             resolved: BTreeMap::new(),
+            faults: BTreeMap::new(),
             alive_at: Time::ZERO,
             requests: Default::default(),
             polls: Default::default(),
@@ -323,9 +327,36 @@ impl Cluster {
             self.submit(node, Input::RequestsRefused);
         }
         self.submit(node, Input::WallClock(self.wall(node)));
+        self.report_faults(node);
         self.update_history(node, true);
         self.call_switch(node);
         self.poll_api(node);
+    }
+
+    /// Tells the node when a part begins to fail or to work, if the scenario ever breaks that part.
+    fn report_faults(&mut self, node: usize) {
+        let (now, env) = (self.now, Rc::clone(&self.env));
+        for effect in env.effects_on(Subject::Node, node) {
+            let (action, process) = (effect.step.action, self.process(node));
+            let (fault, is_failing) = match action {
+                Action::FullDisk | Action::SlowDisk => {
+                    let is_full = env.is(Action::FullDisk, node, now);
+                    (Fault::Disk, is_full || process.commits.is_hung)
+                }
+                Action::BadReload => (Fault::Reload, env.is(action, node, now)),
+                // The lists and files that a node needs are unknown until it is ready.
+                _ if !process.is_ready() => continue,
+                Action::BadList => (Fault::Discovery, env.is(action, node, now)),
+                Action::LostSecret => (Fault::Secret, env.is(action, node, now)),
+                _ => continue,
+            };
+            if process.faults.insert(fault, is_failing) != Some(is_failing) {
+                self.submit(
+                    node,
+                    Input::Fault(fault, is_failing.then(|| "error".into())),
+                );
+            }
+        }
     }
 
     fn wake(&mut self, node: usize) {

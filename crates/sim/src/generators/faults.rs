@@ -217,6 +217,17 @@ impl Draw {
         }
     }
 
+    /// Perhaps adds a lasting fault of a node's disk, discovery list, secret file or config file.
+    pub(super) fn own_fault(&mut self) {
+        use Action::{BadList, BadReload, FullDisk, LostSecret};
+        if self.rng.chance(20) {
+            let (span, node) = (self.span(), self.node());
+            let action = self.pick(&[FullDisk, BadList, LostSecret, BadReload]);
+            let on = self.pick(&[&node, &node, "*"]);
+            self.add(span, action, on);
+        }
+    }
+
     fn sink_fault(&mut self, span: (Duration, Duration), nodes: Names) {
         use Action::{
             LoseResponses, RejectProblems, RejectRecoveries, RespondLate, SinkDown, SinkHang,

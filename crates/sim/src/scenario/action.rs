@@ -75,6 +75,12 @@ pub enum Action {
     Forget,
     /// These nodes send each other a short datagram, a long one and a stream message every second.
     Ping,
+    /// A node cannot read a discovery list.
+    BadList,
+    /// A node cannot read a secret file.
+    LostSecret,
+    /// A node's last reload has failed.
+    BadReload,
 
     /// A target refuses connections from `by`.
     Refuse,

@@ -59,7 +59,7 @@ const NODE: [Node; 53] = [
     Node::ChoosesBeforeSync,
 ];
 
-const EDGE: [Edge; 23] = [
+const EDGE: [Edge; 25] = [
     Edge::DropLate,
     Edge::DropUplink,
     Edge::ConfirmEarly,
@@ -83,6 +83,8 @@ const EDGE: [Edge; 23] = [
     Edge::LogTwice,
     Edge::DoubtIsResult,
     Edge::ForgetDowntime,
+    Edge::HideFault,
+    Edge::KeepFault,
 ];
 
 /// Every defect with its name.

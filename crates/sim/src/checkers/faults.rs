@@ -1,0 +1,111 @@
+//! A lasting fault of a node itself reaches the sinks as a warning, which ends when the fault does.
+
+use base::Time;
+
+use super::alerts::{LIMIT, open};
+use super::pairing::{Incident, began, incidents};
+use super::truth::{SECOND, Truth};
+use super::{Invariant, Violations};
+use crate::scenario::Action;
+use crate::spans::Spans;
+
+/// Each warning with the step that causes it.
+const FAULTS: [(&str, Action); 4] = [
+    ("DiskFailing", Action::FullDisk),
+    ("DiscoveryFailing", Action::BadList),
+    ("SecretUnreadable", Action::LostSecret),
+    ("ReloadFailed", Action::BadReload),
+];
+
+/// Whether an alert is about a fault of the node that it names.
+pub(super) fn is_fault(alertname: &str) -> bool {
+    FAULTS.iter().any(|it| it.0 == alertname)
+}
+
+pub(super) fn faults(truth: &Truth<'_>, violations: &mut Violations) {
+    let incidents = incidents(truth);
+    for (node, _) in truth.nodes() {
+        for (alertname, action) in FAULTS {
+            let is_named = |name: &str| truth.env.node(name) == Some(node);
+            let mut present = truth.spans(action, node);
+            let mut possible = present.clone();
+            match action {
+                Action::FullDisk => possible = possible | &truth.spans(Action::SlowDisk, node),
+                // A list is expected to be unreadable without an uplink.
+                Action::BadList => {
+                    present = present - &truth.spans(Action::Offline, truth.env.nodes[node].1);
+                }
+                _ => {}
+            }
+            let sinks = truth.env.scenario.sinks.iter().enumerate();
+            let sinks = sinks.filter(|(_, it)| !it.alive && it.team.is_empty());
+            for (sink, settings) in sinks.filter(|_| present.first().is_some()) {
+                let due =
+                    (present.clone() & &can_notify(truth, node, sink)).held(LIMIT + settings.after);
+                let missing = due - &open(&incidents, sink, alertname, is_named);
+                violations.forbid(Invariant::NoSilence, &missing, (Some(node), None), |_| {
+                    let (sink, name) = (&settings.name, truth.node_name(node));
+                    format!("{sink} has no {alertname} about {name}")
+                });
+            }
+            let own = incidents.iter();
+            own.filter(|it| it.alertname == alertname && is_named(it.name))
+                .for_each(|it| follows_fault(truth, it, node, &possible, violations));
+        }
+    }
+}
+
+/// When a node runs, and it or a peer can notify a sink. Older releases send no such warnings.
+fn can_notify(truth: &Truth<'_>, node: usize, sink: usize) -> Spans {
+    let through = |(peer, _)| {
+        let is_connected = truth.when(None, |moment, _| moment.connects(node, peer));
+        truth.reaches(peer, sink) & &is_connected
+    };
+    truth.nodes().map(through).collect::<Spans>()
+        - &truth.broken_links()
+        - &truth.during(|it| it == Action::Older)
+}
+
+/// Checks the start and the end of one warning against the times at which its fault may exist.
+fn follows_fault(
+    truth: &Truth<'_>,
+    incident: &Incident<'_>,
+    node: usize,
+    possible: &Spans,
+    violations: &mut Violations,
+) {
+    let (about, (first, alert)) = ((Some(node), None), incident.alerts[0]);
+    let what = format!("{} about {}", incident.alertname, incident.name);
+    let sink = &truth.env.scenario.sinks[incident.sink].name;
+    let works = truth.runs[node].clone() - possible;
+    let knows = |sender| {
+        let is_connected = truth.when(None, |moment, _| moment.connects(node, sender));
+        (is_connected & &works) - &truth.broken_links()
+    };
+    let removals = [Action::Forget, Action::Rename, Action::Standalone];
+    let removals = Spans::from_iter(removals.map(|it| truth.spans(it, node)));
+    let since = began(truth, alert, first.at).unwrap_or_default();
+    for (request, alert) in &incident.alerts {
+        let (at, sender) = (request.at, truth.node_name(request.node));
+        let is_outdated = || knows(request.node).held(LIMIT).contains(at);
+        if alert.end.is_none() && (!possible.meets(Time::ZERO, at) || is_outdated()) {
+            let message = format!("{sender} sent {sink} a false {what}");
+            violations.add(Invariant::NoFalsePage, at, about, message);
+        }
+        // A slow disk works in between its hangs.
+        let has_worked =
+            (works.clone() | &truth.spans(Action::SlowDisk, node)).meets(since + SECOND, at);
+        if alert.end.is_some() && !has_worked && !removals.meets(Time::ZERO, at) {
+            let message = format!("{sink} received the end of the {what}, but the fault lasts");
+            violations.add(Invariant::RecoveryHasEvidence, at, about, message);
+        }
+    }
+    let can_end = (knows(first.node) & &truth.reaches(first.node, incident.sink))
+        - &truth.during(|it| it == Action::Older);
+    let overdue = can_end.held(LIMIT) & &incident.open();
+    if truth.survives(first.at - SECOND) {
+        violations.forbid(Invariant::RecoveryIsSent, &overdue, about, |_| {
+            format!("{sink} has had no recovery of the {what}")
+        });
+    }
+}
