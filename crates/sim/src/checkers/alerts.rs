@@ -6,7 +6,7 @@ use base::{Duration, Time};
 
 use super::faults::is_fault;
 use super::pairing::{Incident, incidents};
-use super::truth::{SECOND, Truth, Verdict, stale_age, verdict_time};
+use super::truth::{SECOND, Truth, Verdict, recovery_time, stale_age, verdict_time};
 use super::{Invariant, Violations, seconds};
 use crate::environment::Path;
 use crate::record::{Alert, Notification, Probe, Response, State};
@@ -329,7 +329,9 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
         let may_be_sent = problem
             .recently(limit)
             .extended_by(&delayed.recently(limit));
-        if !may_be_sent.contains(request.at) {
+        let is_false = !may_be_sent.contains(request.at);
+        if is_false || warning.is_none() && is_stale(truth, request, alert) {
+            let kind = if is_false { "false" } else { "stale" };
             let (
                 sink,
                 Alert {
@@ -340,7 +342,7 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
                 },
             ) = (&truth.env.scenario.sinks[request.sink].name, alert);
             let message = format!(
-                "{} sent {sink} a false {alertname} about {name} ({reason})",
+                "{} sent {sink} a {kind} {alertname} about {name} ({reason})",
                 truth.node_name(request.node)
             );
             violations.add(
@@ -351,6 +353,37 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
             );
         }
     }
+}
+
+/// Whether the sender can know that a problem is over: it has had time to see that, or it has
+/// reconnected to the sink since.
+fn is_stale(truth: &Truth<'_>, request: &Notification, alert: &Alert) -> bool {
+    let Notification { at, node, sink, .. } = *request;
+    let (over, real, recovery) = match truth.target_of(alert.alertname, &alert.name) {
+        Some(target) => {
+            let reported = truth.has_reported(target, truth.env.original(target));
+            let recovery = truth.env.editions(target).map(recovery_time).max();
+            let unable = truth.during(|it| it == Action::NoDescriptors);
+            let over = (truth.sees_pass(node, target) & &reported) - &unable;
+            (over, truth.failing(target), recovery.unwrap_or_default())
+        }
+        None => {
+            let blocked = truth.blocked(alert.alertname, &alert.name);
+            let over = truth.contact(node, alert.alertname, &alert.name) - &blocked;
+            (over, blocked, SECOND * 10)
+        }
+    };
+    let Some((since, _)) = (over - &truth.broken_links()).around(at) else {
+        return false;
+    };
+    let apart = truth.when(None, |moment, at| {
+        let is_open = matches!(truth.env.path_to_sink(node, sink, at), Path::Open(..));
+        moment.sides[node].is_none() || !is_open
+    });
+    let apart = apart.held(SECOND * 10);
+    let mut returns = apart.iter().map(|it| it.1);
+    at.since(since) > recovery + SECOND * 30 + truth.transfer_time()
+        || returns.any(|it| (since..=at).contains(&it) && !real.meets(it - recovery, at))
 }
 
 /// When the node or zone that an alert names is out of reach for some running node, or all stopped.
