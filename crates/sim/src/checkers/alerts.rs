@@ -147,23 +147,6 @@ fn zone_is_notified(incidents: &[Incident<'_>], sink: usize, edition: &Target) -
     open(incidents, sink, ZONE_UNREACHABLE, is_needed).recently(verdict_time(edition) + SECOND * 20)
 }
 
-/// From the restore of a backup that was made while an alert was open, if that alert was sent less
-/// than a minute before the restore. The manual says that it is not sent again.
-fn rolled_back(truth: &Truth<'_>, open: &Spans) -> Spans {
-    let [backups, restores] =
-        [Action::Backup, Action::Restore].map(|action| truth.during(|it| it == action));
-    let is_recent = |restore: Time| {
-        let sent = backups
-            .iter()
-            .filter(|it| it.0 < restore)
-            .filter_map(|it| open.around(it.0));
-        sent.last()
-            .is_some_and(|it| restore.since(it.0) < SECOND * 61)
-    };
-    let first = restores.iter().find(|it| is_recent(it.1));
-    first.map(|it| Spans::since(it.1)).unwrap_or_default()
-}
-
 pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
     let incidents = incidents(truth);
     let sinks = 0..truth.env.sink_sites.len();
@@ -176,7 +159,7 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                 .running()
                 .filter(|&node| truth.is_eligible(edition, node, at));
             nodes.any(|node| truth.sight(target, node, at).can_pass)
-        });
+        }) - &truth.unheard(target, edition);
         for sink in sinks
             .clone()
             .filter(|&sink| truth.matches(sink, target, edition))
@@ -186,7 +169,6 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
             let silenced = truth.spans(Action::Silence, target);
             let rejected = truth.rejects(Action::RejectProblems, sink, name);
             let covered = covered(truth, &incidents, sink, target);
-            let covered = rolled_back(truth, &covered) | &covered;
             let zone = zone_is_notified(&incidents, sink, edition);
             let of = |alertname| open(&incidents, sink, alertname, |it| it == name);
             // Of a target that flaps, only outages that last two minutes are notified.

@@ -632,6 +632,19 @@ impl<'a> Truth<'a> {
         losses.iter().filter(|it| it.1 > at).all(is_covered)
     }
 
+    /// When no node has received a job's heartbeat for a whole period, in which nothing else has
+    /// changed. Whatever faults last, the job is then either late or cannot be checked.
+    pub(super) fn unheard(&self, job: usize, edition: &Target) -> Spans {
+        if !edition.is_job() {
+            return Spans::default();
+        }
+        let heard = Spans::after(self.passes(job).chain(self.changes.clone()), SECOND);
+        let resets = self.edits_of(job) | &self.spans(Action::Pause, job);
+        (heard | &resets)
+            .complement()
+            .held(edition.every + Target::GRACE)
+    }
+
     /// When a job may be reported as down, and when it must be.
     fn lateness(&self, job: usize) -> [Spans; 2] {
         let (settings, runs) = (self.env.original(job), &self.record.runs[job]);
