@@ -185,8 +185,6 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         };
         let (name, about) = (truth.name(target), (Some(node), Some(target)));
         let down = truth.downtime(target).length(Time::ZERO, end);
-        // Both sides of a partition count the time for which they see the target fail.
-        let down = down + (truth.failing(target) - &truth.united).length(Time::ZERO, end);
         if uptime.down > down + clock_error * u32::from(!down.is_zero()) {
             let message = format!(
                 "{name} has {:?} of downtime, but failed for at most {down:?}",
