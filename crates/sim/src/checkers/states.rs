@@ -127,27 +127,7 @@ impl Truth<'_> {
 pub(super) fn no_false_up(truth: &Truth<'_>, violations: &mut Violations) {
     for target in 0..truth.env.targets.len() {
         let validity = truth.validity(target);
-        // A job that has run is up, even if no node was there to receive its heartbeat.
-        let runs = truth.record.runs[target]
-            .iter()
-            .filter(|it| it.1)
-            .map(|it| it.0);
-        let passed = Spans::after(truth.passes(target).chain(runs), validity);
-        // After a gap, a target stays up while its first failures count towards `fall`.
-        let failures = truth.record.probes[target]
-            .iter()
-            .filter(|it| it.response != Response::Good);
-        let failing = Spans::after(
-            failures.map(|it| it.at),
-            truth
-                .env
-                .editions(target)
-                .map(stale_age)
-                .max()
-                .unwrap_or_default(),
-        );
-        let failing = failing & &truth.runs.iter().cloned().collect();
-        let passed = passed | &(failing.clone() - &failing.held(truth.limit(target)));
+        let passed = Spans::after(truth.passes(target), validity);
         let wrong = truth.nodes().filter_map(|(node, record)| {
             let shown = record.shows(target, |it| it.state == State::Up && !it.is_stale);
             // A starved process needs a moment to respond after a stall.
