@@ -115,7 +115,7 @@ fn a_job_is_not_down_while_the_node_that_it_reports_to_is_stopped() {
         script.wait(5);
         script.begin(&format!("stop {node}"));
         script.wait(60);
-        assert_eq!(notified_states(&script), [sim::State::Unknown]);
+        assert_eq!(notified_states(&script), [sim::State::Unchecked]);
     }
 }
 
@@ -199,7 +199,7 @@ fn refused_connections_postpone_the_deadline() {
         assert_eq!(alerts(&script, "job"), [""; 0]);
         // The next run could not report either, so the job cannot be checked.
         expect(&mut script, 40, State::Unknown);
-        assert_eq!(notified_states(&script), [sim::State::Unknown]);
+        assert_eq!(notified_states(&script), [sim::State::Unchecked]);
         expect(&mut script, 30, State::Down);
     }
 }
