@@ -173,8 +173,6 @@ pub(crate) struct Alerts {
     is_complete: bool,
     /// A revision is not applied yet, so a missing subject may be a target that is about to appear.
     awaits_targets: bool,
-    /// When the records were restored from a backup, until all have been examined.
-    restored: Option<Wall>,
     is_stopping: bool,
     /// Some target has `from`, so members of older releases must not send.
     pub(crate) needs_zones: bool,
@@ -220,7 +218,6 @@ impl Alerts {
             avoided: Avoided::default(),
             is_complete: false,
             awaits_targets: false,
-            restored: None,
             is_stopping: false,
             needs_zones: false,
             hold_until: Time::ZERO,
@@ -317,9 +314,15 @@ impl Alerts {
             Input::Safe(write) => self.safe(now, write),
             Input::Answered(id, answer) => self.answered(now, wall, id, &answer),
             Input::Avoid(servers) => self.avoid(servers),
-            Input::Restored => self.restored = Some(wall),
-            Input::Stopping => self.stop(wall),
-            Input::StoodStill => self.hold_until = now + CATCH_UP,
+            Input::Restored => self.doubt_deliveries(),
+            Input::Stopping => {
+                self.is_stopping = true;
+                self.withdraw(wall);
+            }
+            Input::StoodStill => {
+                self.hold_until = now + CATCH_UP;
+                self.withdraw(wall);
+            }
             // A node that comes and goes must not stop all notifications.
             Input::Reconnected if now < self.hold_until + MERGE / 2 => {}
             Input::Reconnected => self.hold_until = now + MERGE,
@@ -622,7 +625,6 @@ impl Alerts {
         if !is_evaluating && self.next_evaluation().is_some_and(|due| due <= now) {
             (self.looked, self.is_news, self.wake) = (now, false, None);
             self.calm_down(now, wall);
-            self.doubt_deliveries(now, wall);
             self.forget_old_silences(now, wall);
             self.refresh_silences(now, wall);
             self.each_sink(|this, sink, delivery| {

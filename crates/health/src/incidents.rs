@@ -70,6 +70,8 @@ pub(crate) struct Incidents {
     /// Writes that are not yet on a second disk.
     unsafe_yet: BTreeMap<Version, u64>,
     absences: Absences,
+    /// The end of the latest stall, after which the members' states are outdated.
+    woke_at: Option<Time>,
     /// Dead members that membership no longer remembers.
     dropped: BTreeSet<Arc<str>>,
     /// Members that report being isolated.
@@ -107,6 +109,7 @@ impl Incidents {
             ahead: BTreeMap::new(),
             unsafe_yet: BTreeMap::new(),
             absences: Absences::default(),
+            woke_at: None,
             dropped: BTreeSet::new(),
             isolated: BTreeSet::new(),
             able: BTreeMap::new(),
@@ -238,6 +241,7 @@ impl Incidents {
     pub(crate) fn note_stall(&mut self, cx: &mut Context<'_>, away: Duration) {
         if away > STOOD_STILL && self.is_watching {
             self.handle(cx, alerts::Input::StoodStill);
+            self.woke_at = Some(cx.now);
             self.doubt_outages(cx, away);
         }
     }

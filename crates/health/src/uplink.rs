@@ -119,6 +119,8 @@ struct Path {
     restored: Option<Time>,
     /// The start of the latest prompt test.
     proven: Option<Time>,
+    /// The same among the witnesses that do not refuse connections.
+    accepted: Option<Time>,
     /// The lowest rank of witness that counts.
     needed: Option<Rank>,
     /// Its witnesses are servers. Only their tests fail on a lossy link.
@@ -265,6 +267,7 @@ impl Uplink {
             if std::mem::replace(&mut path.is_lost, is_lost) && !is_lost {
                 path.restored = Some(now);
             }
+            path.accepted = tests.clone().filter_map(Tests::accepted).max();
             path.proven = tests.filter_map(|tests| tests.proven).max();
         }
         if self.is_lost() && !was_lost && !self.configured.is_empty() {
@@ -353,6 +356,7 @@ impl Uplink {
         responses: &mut Responses,
     ) -> Proof {
         if attempt.is_refusal {
+            self.witnesses.suspect_refusals();
             return self.public().prove_refusal(attempt.started, attempt.since);
         }
         if self.is_contradicted() {
@@ -397,7 +401,7 @@ impl Path {
             Proof::Given
         } else if self.is_lost || started < self.resets_until {
             Proof::Missing
-        } else if self.proven >= Some(since) {
+        } else if self.accepted >= Some(since) {
             Proof::Given
         } else {
             Proof::Pending

@@ -68,6 +68,7 @@ impl Alerts {
             }
         }
         self.pass_over_older(sink, delivery, (now, wall));
+        self.stand_back(sink, delivery, (now, wall));
         if !self.is_sender(delivery) {
             (delivery.begins_since, delivery.ends_since) = (None, None);
             delivery.faults_since = None;
@@ -136,6 +137,20 @@ impl Alerts {
         self.enqueue(sink, delivery, due, (now, wall), fails);
     }
 
+    /// A node with a bad link may not even learn what is due, so it must not wait for a request to fail.
+    fn stand_back(&mut self, sink: &Sink, delivery: &mut Delivery, (now, wall): (Time, Wall)) {
+        let is_idle = delivery.attempts.is_empty() && delivery.failures.get(&self.me).is_none();
+        if is_idle && delivery.order.len() > 1 && sink.is_lossy(&self.avoided) {
+            let failure = Failure {
+                at: delivery.failures.timestamp(wall),
+                why: "the connection loses packets".into(),
+                times: 1,
+                is_partial: true,
+            };
+            self.set_failure(sink, delivery, now, Arc::clone(&self.me), Some(failure));
+        }
+    }
+
     /// An older release cannot see gaps or targets with `from`, and as a sender it would end their alerts.
     /// The first newer node records a failure in its name, which makes it leave the sink to others.
     fn pass_over_older(&mut self, sink: &Sink, delivery: &mut Delivery, (now, wall): (Time, Wall)) {
@@ -177,7 +192,10 @@ impl Alerts {
             failure.is_partial = true;
         }
         for node in [&*self.me, REJECTED, THROTTLED, FAILING].map(Arc::from) {
-            self.set_failure(sink, delivery, now, node, None);
+            let stands_back = delivery.failures.get(&node).is_some_and(|it| it.is_partial);
+            if !(node == self.me && stands_back && sink.is_lossy(&self.avoided)) {
+                self.set_failure(sink, delivery, now, node, None);
+            }
         }
     }
 

@@ -22,6 +22,8 @@ use crate::defect::Defect;
 
 /// An outage of a flapping target is sent on its own once it has lasted this long.
 const STAYS: Duration = Duration::from_mins(2);
+/// After a restore, an incident is sent again this long after it was sent last.
+const RESTORED_AFTER: Duration = Duration::from_mins(1);
 /// A timestamp this far in the future comes from a wrong clock.
 const AHEAD: Duration = Duration::from_mins(10);
 
@@ -199,6 +201,7 @@ impl Sight<'_> {
             .filter(|_| incident.kind != Kind::Certificate);
         if !known.is_delivered
             || is_worse
+            || known.is_restored && self.has_lasted(known.at, RESTORED_AFTER)
             || remind.is_some_and(|span| self.has_lasted(known.at, span))
         {
             // The confirmation of an outage is not a reminder.
@@ -208,6 +211,7 @@ impl Sight<'_> {
                 times: if is_confirmed { 0 } else { known.times },
                 reached: Vec::new(),
                 is_ending: false,
+                is_restored: false,
                 ..*known
             });
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::{Duration, Time, Wall};
+use base::{Time, Wall};
 
 use super::delivery::{Alert, Batch, Delivery};
 use super::message::{Act, Answer};
@@ -10,12 +10,8 @@ use super::plan::Sink;
 use super::record::DeliveryRecord;
 use super::retry::Diagnosis;
 use super::sender::{FAILING, Failure, REJECTED, THROTTLED};
-use super::subject::after;
 use super::{Alerts, Key, Output};
 use crate::defect::Defect;
-
-/// After a restore, an incident is sent again only this long after it was sent last.
-const RECENT: Duration = Duration::from_mins(1);
 
 impl Alerts {
     pub(super) fn answered(&mut self, now: Time, wall: Wall, id: u64, answer: &Answer) {
@@ -45,10 +41,9 @@ impl Alerts {
         });
     }
 
-    /// Withdraws the messages that the agent does not have yet. Their records would cause recoveries.
-    pub(super) fn stop(&mut self, wall: Wall) {
-        self.is_stopping = true;
-        let cancelled = Answer::Refused("the node is stopping".into());
+    /// Withdraws the messages that the agent does not have yet, together with their records.
+    pub(super) fn withdraw(&mut self, wall: Wall) {
+        let cancelled = Answer::Refused("withdrawn".into());
         self.each_sink(|this, sink, delivery| {
             let unsent = delivery.attempts.extract_if(.., |it| it.unsent.is_some());
             for attempt in unsent.collect::<Vec<_>>() {
@@ -206,23 +201,11 @@ impl Alerts {
     }
 
     /// Has the open incidents sent again: sinks may have received their recoveries since a backup.
-    pub(super) fn doubt_deliveries(&mut self, now: Time, wall: Wall) {
-        let Some(restored) = self.restored else {
-            return;
-        };
-        if after(restored, RECENT) <= wall {
-            self.restored = None;
-        }
-        self.wake(now + Duration::from_secs(1));
+    pub(super) fn doubt_deliveries(&mut self) {
         let mut writes = Vec::new();
         for (sink, delivery) in &mut self.deliveries {
             for (id, records) in &mut delivery.records {
-                let is_recent =
-                    |it: &DeliveryRecord| it.at > restored || after(it.at, RECENT) > wall;
-                if records.iter().any(is_recent) || !records.iter().any(|it| it.is_delivered) {
-                    continue;
-                }
-                records.iter_mut().for_each(|it| it.is_delivered = false);
+                records.iter_mut().for_each(|it| it.is_restored = true);
                 let key = Key::Delivery(Arc::clone(sink), Arc::clone(id));
                 writes.push((key, DeliveryRecord::encode_all(records)));
             }

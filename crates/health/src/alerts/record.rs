@@ -17,6 +17,8 @@ pub(crate) struct DeliveryRecord {
     pub(crate) level: u8,
     /// The sink acknowledged the message.
     pub(crate) is_delivered: bool,
+    /// It comes from a backup, and the sink may have received the recovery since.
+    pub(crate) is_restored: bool,
     /// When it was last sent.
     pub(crate) at: Wall,
     /// How often it was sent.
@@ -37,6 +39,7 @@ impl DeliveryRecord {
             began: incident.began,
             level: incident.level,
             is_delivered: false,
+            is_restored: false,
             at,
             times: 0,
             group: 0,
@@ -63,7 +66,8 @@ impl DeliveryRecord {
                 w.number(record.kind as u64);
                 w.signed(record.began.0);
                 w.number(u64::from(record.level));
-                w.number(u64::from(record.is_delivered));
+                // Older releases take 2 for undelivered, and send it again at once.
+                w.number(u64::from(record.is_delivered) << u8::from(record.is_restored));
                 w.signed(record.at.0);
                 w.number(u64::from(record.times));
                 w.number(record.group);
@@ -83,11 +87,13 @@ impl DeliveryRecord {
             // A kind from a newer release; skip it.
             return Ok(None);
         };
+        let (began, level, delivery) = (Wall(r.signed()?), r.small("level")?, r.number()?);
         Ok(Some(Self {
             kind,
-            began: Wall(r.signed()?),
-            level: r.small("level")?,
-            is_delivered: r.number()? == 1,
+            began,
+            level,
+            is_delivered: delivery > 0,
+            is_restored: delivery == 2,
             at: Wall(r.signed()?),
             times: r.small("times")?,
             group: r.number()?,
@@ -148,6 +154,7 @@ mod tests {
         began: Wall(5),
         level: 2,
         is_delivered: false,
+        is_restored: false,
         at: Wall(9),
         times: 1,
         group: 7,

@@ -47,8 +47,6 @@ pub(crate) struct Job {
     basis: Basis,
     /// The age at which the next heartbeat is due; cached because calendars are slow.
     due: Option<Duration>,
-    /// Since when this process has waited for the job without interruption, past its deadline.
-    pub(crate) waits_since: Option<Time>,
     /// When a check here first found the target down.
     pub(crate) down_since: Option<Time>,
     /// A notification about the target has been recorded since it was last up.
@@ -67,7 +65,6 @@ impl Job {
                 Basis::Guess
             },
             due: None,
-            waits_since: None,
             down_since: None,
             is_notified: false,
         };
@@ -193,7 +190,7 @@ impl Job {
             self.is_due(push, now) || self.due(push, now).is_some_and(|due| age + JITTER >= due);
         // The rhythm of a job that has never reported is unknown, so any downtime may hide a run.
         let is_new = self.record.last.is_none() && self.overdue(push, now) < push.every;
-        let may_renew = !is_restart || is_new || self.is_awaited_run_due(push, now);
+        let may_renew = !is_restart || is_new || self.is_awaited_run_within(push, now, JITTER * 2);
         let renews = may_renew && self.overdue(push, now) < EXTENSION_MAX;
         if !is_due || self.record.is_missed || !(extension.is_zero() || renews) {
             return false;
@@ -208,22 +205,21 @@ impl Job {
         is_needed
     }
 
-    /// Notes a check that has found an extended deadline. Returns whether the run that the extension
-    /// waited for could not be received either.
-    pub(crate) fn has_waited_in_vain(&mut self, push: &Push, now: Now) -> bool {
-        let waited = now.time.since(*self.waits_since.get_or_insert(now.time));
-        !self.record.extension.is_zero() && waited > push.every + push.grace
+    /// Whether the run that an extension waits for should have reported, and no owner has noted that yet.
+    pub(crate) fn is_awaited_run_due(&self, push: &Push, now: Now) -> bool {
+        self.is_awaited_run_within(push, now, Duration::ZERO)
     }
 
-    /// Whether the run that an extension waits for is due, and no owner has noted that yet.
-    pub(crate) fn is_awaited_run_due(&self, push: &Push, now: Now) -> bool {
+    fn is_awaited_run_within(&self, push: &Push, now: Now, margin: Duration) -> bool {
         let extension = self.record.extension;
         let is_open = !extension.is_zero() && !self.record.is_extension_used;
         // A job keeps its own rhythm. Counted from the restart instead, the run would fall into
         // every downtime of a node that restarts at regular intervals.
         let latest = extension.saturating_sub(push.grace).as_millis();
         let offset = latest.checked_rem(push.every.as_millis()).unwrap_or(0);
-        is_open && self.age(now).as_millis() >= latest - offset
+        // The extension of a job with a schedule already ends at one of its runs.
+        let offset = if push.schedule.is_some() { 0 } else { offset };
+        is_open && (self.age(now) + margin).as_millis() >= latest - offset + JITTER.as_millis() * 2
     }
 
     /// The finding of a check, and its detail.

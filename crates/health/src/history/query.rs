@@ -68,7 +68,7 @@ impl History {
         let running = running.map(|running| {
             (
                 period,
-                running.added_to(self.shelf.get(place, Ring::Minutes, period)),
+                running.added_to(self.shelf.get(place, Ring::Minutes, period), period),
             )
         });
         let of =

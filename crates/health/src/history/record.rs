@@ -255,7 +255,7 @@ impl History {
         let Some(place) = self.shelf.place(name) else {
             return;
         };
-        let cell = running.added_to(self.shelf.get(place, Ring::Minutes, period));
+        let cell = running.added_to(self.shelf.get(place, Ring::Minutes, period), period);
         if !Defect::CheckpointsAddUp.is_in(self.defect) {
             running.saved(self.wall, period, cell);
         }

@@ -133,7 +133,8 @@ impl Running {
             self.omitted_ms = self
                 .omitted_ms
                 .saturating_add(u32::try_from(span).unwrap_or(0));
-            self.counted.is_partial |= i64::from(self.omitted_ms) > millis(self.terms.good_for) * 2;
+            self.counted.is_partial |=
+                i64::from(self.omitted_ms) > millis(self.terms.good_for) * 3 / 2;
         }
         self.account(seen.at);
         (self.is_owner, self.is_excluded, self.inherited) = (true, !seen.counts, None);
@@ -295,7 +296,23 @@ impl Running {
     }
 
     /// Adds the unsaved time to the stored cell, which may also hold the time of earlier owners.
-    pub(super) fn added_to(&self, stored: Cell) -> Cell {
+    pub(super) fn added_to(&self, stored: Cell, period: u32) -> Cell {
+        // Both sides of a partition count the same time, and the stored cell may be the other's.
+        let elapsed = u32::try_from(self.at.0 - Ring::Minutes.start(period).0).unwrap_or(0);
+        let unsaved = |counted: u32, saved: u32| counted.saturating_sub(saved);
+        let up = unsaved(self.counted.up_ms, self.saved.up_ms);
+        let down = unsaved(self.counted.down_ms, self.saved.down_ms);
+        let excess = [stored.down_ms, up, down]
+            .into_iter()
+            .fold(stored.up_ms, u32::saturating_add)
+            .saturating_sub(elapsed);
+        let stored = Cell {
+            down_ms: stored.down_ms.saturating_sub(excess.min(down)),
+            up_ms: stored
+                .up_ms
+                .saturating_sub(excess.saturating_sub(down).min(up)),
+            ..stored
+        };
         let others = Cell {
             up_ms: stored.up_ms.saturating_sub(self.saved.up_ms),
             down_ms: stored.down_ms.saturating_sub(self.saved.down_ms),

@@ -59,6 +59,12 @@ impl Incidents {
                 None => cx.cluster.living(&name).is_some(),
             };
             let subject = match is_back {
+                true if self
+                    .woke_at
+                    .is_some_and(|at| now.since(at) < absences::GRACE) =>
+                {
+                    continue;
+                }
                 true => Subject::returned_node(&name, wall),
                 // A node that has just started may not know all members yet.
                 false if now.since(cx.cluster.began()) < absences::GRACE => continue,

@@ -196,10 +196,8 @@ impl Node {
     /// Migrates the alert records of an older release's lone node into the store, and looks for
     /// [`input::Key::RESTORED`].
     pub(super) fn restore_alerts(&mut self, records: Vec<(Vec<u8>, Vec<u8>)>) {
+        let is_restored = records.iter().any(|(bytes, _)| bytes.is_empty());
         for (bytes, value) in records {
-            if bytes.is_empty() {
-                self.alert(alerts::Input::Restored);
-            }
             if let Some(key) = Key::of(&bytes)
                 && self.cluster.store.get(&bytes).is_none()
             {
@@ -207,6 +205,9 @@ impl Node {
             }
             let write = Write::Remove(input::Key::Alert(bytes));
             self.staging.open.writes.push(write);
+        }
+        if is_restored {
+            self.alert(alerts::Input::Restored);
         }
     }
 

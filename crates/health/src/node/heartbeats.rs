@@ -12,6 +12,7 @@ use base::{Duration, Slot, Time, Version, hash64};
 use super::{Defect, Node};
 use crate::active_checks::Role;
 use crate::alerts::Key;
+use crate::clock::micros;
 use crate::definition::{Definition, Push};
 use crate::heartbeat::{FIRST_HEARTBEAT, Heartbeat, Job, Now, Record};
 use crate::input::{Answer, Check, Output, Request};
@@ -34,6 +35,8 @@ const REJOIN: Duration = Duration::from_secs(10);
 const PARTITION_MAX: Duration = Duration::from_mins(10);
 /// The longest time between two tests of the uplink while a heartbeat is due.
 const TEST_EVERY_MAX: Duration = Duration::from_mins(1);
+/// How soon after a boot the wall clock is usually set.
+const CLOCK_SET_WITHIN: Duration = Duration::from_mins(1);
 /// How long a failed run keeps its target down: at least until all senders have seen it, and at
 /// most until the longest batching delay of notifications has passed.
 const HOLD_MIN: Duration = Duration::from_secs(2);
@@ -55,6 +58,8 @@ pub(super) struct Heartbeats {
     catching_up_until: Time,
     /// Until this time, a heartbeat may still be waiting in a socket or on a peer.
     draining_until: Time,
+    /// The end of the latest long stall.
+    woke_at: Time,
     /// When a heartbeat that was due last caused a test of the uplink.
     tested_at: Time,
     /// The members that are or were just now out of reach, by the hash of their name.
@@ -155,6 +160,13 @@ impl Node {
             false => Proof::Given,
         };
         let obstacle = self.obstacle(&name).filter(|_| !status.is_outage());
+        let awake = self
+            .now
+            .since(self.heartbeats.woke_at.max(self.cluster.began()));
+        let waited = match status.state {
+            State::Unknown => awake.min(self.now.since(defined)),
+            State::Up | State::Down | State::Paused => Duration::ZERO,
+        };
         let waiting = Outcome::new(Finding::Inconclusive(Doubt::Waiting));
         let Some(job) = self.heartbeats.jobs.get_mut(&name) else {
             return waiting;
@@ -191,7 +203,11 @@ impl Node {
         {
             // The deadline is extended, but nobody knows whether the job still runs.
             return Outcome::new(Finding::Inconclusive(Doubt::NothingAnswers));
-        } else if finding == waiting.finding && job.has_waited_in_vain(push, now) {
+        } else if finding == waiting.finding
+            && waited > push.every + push.grace
+            && !job.record.extension.is_zero()
+        {
+            // The run that the extension waited for could not be received either.
             outcome.finding = Finding::Inconclusive(Doubt::NothingAnswers);
             return outcome;
         } else if writes && job.is_awaited_run_due(push, now) {
@@ -417,6 +433,10 @@ impl Node {
         for (name, job) in &mut self.heartbeats.jobs {
             job.recompute(now);
             self.heartbeats.unstamped.insert(Arc::clone(name));
+            // The wrong clock may have hidden that a heartbeat was due during the downtime.
+            if self.now.since(self.cluster.began()) < CLOCK_SET_WITHIN {
+                self.heartbeats.restored.push(Arc::clone(name));
+            }
         }
     }
 
@@ -433,10 +453,7 @@ impl Node {
         }
         if away > LONG_STALL {
             self.heartbeats.reachable.clear();
-            self.heartbeats
-                .jobs
-                .values_mut()
-                .for_each(|job| job.waits_since = None);
+            self.heartbeats.woke_at = self.now;
             self.heartbeats_refused();
         }
     }
@@ -473,6 +490,18 @@ impl Node {
         };
         let (row, now, is_alone) = (self.row(slot).clone(), self.clocks(), self.is_alone());
         let is_watched = row.state() != State::Paused && !row.is_outage();
+        // An incarnation starts as the time of the boot.
+        let booted = self
+            .cluster
+            .membership
+            .me()
+            .incarnation
+            .0
+            .saturating_sub(micros(REJOIN) / 1_000);
+        let is_all_new = self
+            .cluster
+            .living_members()
+            .all(|it| it.incarnation.0 >= booted);
         self.refresh_job(name);
         let Some(job) = self.heartbeats.jobs.get_mut(name).filter(|_| is_watched) else {
             return;
@@ -484,7 +513,7 @@ impl Node {
             true if job.record.last.is_some() => {
                 reports_here || job.overdue(&push, now) > row.pace().0 + CATCH_UP
             }
-            true => is_alone || job.overdue(&push, now) > row.pace().0 + CATCH_UP,
+            true => is_all_new || job.overdue(&push, now) > row.pace().0 + CATCH_UP,
             // Nothing suggests that a job which has never reported uses this node.
             false => reports_here && (is_alone || job.record.last.is_some()),
         };

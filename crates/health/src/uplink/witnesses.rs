@@ -124,6 +124,12 @@ impl Tests {
         }
     }
 
+    /// The start of the latest prompt test, unless the server is refusing connections.
+    pub(super) fn accepted(&self) -> Option<Time> {
+        self.proven
+            .filter(|_| matches!(self.acceptance, Acceptance::Accepts | Acceptance::Unknown))
+    }
+
     fn is_prompt(&self) -> bool {
         matches!(self.last, Some(Connection::Prompt(_)))
     }
@@ -137,6 +143,8 @@ pub(super) struct Witnesses {
     requested: Option<Duration>,
     last_round: Option<Time>,
     retest_at: Time,
+    /// A public target has been refused, and none has responded otherwise since.
+    is_target_refused: bool,
 }
 
 impl Witnesses {
@@ -228,9 +236,15 @@ impl Witnesses {
         Some(self.last_round.map_or(Time::ZERO, |at| at + pause))
     }
 
+    /// A public target has been refused, so a server that refuses too may be unreachable.
+    pub(super) const fn suspect_refusals(&mut self) {
+        self.is_target_refused = true;
+    }
+
     /// A check that started at this time has reached a public address. Returns whether any server
     /// was refusing then.
     pub(super) fn contradict_refusals(&mut self, now: Time, started: Time) -> bool {
+        self.is_target_refused = false;
         let mut is_contradicted = false;
         for tests in self.all.values_mut() {
             if matches!(tests.acceptance, Acceptance::Refuses(since) if since <= started) {
@@ -273,7 +287,10 @@ impl Witnesses {
                 if acceptance == Acceptance::Accepts {
                     tests.acceptance = Acceptance::Refuses(now);
                 }
-                Connection::Failed(Some(scope), "connection refused".into())
+                match self.is_target_refused || tests.failing_since.is_some() {
+                    true => Connection::Failed(Some(scope), "connection refused".into()),
+                    false => Connection::Prompt(scope),
+                }
             }
             (connection, acceptance) => {
                 let is_beyond = tests.rank >= Some(Rank::PublicSink);

@@ -73,7 +73,9 @@ impl Verdicts {
             proof => return proof,
         }
         // Single timeouts are common, so only the last two before a verdict cause a test.
-        let decides = counters.step(rule, false) == Some(State::Down);
+        // After a sleep or a gap, the first one also confirms an old outage.
+        let confirms = counters.state == State::Down && !active.has_result;
+        let decides = confirms || counters.step(rule, false) == Some(State::Down);
         if decides || counters.step(rule, false) == Some(State::Down) {
             self.suspect_uplink(cx);
         }

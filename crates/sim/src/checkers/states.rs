@@ -128,6 +128,14 @@ pub(super) fn no_false_up(truth: &Truth<'_>, violations: &mut Violations) {
     for target in 0..truth.env.targets.len() {
         let validity = truth.validity(target);
         let passed = Spans::after(truth.passes(target), validity);
+        // After a restart or a takeover, a target stays up while its first failures count towards `fall`.
+        let failures = truth.record.probes[target].iter();
+        let failures = failures.filter(|it| it.response != Response::Good);
+        let stale = truth.env.editions(target).map(stale_age).max();
+        let failing = Spans::after(failures.map(|it| it.at), stale.unwrap_or_default())
+            & &truth.runs.iter().cloned().collect();
+        let passed =
+            passed | &(failing.clone() - &failing.held(truth.limit(target).min(validity * 2)));
         let wrong = truth.nodes().filter_map(|(node, record)| {
             let shown = record.shows(target, |it| it.state == State::Up && !it.is_stale);
             // A starved process needs a moment to respond after a stall.
