@@ -356,7 +356,9 @@ impl Uplink {
         responses: &mut Responses,
     ) -> Proof {
         if attempt.is_refusal {
-            self.witnesses.suspect_refusals();
+            if attempt.is_up {
+                self.witnesses.suspect_refusals();
+            }
             return self.public().prove_refusal(attempt.started, attempt.since);
         }
         if self.is_contradicted() {

@@ -45,6 +45,8 @@ pub(crate) struct Job {
     /// A monotonic time, and the heartbeat's age at that time.
     anchor: (Time, Duration),
     basis: Basis,
+    /// By how much a corrected clock has reduced the age.
+    correction: Duration,
     /// The age at which the next heartbeat is due; cached because calendars are slow.
     due: Option<Duration>,
     /// When a check here first found the target down.
@@ -64,6 +66,7 @@ impl Job {
             } else {
                 Basis::Guess
             },
+            correction: Duration::ZERO,
             due: None,
             down_since: None,
             is_notified: false,
@@ -123,6 +126,7 @@ impl Job {
         };
         let age = between(*stamp, now.wall);
         if self.basis == Basis::Guess || self.basis == Basis::Stamp && age < self.age(now) {
+            self.correction += self.age(now).saturating_sub(age);
             (self.anchor, self.basis) = ((now.time, age), Basis::Stamp);
         }
     }
@@ -190,7 +194,7 @@ impl Job {
             self.is_due(push, now) || self.due(push, now).is_some_and(|due| age + JITTER >= due);
         // The rhythm of a job that has never reported is unknown, so any downtime may hide a run.
         let is_new = self.record.last.is_none() && self.overdue(push, now) < push.every;
-        let may_renew = !is_restart || is_new || self.is_awaited_run_within(push, now, JITTER * 2);
+        let may_renew = !is_restart || is_new || self.is_awaited_run_due(push, now);
         let renews = may_renew && self.overdue(push, now) < EXTENSION_MAX;
         if !is_due || self.record.is_missed || !(extension.is_zero() || renews) {
             return false;
@@ -205,12 +209,8 @@ impl Job {
         is_needed
     }
 
-    /// Whether the run that an extension waits for should have reported, and no owner has noted that yet.
+    /// Whether the run that an extension waits for is due, and no owner has noted that yet.
     pub(crate) fn is_awaited_run_due(&self, push: &Push, now: Now) -> bool {
-        self.is_awaited_run_within(push, now, Duration::ZERO)
-    }
-
-    fn is_awaited_run_within(&self, push: &Push, now: Now, margin: Duration) -> bool {
         let extension = self.record.extension;
         let is_open = !extension.is_zero() && !self.record.is_extension_used;
         // A job keeps its own rhythm. Counted from the restart instead, the run would fall into
@@ -219,7 +219,7 @@ impl Job {
         let offset = latest.checked_rem(push.every.as_millis()).unwrap_or(0);
         // The extension of a job with a schedule already ends at one of its runs.
         let offset = if push.schedule.is_some() { 0 } else { offset };
-        is_open && (self.age(now) + margin).as_millis() >= latest - offset + JITTER.as_millis() * 2
+        is_open && self.age(now).as_millis() >= latest - offset
     }
 
     /// The finding of a check, and its detail.
@@ -260,7 +260,9 @@ impl Job {
     fn reason_to_wait(&self, push: &Push, status: &Status, now: Now) -> Option<&'static str> {
         // A longer remainder than the limit was computed with a wrong clock.
         let left = self.record.extension.checked_sub(self.age(now));
-        if left.is_some_and(|left| left <= EXTENSION_MAX + TOLERANCE) {
+        let is_plausible = |left: &Duration| *left <= EXTENSION_MAX + TOLERANCE;
+        let corrected = left.and_then(|left| left.checked_sub(self.correction));
+        if left.iter().chain(&corrected).any(is_plausible) {
             return Some("the heartbeat was due while the node could not receive it");
         }
         let resumed = status.recent.iter().rfind(|t| t.from == State::Paused)?.at;

@@ -12,6 +12,9 @@ use crate::clock::micros;
 /// The most clock readings kept for one heartbeat: the receiver's, the owner's and two standbys'.
 pub(super) const STAMPS_MAX: usize = 4;
 
+/// See [`Record::has_one_receiver`].
+const RECEIPTS_MIN: u8 = 6;
+
 /// The last heartbeat of a job, or the start of the wait for its first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Record {
@@ -25,6 +28,8 @@ pub(crate) struct Record {
     pub(crate) stamps: Vec<Wall>,
     /// A hash of the name of the node that received the heartbeat.
     pub(crate) receiver: Option<u64>,
+    /// How many heartbeats that node has received; `None` once another has received any.
+    pub(super) receipts: Option<u8>,
     /// An owner saw the deadline pass.
     pub(crate) is_missed: bool,
     /// The age that the heartbeat may reach because its successor could not be received.
@@ -83,6 +88,22 @@ impl Record {
             failure,
             ..Self::expecting(now)
         }
+    }
+
+    /// Notes the node that has received the heartbeat.
+    pub(crate) fn received_by(&mut self, node: u64, previous: Option<&Self>) {
+        self.receiver = Some(node);
+        self.receipts = match previous.and_then(|it| Some((it.receiver?, it.receipts))) {
+            Some((before, count)) => count
+                .filter(|_| before == node)
+                .map(|it| it.saturating_add(1)),
+            None => Some(1),
+        };
+    }
+
+    /// Whether the job has always reported to the same node, too often for that to be chance.
+    pub(crate) fn has_one_receiver(&self) -> bool {
+        self.receipts >= Some(RECEIPTS_MIN)
     }
 
     /// The output of a failed run that has not been shown as an outage yet.
@@ -165,6 +186,9 @@ impl Record {
         if self.is_extension_used {
             w.field_bytes(10, &[]);
         }
+        if let Some(count) = self.receipts {
+            w.field_number(12, count.into());
+        }
         if let Some(order) = self.replaces {
             w.field(11, |w| w.signed(order));
         }
@@ -192,6 +216,7 @@ impl Record {
                     });
                 }
                 10 => record.is_extension_used = true,
+                12 => record.receipts = Some(field.small("receipts")?),
                 11 => record.replaces = Some(field.signed()?),
                 _ => {}
             }
@@ -232,6 +257,7 @@ mod tests {
         let full = Record {
             stamps: vec![Wall(-3), Wall(9)],
             receiver: Some(4),
+            receipts: Some(2),
             is_missed: true,
             is_extension_used: true,
             extension: Duration::from_secs(5),

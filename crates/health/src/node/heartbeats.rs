@@ -35,8 +35,6 @@ const REJOIN: Duration = Duration::from_secs(10);
 const PARTITION_MAX: Duration = Duration::from_mins(10);
 /// The longest time between two tests of the uplink while a heartbeat is due.
 const TEST_EVERY_MAX: Duration = Duration::from_mins(1);
-/// How soon after a boot the wall clock is usually set.
-const CLOCK_SET_WITHIN: Duration = Duration::from_mins(1);
 /// How long a failed run keeps its target down: at least until all senders have seen it, and at
 /// most until the longest batching delay of notifications has passed.
 const HOLD_MIN: Duration = Duration::from_secs(2);
@@ -250,11 +248,18 @@ impl Node {
     /// Why a job's heartbeat may have gone to a node that is out of reach.
     fn obstacle(&self, name: &str) -> Option<Arc<str>> {
         let missing = &self.heartbeats.missing;
-        let receiver = self.heartbeats.jobs.get(name)?.record.receiver;
+        let job = self.heartbeats.jobs.get(name)?;
+        let receiver = job.record.receiver;
+        // A job that always uses one node, and has reached it since, does not report elsewhere.
+        let arrived = job
+            .arrived(self.clocks())
+            .filter(|_| job.record.has_one_receiver());
         let is_away = |it: &&Missing| it.returned.is_none() || it.has_relapsed;
         let is_recent = |it: &&Missing| self.now.since(it.since) < PARTITION_MAX;
         let receiver = receiver.and_then(|it| missing.get(&it)).filter(is_away);
-        let others = missing.values().filter(|it| !it.has_left);
+        let others = missing
+            .values()
+            .filter(|it| !it.has_left && arrived < Some(it.since));
         let node = (receiver.filter(|it| !it.has_left || is_recent(it)))
             .or_else(|| others.filter(is_away).find(is_recent))?;
         let node = &node.name;
@@ -337,7 +342,10 @@ impl Node {
             Some(job) => job.next(heartbeat, now),
             None => Record::after(None, heartbeat, now.wall),
         };
-        record.receiver = Some(hash64(self.cluster.name.as_bytes()));
+        record.received_by(
+            hash64(self.cluster.name.as_bytes()),
+            job.map(|job| &job.record),
+        );
         if self.row(slot).is_paused() || Defect::SuccessHidesFailure.is_in(self.config.defect) {
             record.settle_failure();
         }
@@ -431,10 +439,11 @@ impl Node {
     pub(super) fn redate_jobs(&mut self) {
         let now = self.clocks();
         for (name, job) in &mut self.heartbeats.jobs {
+            let age = job.age(now);
             job.recompute(now);
             self.heartbeats.unstamped.insert(Arc::clone(name));
             // The wrong clock may have hidden that a heartbeat was due during the downtime.
-            if self.now.since(self.cluster.began()) < CLOCK_SET_WITHIN {
+            if job.age(now) > age {
                 self.heartbeats.restored.push(Arc::clone(name));
             }
         }

@@ -90,7 +90,10 @@ pub fn check_independence(
             own.map(super::pairing::Incident::open).collect::<Spans>()
         });
         let differs = (with.clone() - &without) | &(without.clone() - &with);
-        let differs = differs - &congested;
+        // A restart loses what a failing disk has refused, so those alerts stay open.
+        let is_lost = |at: &Time| !truths[0].survives(*at) && truths[1].survives(*at);
+        let lost = with.iter().map(|it| it.0 - SECOND).find(is_lost);
+        let differs = differs - &congested - &lost.map(Spans::since).unwrap_or_default();
         // Which side of a partition a heartbeat or a `forget` goes to is a matter of chance too.
         let differs = match target.is_some_and(|it| env.original(it).is_job()) {
             true => differs - &truths[0].united.complement().recently(limit),

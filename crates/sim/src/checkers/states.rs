@@ -15,6 +15,9 @@ const CLOCK_ERROR: Duration = Duration::from_millis(60);
 
 type Predicate = fn(&Status) -> bool;
 
+/// The end of the five minutes of history in which a run starts.
+const FIRST_PERIOD_END: Time = Time((300_000 - world::EPOCH_MS % 300_000) * 1_000);
+
 impl Truth<'_> {
     /// The start times of a target's passed checks.
     pub(super) fn passes(&self, target: usize) -> impl Iterator<Item = Time> {
@@ -173,6 +176,10 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         };
         let (name, about) = (truth.name(target), (Some(node), Some(target)));
         let down = truth.downtime(target).length(Time::ZERO, end);
+        // Both sides of a partition count the same time. Only the elapsed time of a period limits
+        // their sum, and the first period began before the run.
+        let down =
+            down + (truth.failing(target) - &truth.united).length(Time::ZERO, FIRST_PERIOD_END);
         if uptime.down > down + clock_error * u32::from(!down.is_zero()) {
             let message = format!(
                 "{name} has {:?} of downtime, but failed for at most {down:?}",
@@ -266,6 +273,7 @@ pub(super) fn no_false_stale(truth: &Truth<'_>, violations: &mut Violations) {
 
 pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
     let settled = (truth.unsettled() | &truth.reconnecting()).complement();
+    let looks_reset = truth.looks_reset();
     let edits = Spans::after(edits(truth), SECOND * 3 + truth.transfer_time());
     for (target, edition) in truth.editions() {
         let verdicts = truth.verdicts(target, edition);
@@ -298,7 +306,8 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
                 let can_confirm =
                     has_quorum(truth, node, edition) - &truth.lossy.recently(SECOND * 15);
                 // A partial outage does not become a full one when the other zones are lost.
-                let fails = sees(Verdict::Down) - &truth.lost_support(node, target, edition);
+                let fails =
+                    sees(Verdict::Down) - &truth.lost_support(node, target, edition) - &looks_reset;
                 let rules: [(Spans, &str, Predicate); 5] = [
                     (fails.held(down), "fails", |it| it.state.is_outage()),
                     (

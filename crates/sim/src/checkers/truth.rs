@@ -242,6 +242,12 @@ impl<'a> Truth<'a> {
         effects.map(extent).collect()
     }
 
+    /// When a sink and a target both refuse connections, as they seem to behind a router that resets them.
+    pub(super) fn looks_reset(&self) -> Spans {
+        let refusals = self.during(|it| it == Action::Refuse).recently(SECOND * 6);
+        (self.during(|it| it == Action::SinkDown) & &refusals).recently(SECOND * 8)
+    }
+
     /// When a step of this kind is in effect for one subject.
     pub(super) fn spans(&self, action: Action, index: usize) -> Spans {
         spans(self.env, action, index)

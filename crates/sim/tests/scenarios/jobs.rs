@@ -120,6 +120,19 @@ fn a_job_is_not_down_while_the_node_that_it_reports_to_is_stopped() {
 }
 
 #[test]
+fn a_dead_node_that_a_job_has_never_used_does_not_hide_its_outage() {
+    let mut script = script(3, 20);
+    for run in 0..7 {
+        script.step("succeed job by=n1");
+        if run == 5 {
+            script.begin("kill n3");
+        }
+        script.wait(20);
+    }
+    expect(&mut script, 15, State::Down);
+}
+
+#[test]
 fn a_job_removed_while_its_node_was_stopped_leaves_nothing_behind() {
     let [mut script, _] = scripts();
     script.wait(1);
