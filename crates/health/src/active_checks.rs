@@ -34,7 +34,7 @@ pub(crate) struct ActiveCheck {
     pub(crate) is_overdue: bool,
     /// Its last check waited in that queue for so long that it may cost the next one.
     pub(crate) was_late: bool,
-    /// The last beat came while its check was under way.
+    /// Another check became due while this one was in flight.
     pub(crate) owed: bool,
     pub(crate) dirty: bool,
     /// The last check was conclusive and left no verdict pending.

@@ -1,6 +1,6 @@
 //! The node clock: monotonic time moved gently towards the wall clock.
 //!
-//! All nodes of a cluster keep one beat, so that a new owner continues the old one's. Small
+//! All nodes of a cluster share due times, so that a new owner continues the schedule. Small
 //! differences are slewed away, at most a tenth of the time that passes; a jump re-anchors.
 //! Does not read any clock.
 

@@ -5,16 +5,14 @@
 //! of standbys, and applies its file without a revision.
 //!
 //! Targets live in dense
-//! arrays indexed by slot, so the work per outcome and per beat (a target's due time) does not grow
+//! arrays indexed by slot, so the work per check does not grow
 //! with their number. Does not know sockets, disks, YAML or HTTP.
 
 mod announcements;
-mod checks;
 mod components;
 mod definitions;
 mod effects;
 mod file;
-mod handing_over;
 mod heartbeats;
 mod inquire;
 mod leaving;
@@ -22,18 +20,17 @@ mod leftovers;
 mod notices;
 mod older;
 mod origins;
-mod ownership;
 mod pauses;
 mod readers;
 mod restore;
+mod scheduling;
 mod sections;
 mod statuses;
-mod streaks;
 mod targets;
 mod told;
 mod zones;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use base::{Duration, Origin, Slot, Time, Version};
@@ -44,18 +41,16 @@ use crate::active_checks::{ActiveChecks, Role};
 use crate::alerts::Patterns;
 use crate::announcement::Ledger;
 use crate::catalogue::Catalogue;
-use crate::clock::{NodeClock, NodeTime};
+use crate::clock::NodeClock;
 use crate::cluster::{Cluster, ClusterConfig, ClusterError, Dropped, Known, Responder};
 use crate::defect::Defect;
 use crate::definition::ProbeKinds;
 use crate::heartbeat::Calendar;
 use crate::incidents::Incidents;
 use crate::input::{Answer, Input, Output, Request};
-use crate::overload::Overload;
-use crate::pace::Pace;
 use crate::row::Row;
 use crate::rows::Rows;
-use crate::schedule::Schedule;
+use crate::scheduler::{self, Scheduler};
 use crate::staging::Staging;
 use crate::status::State;
 use crate::uplink::{self, Witness};
@@ -64,18 +59,15 @@ use crate::view::{Counts, View};
 use definitions::Revisions;
 use effects::Flushes;
 use file::OwnFile;
-use handing_over::HandingOver;
 use heartbeats::Heartbeats;
 use inquire::Inquiries;
 use leftovers::Leftovers;
 use notices::Untold;
 use origins::Origins;
-use ownership::Review;
 use pauses::Pausing;
 use readers::Readers;
 use sections::Sections;
 use statuses::Orphans;
-use streaks::Streaks;
 use zones::Zoning;
 
 /// Settings that are fixed for the lifetime of a node.
@@ -139,7 +131,7 @@ pub enum ConfigError {
 pub struct Tally {
     /// Checks started.
     pub started: u64,
-    /// Beats skipped: missed in a pause, or their target's last check still waits or runs.
+    /// Checks skipped: missed in a stall, or the target's last check was still queued or running.
     pub skipped: u64,
     /// Checks under way.
     pub in_flight: u32,
@@ -173,36 +165,17 @@ pub struct Node {
     view_at: Time,
 
     // The checks made here.
-    schedule: Schedule,
-    pace: Pace,
-    overload: Overload,
+    scheduler: Scheduler,
     active: ActiveChecks,
-    /// Slots whose counters have changed since the last `flush_counters`.
-    dirty: Vec<Slot>,
-    flush_at: Time,
-    /// Removals from and additions to the schedule during the current input, numbered in one
-    /// sequence. `retime` applies them as a batch.
-    off_beat: Vec<(Beat, usize)>,
-    on_beat: Vec<(Beat, usize)>,
-    /// Beats that previous owners missed, for targets taken over during the current input.
-    missed: Vec<(NodeTime, Slot)>,
-    /// When the node clock last jumped.
-    jumped: Time,
 
     // Cluster state; a lone node has it too.
     cluster: Cluster,
     verdicts: Verdicts,
-    streaks: Streaks,
-    /// Targets that have a new owner but are still checked here until a deadline.
-    handing_over: HandingOver,
-    reviews: VecDeque<Review>,
     orphans: Orphans,
     /// How far the targets were searched for those that older members cannot probe.
     spoken_for: usize,
     zoning: Zoning,
     pausing: Pausing,
-    /// Members under suspicion.
-    suspects: BTreeSet<Arc<str>>,
     /// This node's config file among those of the others.
     own_file: OwnFile,
     sections: Sections,
@@ -231,12 +204,10 @@ pub struct Node {
     /// definitions.
     is_booting: bool,
     is_stopping: bool,
-    tally: Tally,
+    /// Records at boot that could not be read.
+    unreadable: u64,
     outputs: VecDeque<Output>,
 }
-
-/// A slot with its interval and the phase within it.
-type Beat = (Slot, Duration, u64);
 
 impl Node {
     /// A node that knows nothing yet; give it [`Input::Restored`] first, then the wall clock.
@@ -263,26 +234,14 @@ impl Node {
             counts: Counts::default(),
             staging: Staging::new(),
             view_at: Time::ZERO,
-            schedule: Schedule::default(),
-            pace: Pace::new(config.in_flight_max),
-            overload: Overload::default(),
+            scheduler: Scheduler::new(config.in_flight_max),
             active: ActiveChecks::default(),
-            dirty: Vec::new(),
-            flush_at: Time::ZERO,
-            off_beat: Vec::new(),
-            on_beat: Vec::new(),
-            missed: Vec::new(),
-            jumped: Time::ZERO,
             cluster,
             verdicts: Verdicts::default(),
-            streaks: Streaks::default(),
-            handing_over: HandingOver::default(),
-            reviews: VecDeque::new(),
             orphans: Orphans::default(),
             spoken_for: 0,
             zoning: Zoning::default(),
             pausing: Pausing::default(),
-            suspects: BTreeSet::new(),
             own_file: OwnFile::default(),
             sections: Sections::default(),
             revisions: Revisions::default(),
@@ -301,7 +260,7 @@ impl Node {
             is_restored: false,
             is_booting: false,
             is_stopping: false,
-            tally: Tally::default(),
+            unreadable: 0,
             outputs: VecDeque::new(),
             config,
         })
@@ -334,7 +293,12 @@ impl Node {
             | Input::Heartbeat(..)
                 if self.is_stopping => {}
             Input::Restored(records) => self.restore(records),
-            Input::WallClock(wall) => self.hear_clock(wall),
+            Input::WallClock(wall) => {
+                if self.clock.hear(self.now, wall) {
+                    self.scheduler.clock_jumped(self.now, &self.clock);
+                    self.redate_jobs();
+                }
+            }
             Input::Load(file) => self.load(file),
             Input::Unusable(items) => self.set_unusable(items),
             Input::Put(request, definition) => self.put(request, &definition),
@@ -378,18 +342,14 @@ impl Node {
             return;
         }
         self.turn();
-        // `turn` may have changed ownership, so update the schedule before starting checks.
-        self.retime();
-        self.catch_up();
-        if !self.is_stopping {
-            self.beat();
-        }
+        // Last, because `turn` may have changed ownership.
+        self.start_checks();
     }
 
     /// What shall be done next; drain until `None` after every [`Node::handle`].
     pub fn poll(&mut self) -> Option<Output> {
         if self.outputs.is_empty() && self.is_restored {
-            self.flush_counters();
+            self.flush_streaks();
             self.seal();
             // Views are rate-limited, except when an answer waits for one.
             if self.staging.is_ready() && (self.now >= self.view_at || self.staging.is_awaited()) {
@@ -418,15 +378,10 @@ impl Node {
                 first = Some(first.map_or(due, |first: Time| first.min(due)));
             }
         };
-        if !self.is_stopping {
-            or(self.schedule.deadline().map(|due| self.clock.time(due)));
-            or(self.pace.deadline());
-        }
+        or(self.scheduler.deadline(&self.clock));
         or(self.staging.is_ready().then_some(self.view_at));
-        or((!self.dirty.is_empty()).then_some(self.flush_at));
         or(Some(self.cluster.deadline()));
         or(Some(self.housekeeping_at));
-        or(self.handing_over.deadline());
         or(self.readers.deadline());
         or(self.verdicts.deadline(self.now));
         or(self.cluster.revisions.deadline());
@@ -447,9 +402,8 @@ impl Node {
     #[must_use]
     pub fn tally(&self) -> Tally {
         Tally {
-            in_flight: self.pace.in_flight,
-            waiting: self.pace.waiting(),
-            ..self.tally
+            unreadable: self.unreadable,
+            ..self.scheduler.tally()
         }
     }
 
@@ -494,8 +448,8 @@ impl Node {
                 ..Explanation::default()
             });
         }
-        let phase = crate::schedule::phase(row.name(), active.interval);
-        let next = Schedule::next_of(self.clock.node(self.now), active.interval, phase);
+        let phase = scheduler::phase(row.name(), active.interval);
+        let next = scheduler::next_due(self.clock.node(self.now), active.interval, phase);
         Some(Explanation {
             state: active.counters.state,
             failures: active.counters.failures,
@@ -511,17 +465,13 @@ impl Node {
     fn has_bulk_work(&self) -> bool {
         self.cluster.ownership.has_moves()
             || self.cluster.revisions.is_applying()
-            || !self.reviews.is_empty()
-            || self
-                .handing_over
-                .deadline()
-                .is_some_and(|due| due <= self.last_turn)
+            || self.scheduler.is_reviewing()
+            || self.scheduler.is_handover_due(self.last_turn)
     }
 
-    /// Stops starting checks and flushes dirty counters without the usual delay.
     fn stop(&mut self) {
         self.is_stopping = true;
-        self.flush_at = self.now;
+        self.scheduler.stop(self.now);
         self.alert(crate::alerts::Input::Stopping);
     }
 

@@ -14,7 +14,7 @@ use base::{Duration, Time, hash64};
 
 use super::choice::YOUNG;
 use crate::definition::{self, Definition};
-use crate::schedule::phase;
+use crate::scheduler::phase;
 
 /// How many earlier contents are remembered.
 const PAST: usize = 100;

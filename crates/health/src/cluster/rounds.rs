@@ -186,12 +186,6 @@ impl Rounds {
     pub(crate) fn age_max(interval: Duration) -> Duration {
         interval * 2 + Duration::from_secs(1)
     }
-
-    /// Makes a target an exception until it is next at rest.
-    pub(crate) fn unsettle(&mut self, now: Time, slot: Slot, interval: Duration, stamp: Stamp) {
-        self.leave(now, slot, interval, stamp);
-        self.join(now, slot, interval);
-    }
 }
 
 impl Class {

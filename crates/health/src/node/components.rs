@@ -5,21 +5,16 @@ use std::sync::Arc;
 use base::{Duration, Slot, Version};
 
 use super::Node;
-use crate::active_checks::{ActiveCheck, Role};
 use crate::alerts::{self, Key, Plan, Silence};
 use crate::context::{Context, Targets};
 use crate::incidents::{self, Incidents, Presence};
 use crate::input::{self, Answer, Request, Write};
 use crate::outcome::Reason;
 use crate::pause::Pauses;
+use crate::scheduler::Scheduler;
 use crate::status::State;
 use crate::uplink;
 use crate::verdicts::{self, Verdicts};
-
-use super::streaks::Streaks;
-
-/// How long another owner's report of a failure streak is considered current.
-const STREAK_COUNTS: Duration = Duration::from_secs(5);
 
 /// Disjoint borrows of a node.
 pub(super) struct Parts<'a> {
@@ -27,13 +22,12 @@ pub(super) struct Parts<'a> {
     pub(super) verdicts: &'a mut Verdicts,
     pub(super) incidents: &'a mut Incidents,
     pub(super) pauses: &'a Pauses,
-    streaks: &'a Streaks,
+    pub(super) scheduler: &'a mut Scheduler,
 }
 
 impl Node {
-    /// Calls a component, and applies the effects.
-    pub(super) fn with<T>(&mut self, call: impl FnOnce(&mut Parts<'_>) -> T) -> T {
-        let result = call(&mut Parts {
+    pub(super) fn parts(&mut self) -> Parts<'_> {
+        Parts {
             cx: Context {
                 now: self.now,
                 clock: &self.clock,
@@ -53,8 +47,13 @@ impl Node {
             verdicts: &mut self.verdicts,
             incidents: &mut self.incidents,
             pauses: self.pausing.pauses(),
-            streaks: &self.streaks,
-        });
+            scheduler: &mut self.scheduler,
+        }
+    }
+
+    /// Calls `verdicts` or `incidents`, and applies their effects.
+    pub(super) fn with<T>(&mut self, call: impl FnOnce(&mut Parts<'_>) -> T) -> T {
+        let result = call(&mut self.parts());
         while let Some(effect) = self.verdicts.poll() {
             self.apply_verdict_effect(effect);
         }
@@ -85,14 +84,13 @@ impl Node {
             Effect::Event(notice) => self.notify(notice),
             Effect::RareEvent(notice) => self.say(notice),
             Effect::Probe(check) => {
-                self.pace.started_for_peer();
-                self.tally.opinions += 1;
+                self.scheduler.confirmation_started();
                 self.begin_check(check);
             }
-            Effect::ProbeDelayed => self.overload.skipped(),
-            Effect::CheckSoon(slot) => self.check_soon(slot),
-            Effect::CountersReset(slot) if !self.streaks.is_kept(self.row(slot).name()) => {}
-            Effect::CountersReset(slot) | Effect::CountersChanged(slot) => self.mark_dirty(slot),
+            Effect::ProbeDelayed => self.scheduler.confirmation_delayed(),
+            Effect::CheckSoon(slot) => self.scheduler.check_soon(&mut self.active, slot),
+            Effect::CountersReset(slot) => self.scheduler(|it, cx| it.streak_reset(cx, slot)),
+            Effect::CountersChanged(slot) => self.scheduler(|it, cx| it.streak_changed(cx, slot)),
             Effect::RoleChanged(slot) => self.update_role(slot, None),
             Effect::GapChanged(slot) => self.incidents.touch(slot),
             Effect::AllGapsChanged => {
@@ -170,7 +168,7 @@ impl Node {
             self.incidents(Incidents::update_senders);
         }
         self.with(|it| {
-            let fails = |cx: &Context<'_>| is_any_failing(cx, it.streaks);
+            let fails = |cx: &Context<'_>| it.scheduler.is_any_failing(cx);
             it.incidents
                 .turn(&mut it.cx, (it.verdicts, it.pauses), &fails);
         });
@@ -180,7 +178,7 @@ impl Node {
         let late = self.untold.late_owners().map(|id| self.cluster.name_of(id));
         let lost = self.unreachable_zones().into_iter();
         let presence = Presence {
-            suspects: self.suspects.iter().cloned().collect(),
+            suspects: self.scheduler.suspects().iter().cloned().collect(),
             late: late.collect(),
             live_zones: self.zoning.live_zones(),
             lost_zones: lost
@@ -216,22 +214,4 @@ impl Node {
         let version = self.keep_entry(key, Some(silence.encode()));
         self.answer_when_safe(version, request, Answer::Accepted);
     }
-}
-
-/// Whether a target that this node owns or is a standby of is up or new, but has begun to fail.
-fn is_any_failing(cx: &Context<'_>, streaks: &Streaks) -> bool {
-    let fails = |(_, active): (Slot, &ActiveCheck)| {
-        let counters = &active.counters;
-        let is_pending = counters.state != State::Down && counters.failures < active.rule.fall;
-        active.role == Role::Owner
-            && counters.failures > 0
-            && (is_pending || counters.state == State::Up)
-    };
-    let is_up = |name: &str| {
-        let row = cx.known(name).and_then(|it| cx.targets.rows.get(it.slot));
-        row.is_some_and(|row| !row.is_outage() && row.state() != State::Paused)
-    };
-    let mut fresh = (streaks.heard())
-        .filter(|(at, streak)| streak.failures > 0 && cx.now.since(*at) < STREAK_COUNTS);
-    cx.active.iter().any(fails) || fresh.any(|(_, streak)| is_up(&streak.target))
 }

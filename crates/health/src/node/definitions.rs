@@ -321,7 +321,7 @@ impl Node {
             // A peer on another release may have written it, so it is validated again.
             Ok(definition) if self.is_valid(name, &definition) => Some(Arc::new(definition)),
             _ => {
-                self.tally.unreadable += 1;
+                self.unreadable += 1;
                 self.notify(Notice::Unread(Arc::clone(name)));
                 None
             }

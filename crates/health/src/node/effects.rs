@@ -1,7 +1,7 @@
 //! The step after every input: advances the cluster and executes its effects.
 //!
 //! Start reading at `Node::turn`, and at `Node::carry`, where each effect is one line. Ownership is
-//! in `ownership.rs`, components in `components.rs`, definitions in `definitions.rs`.
+//! in `scheduling.rs`, components in `components.rs`, definitions in `definitions.rs`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -13,6 +13,7 @@ use crate::alerts;
 use crate::cluster::{Effect, Kind, Notice, kind_of};
 use crate::input::{Answer, Batch, Diff, Key, Output, Request, Write};
 use crate::record;
+use crate::scheduler::Scheduler;
 use crate::verdicts::Verdicts;
 
 /// How often housekeeping runs.
@@ -76,7 +77,7 @@ impl Node {
         self.verdicts(Verdicts::turn_uplink);
         self.verdicts(Verdicts::decide_votes);
         if !self.is_stopping {
-            let (rate, spare) = (self.pace.per_second(), self.pace.spare());
+            let (rate, spare) = self.scheduler.capacity();
             self.verdicts(|it, cx| it.make_confirmation_probes(cx, rate, spare));
         }
         self.ask_again();
@@ -142,7 +143,7 @@ impl Node {
             Effect::Stored(key) => self.stored(&key),
             Effect::Confirmed(version) => self.confirmed(version),
             Effect::Ask(from, ask) => self.verdicts(|it, cx| it.vote_requested(cx, from, ask)),
-            Effect::Streak(streak) => self.hear_streak(streak),
+            Effect::Streak(streak) => self.scheduler.receive_streak(self.now, streak),
             Effect::Inquire(from, inquire) => self.inquired(from, &inquire),
             Effect::Tell(from, tell) => self.told(from, &tell),
             Effect::History(from, bytes) => self.posted(from, bytes),
@@ -266,10 +267,10 @@ impl Node {
         self.verdicts(Verdicts::retry);
         self.update_absences();
         self.with(|it| it.incidents.review(&mut it.cx, it.verdicts));
-        self.leave_the_hanging_behind();
+        self.scheduler(Scheduler::except_hanging);
         self.retire_earlier_origins();
-        self.forget_old_streaks();
-        self.forget_stopped_checks();
+        self.scheduler(Scheduler::expire_streaks);
+        self.scheduler(Scheduler::forget_stopped);
         self.expire_announcements();
         self.sweep_statuses();
         self.sweep_leftovers();

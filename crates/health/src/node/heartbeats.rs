@@ -263,10 +263,8 @@ impl Node {
     /// Checks a job at once, so that its first heartbeat ends the wait without a delay.
     fn check_job_soon(&mut self, target: &str) {
         let slot = self.known(target).map(|entry| entry.slot);
-        if let Some(slot) = slot.filter(|slot| self.owns(*slot))
-            && !std::mem::replace(&mut self.active[slot.index()].waits, true)
-        {
-            self.pace.catch_up(slot);
+        if let Some(slot) = slot.filter(|slot| self.owns(*slot)) {
+            self.scheduler.catch_up(&mut self.active, slot);
         }
     }
 
@@ -495,7 +493,7 @@ impl Node {
         }
         let key = |name: &str| hash64(name.as_bytes());
         let missing = self.cluster.missing().map(|(name, _)| name);
-        let missing: BTreeSet<&Arc<str>> = missing.chain(&self.suspects).collect();
+        let missing: BTreeSet<&Arc<str>> = missing.chain(self.scheduler.suspects()).collect();
         heartbeats.missing.retain(|_, it| {
             missing.contains(&it.name) || now.since(*it.returned.get_or_insert(now)) < REJOIN
         });

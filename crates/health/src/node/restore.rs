@@ -92,7 +92,7 @@ impl Node {
                     .map(|d| sorted.definitions.push(Arc::new(d)))
                     .is_some(),
             };
-            self.tally.unreadable += u64::from(!is_readable);
+            self.unreadable += u64::from(!is_readable);
         }
         sorted
     }
@@ -116,7 +116,7 @@ impl Node {
         let before = records.len();
         // One bad record would make the store refuse them all.
         records.retain(|record| record.check().is_ok());
-        self.tally.unreadable += (before - records.len()) as u64;
+        self.unreadable += (before - records.len()) as u64;
         let cluster = Cluster::new(&config, known, records);
         self.cluster = cluster.expect("the config and every record were checked");
         self.cluster.slice.renew(usize::MAX);
@@ -135,7 +135,8 @@ impl Node {
 
     /// Takes in a target's own record: its counters, and the status that an earlier release kept there.
     fn bring_status(&mut self, name: Arc<str>, status: Status, counters: Counters) {
-        let is_kept = self.restore_counters(&name, &status, counters);
+        let is_kept =
+            self.scheduler(|it, cx| it.restore_streak(cx, &name, status.transition, counters));
         if !is_kept {
             let write = Write::Remove(Key::Status(Arc::clone(&name)));
             self.staging.open.writes.push(write);
@@ -204,7 +205,7 @@ impl Node {
             for slot in self.live_slots() {
                 self.pause_or_resume(slot);
             }
-            self.drop_counters_of_the_gone();
+            self.scheduler(|it, cx| it.delete_undefined_streaks(cx));
             self.orphans.earlier.clear();
             let names = self.cluster.names_with_status();
             let undefined = names.filter(|name| self.known(name).is_none());

@@ -10,6 +10,7 @@ use crate::active_checks::Role;
 use crate::cluster::{definition_key, status_key};
 use crate::definition::Source;
 use crate::row::Row;
+use crate::scheduler;
 use crate::status::{State, Status};
 use crate::status_entry::StatusEntry;
 use crate::verdict::Counters;
@@ -99,7 +100,6 @@ impl Node {
     fn uncover_if_foreign(&mut self, slot: Slot, entry: &StatusEntry, origin: Origin) {
         let now = self.now;
         let epoch = self.recount(slot);
-        let is_watermarked = self.is_watermarked(slot);
         let is_this_life = self.cluster.writes_as(&entry.by, origin);
         let mut owned = self.staging.owned(slot);
         let is_owners =
@@ -112,12 +112,12 @@ impl Node {
             owned.anew(now);
         }
         self.staging.own(slot, owned);
-        let active = &mut self.active[slot.index()];
-        if active.role == Role::Owner && is_watermarked {
-            let stamp = std::mem::take(&mut active.stamp);
-            let rounds = &mut self.cluster.rounds;
-            rounds.unsettle(now, slot, active.interval, stamp);
-        }
+        self.scheduler(|it, cx| it.unsettle(cx, slot));
+    }
+
+    fn recount(&mut self, slot: Slot) -> Option<u32> {
+        let owned = self.staging.owned(slot);
+        scheduler::recount(&mut self.parts().cx, slot, owned)
     }
 
     /// Resets a target whose status was deleted while its name is defined again.
@@ -153,9 +153,10 @@ impl Node {
             return;
         }
         for slot in self.live_slots() {
-            let active = &self.active[slot.index()];
+            let (now, active) = (self.now, &mut self.active[slot.index()]);
             if active.is_live && active.role == Role::Owner && !active.in_flight {
-                self.start(slot, self.now);
+                let start = self.scheduler.start(now, active, &self.verdicts, slot, now);
+                self.start(start);
             }
         }
     }

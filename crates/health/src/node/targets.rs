@@ -1,12 +1,12 @@
-//! How targets come, change and go: their definitions, rows and beats.
+//! How targets come, change and go: their definitions and rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::Slot;
 
-use super::{Beat, Node};
-use crate::active_checks::{ActiveCheck, Role};
+use super::Node;
+use crate::active_checks::Role;
 use crate::catalogue::{Entry, Winner};
 use crate::cluster::{definition_key, status_key};
 use crate::definition::Source;
@@ -15,12 +15,9 @@ use crate::file::Targets;
 use crate::input::{Diff, Output};
 use crate::outcome::Reason;
 use crate::row::Row;
-use crate::schedule::phase;
+use crate::scheduler::phase;
 use crate::status::{State, Status};
 use crate::verdict::Counters;
-
-/// Targets whose first beat would be further away than this get a first check before it.
-const FIRST_CHECK_AFTER: base::Duration = base::Duration::from_secs(1);
 
 /// What a change of one definition did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -174,37 +171,6 @@ impl Node {
         effect
     }
 
-    /// Applies the schedule changes of the current input as one batch.
-    pub(super) fn retime(&mut self) {
-        if self.off_beat.is_empty() && self.on_beat.is_empty() {
-            return;
-        }
-        let (mut off, mut on) = (
-            std::mem::take(&mut self.off_beat),
-            std::mem::take(&mut self.on_beat),
-        );
-        off.sort_unstable();
-        // Cancel additions that a later removal in the same input has undone.
-        on.retain(|&(beat, joined)| {
-            let next = off.partition_point(|&of| of <= (beat, joined));
-            off.get(next).is_none_or(|&(of, _)| of != beat)
-        });
-        let now = self.clock.node(self.now);
-        self.schedule
-            .remove(now, off.into_iter().map(|(beat, _)| beat));
-        let on: Vec<Beat> = on.into_iter().map(|(beat, _)| beat).collect();
-        for &(slot, interval, _) in &on {
-            let active = &mut self.active[slot.index()];
-            if interval > FIRST_CHECK_AFTER && !active.was_checked && !active.waits {
-                active.waits = true;
-                self.pace.queue_early(slot);
-            }
-        }
-        if !on.is_empty() {
-            self.schedule.add(now, on);
-        }
-    }
-
     /// Makes the slot what the catalogue says.
     fn settle(&mut self, slot: Slot, before: Option<Winner>, after: Option<Winner>) -> Effect {
         match (before, after) {
@@ -245,7 +211,12 @@ impl Node {
         self.emit_early_transitions(&name, &row);
         self.counts.add(row.state());
         self.place(row);
-        self.enter_order(slot, &name);
+        let defined = ownership::Input::Defined(slot, ownership::KeyHash::of(&name));
+        self.cluster.own_target(self.now, defined);
+        for node in self.verdicts.yields().nodes(&name) {
+            let unable = ownership::Input::Unable(slot, Arc::clone(node), true);
+            self.cluster.own_target(self.now, unable);
+        }
     }
 
     fn with_pauses(&self, row: Row) -> Row {
@@ -271,13 +242,13 @@ impl Node {
     /// Another definition under the same name: the status stays, and the counters too unless
     /// the target is asked in another way.
     pub(super) fn redefine(&mut self, slot: Slot, before: &Winner, after: Winner) {
-        self.staging.own(slot, self.carry_freshness(slot));
+        self.scheduler(|it, cx| it.carry_freshness(cx, slot));
         let role = self.active[slot.index()].role;
         if role != Role::None {
-            self.leave_beat(slot, &self.row(slot).scheduled());
+            self.scheduler.unschedule(slot, &self.row(slot).scheduled());
         }
         if role == Role::Owner {
-            self.disown(slot);
+            self.scheduler(|it, cx| it.disown(cx, slot));
         } else if role == Role::HandingOver {
             // A vote round may still be open for the old definition.
             self.verdicts(|it, cx| it.drop_vote_round(cx, slot));
@@ -307,7 +278,7 @@ impl Node {
             // Check early, so that the operator sees soon whether the change works.
             active.was_checked = false;
             // The old counters must not come back after a crash.
-            self.mark_dirty(slot);
+            self.scheduler(|it, cx| it.streak_changed(cx, slot));
         }
         if row.is_paused() {
             // Discard the running probe, which belongs to no watermark round any more. Setting the
@@ -319,16 +290,16 @@ impl Node {
             self.verdicts.stop_checking(slot);
         }
         if role != Role::None {
-            self.join_beat(slot, &row.scheduled());
+            self.scheduler.schedule(slot, &row.scheduled());
         }
         if self.is_defined(slot) {
             self.outputs
                 .push_back(Output::Define(slot, Arc::clone(&definition), after.source));
         }
         self.place(row);
-        self.count_assignment(slot);
+        self.scheduler(|it, cx| it.count_assignment(cx, slot));
         if role == Role::Owner {
-            self.own_again(slot);
+            self.scheduler(|it, cx| it.join_round(cx, slot));
         }
         if asked_otherwise {
             self.verdicts(|it, cx| it.take_back_target(cx, &definition.name));
@@ -339,22 +310,14 @@ impl Node {
     fn end(&mut self, slot: Slot) {
         let is_defined = self.is_defined(slot);
         let role = self.active[slot.index()].role;
-        if role == Role::Owner {
-            self.disown(slot);
-        }
-        self.leave_assignment(slot);
         let row = self.rows.set(slot, None).expect("a live slot has a row");
         self.close_outage(&row);
         if self.cluster.store.get(&status_key(row.name())).is_some() {
             self.mark_emitted(row.title(), &row.status());
         }
-        self.drop_counters(row.name());
+        self.scheduler(|it, cx| it.remove(cx, &row));
         self.staging.change(slot, None);
         self.incidents.remove(slot, row.name());
-        if role != Role::None {
-            self.leave_beat(slot, &row.scheduled());
-        }
-        self.active.deactivate(slot);
         self.verdicts(|it, cx| it.take_back_target(cx, row.name()));
         if matches!(role, Role::Owner | Role::HandingOver) {
             self.unwrite_status(row.name());
@@ -370,16 +333,8 @@ impl Node {
         self.cluster.own_target(now, gone);
     }
 
-    /// Creates the counters and timers of a target that is checked from now on.
-    pub(super) fn activate(&mut self, slot: Slot, definition: &Definition, counters: Counters) {
-        let active = ActiveCheck {
-            counters,
-            interval: definition.interval,
-            rule: definition.rule,
-            is_live: true,
-            ..ActiveCheck::default()
-        };
-        self.active.activate(slot, active);
+    pub(super) fn live_slots(&self) -> Vec<Slot> {
+        self.rows.iter().map(|(slot, _)| slot).collect()
     }
 
     /// Whether there is a target in a slot.
@@ -441,28 +396,5 @@ impl Node {
             (false, State::Paused) => self.declare(slot, State::Unknown, Reason::None, None),
             (true, State::Paused) | (false, State::Up | State::Down | State::Unknown) => {}
         }
-    }
-
-    pub(super) fn leave_beat(&mut self, slot: Slot, definition: &Definition) {
-        if !definition.paused {
-            self.pace.remove(definition.interval);
-            let (interval, order) = (definition.interval, self.beats_changed());
-            let beat = (slot, interval, phase(&definition.name, interval));
-            self.off_beat.push((beat, order));
-        }
-    }
-
-    pub(super) fn join_beat(&mut self, slot: Slot, definition: &Definition) {
-        if !definition.paused {
-            self.pace.add(definition.interval);
-            let (interval, order) = (definition.interval, self.beats_changed());
-            let beat = (slot, interval, phase(&definition.name, interval));
-            self.on_beat.push((beat, order));
-        }
-    }
-
-    /// The number of schedule changes during the current input.
-    fn beats_changed(&self) -> usize {
-        self.off_beat.len() + self.on_beat.len()
     }
 }

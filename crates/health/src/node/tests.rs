@@ -8,9 +8,7 @@ use std::collections::BTreeMap;
 
 use base::Wall;
 
-use super::checks::is_beat_covered;
 use super::*;
-use crate::active_checks::ActiveCheck;
 use crate::definition::{Definition, Rule, Source};
 use crate::input::{Batch, Check, Diff, Event, Key, Probed, Record, Write};
 use crate::outcome::{Finding, Phase, Reason};
@@ -225,42 +223,6 @@ fn every_second(name: &str) -> Arc<Definition> {
 
 fn many(n: u32) -> Vec<Arc<Definition>> {
     (0..n).map(|i| every_second(&format!("t{i}"))).collect()
-}
-
-/// Broken once: who took a target over and gave it back with one packet went on checking whatever
-/// came into its place.
-#[test]
-fn what_joins_and_leaves_the_beat_with_one_input_is_not_on_it() {
-    for (turns, is_on) in [("+-", false), ("-+", true), ("+-+", true), ("-+-", false)] {
-        for others in [0, 100] {
-            let mut harness = Harness::fresh();
-            let target = definition("a");
-            let node = &mut harness.node;
-            let was_on = turns.starts_with('-');
-            if was_on {
-                node.join_beat(Slot(0), &target);
-                node.retime();
-            }
-            // Of many that leave, all are looked for at once.
-            for slot in 1..=others {
-                node.join_beat(Slot(slot), &definition("gone"));
-            }
-            node.retime();
-            for slot in 1..=others {
-                node.leave_beat(Slot(slot), &definition("gone"));
-            }
-            for turn in turns.chars() {
-                if turn == '+' {
-                    node.join_beat(Slot(0), &target);
-                } else {
-                    node.leave_beat(Slot(0), &target);
-                }
-            }
-            node.retime();
-            let due = node.schedule.deadline();
-            assert_eq!(due.is_some(), is_on, "{turns} beside {others}");
-        }
-    }
 }
 
 #[test]
@@ -819,23 +781,6 @@ fn a_restart_in_the_middle_of_a_cut_alarms_nobody() {
     again.load(&many(12));
     again.run_for(30 * SECOND);
     assert_eq!(again.node.view().counts().down, 0);
-}
-
-/// Broken once: in the first five seconds of a process, a target that it had taken over was taken for
-/// checked when time began, and its beat was left out.
-#[test]
-fn a_target_that_this_process_has_not_checked_has_had_no_beat() {
-    let active = ActiveCheck {
-        interval: 10 * SECOND,
-        ..ActiveCheck::default()
-    };
-    let now = Time::ZERO + 3 * SECOND;
-    assert!(!is_beat_covered(now, &active, Time::ZERO));
-    let checked = ActiveCheck {
-        last_start: Time::ZERO + SECOND,
-        ..active
-    };
-    assert!(is_beat_covered(now, &checked, Time::ZERO));
 }
 
 #[test]

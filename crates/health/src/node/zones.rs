@@ -58,15 +58,6 @@ impl Zoning {
 }
 
 impl Node {
-    /// The zones that a target is restricted to.
-    pub(super) fn zones_of(&self, slot: Slot) -> Option<&Zones> {
-        self.cluster.ownership.zones_of(slot)
-    }
-
-    pub(super) fn is_eligible(&self, slot: Slot) -> bool {
-        self.cluster.is_eligible(self.zones_of(slot))
-    }
-
     /// Records a change of `from`, and returns the target's new zones.
     pub(super) fn count_zones(
         &mut self,
@@ -101,7 +92,7 @@ impl Node {
     pub(super) fn restrict(&mut self, slot: Slot, zones: Option<Zones>) {
         let zones = zones.filter(|_| !Defect::OtherZonesCheck.is_in(self.config.defect));
         if !self.cluster.is_eligible(zones.as_ref()) && self.is_live(slot) {
-            self.stop_checking(slot);
+            self.scheduler(|it, cx| it.stop_checking(cx, slot));
         }
         self.verdicts(|it, cx| it.drop_vote_round(cx, slot));
         let input = ownership::Input::Restricted(slot, zones);
@@ -261,7 +252,7 @@ impl Node {
         let slot = row.slot;
         self.place(row);
         // The owner's checksum depends on who wrote the status, which a mask hides.
-        self.count_assignment(slot);
+        self.scheduler(|it, cx| it.count_assignment(cx, slot));
     }
 
     /// Whether targets depend on a zone. `each: all` does not need one whose nodes have all left.

@@ -63,7 +63,7 @@ fn verdicts_in_the_making_are_heard_of_however_many_came_to_nothing_before() {
     scene.run(70);
     scene.everybody_sees(&name, REFUSED);
     scene.run_ms(2_500);
-    assert!(scene.node(0).streaks.is_heard(&name));
+    assert!(scene.node(0).scheduler.has_received_streak(&name));
 }
 
 #[test]

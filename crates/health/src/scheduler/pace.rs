@@ -1,9 +1,9 @@
-//! How many checks may be under way, and how fast those that could not start in time may follow.
+//! Limits how many checks are in flight, and how fast queued checks start.
 //!
-//! A check that is on time and finds room starts at once. All others wait, the most overdue first,
-//! and are let go by a bucket that fills at 1.1 × the steady rate, so that nothing (a pause, a
-//! lack of descriptors, a clock) is ever followed by a burst. While checks are caught up with that
-//! somebody else has missed, it fills at 1.35 × that rate. Does not know what a check is.
+//! A check that is on time and finds room starts at once. All others queue, the most overdue first.
+//! A token bucket releases them at 1.1 × the steady rate, so that no burst follows a stall, a lack of
+//! descriptors or a clock jump. The rate is 1.35 × while checks that a previous owner missed are
+//! queued. Does not know what a check is.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -12,11 +12,11 @@ use base::{Duration, Slot, Time};
 
 use crate::clock::micros;
 
-/// A check that starts this late counts as late, and must not add to a crowd.
-pub(crate) const ON_TIME: Duration = Duration::from_millis(10);
+/// A check that starts this late must queue, so that it cannot add to a burst.
+const ON_TIME: Duration = Duration::from_millis(10);
 
 /// A release that is this late means that the process was stalled.
-const STOOD_STILL: Duration = Duration::from_secs(1);
+const STALL: Duration = Duration::from_secs(1);
 
 /// A longer queue of due checks drains at the catch-up rate, to empty before they are due again.
 const LONG_QUEUE: usize = 1_000;
@@ -33,11 +33,11 @@ const FIRST: u64 = 20_000_000;
 /// enough for the due checks to get more than the steady rate.
 const OFF_SCHEDULE_EVERY: u8 = 16;
 
-/// Room for checks.
+/// The limits and the queues.
 #[derive(Debug)]
-pub(crate) struct Pace {
-    /// Checks under way.
-    pub(crate) in_flight: u32,
+pub(super) struct Pace {
+    /// Checks in flight.
+    pub(super) in_flight: u32,
     in_flight_max: u32,
     /// Checks that are due: since when their target has needed one, and their scheduled time.
     due: BinaryHeap<Reverse<(Time, Time, Slot)>>,
@@ -45,18 +45,18 @@ pub(crate) struct Pace {
     due_in_a_row: u8,
     /// Checks that a former owner missed, behind all that are due.
     missed: VecDeque<Slot>,
-    /// First checks; a long file must not hold up the targets that are already asked.
+    /// First checks; a long file must not delay the targets that are already scheduled.
     first: VecDeque<Slot>,
     /// The concurrency limit was hit and its queue is not drained, so new checks queue too.
     is_crowded: bool,
-    /// Millionths of a check per second that the schedule asks for.
+    /// Millionths of a check per second that the schedule needs.
     steady: u64,
     bucket: i64,
     filled: Time,
 }
 
 impl Pace {
-    pub(crate) const fn new(in_flight_max: u32) -> Self {
+    pub(super) const fn new(in_flight_max: u32) -> Self {
         Self {
             in_flight: 0,
             in_flight_max,
@@ -71,39 +71,39 @@ impl Pace {
         }
     }
 
-    /// One more target is checked every `interval`.
-    pub(crate) fn add(&mut self, interval: Duration) {
+    /// Adds a target to the steady rate.
+    pub(super) fn add(&mut self, interval: Duration) {
         self.steady += per_second(interval);
     }
 
-    /// One target fewer is.
-    pub(crate) fn remove(&mut self, interval: Duration) {
+    /// Removes a target from the steady rate.
+    pub(super) fn remove(&mut self, interval: Duration) {
         self.steady -= per_second(interval);
     }
 
     /// Whether a check that is due now, this late, may start now.
-    pub(crate) fn has_room(&mut self, late: Duration) -> bool {
+    pub(super) fn has_room(&mut self, late: Duration) -> bool {
         self.is_crowded |= self.in_flight >= self.in_flight_max;
         late <= ON_TIME && !self.is_crowded
     }
 
     /// Queues a check that was scheduled for `due`. Its target has needed one since `needed`.
-    pub(crate) fn queue_due(&mut self, slot: Slot, due: Time, needed: Time) {
+    pub(super) fn queue_due(&mut self, slot: Slot, due: Time, needed: Time) {
         self.due.push(Reverse((needed.min(due), due, slot)));
     }
 
     /// Queues a check ahead of its schedule, behind all others.
-    pub(crate) fn queue_early(&mut self, slot: Slot) {
+    pub(super) fn queue_early(&mut self, slot: Slot) {
         self.first.push_back(slot);
     }
 
-    /// Lets a check wait that a former owner missed: behind those that are due, before first checks.
-    pub(crate) fn catch_up(&mut self, slot: Slot) {
+    /// Queues a check that a previous owner missed: behind those that are due, before first checks.
+    pub(super) fn catch_up(&mut self, slot: Slot) {
         self.missed.push_back(slot);
     }
 
     /// Counts a check as started.
-    pub(crate) fn started(&mut self, now: Time) {
+    pub(super) fn started(&mut self, now: Time) {
         self.fill(now);
         self.in_flight += 1;
         self.bucket = (self.bucket - ONE).max(-self.depth());
@@ -111,17 +111,17 @@ impl Pace {
 
     /// Counts a probe for another node as started. It takes no share of the rate, or a mass outage
     /// would delay the checks of healthy targets.
-    pub(crate) const fn started_for_peer(&mut self) {
+    pub(super) const fn started_for_peer(&mut self) {
         self.in_flight += 1;
     }
 
     /// How many probes for other nodes may start now. A quarter of the room is kept for checks.
-    pub(crate) const fn spare(&self) -> u32 {
+    pub(super) const fn spare(&self) -> u32 {
         (self.in_flight_max - self.in_flight_max / 4).saturating_sub(self.in_flight)
     }
 
     /// Counts a check as ended.
-    pub(crate) fn ended(&mut self) {
+    pub(super) fn ended(&mut self) {
         self.in_flight = self
             .in_flight
             .checked_sub(1)
@@ -129,7 +129,7 @@ impl Pace {
     }
 
     /// The next waiting check that may start now.
-    pub(crate) fn release(&mut self, now: Time) -> Option<(Slot, Option<Time>)> {
+    pub(super) fn release(&mut self, now: Time) -> Option<(Slot, Option<Time>)> {
         self.fill(now);
         if self.bucket < ONE || self.in_flight >= self.in_flight_max {
             return None;
@@ -149,7 +149,7 @@ impl Pace {
     }
 
     /// When the next waiting check may start; `None` if none waits or only room is lacking.
-    pub(crate) fn deadline(&self) -> Option<Time> {
+    pub(super) fn deadline(&self) -> Option<Time> {
         if self.waiting() == 0 || self.in_flight >= self.in_flight_max {
             return None;
         }
@@ -159,9 +159,9 @@ impl Pace {
 
     /// After a stall, drops and returns the queued checks instead of making up for them. First
     /// checks stay.
-    pub(crate) fn forget_if_late(&mut self, now: Time) -> Vec<Slot> {
+    pub(super) fn forget_if_late(&mut self, now: Time) -> Vec<Slot> {
         let could_have = self.deadline();
-        if could_have.is_none_or(|at| now.since(at) < STOOD_STILL) {
+        if could_have.is_none_or(|at| now.since(at) < STALL) {
             return Vec::new();
         }
         self.is_crowded = false;
@@ -169,27 +169,26 @@ impl Pace {
         due.chain(self.missed.drain(..)).collect()
     }
 
-    /// How many checks a second the schedule asks for.
-    pub(crate) const fn per_second(&self) -> u64 {
+    /// How many checks a second the schedule needs.
+    pub(super) const fn per_second(&self) -> u64 {
         self.steady / 1_000_000
     }
 
-    /// Whether checks wait because of the concurrency limit.
-    pub(crate) const fn is_crowded(&self) -> bool {
-        self.is_crowded
+    /// The concurrency limit, if checks wait because of it.
+    pub(super) fn limit_reached(&self) -> Option<u32> {
+        self.is_crowded.then_some(self.in_flight_max)
     }
 
     /// How many checks wait.
-    pub(crate) fn waiting(&self) -> usize {
+    pub(super) fn waiting(&self) -> usize {
         self.due.len() + self.missed.len() + self.first.len()
     }
 
     /// Millionths of a check that the bucket gains per second.
     ///
-    /// While something is caught up with, a quarter of the rate more. What a dead owner missed until
-    /// its death was seen has to be made up for in the time that detection is given by the promise:
-    /// where two nodes were and one is left, half of its new rate for 5 of 8 seconds. With more
-    /// nodes it is less.
+    /// Catching up adds a quarter of the steady rate. The checks that a dead owner missed must be made
+    /// within the detection time. The worst case is the survivor of a pair, which must make up for
+    /// 5 seconds at half of its new rate.
     fn gain(&self) -> u64 {
         let more = if self.missed.is_empty() && self.due.len() <= LONG_QUEUE {
             0
@@ -244,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crowd_that_waited_is_let_go_at_little_more_than_the_steady_rate() {
+    fn queued_checks_are_released_at_little_more_than_the_steady_rate() {
         let mut pace = pace_of(1_000, u32::MAX);
         (0..5_000).for_each(|i| pace.queue_early(Slot(i)));
         let mut released = Vec::new();
@@ -264,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_missed_is_caught_up_with_before_first_checks_at_a_quarter_more() {
+    fn missed_checks_precede_first_checks_and_raise_the_rate_by_a_quarter() {
         let mut pace = pace_of(1_000, u32::MAX);
         (0..500).for_each(|i| pace.queue_early(Slot(i)));
         (500..3_000).for_each(|i| pace.catch_up(Slot(i)));
@@ -289,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waited_while_this_process_stood_still_waits_no_more_but_first_checks_do() {
+    fn a_stall_drops_all_queued_checks_except_first_checks() {
         let mut pace = pace_of(1_000, 1);
         pace.queue_early(Slot(0));
         pace.queue_due(Slot(1), Time(900_000), Time(900_000));
@@ -303,7 +302,7 @@ mod tests {
         );
         pace.ended();
         let could_have = pace.deadline().expect("three wait");
-        let late = could_have + STOOD_STILL;
+        let late = could_have + STALL;
         assert_eq!(pace.forget_if_late(Time(late.0 - 1)), []);
         assert_eq!(pace.forget_if_late(late), [Slot(1), Slot(2)]);
         assert_eq!(pace.release(late), Some((Slot(0), None)));
@@ -321,7 +320,7 @@ mod tests {
         pace.ended();
         assert!(
             !pace.has_room(Duration::ZERO),
-            "nobody overtakes the one who waits"
+            "no check overtakes a queued one"
         );
         assert!(pace.release(Time(1_000_000)).is_some());
         assert!(pace.has_room(ON_TIME) && !pace.has_room(ON_TIME + Duration::from_micros(1)));

@@ -14,7 +14,7 @@ const TOLERATED: u64 = 5;
 
 /// Counts the skipped checks of the current window.
 #[derive(Debug, Default)]
-pub(crate) struct Overload {
+pub(super) struct Overload {
     /// When the window began, and how many checks had been started by then.
     began: Option<(Time, u64)>,
     skipped: u64,
@@ -25,13 +25,13 @@ pub(crate) struct Overload {
 }
 
 impl Overload {
-    pub(crate) const fn skipped(&mut self) {
+    pub(super) const fn skipped(&mut self) {
         self.skipped += 1;
     }
 
     /// Returns the condition once enough windows agree on it: a warning, or `None` if the node
     /// keeps up. `limit` is the concurrency limit, if checks are waiting for it.
-    pub(crate) fn review(
+    pub(super) fn review(
         &mut self,
         now: Time,
         started: u64,

@@ -1,26 +1,26 @@
-//! When each target is due: a fixed beat, never a burst.
+//! The due times of all targets.
 //!
-//! Due times are `k·interval + phase`, `phase = hash(name) mod interval`, on the node clock. All
-//! targets of one interval stand in one ring, sorted by phase, with a cursor: the next beat is
-//! where the cursor stands, and passing it costs O(1) whatever the number of targets. (A timer
-//! heap costs a logarithm and a cache miss per level; the ring is read in order.)
-//! Beats that were missed are skipped. Does not know what is checked or whether there is room.
+//! Due times are `k·interval + phase`, `phase = hash(name) mod interval`, on the node clock. The
+//! targets of one interval form a ring that is sorted by phase. A cursor points at the next one, and
+//! advancing it costs O(1). (A timer heap costs a cache miss per level; the ring is read in order.)
+//! Missed due times are skipped. Does not know what is checked or whether there is room.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Duration, Slot, hash64};
 
+use super::Timing;
 use crate::clock::{NodeTime, micros};
 
-/// A beat that comes later than this is skipped: the checker was away, not just busy.
-pub(crate) const TOO_LATE: Duration = Duration::from_millis(100);
+/// A check that is later than this is skipped: the process was stalled, not just busy.
+pub(super) const TOO_LATE: Duration = Duration::from_millis(100);
 /// A pass over all targets, as in a reload or a mass outage, keeps a large node busy for longer than
 /// that. Its checks may therefore be this many microseconds late for each target.
 const LATE_PER_TARGET: u64 = 20;
 
-/// All beats of a node.
+/// The due times of a node.
 #[derive(Debug, Default)]
-pub(crate) struct Schedule {
+pub(super) struct Schedule {
     rings: BTreeMap<u64, Ring>,
     /// When each ring is next due, and which: finding the first stays cheap with many intervals.
     order: BTreeSet<(NodeTime, u64)>,
@@ -32,26 +32,26 @@ pub(crate) struct Schedule {
 #[derive(Debug)]
 struct Ring {
     interval: u64,
-    beats: Vec<Beat>,
+    entries: Vec<Entry>,
     cursor: usize,
-    /// Start of the interval in which the beat at the cursor lies.
+    /// Start of the interval in which the entry at the cursor is due.
     lap: u64,
-    /// No beat at or before this is given again.
+    /// No due time at or before this is returned again.
     done: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Beat {
+struct Entry {
     phase: u64,
     slot: Slot,
 }
 
 /// What [`Schedule::next`] found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Next {
+pub(super) enum Next {
     /// This target is due, since this time.
     Due(Slot, NodeTime),
-    /// So many beats were missed.
+    /// This many due times were missed.
     Missed(u64),
 }
 
@@ -61,52 +61,49 @@ pub(crate) fn phase(name: &str, interval: Duration) -> u64 {
     hash64(crate::split_zone(name).0.as_bytes()) % micros(interval)
 }
 
-fn by_interval(
-    targets: impl IntoIterator<Item = (Slot, Duration, u64)>,
-) -> BTreeMap<u64, Vec<Beat>> {
-    let mut rings: BTreeMap<u64, Vec<Beat>> = BTreeMap::new();
+/// A target's first due time after `now`.
+pub(crate) fn next_due(now: NodeTime, interval: Duration, phase: u64) -> NodeTime {
+    let interval = micros(interval);
+    let due = now.0 - now.0 % interval + phase;
+    NodeTime(if due > now.0 { due } else { due + interval })
+}
+
+fn by_interval(targets: impl IntoIterator<Item = Timing>) -> BTreeMap<u64, Vec<Entry>> {
+    let mut rings: BTreeMap<u64, Vec<Entry>> = BTreeMap::new();
     for (slot, interval, phase) in targets {
         rings
             .entry(micros(interval))
             .or_default()
-            .push(Beat { phase, slot });
+            .push(Entry { phase, slot });
     }
     rings
 }
 
 impl Schedule {
     /// Adds targets; O(n log n) in the targets of the touched intervals.
-    pub(crate) fn add(
-        &mut self,
-        now: NodeTime,
-        targets: impl IntoIterator<Item = (Slot, Duration, u64)>,
-    ) {
-        for (interval, beats) in by_interval(targets) {
-            self.change(interval, now, |ring| ring.add(now, beats));
+    pub(super) fn add(&mut self, now: NodeTime, targets: impl IntoIterator<Item = Timing>) {
+        for (interval, entries) in by_interval(targets) {
+            self.change(interval, now, |ring| ring.add(now, entries));
         }
     }
 
     /// Removes targets, moving the rest of each affected ring at most once.
-    pub(crate) fn remove(
-        &mut self,
-        now: NodeTime,
-        targets: impl IntoIterator<Item = (Slot, Duration, u64)>,
-    ) {
-        for (interval, beats) in by_interval(targets) {
-            self.change(interval, now, |ring| ring.remove(&beats));
+    pub(super) fn remove(&mut self, now: NodeTime, targets: impl IntoIterator<Item = Timing>) {
+        for (interval, entries) in by_interval(targets) {
+            self.change(interval, now, |ring| ring.remove(&entries));
         }
     }
 
-    /// Changes one ring, which may come or go by it, and keeps `order` true.
+    /// Changes one ring, creating or deleting it as needed, and updates `order`.
     fn change(&mut self, interval: u64, now: NodeTime, change: impl FnOnce(&mut Ring)) {
         let ring = self
             .rings
             .entry(interval)
             .or_insert_with(|| Ring::new(interval, now));
         let before = ring.due();
-        self.targets -= ring.beats.len();
+        self.targets -= ring.entries.len();
         change(ring);
-        self.targets += ring.beats.len();
+        self.targets += ring.entries.len();
         let after = ring.due();
         if before != after {
             before.map(|due| self.order.remove(&(due, interval)));
@@ -125,8 +122,8 @@ impl Schedule {
             .collect();
     }
 
-    /// The next beat at or before `now`, if any; call again until `None`.
-    pub(crate) fn next(&mut self, now: NodeTime) -> Option<Next> {
+    /// The next due time at or before `now`, if any; call again until `None`.
+    pub(super) fn next(&mut self, now: NodeTime) -> Option<Next> {
         let &(due, interval) = self.order.first().filter(|(due, _)| *due <= now)?;
         let ring = self
             .rings
@@ -134,7 +131,7 @@ impl Schedule {
             .expect("`order` holds only rings that are there");
         let tolerance = (LATE_PER_TARGET * self.targets as u64).min(interval / 10);
         let next = ring.next(now, tolerance.max(micros(TOO_LATE)));
-        let after = ring.due().expect("a ring in `order` has beats");
+        let after = ring.due().expect("a ring in `order` has entries");
         if after != due {
             self.order.pop_first();
             self.order.insert((after, interval));
@@ -142,21 +139,13 @@ impl Schedule {
         next
     }
 
-    /// When the next beat is.
-    pub(crate) fn deadline(&self) -> Option<NodeTime> {
+    /// The earliest due time.
+    pub(super) fn deadline(&self) -> Option<NodeTime> {
         self.order.first().map(|&(due, _)| due)
     }
 
-    /// When the beat of this target is after `now`.
-    pub(crate) fn next_of(now: NodeTime, interval: Duration, phase: u64) -> NodeTime {
-        let interval = micros(interval);
-        let lap = now.0 - now.0 % interval;
-        let due = lap + phase;
-        NodeTime(if due > now.0 { due } else { due + interval })
-    }
-
-    /// The node clock jumped to `now`: goes on from there without making up for anything.
-    pub(crate) fn anchor(&mut self, now: NodeTime) {
+    /// The node clock jumped to `now`: continues from there without making up for any check.
+    pub(super) fn anchor(&mut self, now: NodeTime) {
         for ring in self.rings.values_mut() {
             ring.done = now.0;
             ring.find_cursor();
@@ -169,62 +158,62 @@ impl Ring {
     const fn new(interval: u64, now: NodeTime) -> Self {
         Self {
             interval,
-            beats: Vec::new(),
+            entries: Vec::new(),
             cursor: 0,
             lap: 0,
             done: now.0,
         }
     }
 
-    fn add(&mut self, now: NodeTime, mut beats: Vec<Beat>) {
-        if self.beats.is_empty() {
+    fn add(&mut self, now: NodeTime, mut entries: Vec<Entry>) {
+        if self.entries.is_empty() {
             self.done = now.0;
         }
         // Merged from the back, so that a small batch does not sort the whole ring again.
-        beats.sort_unstable();
-        let mut end = self.beats.len();
-        self.beats.extend_from_slice(&beats);
-        for (earlier, beat) in beats.into_iter().enumerate().rev() {
-            let at = self.beats[..end].partition_point(|other| *other < beat);
-            self.beats.copy_within(at..end, at + earlier + 1);
-            self.beats[at + earlier] = beat;
+        entries.sort_unstable();
+        let mut end = self.entries.len();
+        self.entries.extend_from_slice(&entries);
+        for (earlier, entry) in entries.into_iter().enumerate().rev() {
+            let at = self.entries[..end].partition_point(|other| *other < entry);
+            self.entries.copy_within(at..end, at + earlier + 1);
+            self.entries[at + earlier] = entry;
             end = at;
         }
         self.find_cursor();
     }
 
-    fn remove(&mut self, beats: &[Beat]) {
-        let found = beats
+    fn remove(&mut self, entries: &[Entry]) {
+        let found = entries
             .iter()
-            .filter_map(|beat| self.beats.binary_search(beat).ok());
+            .filter_map(|entry| self.entries.binary_search(entry).ok());
         let mut gaps: Vec<usize> = found.collect();
         gaps.sort_unstable();
         gaps.dedup();
         for (earlier, &gap) in gaps.iter().enumerate() {
-            let end = gaps.get(earlier + 1).copied().unwrap_or(self.beats.len());
-            self.beats.copy_within(gap + 1..end, gap - earlier);
+            let end = gaps.get(earlier + 1).copied().unwrap_or(self.entries.len());
+            self.entries.copy_within(gap + 1..end, gap - earlier);
         }
-        self.beats.truncate(self.beats.len() - gaps.len());
+        self.entries.truncate(self.entries.len() - gaps.len());
         self.find_cursor();
     }
 
-    /// Stands at the first beat after `done`.
+    /// Moves the cursor to the first due time after `done`.
     fn find_cursor(&mut self) {
         self.lap = self.done - self.done % self.interval;
         let within = self.done - self.lap;
-        self.cursor = self.beats.partition_point(|beat| beat.phase <= within);
+        self.cursor = self.entries.partition_point(|entry| entry.phase <= within);
         self.wrap();
     }
 
     const fn wrap(&mut self) {
-        if self.cursor >= self.beats.len() {
+        if self.cursor >= self.entries.len() {
             self.cursor = 0;
             self.lap += self.interval;
         }
     }
 
     fn due(&self) -> Option<NodeTime> {
-        Some(NodeTime(self.lap + self.beats.get(self.cursor)?.phase))
+        Some(NodeTime(self.lap + self.entries.get(self.cursor)?.phase))
     }
 
     fn next(&mut self, now: NodeTime, tolerance: u64) -> Option<Next> {
@@ -235,21 +224,21 @@ impl Ring {
         if now.0 - due.0 > tolerance {
             return Some(Next::Missed(self.skip_to(now.0 - tolerance)));
         }
-        let slot = self.beats[self.cursor].slot;
+        let slot = self.entries[self.cursor].slot;
         self.done = due.0;
         self.cursor += 1;
         self.wrap();
-        // Beats of one moment share `done`; the cursor, not `done`, tells them apart.
+        // Entries with one phase share `done`, so only the cursor distinguishes them.
         Some(Next::Due(slot, due))
     }
 
-    /// Goes on after `until` and says how many beats that passes.
+    /// Continues after `until`, and returns the number of skipped due times.
     fn skip_to(&mut self, until: u64) -> u64 {
         let (lap, cursor) = (self.lap, self.cursor);
         self.done = until;
         self.find_cursor();
         let laps = (self.lap - lap) / self.interval;
-        let passed = laps * self.beats.len() as u64 + self.cursor as u64;
+        let passed = laps * self.entries.len() as u64 + self.cursor as u64;
         passed - cursor as u64
     }
 }
@@ -324,11 +313,11 @@ mod tests {
     }
 
     #[test]
-    fn beats_missed_in_a_pause_are_skipped_and_counted() {
+    fn checks_missed_in_a_stall_are_skipped_and_counted() {
         let mut schedule = three();
         assert_eq!(drain(&mut schedule, at(5_110)), (vec![1], 0));
         assert_eq!(drain(&mut schedule, at(5_440)), (vec![], 0));
-        // Away from 5.44 s to 35.52 s: 30 beats of slot 1, 30 of slot 2, 15 of slot 3.
+        // Away from 5.44 s to 35.52 s: 30 checks of slot 1, 30 of slot 2, 15 of slot 3.
         let (due, missed) = drain(&mut schedule, at(35_520));
         assert_eq!(due, [2], "only what is due now");
         assert_eq!(missed, 30 + 30 + 15);
@@ -374,33 +363,33 @@ mod tests {
 
     #[test]
     fn batches_keep_a_ring_sorted_and_complete() {
-        let beat = |n: u32| Beat {
+        let entry = |n: u32| Entry {
             phase: u64::from(n * 37 % 50),
             slot: Slot(n),
         };
         let (mut ring, mut model) = (Ring::new(100, at(0)), BTreeSet::new());
         for round in 0..20 {
-            let added: Vec<Beat> = (round * 10..round * 10 + 10).map(beat).collect();
-            let removed = [round * 7, round, round * 7, round * 3, 999].map(beat);
+            let added: Vec<Entry> = (round * 10..round * 10 + 10).map(entry).collect();
+            let removed = [round * 7, round, round * 7, round * 3, 999].map(entry);
             model.extend(added.iter().copied());
-            model.retain(|beat| !removed.contains(beat));
+            model.retain(|entry| !removed.contains(entry));
             ring.add(at(0), added);
             ring.remove(&removed);
-            assert!(ring.beats.iter().eq(&model), "round {round}");
+            assert!(ring.entries.iter().eq(&model), "round {round}");
         }
     }
 
     #[test]
-    fn the_next_beat_of_one_target_is_the_one_that_comes() {
+    fn the_next_due_time_is_within_one_interval_at_the_phase() {
         for millis in [0, 99, 100, 101, 999, 1_000] {
-            let due = Schedule::next_of(at(millis), SECOND, 100_000);
+            let due = next_due(at(millis), SECOND, 100_000);
             assert!(due > at(millis) && due.0 <= at(millis).0 + 1_000_000);
             assert_eq!(due.0 % 1_000_000, 100_000);
         }
     }
 
     #[test]
-    fn whatever_the_wake_ups_no_beat_is_given_twice_and_none_within_tolerance_is_lost() {
+    fn every_due_time_is_either_returned_once_or_counted_as_missed() {
         for seed in 0..300 {
             let mut rng = base::Rng::new(seed);
             let mut schedule = Schedule::default();

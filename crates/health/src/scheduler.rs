@@ -1,0 +1,156 @@
+//! The component that decides which targets this node checks, and when each check starts.
+//!
+//! Ownership gives the node a role for each target (`roles.rs`). A target with a role has due times
+//! (`schedule.rs`), at which its checks start or queue (`checks.rs`, `pace.rs`). A new owner makes up
+//! for a missed check (`lapse.rs`) and continues the streak (`streaks.rs`). Start reading at
+//! [`Scheduler::next_check`], and drain [`Scheduler::poll`] after every call that takes a
+//! [`Context`]. Does not know what a result means.
+
+mod checks;
+mod deadlines;
+mod lapse;
+mod overload;
+mod pace;
+mod roles;
+mod schedule;
+mod streaks;
+mod watermarks;
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use base::{Duration, Slot, Time};
+
+use crate::Tally;
+use crate::active_checks::Role;
+use crate::clock::{NodeClock, NodeTime};
+use crate::context::Context;
+use crate::fleet::Owned;
+use crate::input::{Output, Write};
+use crate::row::Row;
+pub(crate) use checks::Start;
+use deadlines::Deadlines;
+pub(crate) use lapse::Lapse;
+use overload::Overload;
+use pace::Pace;
+use roles::Review;
+use schedule::Schedule;
+pub(crate) use schedule::{next_due, phase};
+use streaks::Streaks;
+pub(crate) use watermarks::recount;
+
+/// A slot with its interval and the phase within it.
+type Timing = (Slot, Duration, u64);
+
+/// What the rest of the node must do.
+#[derive(Debug)]
+pub(crate) enum Effect {
+    /// Pass this to the agent.
+    Output(Output),
+    /// Commit this with the open batch.
+    Write(Write),
+    /// Record the target's owners, and what their watermarks cover.
+    Owners(Slot, Owned),
+    /// This node has become the target's owner.
+    Acquired(Slot),
+    /// This node no longer owns the target in its present definition.
+    Disowned(Slot),
+    /// This node no longer checks the target.
+    Stopped(Slot),
+}
+
+/// See the module documentation.
+#[derive(Debug)]
+pub(crate) struct Scheduler {
+    schedule: Schedule,
+    pace: Pace,
+    overload: Overload,
+    /// Changes of the schedule during the current input, numbered in one sequence.
+    removals: Vec<(Timing, usize)>,
+    additions: Vec<(Timing, usize)>,
+    /// Due times that previous owners missed, for targets taken over during the current input.
+    missed: Vec<(NodeTime, Slot)>,
+    /// When the node clock last jumped.
+    jumped: Time,
+    streaks: Streaks,
+    /// Until when the targets that have a new owner are still checked here.
+    handovers: Deadlines,
+    reviews: VecDeque<Review>,
+    /// Members under suspicion.
+    suspects: BTreeSet<Arc<str>>,
+    is_stopping: bool,
+    tally: Tally,
+    effects: VecDeque<Effect>,
+}
+
+impl Scheduler {
+    pub(crate) fn new(in_flight_max: u32) -> Self {
+        Self {
+            schedule: Schedule::default(),
+            pace: Pace::new(in_flight_max),
+            overload: Overload::default(),
+            removals: Vec::new(),
+            additions: Vec::new(),
+            missed: Vec::new(),
+            jumped: Time::ZERO,
+            streaks: Streaks::default(),
+            handovers: Deadlines::default(),
+            reviews: VecDeque::new(),
+            suspects: BTreeSet::new(),
+            is_stopping: false,
+            tally: Tally::default(),
+            effects: VecDeque::new(),
+        }
+    }
+
+    pub(crate) fn poll(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
+    }
+
+    pub(crate) fn deadline(&self, clock: &NodeClock) -> Option<Time> {
+        // No iterator chain: this runs after every input.
+        let earlier = |a: Option<Time>, b: Option<Time>| match (a, b) {
+            (Some(a), Some(b)) => Some(a.min(b)),
+            _ => a.or(b),
+        };
+        let first = earlier(self.streaks.deadline(), self.handovers.first());
+        if self.is_stopping {
+            return first;
+        }
+        let due = self.schedule.deadline().map(|due| clock.time(due));
+        earlier(first, earlier(due, self.pace.deadline()))
+    }
+
+    /// A target is gone, and its slot will be reused. `row` was its last row.
+    pub(crate) fn remove(&mut self, cx: &mut Context<'_>, row: &Row) {
+        let (slot, role) = (row.slot, cx.active[row.slot.index()].role);
+        if role == Role::Owner {
+            self.leave_round(cx, row);
+        }
+        let assignments = &mut cx.cluster.assignments;
+        assignments.count(cx.now, slot, row.name(), None, 0);
+        self.delete_streak(row.name());
+        if role != Role::None {
+            self.unschedule(slot, &row.scheduled());
+        }
+        cx.active.deactivate(slot);
+    }
+
+    /// Stops starting checks, and flushes the streaks without the usual delay.
+    pub(crate) const fn stop(&mut self, now: Time) {
+        self.is_stopping = true;
+        self.streaks.flush_at = now;
+    }
+
+    pub(crate) fn tally(&self) -> Tally {
+        Tally {
+            in_flight: self.pace.in_flight,
+            waiting: self.pace.waiting(),
+            ..self.tally
+        }
+    }
+
+    pub(crate) const fn suspects(&self) -> &BTreeSet<Arc<str>> {
+        &self.suspects
+    }
+}

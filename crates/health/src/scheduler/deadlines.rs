@@ -1,0 +1,58 @@
+//! At most one time per slot, ordered by time.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base::{Slot, Time};
+
+/// See the module documentation.
+#[derive(Debug, Default)]
+pub(super) struct Deadlines {
+    due: BTreeSet<(Time, Slot)>,
+    until: BTreeMap<Slot, Time>,
+}
+
+impl Deadlines {
+    /// Sets or replaces a slot's deadline.
+    pub(super) fn insert(&mut self, slot: Slot, until: Time) {
+        if let Some(before) = self.until.insert(slot, until) {
+            self.due.remove(&(before, slot));
+        }
+        self.due.insert((until, slot));
+    }
+
+    /// The earliest deadline.
+    pub(super) fn first(&self) -> Option<Time> {
+        self.due.first().map(|(until, _)| *until)
+    }
+
+    /// Removes and returns a slot whose deadline has passed.
+    pub(super) fn take_due(&mut self, now: Time) -> Option<Slot> {
+        let (_, slot) = self
+            .due
+            .first()
+            .copied()
+            .filter(|(until, _)| *until <= now)?;
+        self.due.pop_first();
+        self.until.remove(&slot);
+        Some(slot)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_deadline_replaces_the_previous_one() {
+        let mut deadlines = Deadlines::default();
+        deadlines.insert(Slot(1), Time(10));
+        deadlines.insert(Slot(2), Time(12));
+        deadlines.insert(Slot(1), Time(20));
+        assert_eq!(deadlines.first(), Some(Time(12)));
+        assert_eq!(deadlines.take_due(Time(11)), None);
+        assert_eq!(deadlines.take_due(Time(19)), Some(Slot(2)));
+        assert_eq!(deadlines.take_due(Time(19)), None);
+        assert_eq!(deadlines.take_due(Time(20)), Some(Slot(1)));
+        assert!(deadlines.due.is_empty() && deadlines.until.is_empty());
+    }
+}

@@ -1,0 +1,81 @@
+//! Finds the check that a target missed between its owner's failure and the takeover.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use base::{Duration, Slot, Time};
+
+use super::schedule::{next_due, phase};
+use crate::clock::{NodeTime, micros};
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::definition::Definition;
+
+/// How long a node can have been down before its boot without being declared dead.
+pub(super) const AWAY: Duration = Duration::from_secs(10);
+/// How soon after a node's boot its peers know that it no longer has its targets.
+const NOTICED: Duration = Duration::from_secs(1);
+/// The longest lapse assumed for a previous owner that was last heard long ago, or never.
+pub(super) const SILENT_MAX: Duration = Duration::from_secs(30);
+/// The longest assumed transit time of a peer's last packet.
+const TRANSIT: Duration = Duration::from_millis(250);
+/// A missed check is not made up for if the next one is due within this time.
+const SOON: Duration = Duration::from_secs(1);
+
+/// A period in which nobody may have checked a target: checks that were due after `from` and not
+/// after `until` were missed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Lapse {
+    pub(super) from: NodeTime,
+    pub(super) until: NodeTime,
+}
+
+impl Lapse {
+    /// The lapse of the targets that are taken over from `former`.
+    pub(super) fn of(
+        cx: &Context<'_>,
+        suspects: &BTreeSet<Arc<str>>,
+        former: Option<&Arc<str>>,
+    ) -> Self {
+        let cluster = &*cx.cluster;
+        let (now, began) = (cx.clock.node(cx.now), cx.clock.node(cluster.began()));
+        let before = |at: NodeTime, span| NodeTime(at.0.saturating_sub(micros(span)));
+        let (from, until) = match former.filter(|name| **name != cluster.name) {
+            // No other node had them, so they are unchecked since this node went down.
+            None => (before(began, AWAY), now),
+            // A live owner keeps checking during the handover. The only possible gap is around this
+            // node's own restart, when peers still took it for the owner.
+            Some(former) if cluster.living(former).is_some() && !suspects.contains(former) => {
+                (before(began, AWAY), NodeTime(began.0 + micros(NOTICED)))
+            }
+            // A dead or suspected owner may have stopped right after it sent its last packet.
+            Some(former) => {
+                let (long_ago, heard) = (before(now, SILENT_MAX), cluster.heard(former));
+                let sent = heard.map(|at| before(cx.clock.node(at), TRANSIT));
+                (sent.map_or(long_ago, |sent| sent.max(long_ago)), now)
+            }
+        };
+        Self { from, until }
+    }
+
+    /// The last due time of a target that is checked here from now on, if it needs making up for.
+    pub(super) fn missed(
+        self,
+        cx: &Context<'_>,
+        slot: Slot,
+        definition: &Definition,
+    ) -> Option<NodeTime> {
+        let active = &cx.active[slot.index()];
+        let is_ignored = Defect::MissedIsMissed.is_in(cx.defect);
+        if definition.paused || !active.was_checked || active.waits || is_ignored {
+            return None;
+        }
+        let (now, interval) = (cx.clock.node(cx.now), definition.interval);
+        let next = next_due(now, interval, phase(&definition.name, interval));
+        let last = NodeTime(next.0.checked_sub(micros(interval))?);
+        let is_far = next.0 - now.0 > micros(SOON);
+        // This node may have made that check as a standby, or before it handed the target over.
+        let is_made = active.last_start != Time::ZERO && active.last_start >= cx.clock.time(last);
+        (is_far && last > self.from && last <= self.until && !is_made).then_some(last)
+    }
+}

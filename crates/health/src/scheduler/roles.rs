@@ -1,0 +1,216 @@
+//! This node's role for each target: owner, active standby, or handing over.
+//!
+//! A target's due times depend on its name, so a new owner continues the old owner's schedule. A
+//! node that loses a target keeps checking it for one interval plus a second, because the new owner
+//! may not know yet. The first standby of a suspected owner starts checking at once.
+
+use std::sync::Arc;
+
+use base::{Duration, Slot, Time};
+use ownership::Change;
+
+use super::lapse::{AWAY, SILENT_MAX};
+use super::{Effect, Lapse, Scheduler};
+use crate::active_checks::{ActiveCheck, Role};
+use crate::clock::NodeTime;
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::input::Output;
+use crate::verdicts::Verdicts;
+
+/// A pass over all targets that updates this node's roles, a slice at a time.
+#[derive(Debug)]
+pub(super) struct Review {
+    /// Only the targets of this owner for which this node is first standby; `None` for all.
+    suspect: Option<Arc<str>>,
+    next: Slot,
+}
+
+fn my_place(cx: &mut Context<'_>) -> u16 {
+    cx.cluster.assignments.place(&cx.cluster.name)
+}
+
+impl Scheduler {
+    /// The lapse after a change of a target's owners, or `None` if this node's role cannot have
+    /// changed. In a large cluster that is true of nearly all changes.
+    pub(crate) fn lapse_after(
+        &self,
+        cx: &mut Context<'_>,
+        verdicts: &Verdicts,
+        change: &Change,
+    ) -> Option<Lapse> {
+        let (slot, former) = (change.slot, change.before.first());
+        let is_abandoned = Defect::KeepsTheDead.is_in(cx.defect)
+            && former.is_some_and(|name| cx.cluster.living(name).is_none());
+        let is_concerned = cx.owned(slot).three[..2].contains(&my_place(cx))
+            || cx.active[slot.index()].role != Role::None
+            || verdicts.must_retry(cx, slot);
+        if is_abandoned || !is_concerned {
+            return None;
+        }
+        let mut lapse = Lapse::of(cx, &self.suspects, former);
+        let (yields, row) = (verdicts.yields(), cx.row(slot));
+        let has_yielded = |node: &Arc<str>| yields.has_yielded(node, row.name());
+        if former.is_some_and(has_yielded)
+            && !has_yielded(&cx.cluster.name)
+            && (row.pace().0 > AWAY || yields.nodes(row.name()).count() > 2)
+        {
+            // The previous owner's last check had no result. The next one may be far off, or the
+            // target may have to pass through many nodes before its gap is known.
+            (lapse.from, lapse.until) = (NodeTime(0), cx.clock.node(cx.now));
+        }
+        Some(lapse)
+    }
+
+    /// Sets a target's role from its owners. A newly checked target makes up for a check that was
+    /// missed in `lapse`.
+    pub(crate) fn update_role(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        must_retry: bool,
+        lapse: Option<Lapse>,
+    ) {
+        let (me, [first, second, _]) = (my_place(cx), cx.owned(slot).three);
+        let is_owner = |name: &Arc<str>| cx.cluster.assignments.place(name) == first;
+        let is_active_standby = second == me && self.suspects.iter().any(is_owner) || must_retry;
+        let ActiveCheck { role, interval, .. } = cx.active[slot.index()];
+        match role {
+            // No handover either: another zone's result would say nothing about the target.
+            _ if !cx.cluster.is_eligible(cx.zones_of(slot)) => self.stop_checking(cx, slot),
+            Role::Owner if first == me => {}
+            _ if first == me => {
+                self.set_role(cx, slot, Role::Owner, lapse);
+                self.join_round(cx, slot);
+                self.effects.push_back(Effect::Acquired(slot));
+            }
+            Role::Owner => {
+                // The new owner may learn of the change later, and a duplicate check is better than
+                // a missed one.
+                let until = cx.now + interval + Duration::from_secs(1);
+                self.handovers.insert(slot, until);
+                self.set_role(cx, slot, Role::HandingOver, None);
+                self.disown(cx, slot);
+            }
+            Role::None if is_active_standby => self.set_role(cx, slot, Role::ActiveStandby, lapse),
+            Role::ActiveStandby if !is_active_standby => self.stop_checking(cx, slot),
+            Role::None | Role::ActiveStandby | Role::HandingOver => {}
+        }
+    }
+
+    /// Gives this node a role for the target, and starts its checks if it had none.
+    fn set_role(&mut self, cx: &mut Context<'_>, slot: Slot, role: Role, lapse: Option<Lapse>) {
+        if cx.active[slot.index()].role != Role::None {
+            cx.active[slot.index()].role = role;
+            return;
+        }
+        let row = cx.row(slot);
+        let definition = row.scheduled();
+        let ignores_phase = Defect::TakeoverWithoutPhase.is_in(cx.defect);
+        let active = ActiveCheck {
+            counters: self.inherit_streak(cx.now, row, definition.rule),
+            interval: definition.interval,
+            rule: definition.rule,
+            is_live: true,
+            role,
+            // A target with a status waits for its due time. A lone node checks early, because no
+            // peer covered its downtime.
+            was_checked: row.transition() > 0 && !cx.is_alone && !ignores_phase,
+            ..ActiveCheck::default()
+        };
+        cx.active.activate(slot, active);
+        let ticket = &mut cx.active[slot.index()].ticket;
+        ticket.0 = ticket.0.wrapping_add(1);
+        if ignores_phase {
+            self.check_soon(cx.active, slot);
+        }
+        self.schedule(slot, &definition);
+        let missed = lapse.and_then(|lapse| lapse.missed(cx, slot, &definition));
+        self.missed.extend(missed.map(|at| (at, slot)));
+        let define = Output::Define(slot, definition, row.source);
+        self.effects.push_back(Effect::Output(define));
+    }
+
+    /// Ends this node's role for a target, if it has one.
+    pub(crate) fn stop_checking(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        match cx.active[slot.index()].role {
+            Role::None => return,
+            Role::Owner => self.disown(cx, slot),
+            Role::HandingOver | Role::ActiveStandby => {}
+        }
+        self.unschedule(slot, &cx.row(slot).scheduled());
+        cx.active.stop(slot);
+        self.effects.push_back(Effect::Stopped(slot));
+    }
+
+    /// Drops the state that only a target's owner has.
+    pub(crate) fn disown(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        self.leave_round(cx, cx.row(slot));
+        self.effects.push_back(Effect::Disowned(slot));
+    }
+
+    pub(crate) fn is_handover_due(&self, now: Time) -> bool {
+        self.handovers.first().is_some_and(|due| due <= now)
+    }
+
+    /// Ends one handover period, and returns its target if that is no longer checked.
+    pub(crate) fn end_handover(&mut self, cx: &mut Context<'_>) -> Option<Slot> {
+        let slot = self.handovers.take_due(cx.now)?;
+        (cx.active[slot.index()].role == Role::HandingOver).then(|| {
+            self.stop_checking(cx, slot);
+            slot
+        })
+    }
+
+    /// Once a second. No lapse reaches further back than [`SILENT_MAX`].
+    pub(crate) fn forget_stopped(&mut self, cx: &mut Context<'_>) {
+        cx.active.forget_stopped(cx.now - SILENT_MAX);
+    }
+
+    /// Returns whether this is news, in which case a review of the member's targets has begun.
+    pub(crate) fn set_suspect(&mut self, name: &Arc<str>, is_suspect: bool) -> bool {
+        let is_news = if is_suspect {
+            self.suspects.insert(Arc::clone(name))
+        } else {
+            self.suspects.remove(name)
+        };
+        if is_news {
+            self.begin_review(Some(Arc::clone(name)));
+        }
+        is_news
+    }
+
+    /// Begins or restarts the review of a suspect's targets, or of all.
+    pub(crate) fn begin_review(&mut self, suspect: Option<Arc<str>>) {
+        self.reviews.retain(|review| review.suspect != suspect);
+        let next = Slot(0);
+        self.reviews.push_back(Review { suspect, next });
+    }
+
+    pub(crate) fn is_reviewing(&self) -> bool {
+        !self.reviews.is_empty()
+    }
+
+    /// The next target in this slice whose role must be updated. Reviews wait until the owners are
+    /// up to date.
+    pub(crate) fn next_review(&mut self, cx: &mut Context<'_>) -> Option<(Slot, Lapse)> {
+        while !cx.cluster.ownership.has_moves()
+            && let Some(Review { suspect, next }) = self.reviews.front_mut()
+        {
+            let me = my_place(cx);
+            let owner = suspect.as_ref().map(|it| cx.cluster.assignments.place(it));
+            while next.index() < cx.targets.rows.room() {
+                let (slot, is_live) = (*next, cx.is_live(*next));
+                if is_live && !cx.cluster.slice.take() {
+                    return None;
+                }
+                next.0 += 1;
+                if is_live && owner.is_none_or(|owner| cx.owned(slot).three[..2] == [owner, me]) {
+                    return Some((slot, Lapse::of(cx, &self.suspects, suspect.as_ref())));
+                }
+            }
+            self.reviews.pop_front();
+        }
+        None
+    }
+}

@@ -1,0 +1,240 @@
+//! Keeps streaks (counts of failures or successes short of a verdict) across takeovers and
+//! restarts.
+//!
+//! An owner sends them to its standbys; a lone node writes the lasting ones to disk, and all of
+//! them at shutdown. An inherited streak never makes a verdict without at least one new check.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::{Duration, Slot, Time};
+
+use super::{Effect, Scheduler};
+use crate::active_checks::{ActiveCheck, Role};
+use crate::cluster::Streak;
+use crate::context::Context;
+use crate::definition::Rule;
+use crate::input::{Key, Write};
+use crate::record;
+use crate::row::Row;
+use crate::status::State;
+use crate::verdict::Counters;
+use crate::verdicts::Verdicts;
+
+/// The most streaks remembered for other owners.
+const RECEIVED_MAX: usize = 100_000;
+/// How long a changed streak may wait before it is sent or saved.
+const FLUSH_AFTER: Duration = Duration::from_secs(1);
+/// A lone node saves a run of failures once its first and last check are this far apart.
+const SAVE_AFTER: Duration = Duration::from_secs(5);
+/// How long another owner's report of a failure is considered current.
+const CURRENT_FOR: Duration = Duration::from_secs(5);
+
+/// The streaks that are not in the counters of checks, or not only there.
+#[derive(Debug, Default)]
+pub(super) struct Streaks {
+    /// Streaks received from owners or restored from disk, and when.
+    received: BTreeMap<Arc<str>, (Time, Streak)>,
+    /// Targets whose streaks are on this node's disk.
+    saved: BTreeSet<Arc<str>>,
+    /// Targets whose streaks are saved only at shutdown.
+    unsaved: BTreeSet<Slot>,
+    /// Targets whose streaks have changed since the last flush.
+    dirty: Vec<Slot>,
+    pub(super) flush_at: Time,
+}
+
+impl Streaks {
+    pub(super) fn deadline(&self) -> Option<Time> {
+        (!self.dirty.is_empty()).then_some(self.flush_at)
+    }
+}
+
+fn streak_of(target: Arc<str>, transition: u32, counters: Counters) -> Streak {
+    Streak {
+        target,
+        transition,
+        failures: counters.failures,
+        successes: counters.successes,
+        window: counters.window,
+    }
+}
+
+/// Whether a streak of this age is still valid; after that, later checks have outdated it.
+fn is_valid(row: &Row, age: Duration) -> bool {
+    age < Duration::from_secs(60).max(row.pace().0 * 2)
+}
+
+/// Whether an owned target is up or new, but has begun to fail.
+fn is_failing(active: &ActiveCheck) -> bool {
+    let counters = &active.counters;
+    let is_pending = counters.state != State::Down && counters.failures < active.rule.fall;
+    active.role == Role::Owner
+        && counters.failures > 0
+        && (is_pending || counters.state == State::Up)
+}
+
+impl Scheduler {
+    /// Takes in a streak from the disk, and returns whether its record must stay there.
+    pub(crate) fn restore_streak(
+        &mut self,
+        cx: &Context<'_>,
+        name: &Arc<str>,
+        transition: u32,
+        counters: Counters,
+    ) -> bool {
+        let streak = streak_of(Arc::clone(name), transition, counters);
+        if streak.is_at_rest() {
+            return false;
+        }
+        let streaks = &mut self.streaks;
+        streaks.received.insert(Arc::clone(name), (cx.now, streak));
+        cx.is_alone && streaks.saved.insert(Arc::clone(name))
+    }
+
+    pub(crate) fn receive_streak(&mut self, now: Time, streak: Streak) {
+        let received = &mut self.streaks.received;
+        if streak.is_at_rest() {
+            received.remove(&streak.target);
+        } else if received.len() < RECEIVED_MAX || received.contains_key(&streak.target) {
+            received.insert(Arc::clone(&streak.target), (now, streak));
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn has_received_streak(&self, name: &str) -> bool {
+        self.streaks.received.contains_key(name)
+    }
+
+    /// The first counters of a target that is checked here from now on.
+    pub(super) fn inherit_streak(&mut self, now: Time, row: &Row, rule: Rule) -> Counters {
+        let mut counters = Counters::new(row.state());
+        // A streak counts from one particular status and is void after a transition.
+        if let Some((at, streak)) = self.streaks.received.remove(row.name())
+            && is_valid(row, now.since(at))
+            && streak.transition == row.transition()
+        {
+            // It is capped, so that a verdict needs at least one check by this node.
+            counters.failures = streak.failures.min(rule.fall - 1);
+            counters.successes = streak.successes.min(rule.rise - 1);
+            counters.window = streak.window;
+        }
+        counters
+    }
+
+    /// Once a second: drops expired streaks if the table is at least half full.
+    pub(crate) fn expire_streaks(&mut self, cx: &mut Context<'_>) {
+        if self.streaks.received.len() >= RECEIVED_MAX / 2 {
+            self.streaks.received.retain(|name, (at, _)| {
+                let row = cx.known(name).map(|entry| cx.row(entry.slot));
+                row.is_some_and(|row| is_valid(row, cx.now.since(*at)))
+            });
+        }
+    }
+
+    /// Whether a target that this node owns or is a standby of is up or new, but has begun to fail.
+    pub(crate) fn is_any_failing(&self, cx: &Context<'_>) -> bool {
+        let is_up = |name: &str| {
+            let row = cx.known(name).and_then(|it| cx.targets.rows.get(it.slot));
+            row.is_some_and(|row| !row.is_outage() && row.state() != State::Paused)
+        };
+        let mut current = (self.streaks.received.values())
+            .filter(|(at, streak)| streak.failures > 0 && cx.now.since(*at) < CURRENT_FOR);
+        cx.active.iter().any(|(_, active)| is_failing(active))
+            || current.any(|(_, streak)| is_up(&streak.target))
+    }
+
+    /// Has a target's streak sent or saved within [`FLUSH_AFTER`].
+    pub(crate) fn streak_changed(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        if !std::mem::replace(&mut cx.active[slot.index()].dirty, true) {
+            if self.streaks.dirty.is_empty() {
+                self.streaks.flush_at = cx.now + FLUSH_AFTER;
+            }
+            self.streaks.dirty.push(slot);
+        }
+    }
+
+    /// A target has a new status, so a streak on disk is outdated.
+    pub(crate) fn streak_reset(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        if self.streaks.saved.contains(cx.row(slot).name()) {
+            self.streak_changed(cx, slot);
+        }
+    }
+
+    pub(crate) fn is_flush_due(&self, now: Time) -> bool {
+        self.streaks.deadline().is_some_and(|due| due <= now)
+            || self.is_stopping && !self.streaks.unsaved.is_empty()
+    }
+
+    /// Sends the changed streaks to the standbys, or on a lone node to the disk.
+    pub(crate) fn flush_streaks(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
+        if self.is_stopping {
+            for slot in std::mem::take(&mut self.streaks.unsaved) {
+                self.streak_changed(cx, slot);
+            }
+        }
+        for slot in std::mem::take(&mut self.streaks.dirty) {
+            // The target may have been removed or handed over since it was marked.
+            if !std::mem::take(&mut cx.active[slot.index()].dirty) || !cx.owns(slot) {
+                continue;
+            }
+            let (row, counters) = (cx.row(slot), cx.active[slot.index()].counters);
+            if cx.is_alone {
+                self.save_streak(cx, verdicts, row);
+            } else {
+                let streak = streak_of(row.title(), row.transition(), counters);
+                cx.cluster.tell_standbys(slot, &streak);
+            }
+        }
+    }
+
+    /// Whether a streak justifies a commit, which writes about 25 kB.
+    ///
+    /// Isolated failures are common, and losing one in a crash delays nothing, because a lone node
+    /// checks its targets early after a start.
+    fn is_worth_saving(&self, cx: &Context<'_>, active: &ActiveCheck) -> bool {
+        let failing_for = active.interval * active.counters.failures.saturating_sub(1).into();
+        // A node in a crash loop must still reach a verdict.
+        let has_just_started =
+            active.last_start.since(cx.cluster.began()) < active.interval.max(SAVE_AFTER);
+        failing_for >= SAVE_AFTER
+            || active.counters.successes > 0
+            || has_just_started
+            || self.is_stopping
+    }
+
+    fn save_streak(&mut self, cx: &Context<'_>, verdicts: &Verdicts, row: &Row) {
+        let active = &cx.active[row.slot.index()];
+        if active.counters == Counters::new(active.counters.state) {
+            self.streaks.unsaved.remove(&row.slot);
+            return self.delete_streak(row.name());
+        }
+        if !self.is_worth_saving(cx, active) {
+            self.streaks.unsaved.insert(row.slot);
+            // An outdated streak on disk could cause a false verdict after a crash.
+            return self.delete_streak(row.name());
+        }
+        let value = record::encode_status(&verdicts.newest_of(row, cx.cluster), &active.counters);
+        let name = row.title();
+        self.streaks.saved.insert(Arc::clone(&name));
+        let write = Write::Set(Key::Status(name), value);
+        self.effects.push_back(Effect::Write(write));
+    }
+
+    /// Removes a target's streak from the disk.
+    pub(super) fn delete_streak(&mut self, name: &str) {
+        if let Some(name) = self.streaks.saved.take(name) {
+            let write = Write::Remove(Key::Status(name));
+            self.effects.push_back(Effect::Write(write));
+        }
+    }
+
+    /// Removes the saved streaks of all targets that are no longer defined.
+    pub(crate) fn delete_undefined_streaks(&mut self, cx: &mut Context<'_>) {
+        let saved = self.streaks.saved.iter();
+        let undefined = saved.filter(|name| cx.known(name).is_none());
+        for name in undefined.cloned().collect::<Vec<_>>() {
+            self.delete_streak(&name);
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! Tracks which targets the owners' watermarks cover, and publishes this node's.
+//!
+//! Every node adds each target to its owner's assignment checksum. The owner also enters it into the
+//! rounds of `cluster/rounds.rs`.
+
+use base::{Slot, hash64};
+use ownership::Change;
+
+use super::{Effect, Scheduler};
+use crate::active_checks::{ActiveCheck, Role};
+use crate::cluster::{OwnWatermark, Stamp};
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::fleet::{Basis, Dated, NOBODY, Owned};
+use crate::row::Row;
+use crate::status::State;
+
+/// The most hanging slots collected per round. Too many hold the watermark back.
+const HANGING_MAX: usize = 64;
+
+/// Whether a target belongs in its owner's watermark. One that no node can probe would hold the
+/// watermark back, and older releases assign it to nobody.
+fn is_watermarked(row: &Row, owned: Owned) -> bool {
+    !row.is_paused() && !owned.is_fallback
+}
+
+/// A target's ownership, with the evidence of its watermark carried over.
+fn with_freshness(cx: &Context<'_>, slot: Slot) -> Owned {
+    let mut owned = cx.owned(slot);
+    let Some(row) = cx.targets.rows.get(slot) else {
+        return owned;
+    };
+    // A settled watermark lags the last check by an interval, and by more while a verdict is pending.
+    let settled = covered(cx, owned, row, Basis::Settled);
+    let settled = settled.map(|at| at.plus(row.definition().verdict_time()));
+    if let Some(checked) = settled.max(covered(cx, owned, row, Basis::Progress)) {
+        owned.carried.raise(checked.min(Dated::of(cx.now)));
+    }
+    owned
+}
+
+/// The time up to which an owner's watermark covers a target. The view may not show it yet.
+fn covered(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> Option<Dated> {
+    let (cluster, interval) = (&*cx.cluster, row.pace().0);
+    let shown = cx.view().cluster();
+    let shown = shown.and_then(|fleet| fleet.covered(owned, row.name(), interval, basis));
+    let owner = cluster.assignments.names().get(usize::from(owned.three[0]));
+    let owner = owner.and_then(|name| cluster.living(name));
+    let held = owner.and_then(|id| cluster.watermarks.get((id, interval, basis)));
+    let held = held.filter(|it| owned.is_covered(row.name(), it.epoch, &it.except));
+    shown.max(held.map(|it| it.at))
+}
+
+/// Updates a target's term in its owner's assignment checksum; returns the new epoch if it changed.
+pub(crate) fn recount(cx: &mut Context<'_>, slot: Slot, owned: Owned) -> Option<u32> {
+    let (row, place) = (cx.targets.rows.get(slot)?, owned.three[0]);
+    let of = is_watermarked(row, owned).then_some((place, row.pace().0));
+    let assignments = &mut cx.cluster.assignments;
+    let owner = assignments.names().get(usize::from(place));
+    let owner = owner.filter(|_| !Defect::WatermarkHoldsAtOnce.is_in(cx.defect));
+    let foreign = owner.map_or(0, |owner| row.foreign_to(owner));
+    assignments.count(cx.now, slot, row.name(), of, foreign)
+}
+
+impl Scheduler {
+    /// Records a change of a target's owner or standbys.
+    pub(crate) fn assign(&mut self, cx: &mut Context<'_>, change: &Change) {
+        let slot = change.slot;
+        let mut three = [NOBODY; 3];
+        if !(change.is_fallback && Defect::EveryNodeYields.is_in(cx.defect)) {
+            for (place, name) in three.iter_mut().zip(&change.after) {
+                *place = cx.cluster.assignments.place(name);
+            }
+        }
+        let mut owned = match cx.owned(slot) {
+            before if before.three[0] == three[0] => before,
+            _ => with_freshness(cx, slot),
+        };
+        let changes_rounds = cx.owns(slot) && owned.is_fallback != change.is_fallback;
+        (owned.three, owned.is_fallback) = (three, change.is_fallback);
+        if changes_rounds {
+            self.leave_round(cx, cx.row(slot));
+            self.join_round_as(cx, slot, owned);
+        }
+        owned.epoch = recount(cx, slot, owned).unwrap_or(owned.epoch);
+        self.effects.push_back(Effect::Owners(slot, owned));
+    }
+
+    /// Keeps a watermark's evidence for a target. Call it before a new definition ends the coverage.
+    pub(crate) fn carry_freshness(&mut self, cx: &Context<'_>, slot: Slot) {
+        let owned = with_freshness(cx, slot);
+        self.effects.push_back(Effect::Owners(slot, owned));
+    }
+
+    /// Updates the assignment checksum for a target. If it changed, older watermarks stop covering
+    /// the target.
+    pub(crate) fn count_assignment(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        let mut owned = cx.owned(slot);
+        if let Some(epoch) = recount(cx, slot, owned) {
+            owned.epoch = epoch;
+            self.effects.push_back(Effect::Owners(slot, owned));
+        }
+    }
+
+    /// Enters an owned target into the current round as not yet checked.
+    pub(crate) fn join_round(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        self.join_round_as(cx, slot, cx.owned(slot));
+    }
+
+    fn join_round_as(&mut self, cx: &mut Context<'_>, slot: Slot, owned: Owned) {
+        let is_watermarked = is_watermarked(cx.row(slot), owned);
+        let active = &mut cx.active[slot.index()];
+        active.stamp = Stamp::default();
+        if is_watermarked {
+            cx.cluster.rounds.join(cx.now, slot, active.interval);
+        }
+    }
+
+    pub(super) fn leave_round(&mut self, cx: &mut Context<'_>, row: &Row) {
+        let (slot, active) = (row.slot, &cx.active[row.slot.index()]);
+        if is_watermarked(row, cx.owned(slot)) {
+            let rounds = &mut cx.cluster.rounds;
+            rounds.leave(cx.now, slot, active.interval, active.stamp);
+        }
+    }
+
+    /// Makes an owned target an exception to the watermark until it has been checked again.
+    pub(crate) fn unsettle(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        if cx.owns(slot) {
+            self.leave_round(cx, cx.row(slot));
+            self.join_round(cx, slot);
+        }
+    }
+
+    /// Once a second: lets overdue rounds complete by listing their hanging targets as exceptions.
+    pub(crate) fn except_hanging(&mut self, cx: &mut Context<'_>) {
+        let now = cx.now;
+        cx.cluster.rounds.advance_idle(now);
+        let overdue = cx.cluster.rounds.overdue(now);
+        // A pending verdict is excepted earlier, or one failure would make all other targets stale.
+        let mut expiring = cx.cluster.rounds.expiring(now);
+        expiring.retain(|class| !overdue.contains(class));
+        let overdue = overdue.into_iter().map(|class| (class, true));
+        for ((interval, round), is_overdue) in
+            overdue.chain(expiring.into_iter().map(|class| (class, false)))
+        {
+            let behind = cx.cluster.rounds.behind(interval);
+            let hangs = |(slot, active): &(Slot, &ActiveCheck)| {
+                active.role == Role::Owner
+                    && active.interval == interval
+                    && active.stamp != round
+                    && (is_overdue || !active.counters.is_at_rest())
+                    && active.counters.state != State::Paused
+                    && !behind.contains(slot)
+                    && is_watermarked(cx.row(*slot), cx.owned(*slot))
+            };
+            let hanging = cx.active.iter().filter(hangs);
+            let mut slots: Vec<Slot> = hanging.map(|(slot, _)| slot).collect();
+            slots.sort_unstable();
+            slots.truncate(HANGING_MAX);
+            cx.cluster.rounds.leave_behind(now, interval, &slots);
+        }
+    }
+
+    /// Once a second: publishes this node's settled watermarks, followed by `progress`.
+    pub(crate) fn publish_watermarks(&mut self, cx: &mut Context<'_>, progress: Vec<OwnWatermark>) {
+        let hash = |slot: &Slot| hash64(cx.row(*slot).name().as_bytes());
+        let watermarks = cx.cluster.rounds.watermarks();
+        let settled = watermarks.map(|(interval, at, total, behind)| OwnWatermark {
+            interval,
+            basis: Basis::Settled,
+            at: Dated::of(at),
+            total,
+            except: behind.iter().map(hash).collect(),
+        });
+        let own = settled.chain(progress).collect();
+        cx.cluster.publish_watermarks(cx.now, own);
+    }
+}
