@@ -4,7 +4,6 @@
 //! Reading such a slot yields the default and writes to it are discarded: call
 //! [`ActiveChecks::activate`] first. Does not know why a target is checked.
 
-use std::collections::BTreeMap;
 use std::ops::{Index, IndexMut};
 
 use base::{Duration, Slot, Ticket, Time};
@@ -85,8 +84,9 @@ pub(crate) struct ActiveChecks {
     /// Higher than the ticket of any removed entry, so that a late outcome cannot match a reused
     /// slot.
     last: u32,
-    /// The last starts of targets that were checked here until recently.
-    stopped: BTreeMap<Slot, Time>,
+    /// The most positions that one iterator has covered.
+    #[cfg(test)]
+    pub(crate) longest_part: std::cell::Cell<usize>,
 }
 
 impl ActiveChecks {
@@ -98,7 +98,6 @@ impl ActiveChecks {
         }
         let active = ActiveCheck {
             ticket: Ticket(self.last),
-            last_start: self.stopped.remove(&slot).unwrap_or_default(),
             ..active
         };
         let known = self.places[slot.index()];
@@ -127,21 +126,29 @@ impl ActiveChecks {
         }
     }
 
-    /// Like [`Self::deactivate`], for a target that may come back. It then keeps its last start, so
-    /// that the check is not repeated.
-    pub(crate) fn stop(&mut self, slot: Slot) {
-        self.stopped.insert(slot, self[slot.index()].last_start);
-        self.deactivate(slot);
-    }
-
-    /// Forgets the last starts of stopped targets that precede `time`.
-    pub(crate) fn forget_stopped(&mut self, time: Time) {
-        self.stopped.retain(|_, last_start| *last_start > time);
-    }
-
     /// All checked targets, in arbitrary order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Slot, &ActiveCheck)> {
-        let all = self.slots.iter().copied().zip(&self.hots);
+        self.part(0, usize::MAX)
+    }
+
+    /// The number of positions. An entry keeps its position until it is deactivated.
+    pub(crate) const fn positions(&self) -> usize {
+        self.hots.len()
+    }
+
+    /// The checked targets at up to `count` positions, beginning with `from`.
+    pub(crate) fn part(
+        &self,
+        from: usize,
+        count: usize,
+    ) -> impl Iterator<Item = (Slot, &ActiveCheck)> {
+        let range = from..from.saturating_add(count).min(self.positions());
+        #[cfg(test)]
+        self.longest_part.update(|most| most.max(range.len()));
+        let all = self.slots[range.clone()]
+            .iter()
+            .copied()
+            .zip(&self.hots[range]);
         all.filter(|(_, active)| active.is_live)
     }
 

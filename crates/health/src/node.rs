@@ -234,7 +234,7 @@ impl Node {
             counts: Counts::default(),
             staging: Staging::new(),
             view_at: Time::ZERO,
-            scheduler: Scheduler::new(config.in_flight_max),
+            scheduler: Scheduler::new(config.in_flight_max, config.slice),
             active: ActiveChecks::default(),
             cluster,
             verdicts: Verdicts::default(),
@@ -335,7 +335,7 @@ impl Node {
             Input::Fault(fault, text) => {
                 self.incidents(|it, cx| it.report_fault(cx, fault, text.as_deref()))
             }
-            Input::Tick => {}
+            Input::Tick => self.tick_scheduler(),
             Input::Stop => self.stop(),
         }
         if !self.is_restored {
@@ -378,7 +378,7 @@ impl Node {
                 first = Some(first.map_or(due, |first: Time| first.min(due)));
             }
         };
-        or(self.scheduler.deadline(&self.clock));
+        or(self.scheduler.deadline(self.now, &self.clock));
         or(self.staging.is_ready().then_some(self.view_at));
         or(Some(self.cluster.deadline()));
         or(Some(self.housekeeping_at));

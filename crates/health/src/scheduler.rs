@@ -11,7 +11,9 @@ mod deadlines;
 mod lapse;
 mod overload;
 mod pace;
+mod progress;
 mod roles;
+mod scan;
 mod schedule;
 mod streaks;
 mod watermarks;
@@ -28,16 +30,24 @@ use crate::context::Context;
 use crate::fleet::Owned;
 use crate::input::{Output, Write};
 use crate::row::Row;
+use crate::slice::Slice;
+use crate::verdicts::Verdicts;
 pub(crate) use checks::Start;
 use deadlines::Deadlines;
 pub(crate) use lapse::Lapse;
 use overload::Overload;
 use pace::Pace;
+use progress::Progress;
 use roles::Review;
+use scan::Scan;
 use schedule::Schedule;
 pub(crate) use schedule::{next_due, phase};
 use streaks::Streaks;
+use watermarks::Hanging;
 pub(crate) use watermarks::recount;
+
+/// Cheap steps, such as a scan of the counters, handle this many slices of targets in one turn.
+const SLICES_PER_SCAN: usize = 32;
 
 /// A slot with its interval and the phase within it.
 type Timing = (Slot, Duration, u64);
@@ -75,7 +85,17 @@ pub(crate) struct Scheduler {
     streaks: Streaks,
     /// Until when the targets that have a new owner are still checked here.
     handovers: Deadlines,
+    /// The last starts of the targets that were checked here until recently, so that a target that
+    /// returns is not checked twice.
+    stopped: Deadlines,
     reviews: VecDeque<Review>,
+    hanging: Scan<Hanging>,
+    progress: Progress,
+    /// The most targets that one turn handles, and the most that it scans.
+    slice: usize,
+    scan_max: usize,
+    /// How many obsolete entries of the queues may be dropped before the next tick.
+    drops: Slice,
     /// Members under suspicion.
     suspects: BTreeSet<Arc<str>>,
     is_stopping: bool,
@@ -84,7 +104,10 @@ pub(crate) struct Scheduler {
 }
 
 impl Scheduler {
-    pub(crate) fn new(in_flight_max: u32) -> Self {
+    pub(crate) fn new(in_flight_max: u32, slice: usize) -> Self {
+        let slice = slice.max(1);
+        let (scan_max, mut drops) = (slice.saturating_mul(SLICES_PER_SCAN), Slice::default());
+        drops.renew(scan_max);
         Self {
             schedule: Schedule::default(),
             pace: Pace::new(in_flight_max),
@@ -95,7 +118,13 @@ impl Scheduler {
             jumped: Time::ZERO,
             streaks: Streaks::default(),
             handovers: Deadlines::default(),
+            stopped: Deadlines::default(),
             reviews: VecDeque::new(),
+            hanging: Scan::default(),
+            progress: Progress::default(),
+            slice,
+            scan_max,
+            drops,
             suspects: BTreeSet::new(),
             is_stopping: false,
             tally: Tally::default(),
@@ -107,7 +136,25 @@ impl Scheduler {
         self.effects.pop_front()
     }
 
-    pub(crate) fn deadline(&self, clock: &NodeClock) -> Option<Time> {
+    /// Continues the work that did not fit earlier turns. Other inputs must not do this, or a batch of
+    /// results would do a slice for each.
+    pub(crate) fn tick(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
+        self.drops.renew(self.scan_max);
+        self.continue_flush(cx, verdicts);
+        self.scan_hanging(cx);
+        let progress = self.progress.advance(cx, self.scan_max);
+        if !progress.is_empty() {
+            cx.cluster.publish_watermarks(cx.now, progress);
+        }
+    }
+
+    pub(crate) fn deadline(&self, now: Time, clock: &NodeClock) -> Option<Time> {
+        if self.streaks.is_flushing()
+            || self.hanging.is_running()
+            || self.progress.scan.is_running()
+        {
+            return Some(now);
+        }
         // No iterator chain: this runs after every input.
         let earlier = |a: Option<Time>, b: Option<Time>| match (a, b) {
             (Some(a), Some(b)) => Some(a.min(b)),

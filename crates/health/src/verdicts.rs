@@ -10,7 +10,6 @@ mod amend;
 mod coverage;
 mod evidence;
 mod overall;
-mod progress;
 mod reasons;
 mod results;
 mod status;
@@ -92,7 +91,6 @@ pub(crate) struct Verdicts {
     /// Down targets that now fail for a different reason, with the count of such checks in a row.
     reasons: BTreeMap<Slot, (Reason, u16)>,
     confirmation_probes: ConfirmationProbes,
-    progress: progress::Progress,
     yields: Yields,
     overalls: Overalls,
     effects: VecDeque<Effect>,

@@ -140,9 +140,9 @@ impl Rounds {
     }
 
     /// The targets of an interval that are exceptions.
-    pub(crate) fn behind(&self, interval: Duration) -> BTreeSet<Slot> {
-        let class = self.classes.get(&interval);
-        class.map_or_else(BTreeSet::new, |class| class.behind.clone())
+    pub(crate) fn behind(&self, interval: Duration) -> &BTreeSet<Slot> {
+        static NONE: BTreeSet<Slot> = BTreeSet::new();
+        self.classes.get(&interval).map_or(&NONE, |it| &it.behind)
     }
 
     /// These targets hang; the others' round goes on without them, unless they are too many.

@@ -270,7 +270,7 @@ impl Node {
         self.scheduler(Scheduler::except_hanging);
         self.retire_earlier_origins();
         self.scheduler(Scheduler::expire_streaks);
-        self.scheduler(Scheduler::forget_stopped);
+        self.scheduler.forget_stopped(self.now);
         self.expire_announcements();
         self.sweep_statuses();
         self.sweep_leftovers();
@@ -291,7 +291,7 @@ impl Node {
         // Must precede the watermarks, which make receivers wait for this write.
         self.publish_origins();
         self.with(|it| it.incidents.publish_sinks(&mut it.cx, it.verdicts.uplink()));
-        self.publish_watermarks();
+        self.scheduler(Scheduler::publish_watermarks);
         self.flush_notices();
         self.verdicts(Verdicts::expire_yields);
         self.speak_for_older();

@@ -122,8 +122,11 @@ impl Node {
     pub(super) fn update_role(&mut self, slot: Slot, lapse: Option<Lapse>) {
         if self.cluster.is_ready() {
             self.mask(slot);
-            let must_retry = self.verdicts(|it, cx| it.must_retry(cx, slot));
-            self.scheduler(|it, cx| it.update_role(cx, slot, must_retry, lapse));
+            // Not through `with`, which would recurse once for each pending `RoleChanged`.
+            let it = &mut self.parts();
+            it.scheduler
+                .update_role(&mut it.cx, it.verdicts, slot, lapse);
+            self.apply_scheduler_effects();
         }
     }
 
@@ -167,11 +170,10 @@ impl Node {
         }
     }
 
-    pub(super) fn publish_watermarks(&mut self) {
-        if self.cluster.is_ready() {
-            let progress = self.verdicts(|it, cx| it.progress_watermarks(cx));
-            self.scheduler(|it, cx| it.publish_watermarks(cx, progress));
-        }
+    pub(super) fn tick_scheduler(&mut self) {
+        let it = &mut self.parts();
+        it.scheduler.tick(&mut it.cx, it.verdicts);
+        self.apply_scheduler_effects();
     }
 
     pub(super) fn report_overload(&mut self) {

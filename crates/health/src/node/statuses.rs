@@ -89,6 +89,7 @@ impl Node {
             active.waits = false;
         }
         if self.active[slot.index()].role == Role::Owner {
+            self.scheduler.update_failing(&self.active, slot);
             self.verdicts(|it, cx| it.collapse(cx, slot));
             self.pause_or_resume(slot);
         }

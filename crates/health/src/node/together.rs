@@ -30,6 +30,7 @@ mod routes;
 mod scene;
 mod sections;
 mod shown;
+mod slices;
 mod told;
 mod unheard;
 mod versions;

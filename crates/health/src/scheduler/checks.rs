@@ -140,6 +140,9 @@ impl Scheduler {
             if std::mem::take(&mut active.waits) && is_wanted && !active.in_flight {
                 return Some(self.start(now, active, verdicts, slot, due.unwrap_or(now)));
             }
+            if !self.drops.take() {
+                break;
+            }
         }
         None
     }
@@ -293,7 +296,7 @@ mod tests {
         };
         for changes in ["+-", "-+", "+-+", "-+-"] {
             for others in [0, 100] {
-                let scheduler = &mut Scheduler::new(1);
+                let scheduler = &mut Scheduler::new(1, 1);
                 if changes.starts_with('-') {
                     scheduler.schedule(Slot(0), &target);
                 }
@@ -311,6 +314,17 @@ mod tests {
                 assert_eq!(is_scheduled, changes.ends_with('+'), "{changes}, {others}");
             }
         }
+    }
+
+    /// After a large start, most first checks become obsolete because the scheduled ones came first.
+    #[test]
+    fn one_turn_drops_a_limited_number_of_obsolete_queue_entries() {
+        let (mut scheduler, checks) = (Scheduler::new(1, 1), &mut ActiveChecks::default());
+        (0..1_000).for_each(|slot| scheduler.pace.queue_early(Slot(slot)));
+        let (now, clock) = (Time::ZERO + Duration::from_secs(1), &NodeClock::default());
+        let next = scheduler.next_check(now, clock, checks, &Verdicts::default());
+        assert!(next.is_none() && scheduler.tally().waiting > 950);
+        assert_eq!(scheduler.deadline(now, clock), Some(now));
     }
 
     #[test]

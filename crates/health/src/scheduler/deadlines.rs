@@ -14,10 +14,15 @@ pub(super) struct Deadlines {
 impl Deadlines {
     /// Sets or replaces a slot's deadline.
     pub(super) fn insert(&mut self, slot: Slot, until: Time) {
-        if let Some(before) = self.until.insert(slot, until) {
-            self.due.remove(&(before, slot));
-        }
+        self.remove(slot);
+        self.until.insert(slot, until);
         self.due.insert((until, slot));
+    }
+
+    pub(super) fn remove(&mut self, slot: Slot) -> Option<Time> {
+        let until = self.until.remove(&slot)?;
+        self.due.remove(&(until, slot));
+        Some(until)
     }
 
     /// The earliest deadline.

@@ -67,13 +67,14 @@ impl Scheduler {
     pub(crate) fn update_role(
         &mut self,
         cx: &mut Context<'_>,
+        verdicts: &Verdicts,
         slot: Slot,
-        must_retry: bool,
         lapse: Option<Lapse>,
     ) {
         let (me, [first, second, _]) = (my_place(cx), cx.owned(slot).three);
         let is_owner = |name: &Arc<str>| cx.cluster.assignments.place(name) == first;
-        let is_active_standby = second == me && self.suspects.iter().any(is_owner) || must_retry;
+        let is_active_standby =
+            second == me && self.suspects.iter().any(is_owner) || verdicts.must_retry(cx, slot);
         let ActiveCheck { role, interval, .. } = cx.active[slot.index()];
         match role {
             // No handover either: another zone's result would say nothing about the target.
@@ -109,6 +110,7 @@ impl Scheduler {
         let ignores_phase = Defect::TakeoverWithoutPhase.is_in(cx.defect);
         let active = ActiveCheck {
             counters: self.inherit_streak(cx.now, row, definition.rule),
+            last_start: self.stopped.remove(slot).unwrap_or_default(),
             interval: definition.interval,
             rule: definition.rule,
             is_live: true,
@@ -139,7 +141,9 @@ impl Scheduler {
             Role::HandingOver | Role::ActiveStandby => {}
         }
         self.unschedule(slot, &cx.row(slot).scheduled());
-        cx.active.stop(slot);
+        self.stopped
+            .insert(slot, cx.active[slot.index()].last_start);
+        cx.active.deactivate(slot);
         self.effects.push_back(Effect::Stopped(slot));
     }
 
@@ -163,8 +167,9 @@ impl Scheduler {
     }
 
     /// Once a second. No lapse reaches further back than [`SILENT_MAX`].
-    pub(crate) fn forget_stopped(&mut self, cx: &mut Context<'_>) {
-        cx.active.forget_stopped(cx.now - SILENT_MAX);
+    pub(crate) fn forget_stopped(&mut self, now: Time) {
+        let expired = std::iter::from_fn(|| self.stopped.take_due(now - SILENT_MAX));
+        expired.take(self.scan_max).for_each(drop);
     }
 
     /// Returns whether this is news, in which case a review of the member's targets has begun.
@@ -212,5 +217,20 @@ impl Scheduler {
             self.reviews.pop_front();
         }
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_turn_forgets_a_limited_number_of_stopped_checks() {
+        let mut scheduler = Scheduler::new(1, 1);
+        for n in 0..1_000 {
+            scheduler.stopped.insert(Slot(n), Time(n.into()));
+        }
+        scheduler.forget_stopped(Time::ZERO + SILENT_MAX * 2);
+        assert_eq!(scheduler.stopped.first(), Some(Time(32)));
     }
 }

@@ -18,6 +18,9 @@ pub(super) const TOO_LATE: Duration = Duration::from_millis(100);
 /// that. Its checks may therefore be this many microseconds late for each target.
 const LATE_PER_TARGET: u64 = 20;
 
+/// A change of a ring moves at most this many entries.
+const BLOCK_MAX: usize = 512;
+
 /// The due times of a node.
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
@@ -32,8 +35,11 @@ pub(super) struct Schedule {
 #[derive(Debug)]
 struct Ring {
     interval: u64,
-    entries: Vec<Entry>,
-    cursor: usize,
+    /// The sorted entries. No block is empty.
+    blocks: Vec<Vec<Entry>>,
+    len: usize,
+    /// A block and an index in it.
+    cursor: (usize, usize),
     /// Start of the interval in which the entry at the cursor is due.
     lap: u64,
     /// No due time at or before this is returned again.
@@ -80,14 +86,14 @@ fn by_interval(targets: impl IntoIterator<Item = Timing>) -> BTreeMap<u64, Vec<E
 }
 
 impl Schedule {
-    /// Adds targets; O(n log n) in the targets of the touched intervals.
+    /// Adds targets; O(log n) for each.
     pub(super) fn add(&mut self, now: NodeTime, targets: impl IntoIterator<Item = Timing>) {
         for (interval, entries) in by_interval(targets) {
             self.change(interval, now, |ring| ring.add(now, entries));
         }
     }
 
-    /// Removes targets, moving the rest of each affected ring at most once.
+    /// Removes targets; O(log n) for each.
     pub(super) fn remove(&mut self, now: NodeTime, targets: impl IntoIterator<Item = Timing>) {
         for (interval, entries) in by_interval(targets) {
             self.change(interval, now, |ring| ring.remove(&entries));
@@ -101,9 +107,9 @@ impl Schedule {
             .entry(interval)
             .or_insert_with(|| Ring::new(interval, now));
         let before = ring.due();
-        self.targets -= ring.entries.len();
+        self.targets -= ring.len;
         change(ring);
-        self.targets += ring.entries.len();
+        self.targets += ring.len;
         let after = ring.due();
         if before != after {
             before.map(|due| self.order.remove(&(due, interval)));
@@ -158,62 +164,85 @@ impl Ring {
     const fn new(interval: u64, now: NodeTime) -> Self {
         Self {
             interval,
-            entries: Vec::new(),
-            cursor: 0,
+            blocks: Vec::new(),
+            len: 0,
+            cursor: (0, 0),
             lap: 0,
             done: now.0,
         }
     }
 
     fn add(&mut self, now: NodeTime, mut entries: Vec<Entry>) {
-        if self.entries.is_empty() {
+        if self.blocks.is_empty() {
             self.done = now.0;
+            self.blocks.push(Vec::new());
         }
-        // Merged from the back, so that a small batch does not sort the whole ring again.
+        self.len += entries.len();
         entries.sort_unstable();
-        let mut end = self.entries.len();
-        self.entries.extend_from_slice(&entries);
-        for (earlier, entry) in entries.into_iter().enumerate().rev() {
-            let at = self.entries[..end].partition_point(|other| *other < entry);
-            self.entries.copy_within(at..end, at + earlier + 1);
-            self.entries[at + earlier] = entry;
-            end = at;
+        for entry in entries {
+            let (mut at, mut index) = self.find(|other| *other < entry);
+            if at == self.blocks.len() {
+                at -= 1;
+                index = self.blocks[at].len();
+            }
+            let block = &mut self.blocks[at];
+            block.insert(index, entry);
+            if block.len() == BLOCK_MAX {
+                let second = block.split_off(BLOCK_MAX / 2);
+                block.shrink_to_fit();
+                self.blocks.insert(at + 1, second);
+            }
         }
         self.find_cursor();
     }
 
     fn remove(&mut self, entries: &[Entry]) {
-        let found = entries
-            .iter()
-            .filter_map(|entry| self.entries.binary_search(entry).ok());
-        let mut gaps: Vec<usize> = found.collect();
-        gaps.sort_unstable();
-        gaps.dedup();
-        for (earlier, &gap) in gaps.iter().enumerate() {
-            let end = gaps.get(earlier + 1).copied().unwrap_or(self.entries.len());
-            self.entries.copy_within(gap + 1..end, gap - earlier);
+        for entry in entries {
+            let (at, index) = self.find(|other| other < entry);
+            if let Some(block) = self.blocks.get_mut(at).filter(|it| it[index] == *entry) {
+                block.remove(index);
+                self.len -= 1;
+                if block.is_empty() {
+                    self.blocks.remove(at);
+                }
+            }
         }
-        self.entries.truncate(self.entries.len() - gaps.len());
         self.find_cursor();
+    }
+
+    /// The first entry for which `is_before` is false, or the start of the block after the last.
+    fn find(&self, is_before: impl Fn(&Entry) -> bool) -> (usize, usize) {
+        let at = (self.blocks).partition_point(|block| block.last().is_some_and(&is_before));
+        let index = self.blocks.get(at).map(|it| it.partition_point(&is_before));
+        (at, index.unwrap_or(0))
     }
 
     /// Moves the cursor to the first due time after `done`.
     fn find_cursor(&mut self) {
         self.lap = self.done - self.done % self.interval;
         let within = self.done - self.lap;
-        self.cursor = self.entries.partition_point(|entry| entry.phase <= within);
+        self.cursor = self.find(|entry| entry.phase <= within);
         self.wrap();
     }
 
     const fn wrap(&mut self) {
-        if self.cursor >= self.entries.len() {
-            self.cursor = 0;
+        if self.cursor.0 >= self.blocks.len() {
+            self.cursor = (0, 0);
             self.lap += self.interval;
         }
     }
 
+    /// How many due times precede the cursor's, had the ring always had its present entries.
+    fn position(&self) -> u64 {
+        let before: usize = self.blocks[..self.cursor.0].iter().map(Vec::len).sum();
+        (self.lap / self.interval)
+            .wrapping_mul(self.len as u64)
+            .wrapping_add((before + self.cursor.1) as u64)
+    }
+
     fn due(&self) -> Option<NodeTime> {
-        Some(NodeTime(self.lap + self.entries.get(self.cursor)?.phase))
+        let (at, index) = self.cursor;
+        Some(NodeTime(self.lap + self.blocks.get(at)?[index].phase))
     }
 
     fn next(&mut self, now: NodeTime, tolerance: u64) -> Option<Next> {
@@ -224,9 +253,15 @@ impl Ring {
         if now.0 - due.0 > tolerance {
             return Some(Next::Missed(self.skip_to(now.0 - tolerance)));
         }
-        let slot = self.entries[self.cursor].slot;
+        let (at, index) = self.cursor;
+        let block = &self.blocks[at];
+        let slot = block[index].slot;
         self.done = due.0;
-        self.cursor += 1;
+        self.cursor = if index + 1 < block.len() {
+            (at, index + 1)
+        } else {
+            (at + 1, 0)
+        };
         self.wrap();
         // Entries with one phase share `done`, so only the cursor distinguishes them.
         Some(Next::Due(slot, due))
@@ -234,12 +269,10 @@ impl Ring {
 
     /// Continues after `until`, and returns the number of skipped due times.
     fn skip_to(&mut self, until: u64) -> u64 {
-        let (lap, cursor) = (self.lap, self.cursor);
+        let before = self.position();
         self.done = until;
         self.find_cursor();
-        let laps = (self.lap - lap) / self.interval;
-        let passed = laps * self.entries.len() as u64 + self.cursor as u64;
-        passed - cursor as u64
+        self.position().wrapping_sub(before)
     }
 }
 
@@ -362,21 +395,24 @@ mod tests {
     }
 
     #[test]
-    fn batches_keep_a_ring_sorted_and_complete() {
+    fn batches_keep_a_ring_sorted_and_its_blocks_small() {
         let entry = |n: u32| Entry {
             phase: u64::from(n * 37 % 50),
             slot: Slot(n),
         };
         let (mut ring, mut model) = (Ring::new(100, at(0)), BTreeSet::new());
         for round in 0..20 {
-            let added: Vec<Entry> = (round * 10..round * 10 + 10).map(entry).collect();
-            let removed = [round * 7, round, round * 7, round * 3, 999].map(entry);
+            let added: Vec<Entry> = (round * 300..round * 300 + 300).map(entry).collect();
+            let removed = [round * 7, round, round * 7, round * 3, 99_999].map(entry);
             model.extend(added.iter().copied());
             model.retain(|entry| !removed.contains(entry));
             ring.add(at(0), added);
             ring.remove(&removed);
-            assert!(ring.entries.iter().eq(&model), "round {round}");
+            assert!(ring.blocks.iter().flatten().eq(&model), "round {round}");
+            assert!(ring.blocks.iter().all(|block| block.len() < BLOCK_MAX));
         }
+        ring.remove(&Vec::from_iter(model));
+        assert_eq!((ring.len, ring.due()), (0, None));
     }
 
     #[test]
@@ -414,11 +450,7 @@ mod tests {
                 given += due.len() as u64;
                 missed += skipped;
             }
-            let phases_done = schedule
-                .rings
-                .values()
-                .map(|r| r.lap / r.interval * n + r.cursor as u64)
-                .sum::<u64>();
+            let phases_done = schedule.rings.values().map(Ring::position).sum::<u64>();
             assert_eq!(given + missed, phases_done, "seed {seed}");
         }
     }

@@ -4,13 +4,14 @@
 //! An owner sends them to its standbys; a lone node writes the lasting ones to disk, and all of
 //! them at shutdown. An inherited streak never makes a verdict without at least one new check.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
 
 use super::{Effect, Scheduler};
-use crate::active_checks::{ActiveCheck, Role};
+use crate::active_checks::{ActiveCheck, ActiveChecks, Role};
 use crate::cluster::Streak;
 use crate::context::Context;
 use crate::definition::Rule;
@@ -35,6 +36,10 @@ const CURRENT_FOR: Duration = Duration::from_secs(5);
 pub(super) struct Streaks {
     /// Streaks received from owners or restored from disk, and when.
     received: BTreeMap<Arc<str>, (Time, Streak)>,
+    /// The last of them that was tested for expiry.
+    tested: Arc<str>,
+    /// Includes every target for which [`is_failing`] holds.
+    pub(super) failing: BTreeSet<Slot>,
     /// Targets whose streaks are on this node's disk.
     saved: BTreeSet<Arc<str>>,
     /// Targets whose streaks are saved only at shutdown.
@@ -42,9 +47,15 @@ pub(super) struct Streaks {
     /// Targets whose streaks have changed since the last flush.
     dirty: Vec<Slot>,
     pub(super) flush_at: Time,
+    /// Those that did not fit the slices of a flush so far.
+    flushing: VecDeque<Slot>,
 }
 
 impl Streaks {
+    pub(super) fn is_flushing(&self) -> bool {
+        !self.flushing.is_empty()
+    }
+
     pub(super) fn deadline(&self) -> Option<Time> {
         (!self.dirty.is_empty()).then_some(self.flush_at)
     }
@@ -122,13 +133,33 @@ impl Scheduler {
         counters
     }
 
-    /// Once a second: drops expired streaks if the table is at least half full.
+    /// Once a second: drops the expired streaks from a part of the table, if it is half full.
     pub(crate) fn expire_streaks(&mut self, cx: &mut Context<'_>) {
-        if self.streaks.received.len() >= RECEIVED_MAX / 2 {
-            self.streaks.received.retain(|name, (at, _)| {
-                let row = cx.known(name).map(|entry| cx.row(entry.slot));
-                row.is_some_and(|row| is_valid(row, cx.now.since(*at)))
-            });
+        let Streaks {
+            received, tested, ..
+        } = &mut self.streaks;
+        if received.len() < RECEIVED_MAX / 2 {
+            return;
+        }
+        let from = Excluded(std::mem::take(tested));
+        let last = received.range((from.clone(), Unbounded)).nth(self.scan_max);
+        let until = last.map_or(Unbounded, |(name, _)| {
+            *tested = Arc::clone(name);
+            Included(Arc::clone(name))
+        });
+        let expired = received.extract_if((from, until), |name, (at, _)| {
+            let row = cx.known(name).map(|entry| cx.row(entry.slot));
+            !row.is_some_and(|row| is_valid(row, cx.now.since(*at)))
+        });
+        expired.for_each(drop);
+    }
+
+    /// Call this when an owned target may have begun or ceased to fail.
+    pub(crate) fn update_failing(&mut self, checks: &ActiveChecks, slot: Slot) {
+        if is_failing(&checks[slot.index()]) {
+            self.streaks.failing.insert(slot);
+        } else {
+            self.streaks.failing.remove(&slot);
         }
     }
 
@@ -140,12 +171,14 @@ impl Scheduler {
         };
         let mut current = (self.streaks.received.values())
             .filter(|(at, streak)| streak.failures > 0 && cx.now.since(*at) < CURRENT_FOR);
-        cx.active.iter().any(|(_, active)| is_failing(active))
+        let mut failing = self.streaks.failing.iter();
+        failing.any(|slot| is_failing(&cx.active[slot.index()]))
             || current.any(|(_, streak)| is_up(&streak.target))
     }
 
     /// Has a target's streak sent or saved within [`FLUSH_AFTER`].
     pub(crate) fn streak_changed(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        self.update_failing(cx.active, slot);
         if !std::mem::replace(&mut cx.active[slot.index()].dirty, true) {
             if self.streaks.dirty.is_empty() {
                 self.streaks.flush_at = cx.now + FLUSH_AFTER;
@@ -156,6 +189,7 @@ impl Scheduler {
 
     /// A target has a new status, so a streak on disk is outdated.
     pub(crate) fn streak_reset(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        self.update_failing(cx.active, slot);
         if self.streaks.saved.contains(cx.row(slot).name()) {
             self.streak_changed(cx, slot);
         }
@@ -163,17 +197,32 @@ impl Scheduler {
 
     pub(crate) fn is_flush_due(&self, now: Time) -> bool {
         self.streaks.deadline().is_some_and(|due| due <= now)
-            || self.is_stopping && !self.streaks.unsaved.is_empty()
+            || self.is_stopping && (self.streaks.is_flushing() || !self.streaks.unsaved.is_empty())
     }
 
-    /// Sends the changed streaks to the standbys, or on a lone node to the disk.
+    /// Begins to send the changed streaks to the standbys, or on a lone node to the disk.
     pub(crate) fn flush_streaks(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         if self.is_stopping {
             for slot in std::mem::take(&mut self.streaks.unsaved) {
                 self.streak_changed(cx, slot);
             }
         }
-        for slot in std::mem::take(&mut self.streaks.dirty) {
+        let streaks = &mut self.streaks;
+        streaks.flushing.extend(std::mem::take(&mut streaks.dirty));
+        self.continue_flush(cx, verdicts);
+    }
+
+    /// Flushes one slice, or everything at shutdown, when no further tick may come.
+    pub(super) fn continue_flush(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
+        let limit = if self.is_stopping {
+            usize::MAX
+        } else {
+            self.slice
+        };
+        for _ in 0..limit {
+            let Some(slot) = self.streaks.flushing.pop_front() else {
+                return self.streaks.flushing.shrink_to_fit();
+            };
             // The target may have been removed or handed over since it was marked.
             if !std::mem::take(&mut cx.active[slot.index()].dirty) || !cx.owns(slot) {
                 continue;

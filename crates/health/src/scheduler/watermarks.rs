@@ -3,20 +3,62 @@
 //! Every node adds each target to its owner's assignment checksum. The owner also enters it into the
 //! rounds of `cluster/rounds.rs`.
 
-use base::{Slot, hash64};
+use std::collections::BTreeMap;
+
+use base::{Duration, Slot, hash64};
 use ownership::Change;
 
 use super::{Effect, Scheduler};
-use crate::active_checks::{ActiveCheck, Role};
-use crate::cluster::{OwnWatermark, Stamp};
+use crate::active_checks::ActiveCheck;
+use crate::cluster::{EXCEPTIONS_MAX, OwnWatermark, Stamp};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::fleet::{Basis, Dated, NOBODY, Owned};
 use crate::row::Row;
 use crate::status::State;
 
-/// The most hanging slots collected per round. Too many hold the watermark back.
-const HANGING_MAX: usize = 64;
+/// The search for the targets that hold up a round.
+#[derive(Debug, Default)]
+pub(super) struct Hanging {
+    round: Stamp,
+    /// All unfinished targets hang, not only those with a pending verdict.
+    is_overdue: bool,
+    /// At most one more than a watermark can list as exceptions.
+    slots: Vec<Slot>,
+}
+
+impl Hanging {
+    /// The rounds that are held up and have room for exceptions.
+    fn rounds(cx: &Context<'_>) -> BTreeMap<Duration, Self> {
+        let rounds = &cx.cluster.rounds;
+        // A pending verdict is excepted earlier, or one failure would make all other targets stale.
+        let expiring = rounds.expiring(cx.now).into_iter().map(|it| (it, false));
+        let overdue = rounds.overdue(cx.now).into_iter().map(|it| (it, true));
+        let mut all = BTreeMap::new();
+        for ((interval, round), is_overdue) in expiring.chain(overdue) {
+            if rounds.behind(interval).len() < EXCEPTIONS_MAX {
+                let slots = Vec::new();
+                all.insert(
+                    interval,
+                    Self {
+                        round,
+                        is_overdue,
+                        slots,
+                    },
+                );
+            }
+        }
+        all
+    }
+
+    fn includes(&self, cx: &Context<'_>, slot: Slot, active: &ActiveCheck) -> bool {
+        active.stamp != self.round
+            && (self.is_overdue || !active.counters.is_at_rest())
+            && active.counters.state != State::Paused
+            && !cx.cluster.rounds.behind(active.interval).contains(&slot)
+            && is_watermarked(cx.row(slot), cx.owned(slot))
+    }
+}
 
 /// Whether a target belongs in its owner's watermark. One that no node can probe would hold the
 /// watermark back, and older releases assign it to nobody.
@@ -108,6 +150,8 @@ impl Scheduler {
     }
 
     fn join_round_as(&mut self, cx: &mut Context<'_>, slot: Slot, owned: Owned) {
+        self.update_failing(cx.active, slot);
+        self.progress.scan.revisit(slot);
         let is_watermarked = is_watermarked(cx.row(slot), owned);
         let active = &mut cx.active[slot.index()];
         active.stamp = Stamp::default();
@@ -118,6 +162,7 @@ impl Scheduler {
 
     pub(super) fn leave_round(&mut self, cx: &mut Context<'_>, row: &Row) {
         let (slot, active) = (row.slot, &cx.active[row.slot.index()]);
+        self.streaks.failing.remove(&slot);
         if is_watermarked(row, cx.owned(slot)) {
             let rounds = &mut cx.cluster.rounds;
             rounds.leave(cx.now, slot, active.interval, active.stamp);
@@ -134,36 +179,45 @@ impl Scheduler {
 
     /// Once a second: lets overdue rounds complete by listing their hanging targets as exceptions.
     pub(crate) fn except_hanging(&mut self, cx: &mut Context<'_>) {
-        let now = cx.now;
-        cx.cluster.rounds.advance_idle(now);
-        let overdue = cx.cluster.rounds.overdue(now);
-        // A pending verdict is excepted earlier, or one failure would make all other targets stale.
-        let mut expiring = cx.cluster.rounds.expiring(now);
-        expiring.retain(|class| !overdue.contains(class));
-        let overdue = overdue.into_iter().map(|class| (class, true));
-        for ((interval, round), is_overdue) in
-            overdue.chain(expiring.into_iter().map(|class| (class, false)))
-        {
-            let behind = cx.cluster.rounds.behind(interval);
-            let hangs = |(slot, active): &(Slot, &ActiveCheck)| {
-                active.role == Role::Owner
-                    && active.interval == interval
-                    && active.stamp != round
-                    && (is_overdue || !active.counters.is_at_rest())
-                    && active.counters.state != State::Paused
-                    && !behind.contains(slot)
-                    && is_watermarked(cx.row(*slot), cx.owned(*slot))
-            };
-            let hanging = cx.active.iter().filter(hangs);
-            let mut slots: Vec<Slot> = hanging.map(|(slot, _)| slot).collect();
-            slots.sort_unstable();
-            slots.truncate(HANGING_MAX);
-            cx.cluster.rounds.leave_behind(now, interval, &slots);
+        cx.cluster.rounds.advance_idle(cx.now);
+        if !self.hanging.is_running() {
+            self.hanging.begin(Hanging::rounds(cx));
+            self.scan_hanging(cx);
         }
     }
 
-    /// Once a second: publishes this node's settled watermarks, followed by `progress`.
-    pub(crate) fn publish_watermarks(&mut self, cx: &mut Context<'_>, progress: Vec<OwnWatermark>) {
+    pub(super) fn scan_hanging(&mut self, cx: &mut Context<'_>) {
+        let visit = |it: &mut Hanging, slot, active: &ActiveCheck| {
+            if it.slots.len() <= EXCEPTIONS_MAX && it.includes(cx, slot, active) {
+                it.slots.push(slot);
+            }
+        };
+        let found = self.hanging.advance(cx.active, self.scan_max, visit);
+        if found.is_empty() {
+            return;
+        }
+        // The rounds and their targets may have changed during the pass.
+        let current = Hanging::rounds(cx);
+        for (interval, Hanging { mut slots, .. }) in found {
+            slots.retain(|&slot| {
+                let (active, round) = (&cx.active[slot.index()], current.get(&interval));
+                cx.owns(slot)
+                    && active.interval == interval
+                    && round.is_some_and(|it| it.includes(cx, slot, active))
+            });
+            if !slots.is_empty() {
+                cx.cluster.rounds.leave_behind(cx.now, interval, &slots);
+            }
+        }
+    }
+
+    /// Once a second: publishes this node's watermarks.
+    pub(crate) fn publish_watermarks(&mut self, cx: &mut Context<'_>) {
+        if !cx.cluster.is_ready() {
+            return;
+        }
+        self.progress.begin(cx);
+        let progress = self.progress.advance(cx, self.scan_max);
         let hash = |slot: &Slot| hash64(cx.row(*slot).name().as_bytes());
         let watermarks = cx.cluster.rounds.watermarks();
         let settled = watermarks.map(|(interval, at, total, behind)| OwnWatermark {

@@ -309,6 +309,7 @@ impl Verdicts {
         let active = &mut cx.active[slot.index()];
         // Reset the streak, so that the next vote round takes `fall` new failures.
         active.counters = Counters::new(active.counters.state);
+        self.effects.push_back(Effect::CountersReset(slot));
         let times = self.outvoted.entry(slot).or_default();
         *times = times.saturating_add(1);
         let is_enough = *times >= OUTVOTED_MAX;

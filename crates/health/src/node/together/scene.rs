@@ -89,6 +89,7 @@ pub(super) struct Agent {
     pub(super) wire: u8,
     pub(super) zone: &'static str,
     pub(super) defect: Option<Defect>,
+    pub(super) slice: Option<usize>,
 }
 
 pub(super) struct Scene {
@@ -201,6 +202,7 @@ impl Scene {
             cluster,
             fresh_origin: Origin(seed),
             defect: self.hosts[at].defect,
+            slice: self.hosts[at].slice.unwrap_or(Config::default().slice),
             ..Config::default()
         };
         let node = Node::new(config).expect("the config is well");
