@@ -140,9 +140,9 @@ impl Rounds {
     }
 
     /// The targets of an interval that are exceptions.
-    pub(crate) fn behind(&self, interval: Duration) -> BTreeSet<Slot> {
-        let class = self.classes.get(&interval);
-        class.map_or_else(BTreeSet::new, |class| class.behind.clone())
+    pub(crate) fn behind(&self, interval: Duration) -> &BTreeSet<Slot> {
+        static NONE: BTreeSet<Slot> = BTreeSet::new();
+        self.classes.get(&interval).map_or(&NONE, |it| &it.behind)
     }
 
     /// These targets hang; the others' round goes on without them, unless they are too many.
@@ -185,12 +185,6 @@ impl Rounds {
     /// The greatest age of a watermark while all checks are quick and on time.
     pub(crate) fn age_max(interval: Duration) -> Duration {
         interval * 2 + Duration::from_secs(1)
-    }
-
-    /// Makes a target an exception until it is next at rest.
-    pub(crate) fn unsettle(&mut self, now: Time, slot: Slot, interval: Duration, stamp: Stamp) {
-        self.leave(now, slot, interval, stamp);
-        self.join(now, slot, interval);
     }
 }
 

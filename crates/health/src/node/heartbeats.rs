@@ -291,10 +291,8 @@ impl Node {
     /// Checks a job at once, so that its first heartbeat ends the wait without a delay.
     fn check_job_soon(&mut self, target: &str) {
         let slot = self.known(target).map(|entry| entry.slot);
-        if let Some(slot) = slot.filter(|slot| self.owns(*slot))
-            && !std::mem::replace(&mut self.active[slot.index()].waits, true)
-        {
-            self.pace.catch_up(slot);
+        if let Some(slot) = slot.filter(|slot| self.owns(*slot)) {
+            self.scheduler.catch_up(&mut self.active, slot);
         }
     }
 
@@ -545,7 +543,7 @@ impl Node {
         }
         let key = |name: &str| hash64(name.as_bytes());
         let missing = self.cluster.missing().map(|(name, _)| name);
-        let missing = missing.chain(&self.suspects);
+        let missing = missing.chain(self.scheduler.suspects());
         let members = self.cluster.membership.members();
         let left = members
             .filter(|it| it.state == membership::State::Left)

@@ -56,7 +56,7 @@ pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violati
         });
         let faults = Spans::after(crashes, SECOND) | &faults;
         for (target, edition) in truth.editions().filter(|it| !it.1.is_job()) {
-            let unsure = (resets(target) | &faults).recently(SECOND * 3);
+            let unsure = (resets(target) | &faults).recently(SECOND * 3) | &truth.looks_reset();
             follows_thresholds(truth, (target, edition), &unsure, violations);
         }
     }
