@@ -12,6 +12,7 @@ pub mod announcement;
 mod catalogue;
 mod clock;
 mod cluster;
+mod config_sync;
 mod context;
 mod defect;
 pub mod definition;

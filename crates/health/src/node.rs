@@ -11,9 +11,8 @@
 mod announcements;
 mod checks;
 mod components;
-mod definitions;
+mod config;
 mod effects;
-mod file;
 mod handing_over;
 mod heartbeats;
 mod inquire;
@@ -26,7 +25,6 @@ mod ownership;
 mod pauses;
 mod readers;
 mod restore;
-mod sections;
 mod statuses;
 mod streaks;
 mod targets;
@@ -46,6 +44,7 @@ use crate::announcement::Ledger;
 use crate::catalogue::Catalogue;
 use crate::clock::{NodeClock, NodeTime};
 use crate::cluster::{Cluster, ClusterConfig, ClusterError, Dropped, Known, Responder};
+use crate::config_sync::ConfigSync;
 use crate::defect::Defect;
 use crate::definition::ProbeKinds;
 use crate::heartbeat::Calendar;
@@ -61,9 +60,7 @@ use crate::status::State;
 use crate::uplink::{self, Witness};
 use crate::verdicts::Verdicts;
 use crate::view::{Counts, View};
-use definitions::Revisions;
 use effects::Flushes;
-use file::OwnFile;
 use handing_over::HandingOver;
 use heartbeats::Heartbeats;
 use inquire::Inquiries;
@@ -73,7 +70,6 @@ use origins::Origins;
 use ownership::Review;
 use pauses::Pausing;
 use readers::Readers;
-use sections::Sections;
 use statuses::Orphans;
 use streaks::Streaks;
 use zones::Zoning;
@@ -203,10 +199,9 @@ pub struct Node {
     pausing: Pausing,
     /// Members under suspicion.
     suspects: BTreeSet<Arc<str>>,
-    /// This node's config file among those of the others.
-    own_file: OwnFile,
-    sections: Sections,
-    revisions: Revisions,
+    config_sync: ConfigSync,
+    /// The last write before the latest load.
+    loaded_from: Option<Version>,
     /// The store origins that this node has published as its own.
     origins: Origins,
     /// Pending requests to other owners for a target's recent outcomes.
@@ -283,9 +278,8 @@ impl Node {
             zoning: Zoning::default(),
             pausing: Pausing::default(),
             suspects: BTreeSet::new(),
-            own_file: OwnFile::default(),
-            sections: Sections::default(),
-            revisions: Revisions::default(),
+            config_sync: ConfigSync::new(config.probes, config.targets_max),
+            loaded_from: None,
             origins: Origins::default(),
             inquiries: Inquiries::default(),
             incidents: Box::new(incidents),
@@ -336,9 +330,13 @@ impl Node {
             Input::Restored(records) => self.restore(records),
             Input::WallClock(wall) => self.hear_clock(wall),
             Input::Load(file) => self.load(file),
-            Input::Unusable(items) => self.set_unusable(items),
-            Input::Put(request, definition) => self.put(request, &definition),
-            Input::Delete(request, name) => self.delete(request, &name),
+            Input::Unusable(items) => self.config_sync(|it, cx| it.set_unusable(cx, items)),
+            Input::Put(request, definition) => {
+                self.config_sync(|it, cx| it.put(cx, request, &definition))
+            }
+            Input::Delete(request, name) => {
+                self.config_sync(|it, cx| it.delete(cx, request, &name))
+            }
             Input::Pause(request, selectors, pause) => self.pause(request, selectors, &pause),
             Input::Resume(request, selectors) => self.resume(request, &selectors),
             Input::Probed(probed) => self.probed(probed),
@@ -430,7 +428,7 @@ impl Node {
         or(self.readers.deadline());
         or(self.verdicts.deadline(self.now));
         or(self.cluster.revisions.deadline());
-        or(self.own_file.deadline());
+        or(self.config_sync.deadline());
         or(self.inquiries.deadline());
         or(self.incidents.deadline());
         or((self.pausing.is_due() || self.has_bulk_work()).then_some(self.now));

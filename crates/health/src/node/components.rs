@@ -7,6 +7,7 @@ use base::{Duration, Slot, Version};
 use super::Node;
 use crate::active_checks::{ActiveCheck, Role};
 use crate::alerts::{self, Key, Plan, Silence};
+use crate::config_sync::ConfigSync;
 use crate::context::{Context, Targets};
 use crate::incidents::{self, Incidents, Presence};
 use crate::input::{self, Answer, Request, Write};
@@ -24,6 +25,7 @@ const STREAK_COUNTS: Duration = Duration::from_secs(5);
 /// Disjoint borrows of a node.
 pub(super) struct Parts<'a> {
     pub(super) cx: Context<'a>,
+    pub(super) config_sync: &'a mut ConfigSync,
     pub(super) verdicts: &'a mut Verdicts,
     pub(super) incidents: &'a mut Incidents,
     pub(super) pauses: &'a Pauses,
@@ -50,6 +52,7 @@ impl Node {
                 is_booting: self.is_booting,
                 defect: self.config.defect,
             },
+            config_sync: &mut self.config_sync,
             verdicts: &mut self.verdicts,
             incidents: &mut self.incidents,
             pauses: self.pausing.pauses(),

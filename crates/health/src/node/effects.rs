@@ -1,7 +1,7 @@
 //! The step after every input: advances the cluster and executes its effects.
 //!
 //! Start reading at `Node::turn`, and at `Node::carry`, where each effect is one line. Ownership is
-//! in `ownership.rs`, components in `components.rs`, definitions in `definitions.rs`.
+//! in `ownership.rs`, components in `components.rs` and `config.rs`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -11,6 +11,7 @@ use base::{Duration, Time, Version, Way};
 use super::Node;
 use crate::alerts;
 use crate::cluster::{Effect, Kind, Notice, kind_of};
+use crate::config_sync::ConfigSync;
 use crate::input::{Answer, Batch, Diff, Key, Output, Request, Write};
 use crate::record;
 use crate::verdicts::Verdicts;
@@ -87,9 +88,9 @@ impl Node {
                 self.cluster.advance_first_sync();
                 self.carry_all();
             }
-            self.weigh_files();
+            self.config_sync(ConfigSync::choose_files);
         }
-        self.settle_sections();
+        self.config_sync(ConfigSync::update_sections);
         if now >= self.housekeeping_at {
             self.housekeeping_at = now + HOUSEKEEPING_EVERY;
             self.housekeeping();
@@ -199,12 +200,20 @@ impl Node {
     fn stored(&mut self, key: &[u8]) {
         self.readers.is_old = true;
         match kind_of(key) {
-            Some(Kind::Definition(source, name)) => self.definition_stored(source, &name, key),
+            Some(Kind::Definition(source, name)) => {
+                self.config_sync(|it, cx| it.definition_stored(cx, source, &name, key))
+            }
             Some(Kind::Status(name)) => self.adopt_status(&name),
-            Some(Kind::Manifest(part)) => self.manifest_stored(&part, key),
-            Some(Kind::Chunk(sum, index)) => self.chunk_stored(sum, index),
+            Some(Kind::Manifest(part)) => {
+                self.config_sync(|it, cx| it.manifest_stored(cx, &part, key))
+            }
+            Some(Kind::Chunk(sum, index)) => {
+                self.config_sync(|it, cx| it.chunk_stored(cx, sum, index))
+            }
             Some(Kind::Update(id, update)) => self.update_stored(&id, update, key),
-            Some(Kind::Reading(node)) => self.reading_stored(node, key),
+            Some(Kind::Reading(node)) => {
+                self.config_sync(|it, cx| it.checksums_stored(cx, node, key))
+            }
             Some(Kind::Unable(node, target)) => {
                 self.verdicts(|it, cx| it.yield_stored(cx, &node, &target, key))
             }
@@ -296,7 +305,7 @@ impl Node {
         self.speak_for_older();
         self.finish_retirements();
         self.delete_former_identities();
-        self.describe_the_cluster();
+        self.config_sync(ConfigSync::update_cluster_identity);
         self.remember_the_members();
     }
 

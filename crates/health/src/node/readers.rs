@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use base::{Duration, NodeId, Time};
 
-use super::sections::Sections;
 use super::{Defect, Node};
 use crate::cluster::Cluster;
+use crate::config_sync::ConfigSync;
 use crate::fleet::{AcceptedWatermark, Basis, Fleet, Seat};
 
 /// The least time between two snapshots, unless an answer waits for one.
@@ -68,10 +68,12 @@ impl Readers {
     }
 
     /// Takes in the watermarks accepted since the last call.
-    fn take_watermarks(&mut self, cluster: &mut Cluster, sections: &Sections) {
+    fn take_watermarks(&mut self, cluster: &mut Cluster, config: &ConfigSync) {
         let mut news = Vec::new();
         if std::mem::take(&mut self.are_seats_old) {
-            self.seats = cluster.seats(&Vec::from_iter(sections.manifests())).into();
+            self.seats = cluster
+                .seats(&Vec::from_iter(config.section_manifests()))
+                .into();
             self.watermarks.clear();
             let held = cluster.watermarks.held();
             news.extend(held.map(|(place, held)| (*place, held.clone())));
@@ -108,7 +110,7 @@ impl Node {
             return;
         }
         (readers.is_old, readers.due) = (false, now + EVERY);
-        readers.take_watermarks(&mut self.cluster, &self.sections);
+        readers.take_watermarks(&mut self.cluster, &self.config_sync);
         let accepted = readers.watermarks.iter();
         let fleet = Fleet {
             me: Arc::clone(&self.cluster.name),

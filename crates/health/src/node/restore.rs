@@ -53,7 +53,7 @@ impl Node {
         }
         self.replay_events(events);
         self.restore_store(records.definitions);
-        self.remember_the_file(past.flatten());
+        self.config_sync(|it, cx| it.restore_checksums(cx, past.flatten()));
         self.apply_revision();
         self.restore_alerts(records.alerts);
     }
@@ -88,7 +88,7 @@ impl Node {
                     .is_ok(),
                 Key::Definition(name) => definition::decode(&value)
                     .ok()
-                    .filter(|d| self.is_valid(&name, d))
+                    .filter(|d| self.config_sync.is_valid(&name, d))
                     .map(|d| sorted.definitions.push(Arc::new(d)))
                     .is_some(),
             };
@@ -162,15 +162,23 @@ impl Node {
         for key in keys {
             match kind_of(&key) {
                 Some(Kind::Definition(Source::Api, name)) => {
-                    api.extend(self.stored_definition(Source::Api, &name));
+                    api.extend(
+                        self.config_sync(|it, cx| it.stored_definition(cx, Source::Api, &name)),
+                    );
                 }
                 Some(Kind::Definition(Source::File, name)) => {
-                    self.definition_stored(Source::File, &name, &key);
+                    self.config_sync(|it, cx| it.definition_stored(cx, Source::File, &name, &key));
                 }
-                Some(Kind::Manifest(part)) => self.manifest_stored(&part, &key),
-                Some(Kind::Chunk(sum, index)) => self.chunk_stored(sum, index),
+                Some(Kind::Manifest(part)) => {
+                    self.config_sync(|it, cx| it.manifest_stored(cx, &part, &key))
+                }
+                Some(Kind::Chunk(sum, index)) => {
+                    self.config_sync(|it, cx| it.chunk_stored(cx, sum, index))
+                }
                 Some(Kind::Update(id, update)) => self.update_stored(&id, update, &key),
-                Some(Kind::Reading(node)) => self.reading_stored(node, &key),
+                Some(Kind::Reading(node)) => {
+                    self.config_sync(|it, cx| it.checksums_stored(cx, node, &key))
+                }
                 Some(Kind::Unable(node, target)) => {
                     self.verdicts(|it, cx| it.yield_stored(cx, &node, &target, &key));
                     // The restart may have fixed the cause.
@@ -187,14 +195,17 @@ impl Node {
             let name = &definition.name;
             let write = Write::Remove(Key::Definition(Arc::clone(name)));
             self.staging.open.writes.push(write);
-            if self.stored_definition(Source::Api, name).is_none() {
+            if self
+                .config_sync(|it, cx| it.stored_definition(cx, Source::Api, name))
+                .is_none()
+            {
                 let content = definition::encode(&definition);
                 let key = definition_key(Source::Api, name);
                 self.cluster.write(self.now, key, Some(content));
                 api.push(definition);
             }
         }
-        self.set_all(Source::Api, &api);
+        self.set_all(Source::Api, api);
     }
 
     /// Applies `paused` once all definitions are known. Any earlier, an API definition that the

@@ -1,6 +1,6 @@
 //! Applies stored statuses to rows, and deletes those whose targets are gone.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, Origin, Slot, Time, Version, Wall};
@@ -26,6 +26,8 @@ pub(super) struct Orphans {
     pub(super) emitted: BTreeMap<Arc<str>, Wall>,
     /// Those in an older release's format, kept during boot until their targets are defined.
     pub(super) earlier: BTreeMap<Arc<str>, Status>,
+    /// How many statuses of a sole node wait for a file with targets to define them.
+    missing: usize,
 }
 
 impl Node {
@@ -186,6 +188,50 @@ impl Node {
         } else {
             self.orphans.undefined.remove(name);
             self.orphans.emitted.remove(name);
+        }
+    }
+
+    /// How many targets are not checked, because a standalone node has started with a file that has
+    /// no `targets` key. Their history is kept until a file has that key.
+    #[must_use]
+    pub const fn targets_missing(&self) -> usize {
+        self.orphans.missing
+    }
+
+    /// Cancels the expiry of an orphaned status whose definition has now arrived.
+    pub(super) fn unmark_orphan(&mut self, name: &str) {
+        if self.orphans.undefined.contains_key(name) && self.known(name).is_some() {
+            self.orphans.undefined.remove(name);
+        }
+    }
+
+    /// Deletes the statuses that a sole node's first list of targets does not define.
+    pub(super) fn drop_undefined_statuses(&mut self, has_targets: bool) {
+        if self.is_booting || self.orphans.missing > 0 {
+            let mut gone = self.undefined_statuses();
+            // The file may be truncated, so only a list of targets deletes any history.
+            if has_targets {
+                self.drop_statuses(std::mem::take(&mut gone));
+            }
+            self.orphans.missing = gone.len();
+        }
+    }
+
+    fn undefined_statuses(&self) -> BTreeSet<Arc<str>> {
+        let held = self.cluster.names_with_status();
+        let names = held.chain(self.orphans.earlier.keys().cloned());
+        names.filter(|name| self.known(name).is_none()).collect()
+    }
+
+    /// Deletes statuses without a definition. A sole node need not wait for one to arrive.
+    fn drop_statuses(&mut self, names: BTreeSet<Arc<str>>) {
+        for name in names {
+            let held = self.cluster.held_status(&name).0.map(|entry| entry.status);
+            let status = held.or_else(|| self.orphans.earlier.remove(&name));
+            if let Some(status) = status.filter(Status::is_outage) {
+                self.close_outage_of(&name, &status);
+            }
+            self.cluster.write(self.now, status_key(&name), None);
         }
     }
 

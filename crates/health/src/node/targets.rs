@@ -1,6 +1,5 @@
 //! How targets come, change and go: their definitions, rows and beats.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::Slot;
@@ -11,8 +10,7 @@ use crate::catalogue::{Entry, Winner};
 use crate::cluster::{definition_key, status_key};
 use crate::definition::Source;
 use crate::definition::{self, Definition};
-use crate::file::Targets;
-use crate::input::{Diff, Output};
+use crate::input::Output;
 use crate::outcome::Reason;
 use crate::row::Row;
 use crate::schedule::phase;
@@ -22,115 +20,14 @@ use crate::verdict::Counters;
 /// Targets whose first beat would be further away than this get a first check before it.
 const FIRST_CHECK_AFTER: base::Duration = base::Duration::from_secs(1);
 
-/// What a change of one definition did.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Effect {
-    Added,
-    Changed,
-    Removed,
-    None,
-}
-
 impl Node {
-    /// Loads a file on a sole node: it takes effect at once and is not copied to the store.
-    pub(super) fn load_at_once(&mut self, targets: Option<Targets>) {
-        let (is_boot, written) = (self.is_booting, self.cluster.store.version());
-        let diff = match &targets {
-            Some(targets) => self.load_targets(&targets.definitions),
-            // A file without a targets part leaves the targets unchanged.
-            None => self.nothing_changed(),
-        };
-        if is_boot || self.own_file.missing > 0 {
-            let mut gone = self.undefined_statuses();
-            // The file may be truncated, so only a list of targets deletes any history.
-            if targets.is_some() {
-                self.drop_statuses(std::mem::take(&mut gone));
-            }
-            self.own_file.missing = gone.len();
-        }
-        self.end_boot();
-        // Run the effects first, so that the load is reported only after its `paused` statuses are
-        // written.
-        self.carry_all();
-        let last = self.cluster.store.version();
-        match last.filter(|_| last != written) {
-            Some(last) => self.say_loaded_after(last, diff),
-            None => self.staging.open.loaded.push(diff),
-        }
-    }
-
-    /// The diff of a load that changes no target.
-    pub(super) fn nothing_changed(&self) -> Diff {
-        let names = |_: &str| false;
-        let in_file = self
-            .catalogue
-            .names_without(Source::File, names, &self.rows);
-        Diff {
-            unchanged: in_file.len(),
-            ..Diff::default()
-        }
-    }
-
-    fn load_targets(&mut self, definitions: &[Arc<Definition>]) -> Diff {
-        let source = Source::File;
-        let keep: BTreeMap<&str, ()> = definitions.iter().map(|d| (&*d.name, ())).collect();
-        let keep = |name: &str| keep.contains_key(name);
-        let gone = self.catalogue.names_without(source, keep, &self.rows);
-        let mut diff = Diff::default();
-        for name in gone {
-            match self.set(&name, source, None) {
-                Effect::Removed => diff.removed.push(name),
-                Effect::Added | Effect::Changed | Effect::None => diff.changed.push(name),
-            }
-        }
-        for (definition, effect) in definitions.iter().zip(self.set_all(source, definitions)) {
-            match effect {
-                Effect::Added => diff.added.push(Arc::clone(&definition.name)),
-                Effect::Changed => diff.changed.push(Arc::clone(&definition.name)),
-                Effect::Removed | Effect::None => diff.unchanged += 1,
-            }
-        }
-        diff
-    }
-
-    fn undefined_statuses(&self) -> BTreeSet<Arc<str>> {
-        let held = self.cluster.names_with_status();
-        let names = held.chain(self.orphans.earlier.keys().cloned());
-        names.filter(|name| self.known(name).is_none()).collect()
-    }
-
-    /// Deletes statuses without a definition. A sole node need not wait for one to arrive.
-    fn drop_statuses(&mut self, names: BTreeSet<Arc<str>>) {
-        for name in names {
-            let held = self.cluster.held_status(&name).0.map(|entry| entry.status);
-            let status = held.or_else(|| self.orphans.earlier.remove(&name));
-            if let Some(status) = status.filter(Status::is_outage) {
-                self.close_outage_of(&name, &status);
-            }
-            self.cluster.write(self.now, status_key(&name), None);
-        }
-    }
-
     /// Sets many definitions. Slots are assigned in schedule order, so that consecutive checks
     /// touch adjacent memory.
-    pub(super) fn set_all(
-        &mut self,
-        source: Source,
-        definitions: &[Arc<Definition>],
-    ) -> Vec<Effect> {
-        let mut order: Vec<usize> = (0..definitions.len()).collect();
-        order.sort_by_cached_key(|&i| {
-            (
-                definitions[i].interval,
-                phase(&definitions[i].name, definitions[i].interval),
-            )
-        });
-        let mut effects = vec![Effect::None; definitions.len()];
-        for i in order {
-            let definition = &definitions[i];
-            effects[i] = self.set(&definition.name, source, Some(Arc::clone(definition)));
+    pub(super) fn set_all(&mut self, source: Source, mut definitions: Vec<Arc<Definition>>) {
+        definitions.sort_by_cached_key(|it| (it.interval, phase(&it.name, it.interval)));
+        for definition in definitions {
+            self.set(&Arc::clone(&definition.name), source, Some(definition));
         }
-        effects
     }
 
     /// The slot of a name, and which sources define it.
@@ -144,12 +41,12 @@ impl Node {
         name: &Arc<str>,
         source: Source,
         definition: Option<Arc<Definition>>,
-    ) -> Effect {
+    ) {
         let catalogue = &mut self.catalogue;
         let (slot, before, after) = catalogue.set(name, source, definition, &self.rows);
         let winner = after.as_ref().map(|winner| &*winner.definition);
         if before.is_none() && winner.is_none() {
-            return Effect::None;
+            return;
         }
         self.heartbeats.define(slot, winner);
         self.incidents.define(slot, winner);
@@ -166,12 +63,11 @@ impl Node {
                 self.restrict(slot, zones);
             }
         }
-        let effect = self.settle(slot, before, after);
+        self.settle(slot, before, after);
         self.find_leftovers(name, was_owner);
         if from.is_some() || was_from.is_some() {
             self.define_zone_checks(slot);
         }
-        effect
     }
 
     /// Applies the schedule changes of the current input as one batch.
@@ -206,29 +102,16 @@ impl Node {
     }
 
     /// Makes the slot what the catalogue says.
-    fn settle(&mut self, slot: Slot, before: Option<Winner>, after: Option<Winner>) -> Effect {
+    fn settle(&mut self, slot: Slot, before: Option<Winner>, after: Option<Winner>) {
         match (before, after) {
-            (None, None) => Effect::None,
-            (None, Some(winner)) => {
-                self.begin(slot, winner);
-                Effect::Added
-            }
-            (Some(_), None) => {
-                self.end(slot);
-                Effect::Removed
-            }
-            (Some(before), Some(after)) if before == after => {
-                self.count_again(slot, &after);
-                Effect::None
-            }
+            (None, None) => {}
+            (None, Some(winner)) => self.begin(slot, winner),
+            (Some(_), None) => self.end(slot),
+            (Some(before), Some(after)) if before == after => self.count_again(slot, &after),
             (Some(before), Some(after)) if before.definition == after.definition => {
                 self.relabel(slot, after);
-                Effect::None
             }
-            (Some(before), Some(after)) => {
-                self.redefine(slot, &before, after);
-                Effect::Changed
-            }
+            (Some(before), Some(after)) => self.redefine(slot, &before, after),
         }
     }
 

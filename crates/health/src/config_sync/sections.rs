@@ -1,6 +1,6 @@
 //! Replicates the cluster-wide sections and determines which of their items apply.
 //!
-//! `file.rs` decides which file becomes the revision, as it does for targets. Files may also differ
+//! The file that becomes the revision is chosen as it is for the targets. Files may also differ
 //! on purpose, so a revision lists the contents that it replaces, and the items of every other
 //! member's file are kept. Contents are stored in chunks under their hash.
 
@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use base::{Duration, Time, hash64};
 
-use super::Node;
-use super::file::RANK;
+use super::{ConfigSync, RANK};
 use crate::cluster::{Manifest, Reading, chunk_key, manifest_key};
+use crate::context::Context;
 use crate::file::Cause;
 use crate::input::Output;
 use crate::section::{self, Item, MAINTENANCE, Section};
@@ -95,23 +95,28 @@ impl Sections {
     }
 }
 
-impl Node {
+impl ConfigSync {
     /// Writes a section of this node's file as the next revision. `reload` is `None` if the file
     /// was chosen without an operator's request.
-    pub(super) fn write_section(&mut self, part: &Arc<str>, reload: Option<Cause>) {
+    pub(super) fn write_section(
+        &mut self,
+        cx: &mut Context<'_>,
+        part: &Arc<str>,
+        reload: Option<Cause>,
+    ) {
         let Some(sum) = self.own_sum(part) else {
             return;
         };
-        let mut next = self.next_revision(part, sum, (sum, 1), reload.is_some());
+        let mut next = self.next_revision(cx, part, sum, (sum, 1), reload.is_some());
         let last = self.sections.manifest(part);
-        let readings = self.cluster.readings.values();
+        let readings = cx.cluster.readings.values();
         let files: BTreeSet<u64> = readings.filter_map(|file| file.sum(part)).collect();
         // An edit replaces only versions of the same file: other nodes' files may differ on purpose.
         let mut replaced = self.own_file.reading.previous(part).to_vec();
         if reload == Some(Cause::Forced) {
             replaced.extend(files.iter().chain([&last.sum]));
         } else if replaced.is_empty()
-            && (reload.is_some() || self.cluster.holders(part, &last).is_empty())
+            && (reload.is_some() || cx.cluster.holders(part, &last).is_empty())
         {
             replaced.push(last.sum);
         }
@@ -125,24 +130,24 @@ impl Node {
                     .iter()
                     .any(|old| next.latest(*old) == sum)
             };
-            let edits = self.cluster.readings.values().filter(is_edit);
+            let edits = cx.cluster.readings.values().filter(is_edit);
             let edits: Vec<u64> = edits.filter_map(|file| file.sum(part)).collect();
             next.replace(&edits, sum);
         }
-        if !self.is_stored(sum) {
-            self.write_chunks(sum);
+        if !self.is_stored(cx, sum) {
+            self.write_chunks(cx, sum);
         }
-        self.cluster
-            .write(self.now, manifest_key(part), Some(next.encode()));
-        self.sections.receive(self.now, part, next);
+        cx.cluster
+            .write(cx.now, manifest_key(part), Some(next.encode()));
+        self.sections.receive(cx.now, part, next);
     }
 
     /// Writes a revision without content for a section that was deleted from the last file.
-    fn end_deleted_sections(&mut self) {
+    fn end_deleted_sections(&mut self, cx: &mut Context<'_>) {
         let is_in_no_file = |name: &str| {
-            let mut peers = self.cluster.peers_with_files().into_iter();
+            let mut peers = cx.cluster.peers_with_files().into_iter();
             peers.all(|(id, is_live)| {
-                self.cluster
+                cx.cluster
                     .readings
                     .get(&id)
                     .map_or(!is_live, |file| file.sum(name).is_none())
@@ -152,14 +157,14 @@ impl Node {
         let ended = self.sections.parts.iter().filter(|(name, part)| {
             part.is_deleted
                 && part.newest.count > 0
-                && self.now.since(part.since) >= EVALUATE_EVERY
+                && cx.now.since(part.since) >= EVALUATE_EVERY
                 && is_in_no_file(name)
         });
         for name in Vec::from_iter(ended.map(|(name, _)| Arc::clone(name))) {
-            let next = self.next_revision(&name, 0, (0, 0), true);
-            self.cluster
-                .write(self.now, manifest_key(&name), Some(next.encode()));
-            self.sections.receive(self.now, &name, next);
+            let next = self.next_revision(cx, &name, 0, (0, 0), true);
+            cx.cluster
+                .write(cx.now, manifest_key(&name), Some(next.encode()));
+            self.sections.receive(cx.now, &name, next);
         }
     }
 
@@ -167,34 +172,34 @@ impl Node {
         self.own_file.reading.sum(part)
     }
 
-    fn write_chunks(&mut self, sum: u64) {
+    fn write_chunks(&mut self, cx: &mut Context<'_>, sum: u64) {
         let Some(items) = self.sections.contents.get(&sum) else {
             return;
         };
         for (index, chunk) in (0..).zip(section::encode(items).chunks(CHUNK)) {
-            self.cluster
-                .write(self.now, chunk_key(sum, index), Some(chunk.to_vec()));
+            cx.cluster
+                .write(cx.now, chunk_key(sum, index), Some(chunk.to_vec()));
         }
-        self.sections.repair_at.insert(sum, self.now + HOLD_BACK);
+        self.sections.repair_at.insert(sum, cx.now + HOLD_BACK);
     }
 
-    pub(super) fn chunk_stored(&mut self, sum: u64, index: u16) {
+    pub(crate) fn chunk_stored(&mut self, cx: &mut Context<'_>, sum: u64, index: u16) {
         let stored = self.sections.stored.entry(sum).or_default();
-        match self.cluster.store.get(&chunk_key(sum, index)) {
+        match cx.cluster.store.get(&chunk_key(sum, index)) {
             Some(_) => stored.chunks.insert(index),
             None => stored.chunks.remove(&index),
         };
-        (stored.is_whole, stored.used_at) = (None, self.now);
-        self.sections.due = self.now;
+        (stored.is_whole, stored.used_at) = (None, cx.now);
+        self.sections.due = cx.now;
     }
 
     /// Whether the store has all of a content. If so, it is decoded into `contents`.
-    fn is_stored(&mut self, sum: u64) -> bool {
+    fn is_stored(&mut self, cx: &mut Context<'_>, sum: u64) -> bool {
         let Some(stored) = self.sections.stored.get_mut(&sum) else {
             return false;
         };
         *stored.is_whole.get_or_insert_with(|| {
-            let chunk = |index: &u16| self.cluster.store.get(&chunk_key(sum, *index));
+            let chunk = |index: &u16| cx.cluster.store.get(&chunk_key(sum, *index));
             let bytes = Vec::from_iter(stored.chunks.iter().filter_map(chunk)).concat();
             let items = section::decode(&bytes)
                 .ok()
@@ -205,26 +210,26 @@ impl Node {
         })
     }
 
-    fn has_content(&mut self, sum: u64) -> bool {
-        self.is_stored(sum) || self.sections.contents.contains_key(&sum)
+    fn has_content(&mut self, cx: &mut Context<'_>, sum: u64) -> bool {
+        self.is_stored(cx, sum) || self.sections.contents.contains_key(&sum)
     }
 
     /// Records the items that this node cannot use, so that the others take them over.
-    pub(super) fn set_unusable(&mut self, items: BTreeSet<u64>) {
+    pub(crate) fn set_unusable(&mut self, cx: &mut Context<'_>, items: BTreeSet<u64>) {
         self.own_file.reading.set_unusable(items);
-        self.sections.due = self.now;
+        self.sections.due = cx.now;
     }
 
     /// Emits the sections that have changed, and maintains their contents in the store.
-    pub(super) fn settle_sections(&mut self) {
-        if self.now < self.sections.due || self.is_booting || self.sections.parts.is_empty() {
+    pub(crate) fn update_sections(&mut self, cx: &mut Context<'_>) {
+        if cx.now < self.sections.due || cx.is_booting || self.sections.parts.is_empty() {
             return;
         }
-        self.sections.due = self.now + EVALUATE_EVERY;
-        if !self.cluster.is_sole && self.cluster.is_ready() {
-            self.write_reading();
-            if self.cluster.may_publish() {
-                self.end_deleted_sections();
+        self.sections.due = cx.now + EVALUATE_EVERY;
+        if !cx.cluster.is_sole && cx.cluster.is_ready() {
+            self.publish_checksums(cx);
+            if cx.cluster.may_publish() {
+                self.end_deleted_sections(cx);
             }
         }
         let mut used = BTreeSet::new();
@@ -232,8 +237,8 @@ impl Node {
             let newest = &part.newest;
             if part.effective != *newest {
                 let is_ready =
-                    self.has_content(newest.sum) && self.cluster.is_vouched(&name, newest);
-                if is_ready || newest.count == 0 || self.now.since(part.since) >= HOLD_BACK {
+                    self.has_content(cx, newest.sum) && cx.cluster.is_vouched(&name, newest);
+                if is_ready || newest.count == 0 || cx.now.since(part.since) >= HOLD_BACK {
                     part.effective = newest.clone();
                 }
             }
@@ -243,47 +248,45 @@ impl Node {
                     .chain([newest.sum, part.effective.sum]),
             );
             let section = self
-                .evaluate(&name, &part.effective, &mut used)
+                .evaluate(cx, &name, &part.effective, &mut used)
                 .map(Arc::new);
             if part.shown != section {
                 part.shown.clone_from(&section);
-                self.outputs
-                    .push_back(Output::Section(Arc::clone(&name), section));
+                self.output(Output::Section(Arc::clone(&name), section));
             }
             self.sections.parts.insert(name, part);
         }
-        self.maintain_chunks(&used);
+        self.maintain_chunks(cx, &used);
     }
 
     /// A section under `revision`; `None` if the cluster has none. Adds its sources to `used`.
     fn evaluate(
         &mut self,
+        cx: &mut Context<'_>,
         part: &str,
         revision: &Manifest,
         used: &mut BTreeSet<u64>,
     ) -> Option<Section> {
         let own = self.own_sum(part);
         let mut section = Section {
-            is_complete: !self.cluster.is_syncing(),
+            is_complete: !cx.cluster.is_syncing(),
             ..Section::default()
         };
         let unusable = self.own_file.reading.unusable.clone();
-        section
-            .nodes
-            .insert(Arc::clone(&self.cluster.name), unusable);
-        if self.is_alone() {
+        section.nodes.insert(Arc::clone(&cx.cluster.name), unusable);
+        if cx.is_alone {
             section.items.clone_from(self.sections.contents.get(&own?)?);
             return Some(section);
         }
         let mut files = BTreeSet::from_iter(own);
-        for (id, is_live) in self.cluster.peers_with_files() {
-            match self.cluster.readings.get(&id) {
+        for (id, is_live) in cx.cluster.peers_with_files() {
+            match cx.cluster.readings.get(&id) {
                 Some(file) if file.shares_sections => {
                     files.extend(file.sum(part));
                     if is_live {
                         section
                             .nodes
-                            .insert(self.cluster.name_of(id), file.unusable.clone());
+                            .insert(cx.cluster.name_of(id), file.unusable.clone());
                     }
                 }
                 None if !is_live => {}
@@ -295,14 +298,14 @@ impl Node {
             return None;
         }
         // If the revision's content was lost, outdated files are better than no sinks at all.
-        if self.has_content(revision.sum) {
+        if self.has_content(cx, revision.sum) {
             files.retain(|sum| *sum != revision.sum && revision.latest(*sum) == *sum);
             section.is_file_replaced = own.is_some_and(|own| revision.latest(own) != own);
         }
         let mut names = BTreeSet::new();
         for sum in [revision.sum].into_iter().chain(files) {
             used.insert(sum);
-            section.is_complete &= self.has_content(sum);
+            section.is_complete &= self.has_content(cx, sum);
             let items = self.sections.contents.get(&sum).into_iter().flatten();
             let new = items.clone().filter(|item| !names.contains(&item.name));
             if own.is_some_and(|own| revision.latest(own) != sum) {
@@ -317,11 +320,11 @@ impl Node {
     }
 
     /// Writes used contents that the store lacks, and deletes those that are no longer used.
-    fn maintain_chunks(&mut self, used: &BTreeSet<u64>) {
-        let now = self.now;
+    fn maintain_chunks(&mut self, cx: &mut Context<'_>, used: &BTreeSet<u64>) {
+        let now = cx.now;
         self.sections.contents.retain(|sum, _| used.contains(sum));
         self.sections.repair_at.retain(|sum, _| used.contains(sum));
-        let files = self
+        let files = cx
             .cluster
             .readings
             .values()
@@ -334,24 +337,24 @@ impl Node {
             }
             if used.contains(sum) || in_files.contains(sum) {
                 stored.used_at = now;
-            } else if now.since(stored.used_at) >= UNUSED_KEPT && self.cluster.is_first() {
+            } else if now.since(stored.used_at) >= UNUSED_KEPT && cx.cluster.is_first() {
                 for index in std::mem::take(&mut stored.chunks) {
-                    self.cluster.write(now, chunk_key(*sum, index), None);
+                    cx.cluster.write(now, chunk_key(*sum, index), None);
                 }
             }
             !stored.chunks.is_empty()
         });
-        if self.is_alone() || !self.cluster.is_ready() {
+        if cx.is_alone || !cx.cluster.is_ready() {
             return;
         }
         for &sum in used {
-            if self.is_stored(sum) {
+            if self.is_stored(cx, sum) {
                 self.sections.repair_at.remove(&sum);
                 continue;
             }
-            let at = now + EVALUATE_EVERY + RANK * self.cluster.rank();
+            let at = now + EVALUATE_EVERY + RANK * cx.cluster.rank();
             if *self.sections.repair_at.entry(sum).or_insert(at) <= now {
-                self.write_chunks(sum);
+                self.write_chunks(cx, sum);
             }
         }
     }

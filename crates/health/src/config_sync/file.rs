@@ -1,0 +1,260 @@
+//! Loads this node's config file, and publishes its checksums.
+//!
+//! A file has parts: the targets, and each other shared section. A reload writes changed parts at
+//! once. At boot they wait for the choice between files (`publish.rs`). A new node does neither before
+//! its first sync (`cluster/first_sync.rs`). The checksums are committed together with the revision,
+//! so a crash leaves both or neither.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::{NodeId, Wall, hash64};
+
+use super::{ConfigSync, Effect, wall_ms};
+use crate::cluster::{Reading, Said, reading_key};
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::definition::{self, Source};
+use crate::file::{Cause, File, TARGETS, Targets};
+use crate::input::Diff;
+
+/// How many earlier versions of a part are published. An edit that is applied by a restart
+/// writes no revision, so only these link the file to the revision in effect.
+const EDITS_KEPT: usize = 16;
+
+/// This node's config file.
+#[derive(Debug, Default)]
+pub(super) struct OwnFile {
+    /// The checksums of the file as last read; they survive a restart.
+    pub(super) reading: Reading,
+    /// The content, kept only while it may have to be written.
+    pub(super) targets: Option<Targets>,
+    /// The encoded size of the targets.
+    pub(super) bytes: u32,
+    /// The time of the oldest status, if this node ran alone before. Such a node has an established
+    /// config to keep.
+    pub(super) past: Option<Wall>,
+}
+
+impl ConfigSync {
+    /// Restores the file's last checksums, also from a former identity of this data directory.
+    pub(crate) fn restore_checksums(&mut self, cx: &mut Context<'_>, past: Option<Wall>) {
+        let cluster = &cx.cluster;
+        let lives = std::iter::once(&cluster.me).chain(cluster.former_ids());
+        let mut readings = lives.filter_map(|id| cluster.readings.get(id));
+        self.own_file.reading = readings.next().cloned().unwrap_or_default();
+        self.own_file.past = past;
+    }
+
+    /// Handles a file that the agent has read.
+    pub(crate) fn load(&mut self, cx: &mut Context<'_>, file: File) {
+        let File {
+            mut targets,
+            sections,
+            cause,
+        } = file;
+        let mut checksums: BTreeMap<Arc<str>, (u64, u64)> = BTreeMap::new();
+        for (name, items) in sections {
+            let sum = self.sections.keep(&name, items);
+            checksums.insert(name, (sum, sum));
+        }
+        if cx.cluster.is_sole {
+            self.record_checksums(cx, &checksums);
+            self.sections.due = cx.now;
+            return self.load_at_once(cx, targets);
+        }
+        let is_boot = cx.is_booting;
+        if let Some(targets) = &mut targets {
+            targets.definitions.sort_by(|a, b| a.name.cmp(&b.name));
+            let encoded = targets.definitions.iter().map(|d| definition::encode(d));
+            let (sum, bytes) = encoded.fold((0_u64, 0), |(sum, bytes), entry| {
+                (sum.wrapping_add(hash64(&entry)), bytes + entry.len())
+            });
+            self.own_file.bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+            checksums.insert(TARGETS.into(), (targets.written, sum));
+        }
+        if cause == Cause::Wanted {
+            return self.accept_requested_file(cx, &checksums, targets);
+        }
+        if cause == Cause::Forced {
+            cx.cluster.stop_waiting_for(None);
+        }
+        let is_behind = |part: &&Arc<str>| cause == Cause::Changed && self.is_behind(cx, part);
+        let behind: Vec<Arc<str>> = checksums.keys().filter(is_behind).cloned().collect();
+        let mut changed = self.record_checksums(cx, &checksums);
+        changed.retain(|part| !behind.contains(part));
+        let was_alone = self.own_file.past.is_some();
+        let overrules = Defect::BootOverrules.is_in(cx.defect);
+        let takes_effect = |part: &&Arc<str>| match (cause, is_boot) {
+            (Cause::Forced, _) => true,
+            // A restart must not override the cluster: the file may be an outdated one.
+            (_, true) => overrules || was_alone && self.manifest(cx, part).revision == 0,
+            (_, false) => changed.contains(*part) && !self.is_in_effect(cx, part),
+        };
+        let parts: Vec<Arc<str>> = checksums.keys().filter(takes_effect).cloned().collect();
+        let diff = self.diff_of(
+            cx,
+            targets.as_ref(),
+            parts.iter().any(|part| **part == *TARGETS),
+        );
+        self.effects.push(Effect::Loaded(diff));
+        if let (Some(targets), Some((_, sum))) = (&targets, checksums.get(TARGETS)) {
+            self.hold_for_repair(cx, *sum, &targets.definitions);
+        }
+        self.own_file.targets = targets;
+        self.publish_checksums(cx);
+        for part in parts {
+            if is_boot || cx.cluster.may_publish() {
+                self.write_part(cx, &part, (!is_boot).then_some(cause));
+            } else {
+                self.publisher.defer(part, cause);
+            }
+        }
+        self.files_changed(cx);
+        if !is_boot {
+            self.effects.push(Effect::Reloaded);
+        }
+    }
+
+    /// Records the file's checksums and returns the parts that changed since the last read.
+    fn record_checksums(
+        &mut self,
+        cx: &mut Context<'_>,
+        checksums: &BTreeMap<Arc<str>, (u64, u64)>,
+    ) -> BTreeSet<Arc<str>> {
+        let wall = wall_ms(cx);
+        let mut changed = BTreeSet::new();
+        let old = &self.own_file.reading;
+        let is_upgrade = !old.shares_sections && cx.cluster.readings.contains_key(&cx.cluster.me);
+        let mut reading = Reading {
+            shares_sections: true,
+            unusable: old.unusable.clone(),
+            ..Reading::default()
+        };
+        for (part, &(written, sum)) in checksums {
+            // `since` must exceed the current revision even if this clock is behind, or the change
+            // would count as one that has already lost.
+            let now = Said {
+                written,
+                sum,
+                since: wall.max(self.manifest(cx, part).revision.saturating_add(1)),
+            };
+            let mut previous = Vec::from_iter(old.sum(part).filter(|last| *last != sum));
+            previous.extend(old.previous(part));
+            // A section that an older release did not publish is no successor of another node's.
+            previous.extend(is_upgrade.then_some(sum));
+            previous.truncate(EDITS_KEPT);
+            if !previous.is_empty() {
+                reading.previous.insert(Arc::clone(part), previous);
+            }
+            let last = old.parts.get(part);
+            let since = match last.filter(|last| last.is_same(&now)) {
+                Some(last) => last.since,
+                None => {
+                    changed.insert(Arc::clone(part));
+                    now.since
+                }
+            };
+            reading
+                .parts
+                .insert(Arc::clone(part), Said { since, ..now });
+        }
+        self.sections.note_edit(old, &reading);
+        self.own_file.reading = reading;
+        changed
+    }
+
+    /// Publishes the file's checksums if they have changed.
+    pub(super) fn publish_checksums(&mut self, cx: &mut Context<'_>) {
+        let now = cx.now;
+        let (me, reading) = (cx.cluster.me, &self.own_file.reading);
+        if cx.cluster.readings.get(&me) != Some(reading) {
+            let content = reading.encode();
+            cx.cluster.readings.insert(me, reading.clone());
+            cx.cluster.write(now, reading_key(me), Some(content));
+        }
+    }
+
+    /// Applies a change to a node's published file checksums.
+    pub(crate) fn checksums_stored(&mut self, cx: &mut Context<'_>, node: NodeId, key: &[u8]) {
+        let held = cx.cluster.store.get(key).map(Reading::decode);
+        match held.and_then(Result::ok) {
+            Some(reading) => drop(cx.cluster.readings.insert(node, reading)),
+            None => drop(cx.cluster.readings.remove(&node)),
+        }
+        self.files_changed(cx);
+    }
+
+    /// What a file changes; nothing if it does not take effect now.
+    fn diff_of(&self, cx: &Context<'_>, targets: Option<&Targets>, takes_effect: bool) -> Diff {
+        let is_new = self.manifest(cx, TARGETS).revision == 0;
+        let Some(targets) = targets.filter(|_| takes_effect || is_new) else {
+            return self.empty_diff(cx);
+        };
+        let mut diff = Diff::default();
+        let mut names = BTreeSet::new();
+        for definition in &targets.definitions {
+            let name = &definition.name;
+            names.insert(Arc::clone(name));
+            // If the API defines the name too, the row has the file's definition.
+            let entry = cx.known(name).filter(|entry| entry.in_file);
+            match entry.map(|entry| cx.row(entry.slot).definition()) {
+                None => diff.added.push(Arc::clone(name)),
+                Some(old) if old == *definition => diff.unchanged += 1,
+                Some(_) => diff.changed.push(Arc::clone(name)),
+            }
+        }
+        let keep = |name: &str| names.contains(name);
+        diff.removed = cx
+            .targets
+            .catalogue
+            .names_without(Source::File, keep, cx.targets.rows);
+        diff
+    }
+
+    pub(super) fn is_in_effect(&self, cx: &Context<'_>, part: &str) -> bool {
+        let own = self.own_file.reading.parts.get(part);
+        own.is_some_and(|own| own.is_in(&self.manifest(cx, part)))
+    }
+
+    /// Whether the revision in effect came, or may have come, from another version than this node's
+    /// file.
+    fn is_behind(&self, cx: &Context<'_>, part: &str) -> bool {
+        if !cx.cluster.may_publish() && !self.is_in_effect(cx, part) {
+            return true;
+        }
+        let manifest = self.manifest(cx, part);
+        match self.own_file.reading.parts.get(part) {
+            Some(checksums) => manifest.revision > 0 && !checksums.is_in(&manifest),
+            None => manifest.count > 0,
+        }
+    }
+
+    /// Handles the response to [`crate::Output::ReadFile`]. The targets are used only if the file is
+    /// unchanged.
+    fn accept_requested_file(
+        &mut self,
+        cx: &mut Context<'_>,
+        checksums: &BTreeMap<Arc<str>, (u64, u64)>,
+        targets: Option<Targets>,
+    ) {
+        let now = cx.now;
+        let diff = self.empty_diff(cx);
+        self.effects.push(Effect::Loaded(diff));
+        let last = self.own_file.reading.parts.get(TARGETS);
+        let is_same = last.zip(checksums.get(TARGETS));
+        if is_same.is_some_and(|(last, (written, _))| last.written == *written) {
+            self.own_file.targets = targets;
+            self.publisher.write_at_once(now);
+        }
+    }
+
+    /// The diff of a load that changes no target.
+    pub(super) fn empty_diff(&self, cx: &Context<'_>) -> Diff {
+        let (catalogue, rows) = (cx.targets.catalogue, cx.targets.rows);
+        Diff {
+            unchanged: catalogue.names_without(Source::File, |_| false, rows).len(),
+            ..Diff::default()
+        }
+    }
+}

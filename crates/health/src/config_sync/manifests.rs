@@ -1,0 +1,166 @@
+//! Creates and receives manifests, and keeps the cluster's identity in them current.
+
+use std::sync::Arc;
+
+use base::Duration;
+
+use super::{ConfigSync, wall_ms};
+use crate::cluster::{Manifest, Root, manifest_key};
+use crate::context::Context;
+use crate::file::TARGETS;
+
+/// How long the member count must be stable before it is recorded in the manifest.
+const SETTLED: Duration = Duration::from_secs(60);
+/// The shorter wait for collapsing sibling manifests, or recording a cluster's id or first size.
+const COLLAPSE: Duration = Duration::from_secs(3);
+
+impl ConfigSync {
+    /// The newest known revision of a part.
+    pub(super) fn manifest(&self, cx: &Context<'_>, part: &str) -> Manifest {
+        if part == TARGETS {
+            return cx.cluster.revisions.manifest().clone();
+        }
+        self.sections.manifest(part)
+    }
+
+    /// The manifest of the next revision of a part.
+    pub(super) fn next_revision(
+        &mut self,
+        cx: &mut Context<'_>,
+        part: &str,
+        written: u64,
+        sum: (u64, u64),
+        is_reload: bool,
+    ) -> Manifest {
+        let wall = wall_ms(cx);
+        // A peer's manifest may be in the store but not yet on disk. This write supersedes it and
+        // needs a higher number.
+        self.manifest_stored(cx, part, &manifest_key(part));
+        let before = self.manifest(cx, part);
+        let by = Arc::clone(&cx.cluster.name);
+        let mut next = before.next(wall, written, sum, by);
+        if next.root.id == 0 && before.revision == 0 {
+            let past = self.own_file.past.map(|past| past.0.max(0).unsigned_abs());
+            // The id is made odd because 0 means that there is none.
+            next.root = Root {
+                id: cx.cluster.draw() | 1,
+                since: past.unwrap_or(wall),
+                size: u64::from(past.is_some()),
+            };
+        }
+        if is_reload && next.root.size == 0 {
+            // An explicit reload ends the first minute, in which the majority's file would win.
+            next.root.size = cx.cluster.membership.living() as u64;
+        }
+        self.mark_provisional(cx, before.root, &mut next.root);
+        next
+    }
+
+    /// A node that establishes a config before it has reached its configured peers must not
+    /// outrank the cluster that it is about to join.
+    fn mark_provisional(&self, cx: &Context<'_>, before: Root, next: &mut Root) {
+        if before.size == 0 && next.size > 0 && cx.cluster.awaits_contact() {
+            next.since |= Root::PROVISIONAL;
+        } else if next.size > 1 {
+            next.since &= !Root::PROVISIONAL;
+        }
+    }
+
+    /// Applies a changed manifest from the store, choosing among siblings.
+    pub(crate) fn manifest_stored(&mut self, cx: &mut Context<'_>, part: &str, key: &[u8]) {
+        let now = cx.now;
+        let held = cx.cluster.store.entries(key);
+        let manifests = held
+            .iter()
+            .filter_map(|held| Manifest::decode(held.value?).ok());
+        let Some(manifest) = Manifest::of_siblings(manifests.collect()) else {
+            return;
+        };
+        if part == TARGETS {
+            cx.cluster.revisions.hear(now, manifest);
+        } else {
+            self.sections.receive(now, part, manifest);
+        }
+        self.files_changed(cx);
+    }
+
+    /// Keeps the cluster's id and size in the manifest current, and collapses sibling manifests.
+    /// Only the first node by name does this.
+    pub(crate) fn update_cluster_identity(&mut self, cx: &mut Context<'_>) {
+        let (now, wall) = (cx.now, wall_ms(cx));
+        if !cx.cluster.is_first() {
+            self.identity = None;
+            return;
+        }
+        let key = manifest_key(TARGETS);
+        let held = cx.cluster.store.entries(&key);
+        let revisions = held
+            .iter()
+            .filter_map(|held| Manifest::decode(held.value?).ok());
+        let last = revisions.map(|one| one.revision).max().unwrap_or(0);
+        let siblings = held.len();
+        let manifest = cx.cluster.revisions.manifest();
+        let mut next = manifest.clone();
+        // Older releases pick the highest revision, whichever cluster wrote it.
+        next.revision = next.revision.max(last);
+        if next.root.id == 0 && next.revision == 0 {
+            (next.root.id, next.root.since) = (cx.cluster.me.0 | 1, wall);
+        } else if next.root.id == 0 {
+            // An older release wrote it. Derive the id from the content, so that both sides of a
+            // partition get the same one.
+            next.root.id = (next.revision.rotate_left(32) ^ next.sum) | 1;
+        }
+        if !next.root.is_young(wall) {
+            next.root.size = cx.cluster.membership.living() as u64;
+        }
+        let is_first_size = manifest.root.size == 0 && next.root.size > 0;
+        self.mark_provisional(cx, manifest.root, &mut next.root);
+        if next.root == manifest.root && siblings < 2 {
+            self.identity = None;
+            return self.update_section_identities(cx, next.root);
+        }
+        let since = match &self.identity {
+            Some((same, since)) if same.root.size == next.root.size => *since,
+            _ => now,
+        };
+        let is_urgent = siblings > 1 || manifest.root.id == 0 || is_first_size;
+        let patience = if is_urgent { COLLAPSE } else { SETTLED };
+        if now.since(since) < patience {
+            self.identity = Some((next, since));
+            return;
+        }
+        self.identity = None;
+        // A peer's manifest may be in the store but not yet on disk; this write would supersede it.
+        let described = manifest.clone();
+        self.manifest_stored(cx, TARGETS, &key);
+        let newest = cx.cluster.revisions.manifest();
+        if newest.outranks(&described) {
+            return;
+        }
+        cx.cluster.write(now, key, Some(next.encode()));
+        cx.cluster.revisions.hear(now, next);
+    }
+
+    /// Copies the cluster's size and age into the manifests of the sections, so that the cluster
+    /// that keeps its targets in a merge keeps its sections too.
+    fn update_section_identities(&mut self, cx: &mut Context<'_>, cluster: Root) {
+        if cluster.size == 0 || cx.cluster.is_store_partial() {
+            return;
+        }
+        let wall = wall_ms(cx);
+        let is_outdated = |Manifest { root, .. }: &Manifest| {
+            let differs = (root.size, root.since) != (cluster.size, cluster.since);
+            root.id != 0 && !root.is_young(wall) && differs
+        };
+        let parts = self.sections.manifests().filter(|(_, it)| is_outdated(it));
+        for part in Vec::from_iter(parts.map(|(part, _)| part.to_owned())) {
+            let key = manifest_key(&part);
+            // A peer's manifest may be in the store but not yet on disk.
+            self.manifest_stored(cx, &part, &key);
+            let mut next = self.manifest(cx, &part);
+            (next.root.size, next.root.since) = (cluster.size, cluster.since);
+            cx.cluster.write(cx.now, key, Some(next.encode()));
+            self.sections.receive(cx.now, &part, next);
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! Publishes this node's file when the cluster chooses it, or when a deferred reload may proceed.
+//!
+//! `cluster/choice.rs` picks a file. The nodes that have it write it, staggered by name.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::{Duration, Time};
+
+use super::{ConfigSync, Effect, RANK, wall_ms};
+use crate::cluster::Notice;
+use crate::context::Context;
+use crate::file::{Cause, TARGETS};
+use crate::input::Output;
+
+/// A large file takes longer to write and to commit, and a second copy costs more. The delay per
+/// rank therefore grows by this much for each byte of the targets, up to [`RANK_MAX`].
+const RANK_PER_BYTE: Duration = Duration::from_micros(10);
+const RANK_MAX: Duration = Duration::from_secs(30);
+/// How often files are compared when nothing happens.
+const COMPARE_EVERY: Duration = Duration::from_secs(1);
+/// A difference between files is logged only after this long, to keep rollouts quiet.
+const LOG_AFTER: Duration = Duration::from_secs(5);
+/// How soon an unanswered [`Output::ReadFile`] is repeated.
+const REQUEST_AGAIN: Duration = Duration::from_secs(5);
+
+/// The timers of the choice between files.
+#[derive(Debug, Default)]
+pub(super) struct Publisher {
+    /// When this node will write each part, unless another node does so first.
+    due: BTreeMap<Arc<str>, Time>,
+    /// Parts that were reloaded before this node could publish them.
+    deferred: BTreeMap<Arc<str>, Cause>,
+    compare_at: Time,
+    /// When the agent was last asked to read the file.
+    requested: Option<Time>,
+    /// Per part: whether the log last called it in effect, and since when that has been wrong.
+    logged: BTreeMap<Arc<str>, (bool, Option<Time>)>,
+}
+
+impl Publisher {
+    pub(super) fn deadline(&self) -> Option<Time> {
+        self.due.values().min().map(|at| (*at).max(self.compare_at))
+    }
+
+    /// Keeps a reload until this node may publish.
+    pub(super) fn defer(&mut self, part: Arc<str>, cause: Cause) {
+        if self.deferred.get(&part) != Some(&Cause::Forced) {
+            self.deferred.insert(part, cause);
+        }
+    }
+
+    /// Skips the delay of the targets, if they are still chosen.
+    pub(super) fn write_at_once(&mut self, now: Time) {
+        self.due.insert(TARGETS.into(), now);
+        self.compare_at = now;
+    }
+}
+
+/// How long each node that ranks before this one gets to write a part.
+fn delay_per_rank(part: &str, target_bytes: u32) -> Duration {
+    let bytes = if part == TARGETS { target_bytes } else { 0 };
+    (RANK + RANK_PER_BYTE * bytes).min(RANK_MAX)
+}
+
+impl ConfigSync {
+    /// Schedules a new choice between files, because one of its inputs has changed.
+    pub(crate) fn files_changed(&mut self, cx: &mut Context<'_>) {
+        let now = cx.now;
+        self.publisher.compare_at = now;
+        self.sections.due = now;
+        self.effects.push(Effect::FilesChanged);
+    }
+
+    /// Compares the files of all nodes, and publishes this node's if it is chosen.
+    pub(crate) fn choose_files(&mut self, cx: &mut Context<'_>) {
+        let now = cx.now;
+        if !cx.cluster.is_ready() || now < self.publisher.compare_at {
+            return;
+        }
+        self.publisher.compare_at = now + COMPARE_EVERY;
+        if !cx.cluster.may_publish() {
+            return;
+        }
+        for (part, cause) in std::mem::take(&mut self.publisher.deferred) {
+            let is_in_file = self.own_file.reading.parts.contains_key(&part);
+            if is_in_file && (cause == Cause::Forced || !self.is_in_effect(cx, &part)) {
+                self.write_part(cx, &part, Some(cause));
+            }
+        }
+        let parts: Vec<Arc<str>> = self.own_file.reading.parts.keys().cloned().collect();
+        for part in parts {
+            self.choose_part(cx, &part);
+            self.log_divergence(cx, &part);
+        }
+    }
+
+    fn choose_part(&mut self, cx: &mut Context<'_>, part: &Arc<str>) {
+        let (now, wall) = (cx.now, wall_ms(cx));
+        let manifest = self.manifest(cx, part);
+        let own = &mut self.own_file;
+        let mine = own.reading.parts.get(part);
+        let chosen = cx.cluster.chosen(part, &manifest, wall);
+        let Some(chosen) = chosen.filter(|it| mine.is_some_and(|mine| mine.is_same(it))) else {
+            self.publisher.due.remove(part);
+            if **part == *TARGETS && manifest.revision > 0 {
+                // Free the memory; the file can be read again if it is chosen later.
+                own.targets = None;
+            }
+            return;
+        };
+        // Staggered by rank, so that usually only one of the nodes with this file writes it.
+        let latest = now + delay_per_rank(part, own.bytes) * cx.cluster.before_me(part, &chosen);
+        let due = self.publisher.due.entry(Arc::clone(part)).or_insert(latest);
+        // A node that ranked before this one may have failed, or turned out to have another file.
+        *due = latest.min(*due);
+        let at = *due;
+        if at <= now {
+            self.publisher.due.remove(part);
+            self.write_part(cx, part, None);
+        } else {
+            self.publisher.compare_at = self.publisher.compare_at.min(at);
+        }
+    }
+
+    /// Writes a part of the local file as the next revision. `reload`: an operator reloaded it.
+    pub(super) fn write_part(
+        &mut self,
+        cx: &mut Context<'_>,
+        part: &Arc<str>,
+        reload: Option<Cause>,
+    ) {
+        let now = cx.now;
+        if **part == *TARGETS {
+            if let Some(targets) = self.own_file.targets.take() {
+                return self.write_revision(cx, targets, reload.is_some());
+            }
+            // The content was dropped to save memory, so the agent must read the file again.
+            let is_requested = self
+                .publisher
+                .requested
+                .is_some_and(|at| now.since(at) < REQUEST_AGAIN);
+            if !is_requested {
+                self.publisher.requested = Some(now);
+                self.output(Output::ReadFile);
+            }
+            return;
+        }
+        self.write_section(cx, part, reload);
+    }
+
+    /// Logs when this node's file stops being in effect, and when it is in effect again.
+    fn log_divergence(&mut self, cx: &mut Context<'_>, part: &Arc<str>) {
+        let now = cx.now;
+        let manifest = self.manifest(cx, part);
+        if manifest.revision == 0 {
+            return;
+        }
+        let is_in_effect = self.is_in_effect(cx, part);
+        let (logged, since) = self
+            .publisher
+            .logged
+            .entry(Arc::clone(part))
+            .or_insert((true, None));
+        if *logged == is_in_effect {
+            *since = None;
+            return;
+        }
+        if now.since(*since.get_or_insert(now)) < LOG_AFTER {
+            return;
+        }
+        (*logged, *since) = (is_in_effect, None);
+        let holders = cx.cluster.holders(part, &manifest);
+        let notice = Notice::File {
+            part: Arc::clone(part),
+            is_in_effect,
+            by: manifest.by,
+            holders,
+        };
+        self.effects.push(Effect::Event(notice));
+    }
+}
