@@ -20,23 +20,18 @@ mod shortage;
 mod urgent;
 mod versions;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
 
 use base::{Duration, Slot, Time};
-use config::Config;
-use config_reader::error::ConfigError;
 use config_reader::secret::SecretFiles;
 use health::packet::Responder;
-use health::{
-    Batch, Cause, Definition, Diff, Dropped, File, Finding, Input, Node, Probed, Request,
-};
+use health::{Batch, Cause, Definition, Dropped, File, Finding, Input, Node, Probed, Request};
 use net::guard::Guard;
 use probes::{Finished, Job, Shared, Workers};
-use tokio::sync::oneshot;
 use transport::{Arrival, Transport};
 
 use crate::handle::running::RestartSettings;
@@ -45,6 +40,7 @@ use crate::storage::disk::Disk;
 use faults::Faults;
 use history::HistoryBuffer;
 use prepare::{Compiled, Defined, Encoded, Preparer};
+use reload::{ReadResult, ReloadReply};
 use requests::Reply;
 use sections::Sections;
 use shortage::Shortage;
@@ -96,7 +92,7 @@ pub(crate) enum Message {
     /// A file of the config has changed.
     FilesChanged,
     /// The config file was read again. `None` means that it was still being written.
-    Reloaded(Option<Result<Box<Config>, Vec<ConfigError>>>, SecretFiles),
+    Reloaded(Option<ReadResult>, SecretFiles),
     /// The files of a target were read.
     Prepared(Slot, Encoded, Compiled, SecretFiles),
     /// SIGTERM.
@@ -138,8 +134,13 @@ pub(crate) struct Driver {
     plan_at: Time,
     fixed: RestartSettings,
     shortage: Shortage,
-    reloading: Vec<oneshot::Sender<Result<Diff, Vec<ConfigError>>>>,
-    is_reloading: bool,
+    /// The clients that wait for the file to be read.
+    reloading: Vec<ReloadReply>,
+    /// The clients of each load that the node has not reported yet.
+    loads: VecDeque<Vec<ReloadReply>>,
+    is_reading: bool,
+    /// The latest reload was rejected.
+    has_reload_failed: bool,
     /// Why the file is being read.
     cause: Option<Cause>,
     /// Another reload was requested during a read, which may have missed the change.
@@ -203,7 +204,7 @@ impl Driver {
     pub(crate) fn new(parts: Parts, records: Vec<health::Record>, file: File) -> Self {
         let targets = file.targets.as_ref();
         let targets = targets.filter(|_| parts.config_path.is_none());
-        let own = targets.map_or_else(Vec::new, |targets| targets.definitions.clone());
+        let own = targets.map_or_else(Vec::new, |targets| targets.definitions().collect());
         let guard = guard(&parts.handle);
         let mut driver = Self {
             guard,
@@ -234,7 +235,9 @@ impl Driver {
             fixed: parts.fixed,
             shortage: Shortage::new(parts.capacity),
             reloading: Vec::new(),
-            is_reloading: false,
+            loads: VecDeque::new(),
+            is_reading: false,
+            has_reload_failed: false,
             cause: None,
             read_again: false,
             own,
@@ -264,7 +267,7 @@ impl Driver {
         }
         driver.take_urgent();
         driver.load_sections(parts.local);
-        driver.feed(Input::Load(file));
+        driver.load(file, Vec::new());
         driver.loaded = driver.last_batch;
         driver.apply_sections();
         driver.report_load(&[]);
@@ -339,6 +342,7 @@ impl Driver {
             self.update_wall_clock();
         }
         self.feed(Input::Tick);
+        self.expedite_load();
         self.apply_sections();
         // A loop, because each outcome frees capacity and may start another such check.
         while !self.completed_locally.is_empty() {
@@ -455,12 +459,6 @@ impl Driver {
     }
 
     fn feed(&mut self, input: Input) {
-        if let Input::Load(file) = &input {
-            let now = self.handle.clock.now();
-            let targets = file.targets.as_ref();
-            let count = targets.map_or(0, |targets| targets.definitions.len());
-            self.handle.liveness.extend_deadline(now, count);
-        }
         self.node.handle(self.handle.clock.now(), input);
         while let Some(output) = self.node.poll() {
             self.execute(output);

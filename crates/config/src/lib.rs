@@ -210,14 +210,13 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Returns the cluster-wide parts of the config, moving the targets out of it.
+    /// Returns the cluster-wide parts of the config. The targets are encoded and removed from it,
+    /// which takes too long for the event loop.
     pub fn take_file(&mut self, cause: Cause) -> health::File {
         let definitions = std::mem::take(&mut self.targets);
+        let encode = |written| Targets::new(&definitions, written);
         health::File {
-            targets: self.targets_written.map(|written| Targets {
-                definitions,
-                written,
-            }),
+            targets: self.targets_written.map(encode),
             cause,
             sections: self.shared.sections.clone(),
         }

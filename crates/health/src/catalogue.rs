@@ -10,8 +10,7 @@ use std::sync::Arc;
 
 use base::{Slot, hash64};
 
-use crate::definition::Definition;
-use crate::definition::Source;
+use crate::definition::{Definition, Source, is_zone_check};
 use crate::row::Row;
 use crate::rows::{Rows, make_room};
 
@@ -22,6 +21,7 @@ pub(crate) struct Catalogue {
     /// Slots by the hashes of their names: open addressing, at most three quarters full.
     index: Vec<Option<NonZeroU32>>,
     count: usize,
+    in_file: usize,
     sources: Vec<Sources>,
     hidden: BTreeMap<Slot, Arc<Definition>>,
     free: Vec<Slot>,
@@ -161,12 +161,16 @@ impl Catalogue {
             (false, true) => (None, shown()),
             (false, false) => (None, None),
         };
+        let was_in_file = file.is_some();
         let before = winner(file.as_ref(), api.as_ref());
         match source {
             Source::File => file = definition,
             Source::Api => api = definition,
         }
         let after = winner(file.as_ref(), api.as_ref());
+        if !is_zone_check(name) {
+            self.in_file = self.in_file + usize::from(file.is_some()) - usize::from(was_in_file);
+        }
         self.sources[slot.index()] = Sources {
             file: file.is_some(),
             api: api.is_some(),
@@ -181,24 +185,9 @@ impl Catalogue {
         (slot, before, after)
     }
 
-    /// The names that `source` defines and for which `keep` is false, in order.
-    pub(crate) fn names_without(
-        &self,
-        source: Source,
-        keep: impl Fn(&str) -> bool,
-        rows: &Rows,
-    ) -> Vec<Arc<str>> {
-        let is_defined = |sources: &Sources| match source {
-            Source::File => sources.file,
-            Source::Api => sources.api,
-        };
-        let defined = rows
-            .iter()
-            .filter(|(slot, _)| is_defined(&self.sources[slot.index()]));
-        let gone = defined.filter(|(_, row)| row.zone().is_none() && !keep(row.name()));
-        let mut names: Vec<Arc<str>> = gone.map(|(_, row)| row.title()).collect();
-        names.sort_unstable();
-        names
+    /// How many targets the file defines, without their per-zone checks.
+    pub(crate) const fn in_file(&self) -> usize {
+        self.in_file
     }
 
     fn take_slot(&mut self, name: &str, rows: &Rows) -> Slot {
@@ -330,18 +319,19 @@ mod tests {
     }
 
     #[test]
-    fn names_are_told_by_source_and_in_order() {
+    fn only_the_targets_of_the_file_are_counted_as_its_own() {
         let mut kept = Kept::default();
-        for name in ["cat", "ant", "bee"] {
+        let zone_check = crate::zone_check_name("ant", "east");
+        for name in ["cat", "ant", "bee", "ant", &zone_check] {
             kept.set(name, Source::File, Some(definition(name)));
         }
-        kept.set("dog", Source::Api, Some(definition("dog")));
-        let without = |keep: fn(&str) -> bool| {
-            let names = kept.catalogue.names_without(Source::File, keep, &kept.rows);
-            names.join(" ")
-        };
-        assert_eq!(without(|_| false), "ant bee cat");
-        assert_eq!(without(|name| name == "bee"), "ant cat");
+        for name in ["dog", "bee"] {
+            kept.set(name, Source::Api, Some(definition(name)));
+        }
+        assert_eq!(kept.catalogue.in_file(), 3);
+        kept.set("bee", Source::File, None);
+        kept.set("dog", Source::File, None);
+        assert_eq!(kept.catalogue.in_file(), 2);
     }
 
     #[test]

@@ -56,7 +56,9 @@ pub(crate) use packet::{
 pub(crate) use peers::Known;
 pub(crate) use reading::{Reading, Said};
 pub use responder::{Responder, is_urgent};
-pub(crate) use revision::{Manifest, RevisionTracker, Root, sum_of};
+#[cfg(test)]
+pub(crate) use revision::sum_of;
+pub(crate) use revision::{Manifest, RevisionTracker, Root};
 pub(crate) use rounds::{Rounds, Stamp};
 pub use votes::votes_in_words;
 pub(crate) use votes::{Quorum, Ruling, Stage, VoteRound, VoteRounds, patience};
@@ -65,7 +67,7 @@ pub(crate) use watermarks::Watermarks;
 pub use wire::{WIRE, WIRE_OLDEST};
 
 use crate::defect::Defect;
-use crate::definition::{Source, Zones};
+use crate::definition::Zones;
 use crate::fleet::{Accusation, Seat};
 use crate::slice::Slice;
 use first_sync::{FirstSync, Sources};
@@ -519,9 +521,10 @@ impl Cluster {
     }
 
     /// The names of all entries of the config file, as the store holds them. O(n) in all that it holds.
+    #[cfg(test)]
     pub(crate) fn names_in_file(&self) -> impl Iterator<Item = Arc<str>> {
         self.live_kinds().filter_map(|kind| match kind {
-            Kind::Definition(Source::File, name) => Some(name),
+            Kind::Definition(crate::Source::File, name) => Some(name),
             _ => None,
         })
     }

@@ -2,30 +2,36 @@
 //!
 //! A loaded file (`file.rs`) becomes the next revision at an operator's request, or when the nodes
 //! choose it (`publish.rs`). A revision is a manifest (`manifests.rs`) with either the targets
-//! (`revisions.rs`) or a section (`sections.rs`). A sole node needs no revisions of its targets. Start
-//! reading at [`ConfigSync::load`], and apply [`ConfigSync::take_effects`] after every call. Does not
-//! know how a target is checked.
+//! (`revisions.rs`) or a section (`sections.rs`). A sole node needs no revisions of its targets. The
+//! diff of a load (`loads.rs`) and its changes (`update.rs`) are computed in slices. Start reading at
+//! [`ConfigSync::load`], and apply [`ConfigSync::take_effects`] after every call. Does not know how a
+//! target is checked.
 
 mod api;
 mod file;
+mod loads;
 mod manifests;
 mod publish;
 mod revisions;
 mod sections;
-mod sole;
+mod update;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
-use base::{Duration, Time, Version};
+use base::{Duration, Slot, Time, Version};
 
 use crate::cluster::{Manifest, Notice};
 use crate::context::Context;
 use crate::definition::{Definition, ProbeKinds, Source};
 use crate::input::{Answer, Diff, Output, Request};
+use crate::row::Row;
 use file::OwnFile;
+use loads::Load;
 use publish::Publisher;
 use revisions::Revisions;
 use sections::Sections;
+use update::Update;
 
 /// The delay per rank among nodes that would all make the same write.
 const RANK: Duration = Duration::from_millis(300);
@@ -50,7 +56,7 @@ pub(crate) enum Effect {
     /// An operator has reloaded the file of a cluster member.
     Reloaded,
     /// A sole node has defined all targets of its file, which may have no `targets` key.
-    Applied { has_targets: bool, diff: Diff },
+    Applied { has_targets: bool },
     /// Report the result of a load.
     Loaded(Diff),
 }
@@ -64,6 +70,10 @@ pub(crate) struct ConfigSync {
     publisher: Publisher,
     sections: Sections,
     revisions: Revisions,
+    loads: VecDeque<Load>,
+    update: Option<Update>,
+    /// The last write of each slice of an update that may not be on disk yet.
+    in_flight: Vec<Version>,
     /// A pending update of the manifest's cluster identity, and since when it has been stable.
     identity: Option<(Manifest, Time)>,
     effects: Vec<Effect>,
@@ -78,6 +88,9 @@ impl ConfigSync {
             publisher: Publisher::default(),
             sections: Sections::default(),
             revisions: Revisions::default(),
+            loads: VecDeque::new(),
+            update: None,
+            in_flight: Vec::new(),
             identity: None,
             effects: Vec::new(),
         }
@@ -105,4 +118,15 @@ impl ConfigSync {
 
 fn wall_ms(cx: &Context<'_>) -> u64 {
     cx.wall().0.max(0).unsigned_abs()
+}
+
+/// Whether a write of this node is on its disk.
+fn is_durable(cx: &Context<'_>, write: Version) -> bool {
+    !cx.cluster.store.is_behind() || cx.cluster.store.claims(write)
+}
+
+/// The row with this index, if the file defines it and it is not a per-zone check.
+fn file_row<'a>(cx: &Context<'a>, index: usize) -> Option<&'a Row> {
+    let row = cx.targets.rows.get(Slot(u32::try_from(index).ok()?))?;
+    (row.source == Source::File && row.zone().is_none()).then_some(row)
 }

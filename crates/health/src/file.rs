@@ -5,11 +5,13 @@
 //! with one file agree whatever their environment. Does not know YAML, or which file counts.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
 use base::hash64;
 
 use crate::definition::{self, Definition};
+use crate::schedule::phase;
 use crate::section::Item;
 
 /// The name of the part that `defaults` and `targets` are.
@@ -27,14 +29,119 @@ pub struct File {
     pub cause: Cause,
 }
 
-/// The part of a file that says what to check.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// The part of a file that says what to check, encoded and indexed.
+///
+/// It consists of a few large allocations, so the event loop can clone and drop it in constant time.
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Targets {
-    /// Names are unique.
-    pub definitions: Vec<Arc<Definition>>,
+    encoded: Arc<Encoded>,
     /// The hash of the text as written, variables unexpanded; spaces, comments and the order of
     /// targets make no difference.
     pub written: u64,
+}
+
+#[derive(Default, PartialEq, Eq)]
+struct Encoded {
+    /// The definitions in the order of the file, and where each of them ends.
+    bytes: Box<[u8]>,
+    ends: Box<[usize]>,
+    by_name: Box<[usize]>,
+    by_schedule: Box<[usize]>,
+    sum: u64,
+}
+
+/// An order of the targets of a file.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Order {
+    File,
+    Name,
+    /// By interval and phase. Targets that are defined in this order get adjacent slots.
+    Schedule,
+}
+
+impl Targets {
+    /// Encodes valid definitions with unique names. This takes seconds for a million of them, so
+    /// call it on the thread that parsed the file.
+    #[must_use]
+    pub fn new(definitions: &[Arc<Definition>], written: u64) -> Self {
+        let (mut bytes, mut ends, mut sum) = (Vec::new(), Vec::new(), 0_u64);
+        for definition in definitions {
+            let entry = definition::encode(definition);
+            sum = sum.wrapping_add(hash64(&entry));
+            bytes.extend(entry);
+            ends.push(bytes.len());
+        }
+        let mut by_name = Box::from_iter(0..definitions.len());
+        let mut by_schedule = by_name.clone();
+        by_name.sort_unstable_by_key(|&at| &definitions[at].name);
+        by_schedule.sort_by_cached_key(|&at| {
+            let Definition { name, interval, .. } = &*definitions[at];
+            (*interval, phase(name, *interval))
+        });
+        let encoded = Arc::new(Encoded {
+            bytes: bytes.into(),
+            ends: ends.into(),
+            by_name,
+            by_schedule,
+            sum,
+        });
+        Self { encoded, written }
+    }
+
+    /// The number of targets.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.encoded.ends.len()
+    }
+
+    /// Decodes the definitions, in the order of the file.
+    pub fn definitions(&self) -> impl Iterator<Item = Arc<Definition>> {
+        (0..self.count()).map(|at| decode_entry(self.entry(at)))
+    }
+
+    /// The sum of the hashes of the encoded definitions.
+    pub(crate) fn sum(&self) -> u64 {
+        self.encoded.sum
+    }
+
+    /// The total size of the encoded definitions.
+    pub(crate) fn bytes(&self) -> usize {
+        self.encoded.bytes.len()
+    }
+
+    /// The name and the encoded definition at a position in `order`.
+    pub(crate) fn get(&self, order: Order, position: usize) -> Option<(&str, &[u8])> {
+        let at = match order {
+            Order::File => (position < self.count()).then_some(position)?,
+            Order::Name => *self.encoded.by_name.get(position)?,
+            Order::Schedule => *self.encoded.by_schedule.get(position)?,
+        };
+        let entry = self.entry(at);
+        Some((definition::name_in(entry), entry))
+    }
+
+    pub(crate) fn contains(&self, name: &str) -> bool {
+        let name_at = |&at: &usize| definition::name_in(self.entry(at));
+        let by_name = &self.encoded.by_name;
+        by_name.binary_search_by_key(&name, name_at).is_ok()
+    }
+
+    fn entry(&self, at: usize) -> &[u8] {
+        let Encoded { bytes, ends, .. } = &*self.encoded;
+        &bytes[at.checked_sub(1).map_or(0, |before| ends[before])..ends[at]]
+    }
+}
+
+impl fmt::Debug for Targets {
+    /// The bytes may contain secrets.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Targets({}, sum {:x})", self.count(), self.sum())
+    }
+}
+
+/// Decodes an entry of [`Targets`].
+pub(crate) fn decode_entry(entry: &[u8]) -> Arc<Definition> {
+    Arc::new(definition::decode(entry).expect("this process has encoded it"))
 }
 
 /// Why a file was read.
@@ -55,13 +162,10 @@ pub enum Cause {
 impl From<Vec<Arc<Definition>>> for File {
     /// A file with these targets alone, written as they are defined.
     fn from(definitions: Vec<Arc<Definition>>) -> Self {
-        let hashes = definitions.iter().map(|d| hash64(&definition::encode(d)));
-        let written = hashes.fold(1, u64::wrapping_add);
+        let mut targets = Targets::new(&definitions, 0);
+        targets.written = targets.sum().wrapping_add(1);
         Self {
-            targets: Some(Targets {
-                definitions,
-                written,
-            }),
+            targets: Some(targets),
             ..Self::default()
         }
     }

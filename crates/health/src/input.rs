@@ -130,7 +130,7 @@ pub enum Output {
     Told(Request, Result<Box<Account>, Missing>),
     /// A history message arrived from the node with this name.
     Posted(Arc<str>, Vec<u8>),
-    /// The config file was taken in, and what that changed.
+    /// A load is in effect, and what it changed. Each [`Input::Load`] gets one, in order.
     Loaded(Box<Diff>),
     /// Read the config file once more: what it says is to take effect.
     ReadFile,

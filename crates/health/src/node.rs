@@ -200,8 +200,6 @@ pub struct Node {
     /// Members under suspicion.
     suspects: BTreeSet<Arc<str>>,
     config_sync: ConfigSync,
-    /// The last write before the latest load.
-    loaded_from: Option<Version>,
     /// The store origins that this node has published as its own.
     origins: Origins,
     /// Pending requests to other owners for a target's recent outcomes.
@@ -279,7 +277,6 @@ impl Node {
             pausing: Pausing::default(),
             suspects: BTreeSet::new(),
             config_sync: ConfigSync::new(config.probes, config.targets_max),
-            loaded_from: None,
             origins: Origins::default(),
             inquiries: Inquiries::default(),
             incidents: Box::new(incidents),
@@ -515,6 +512,7 @@ impl Node {
     fn has_bulk_work(&self) -> bool {
         self.cluster.ownership.has_moves()
             || self.cluster.revisions.is_applying()
+            || self.config_sync.has_bulk_work()
             || !self.reviews.is_empty()
             || self
                 .handing_over

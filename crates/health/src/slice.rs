@@ -3,10 +3,14 @@
 //! A revision or a change of members can concern a million targets. A turn handles one slice of
 //! them, and the rest waits for later ticks, so that checks and packets are served in between.
 
+/// This many targets can be compared in the time that it takes to change one.
+const READS_PER_TARGET: usize = 10;
+
 /// How many more targets the current turn may handle.
 #[derive(Debug, Default)]
 pub(crate) struct Slice {
     left: usize,
+    reads: usize,
 }
 
 impl Slice {
@@ -20,5 +24,14 @@ impl Slice {
         let has_room = self.left > 0;
         self.left = self.left.saturating_sub(1);
         has_room
+    }
+
+    /// Like [`Self::take`], for a target that is only read.
+    pub(crate) const fn take_read(&mut self) -> bool {
+        self.reads = (self.reads + 1) % READS_PER_TARGET;
+        match self.reads {
+            0 => self.take(),
+            _ => self.left > 0,
+        }
     }
 }

@@ -1,7 +1,8 @@
 //! Reloads the config file while checks continue.
 //!
-//! A separate thread reads the file and returns it in [`Message::Reloaded`]. An invalid or empty
-//! file changes nothing.
+//! A separate thread reads and encodes the file, and returns it in [`Message::Reloaded`]. The node
+//! applies it in slices, and the next reload may begin meanwhile. An invalid or empty file changes
+//! nothing.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -10,14 +11,29 @@ use std::sync::Arc;
 use config::Config;
 use config_reader::error::ConfigError;
 use config_reader::secret::SecretFiles;
-use health::{Cause, Diff, Input};
+use health::{Cause, Diff, File, Input, View};
+use tokio::sync::oneshot;
 use transport::Keyring;
 
 use super::{Driver, LocalFile, Message, guard};
 use crate::handle::Settings;
+use crate::handle::running::too_new;
 
 /// Loads and validates the config at a path, with the command-line options applied.
 pub(crate) type Loader = Arc<dyn Fn(&Path) -> Result<Config, Vec<ConfigError>> + Send + Sync>;
+
+/// A config without its targets, and the parts of it that the node needs.
+pub(crate) type ReadResult = Result<Box<(Config, File)>, Vec<ConfigError>>;
+pub(super) type ReloadReply = oneshot::Sender<Result<Diff, Vec<ConfigError>>>;
+
+/// The result of a load with more targets than this is reported from a separate thread.
+const REPORT_INLINE_MAX: usize = 10_000;
+
+/// Encodes the targets, and frees their parsed form.
+fn encode(mut config: Config) -> Box<(Config, File)> {
+    let file = config.take_file(Cause::default());
+    Box::new((config, file))
+}
 
 impl Driver {
     /// Reads the config file on a separate thread, so that a large file delays no check.
@@ -31,7 +47,7 @@ impl Driver {
             (Some(Cause::Changed), _) | (_, Cause::Changed) => Some(Cause::Changed),
             (_, Cause::Wanted) => Some(Cause::Wanted),
         };
-        if std::mem::replace(&mut self.is_reloading, true) {
+        if std::mem::replace(&mut self.is_reading, true) {
             self.read_again = true;
             return;
         }
@@ -41,7 +57,7 @@ impl Driver {
                 targets_written: (!self.own.is_empty()).then_some(1),
                 ..Config::default()
             };
-            self.reloaded(Some(Ok(Box::new(config))), SecretFiles::default());
+            self.reloaded(Some(Ok(encode(config))), SecretFiles::default());
             return;
         };
         let queue = self.queue.clone();
@@ -72,48 +88,48 @@ impl Driver {
                 None => Some(load()),
             });
             shared.renew();
-            let loaded = loaded.map(|loaded| loaded.map(Box::new));
+            // An older member could not decode some kinds of target.
+            let accept = |config: Config| match too_new(&handle.view.load(), &config.targets) {
+                Some(error) if is_applied => Err(vec![file_error(&path, &error)]),
+                Some(_) | None => Ok(encode(config)),
+            };
+            let loaded = loaded.map(|loaded| loaded.and_then(accept));
             drop(queue.send(Message::Reloaded(loaded, secret_files)));
         };
         if let Err(error) = reader.spawn(read) {
             tracing::error!(event = "config_reload_failed", %error, "cannot start a thread to reload the config");
-            self.is_reloading = false;
+            (self.is_reading, self.has_reload_failed) = (false, true);
             self.handle.meters.reload_ok.set(0);
             self.handle.supervisor.has_reloaded();
             self.report_load(&[unread]);
         }
     }
 
-    pub(super) fn reloaded(
-        &mut self,
-        outcome: Option<Result<Box<Config>, Vec<ConfigError>>>,
-        secret_files: SecretFiles,
-    ) {
+    pub(super) fn reloaded(&mut self, outcome: Option<ReadResult>, secret_files: SecretFiles) {
+        self.is_reading = false;
         if std::mem::take(&mut self.read_again) {
-            self.is_reloading = false;
             self.reload(Cause::Wanted);
             return;
         }
         let cause = self.cause.take().unwrap_or_default();
         let Some(outcome) = outcome else {
-            self.is_reloading = false;
             return self.handle.supervisor.has_reloaded();
         };
         if cause == Cause::Wanted {
-            self.is_reloading = false;
-            if let Ok(mut config) = outcome {
+            if let Ok(read) = outcome {
                 // No reload was requested, so the node applies only content that it has read
                 // before.
-                self.feed(Input::Load(config.take_file(cause)));
+                self.load(File { cause, ..read.1 }, Vec::new());
             }
             return;
         }
-        match self.acceptable(outcome) {
-            Ok(mut config) => {
+        self.has_reload_failed = outcome.is_err();
+        match outcome {
+            Ok(read) => {
+                let (config, file) = *read;
                 self.faults.secret_files = secret_files;
                 self.report_load(&[]);
                 self.warn_about_restart_settings(&config);
-                let file = config.take_file(cause);
                 let settings = Settings::of(&config);
                 self.load_sections(LocalFile::of(&config));
                 self.rekey(config.cluster.keyring);
@@ -123,11 +139,11 @@ impl Driver {
                     self.apply_node_settings();
                 }
                 self.refresh_outside();
-                self.feed(Input::Load(file));
+                let clients = std::mem::take(&mut self.reloading);
+                self.load(File { cause, ..file }, clients);
                 self.apply_sections();
             }
             Err(errors) => {
-                self.is_reloading = false;
                 self.handle.meters.reload_ok.set(0);
                 self.handle.supervisor.has_reloaded();
                 self.report_load(&errors);
@@ -146,16 +162,20 @@ impl Driver {
         }
     }
 
-    /// Rejects a file with targets that an older member cannot decode.
-    fn acceptable(
-        &self,
-        outcome: Result<Box<Config>, Vec<ConfigError>>,
-    ) -> Result<Box<Config>, Vec<ConfigError>> {
-        match (&self.config_path, outcome) {
-            (Some(path), Ok(config)) if let Some(error) = self.too_new(&config.targets) => {
-                Err(vec![file_error(path, &error)])
-            }
-            (_, outcome) => outcome,
+    /// Passes a file to the node. `clients` get its diff once it is in effect.
+    pub(super) fn load(&mut self, file: File, clients: Vec<ReloadReply>) {
+        let count = file.targets.as_ref().map_or(0, health::Targets::count);
+        self.handle
+            .liveness
+            .extend_deadline(self.handle.clock.now(), count);
+        self.loads.push_back(clients);
+        self.feed(Input::Load(file));
+    }
+
+    /// A load continues only as fast as the disk confirms its slices.
+    pub(super) fn expedite_load(&self) {
+        if !self.loads.is_empty() && self.synced < self.last_batch {
+            self.disk.expedite();
         }
     }
 
@@ -185,31 +205,8 @@ impl Driver {
         }
     }
 
-    /// A standalone node cannot leave the targets of other zones to other nodes.
-    fn warn_about_other_zones(&self) {
-        if self.cluster.is_some() {
-            return;
-        }
-        let zone = &self.handle.identity.zone;
-        let mut unchecked = self.node.view().rows(None).filter_map(|row| {
-            let zones = Arc::clone(row.locations()?.named()?);
-            (!zones.contains(zone)).then_some((row.name(), zones))
-        });
-        if let Some((first, zones)) = unchecked.next() {
-            tracing::warn!(
-                event = "targets_in_other_zones",
-                count = 1 + unchecked.count(),
-                first,
-                from = zones.join(", "),
-                zone = &**zone,
-                "this standalone node does not check targets whose 'from' excludes its zone; set \
-                 node.zone to one of their zones, remove 'from', or join a node of those zones"
-            );
-        }
-    }
-
     pub(super) fn loaded(&mut self, mut diff: Diff) {
-        self.warn_about_other_zones();
+        let clients = self.loads.pop_front().unwrap_or_default();
         if let count @ 1.. = self.node.targets_missing() {
             tracing::warn!(
                 event = "targets_missing",
@@ -219,10 +216,11 @@ impl Driver {
             );
         }
         diff.sections = self.sections.changes();
-        self.is_reloading = false;
         let meters = &self.handle.meters;
-        meters.reload_ok.set(1);
-        self.handle.supervisor.has_reloaded();
+        meters.reload_ok.set(u64::from(!self.has_reload_failed));
+        if self.loads.is_empty() {
+            self.handle.supervisor.has_reloaded();
+        }
         meters
             .reloaded_at
             .set(u64::try_from(self.handle.clock.wall().0 / 1_000).unwrap_or(0));
@@ -243,9 +241,53 @@ impl Driver {
             unchanged = diff.unchanged,
             "config loaded"
         );
-        for reply in self.reloading.drain(..) {
-            let _ = reply.send(Ok(diff.clone()));
+        self.respond(diff, clients);
+    }
+
+    /// Finishes a load with the steps whose cost grows with the number of targets.
+    fn respond(&self, diff: Diff, clients: Vec<ReloadReply>) {
+        let view = Arc::clone(self.node.view());
+        let is_large = view.len() + diff.removed.len() > REPORT_INLINE_MAX;
+        let zone = self
+            .cluster
+            .is_none()
+            .then(|| Arc::clone(&self.handle.identity.zone));
+        let respond = move || {
+            if let Some(zone) = zone {
+                warn_about_other_zones(&view, &zone);
+            }
+            for client in clients {
+                let _ = client.send(Ok(diff.clone()));
+            }
+        };
+        if !is_large {
+            return respond();
         }
+        // Without a thread the clients get an error, although the load is in effect.
+        drop(
+            std::thread::Builder::new()
+                .name("reload".into())
+                .spawn(respond),
+        );
+    }
+}
+
+/// A standalone node cannot leave the targets of other zones to other nodes.
+fn warn_about_other_zones(view: &View, zone: &Arc<str>) {
+    let mut unchecked = view.rows(None).filter_map(|row| {
+        let zones = Arc::clone(row.locations()?.named()?);
+        (!zones.contains(zone)).then_some((row.name(), zones))
+    });
+    if let Some((first, zones)) = unchecked.next() {
+        tracing::warn!(
+            event = "targets_in_other_zones",
+            count = 1 + unchecked.count(),
+            first,
+            from = zones.join(", "),
+            zone = &**zone,
+            "this standalone node does not check targets whose 'from' excludes its zone; set \
+             node.zone to one of their zones, remove 'from', or join a node of those zones"
+        );
     }
 }
 

@@ -89,6 +89,14 @@ impl Cluster {
         members.any(|member| lives(member) && vouches(member))
     }
 
+    /// The revisions of the targets that live peers are still writing.
+    pub(crate) fn announced_revisions(&self) -> impl Iterator<Item = &Manifest> {
+        self.readings.iter().filter_map(|(&id, reading)| {
+            let manifest = reading.publishing.as_ref().filter(|_| id != self.me)?;
+            lives(self.membership.member(id)?).then_some(manifest)
+        })
+    }
+
     /// How many other nodes are to write this part before this one, in the order of their names.
     pub(crate) fn before_me(&self, part: &str, said: &Said) -> u32 {
         let may_write = |member: &Member| match self.voice(member.id, part) {

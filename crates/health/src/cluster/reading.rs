@@ -53,6 +53,8 @@ pub(crate) struct Reading {
     pub(crate) previous: BTreeMap<Arc<str>, Vec<u64>>,
     /// The ids of the section items that the node cannot use.
     pub(crate) unusable: BTreeSet<u64>,
+    /// The revision of the targets whose entries the node is writing.
+    pub(crate) publishing: Option<Manifest>,
 }
 
 impl Reading {
@@ -88,6 +90,9 @@ impl Reading {
         for item in &self.unusable {
             w.field_number(2, *item);
         }
+        if let Some(manifest) = &self.publishing {
+            w.field_bytes(3, &manifest.encode());
+        }
         w.finish()
     }
 
@@ -97,6 +102,9 @@ impl Reading {
         while let Some((tag, mut field)) = r.field()? {
             if tag == 2 {
                 reading.unusable.insert(field.number()?);
+            }
+            if tag == 3 {
+                reading.publishing = Some(Manifest::decode(field.raw(field.left())?)?);
             }
             if tag != 1 || reading.parts.len() == PARTS_MAX {
                 continue;
@@ -137,6 +145,7 @@ mod tests {
         reading.parts.insert("alerts".into(), said(2));
         reading.previous.insert("alerts".into(), vec![7, 6]);
         (reading.shares_sections, reading.unusable) = (true, [8, u64::MAX].into());
+        reading.publishing = Some(Manifest::default().next(5, 6, (7, 8), "n1".into()));
         let bytes = [reading.encode(), vec![9, 1, 7]].concat();
         assert_eq!(Reading::decode(&bytes), Ok(reading));
         assert!(Reading::decode(&[1, 1, 9]).is_err());

@@ -7,6 +7,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
@@ -223,6 +224,7 @@ impl Manifest {
 }
 
 /// What the entries of a whole content add up to.
+#[cfg(test)]
 pub(crate) fn sum_of<'a>(entries: impl Iterator<Item = &'a [u8]>) -> (u64, u64) {
     entries.fold((0, 0), |(sum, count), entry| {
         (hash64(entry).wrapping_add(sum), count + 1)
@@ -237,6 +239,8 @@ type Entry = ((Duration, u64), Arc<str>);
 #[derive(Debug, Default)]
 pub(crate) struct RevisionTracker {
     manifest: Manifest,
+    /// The newest revision whose entries a live member is still writing.
+    announced: Option<Manifest>,
     /// Hashes of stored entries that differ from their rows, being pending or unreadable; `None`
     /// for a deleted entry. All other hashes are computed from the rows.
     aside: BTreeMap<Arc<str>, Option<u64>>,
@@ -263,6 +267,27 @@ impl RevisionTracker {
     /// The newest manifest that was heard of.
     pub(crate) const fn manifest(&self) -> &Manifest {
         &self.manifest
+    }
+
+    /// A newer revision than [`Self::manifest`] that a live member is still writing.
+    pub(crate) fn announced(&self) -> Option<&Manifest> {
+        let announced = self.announced.as_ref();
+        announced.filter(|it| it.outranks(&self.manifest))
+    }
+
+    pub(crate) fn set_announced(&mut self, manifest: Option<Manifest>) {
+        self.announced = manifest;
+    }
+
+    /// The next name whose stored entry may differ from its row.
+    pub(crate) fn next_unsettled(&self, after: Bound<&str>) -> Option<&Arc<str>> {
+        let mut rest = self.aside.range::<str, _>((after, Bound::Unbounded));
+        rest.next().map(|(name, _)| name)
+    }
+
+    /// Whether the stored entry of this name may differ from its row.
+    pub(crate) fn is_unsettled(&self, name: &str) -> bool {
+        self.aside.contains_key(name)
     }
 
     /// Records a changed entry. `row` is the hash of the file definition in effect for the name.
@@ -316,7 +341,7 @@ impl RevisionTracker {
 
     /// Whether targets may be missing only because their revision is not applied yet.
     pub(crate) fn is_pending(&self) -> bool {
-        self.has_news() || self.is_applying()
+        self.has_news() || self.is_applying() || self.announced().is_some()
     }
 
     /// The name of the next entry to apply.
@@ -337,6 +362,10 @@ impl RevisionTracker {
             return None;
         }
         let complete = self.is_complete();
+        if !complete && self.announced().is_some() {
+            // The unexpected entries belong to the next revision.
+            self.waiting_since = Some(now);
+        }
         let since = self.waiting_since.get_or_insert(now);
         if !(complete && is_vouched) && now.since(*since) < PATIENCE {
             return None;

@@ -13,7 +13,7 @@ impl ConfigSync {
         let now = cx.now;
         let entry = cx.known(&definition.name);
         // The file wins over the API, so this write would have no effect.
-        if entry.is_some_and(|entry| entry.in_file) {
+        if entry.is_some_and(|entry| entry.in_file) || self.is_about_to_define(&definition.name) {
             return self.answer(request, Answer::FromFile);
         }
         let is_new = entry.is_none_or(|entry| !entry.in_api);

@@ -2,25 +2,28 @@
 //!
 //! A file has parts: the targets, and each other shared section. A reload writes changed parts at
 //! once. At boot they wait for the choice between files (`publish.rs`). A new node does neither before
-//! its first sync (`cluster/first_sync.rs`). The checksums are committed together with the revision,
-//! so a crash leaves both or neither.
+//! its first sync (`cluster/first_sync.rs`). The checksums are committed together with the revision or
+//! its announcement (`update.rs`), so a crash leaves both or neither.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use base::{NodeId, Wall, hash64};
+use base::{NodeId, Wall};
 
+use super::loads::Load;
+use super::update::{Goal, Update};
 use super::{ConfigSync, Effect, wall_ms};
 use crate::cluster::{Reading, Said, reading_key};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::definition::{self, Source};
 use crate::file::{Cause, File, TARGETS, Targets};
-use crate::input::Diff;
 
 /// How many earlier versions of a part are published. An edit that is applied by a restart
 /// writes no revision, so only these link the file to the revision in effect.
 const EDITS_KEPT: usize = 16;
+
+/// By part: the hash of its text, and the checksum of its content.
+type Checksums = BTreeMap<Arc<str>, (u64, u64)>;
 
 /// This node's config file.
 #[derive(Debug, Default)]
@@ -46,60 +49,57 @@ impl ConfigSync {
         self.own_file.past = past;
     }
 
-    /// Handles a file that the agent has read.
+    /// Handles a file that the agent has read. [`Self::advance`] does the work for its targets.
     pub(crate) fn load(&mut self, cx: &mut Context<'_>, file: File) {
-        let File {
-            mut targets,
-            sections,
-            cause,
-        } = file;
-        let mut checksums: BTreeMap<Arc<str>, (u64, u64)> = BTreeMap::new();
-        for (name, items) in sections {
+        let mut checksums = Checksums::new();
+        for (name, items) in file.sections {
             let sum = self.sections.keep(&name, items);
             checksums.insert(name, (sum, sum));
         }
         if cx.cluster.is_sole {
             self.record_checksums(cx, &checksums);
             self.sections.due = cx.now;
-            return self.load_at_once(cx, targets);
+            return self.load_without_revision(file.targets);
         }
+        if let Some(targets) = &file.targets {
+            self.own_file.bytes = u32::try_from(targets.bytes()).unwrap_or(u32::MAX);
+            checksums.insert(TARGETS.into(), (targets.written, targets.sum()));
+        }
+        match file.cause {
+            Cause::Wanted => self.accept_requested_file(cx, file.targets),
+            cause => self.load_shared(cx, &checksums, file.targets, cause),
+        }
+    }
+
+    fn load_without_revision(&mut self, targets: Option<Targets>) {
+        self.loads.push_back(Load::new(targets.clone(), true));
+        match targets {
+            Some(targets) => self.update = Some(Update::new(Goal::Define, targets)),
+            // A file without a targets part leaves the targets unchanged.
+            None => self.effects.push(Effect::Applied { has_targets: false }),
+        }
+    }
+
+    fn load_shared(
+        &mut self,
+        cx: &mut Context<'_>,
+        checksums: &Checksums,
+        targets: Option<Targets>,
+        cause: Cause,
+    ) {
         let is_boot = cx.is_booting;
-        if let Some(targets) = &mut targets {
-            targets.definitions.sort_by(|a, b| a.name.cmp(&b.name));
-            let encoded = targets.definitions.iter().map(|d| definition::encode(d));
-            let (sum, bytes) = encoded.fold((0_u64, 0), |(sum, bytes), entry| {
-                (sum.wrapping_add(hash64(&entry)), bytes + entry.len())
-            });
-            self.own_file.bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-            checksums.insert(TARGETS.into(), (targets.written, sum));
-        }
-        if cause == Cause::Wanted {
-            return self.accept_requested_file(cx, &checksums, targets);
-        }
+        let interrupted = self.own_file.reading.publishing.take().filter(|_| is_boot);
         if cause == Cause::Forced {
             cx.cluster.stop_waiting_for(None);
         }
-        let is_behind = |part: &&Arc<str>| cause == Cause::Changed && self.is_behind(cx, part);
-        let behind: Vec<Arc<str>> = checksums.keys().filter(is_behind).cloned().collect();
-        let mut changed = self.record_checksums(cx, &checksums);
-        changed.retain(|part| !behind.contains(part));
-        let was_alone = self.own_file.past.is_some();
-        let overrules = Defect::BootOverrules.is_in(cx.defect);
-        let takes_effect = |part: &&Arc<str>| match (cause, is_boot) {
-            (Cause::Forced, _) => true,
-            // A restart must not override the cluster: the file may be an outdated one.
-            (_, true) => overrules || was_alone && self.manifest(cx, part).revision == 0,
-            (_, false) => changed.contains(*part) && !self.is_in_effect(cx, part),
-        };
-        let parts: Vec<Arc<str>> = checksums.keys().filter(takes_effect).cloned().collect();
-        let diff = self.diff_of(
-            cx,
-            targets.as_ref(),
-            parts.iter().any(|part| **part == *TARGETS),
-        );
-        self.effects.push(Effect::Loaded(diff));
-        if let (Some(targets), Some((_, sum))) = (&targets, checksums.get(TARGETS)) {
-            self.hold_for_repair(cx, *sum, &targets.definitions);
+        let parts = self.parts_to_write(cx, checksums, cause);
+        let is_first = self.manifest(cx, TARGETS).revision == 0;
+        let changes = targets
+            .clone()
+            .filter(|_| is_first || parts.contains(TARGETS));
+        if let Some(targets) = &targets {
+            self.hold_for_repair(cx, targets);
+            self.resume_revision(cx, interrupted, targets);
         }
         self.own_file.targets = targets;
         self.publish_checksums(cx);
@@ -111,16 +111,40 @@ impl ConfigSync {
             }
         }
         self.files_changed(cx);
+        let awaits_targets = !is_boot && self.is_in_effect(cx, TARGETS);
+        self.loads.push_back(Load::new(changes, awaits_targets));
         if !is_boot {
             self.effects.push(Effect::Reloaded);
         }
+    }
+
+    /// Records the file's checksums, and returns the parts that become revisions.
+    fn parts_to_write(
+        &mut self,
+        cx: &mut Context<'_>,
+        checksums: &Checksums,
+        cause: Cause,
+    ) -> BTreeSet<Arc<str>> {
+        let is_behind = |part: &&Arc<str>| cause == Cause::Changed && self.is_behind(cx, part);
+        let behind: Vec<Arc<str>> = checksums.keys().filter(is_behind).cloned().collect();
+        let mut changed = self.record_checksums(cx, checksums);
+        changed.retain(|part| !behind.contains(part));
+        let was_alone = self.own_file.past.is_some();
+        let overrules = Defect::BootOverrules.is_in(cx.defect);
+        let takes_effect = |part: &&Arc<str>| match (cause, cx.is_booting) {
+            (Cause::Forced, _) => true,
+            // A restart must not override the cluster: the file may be an outdated one.
+            (_, true) => overrules || was_alone && self.manifest(cx, part).revision == 0,
+            (_, false) => changed.contains(*part) && !self.is_in_effect(cx, part),
+        };
+        checksums.keys().filter(takes_effect).cloned().collect()
     }
 
     /// Records the file's checksums and returns the parts that changed since the last read.
     fn record_checksums(
         &mut self,
         cx: &mut Context<'_>,
-        checksums: &BTreeMap<Arc<str>, (u64, u64)>,
+        checksums: &Checksums,
     ) -> BTreeSet<Arc<str>> {
         let wall = wall_ms(cx);
         let mut changed = BTreeSet::new();
@@ -167,6 +191,7 @@ impl ConfigSync {
     /// Publishes the file's checksums if they have changed.
     pub(super) fn publish_checksums(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
+        self.own_file.reading.publishing = self.publishing().cloned();
         let (me, reading) = (cx.cluster.me, &self.own_file.reading);
         if cx.cluster.readings.get(&me) != Some(reading) {
             let content = reading.encode();
@@ -183,33 +208,6 @@ impl ConfigSync {
             None => drop(cx.cluster.readings.remove(&node)),
         }
         self.files_changed(cx);
-    }
-
-    /// What a file changes; nothing if it does not take effect now.
-    fn diff_of(&self, cx: &Context<'_>, targets: Option<&Targets>, takes_effect: bool) -> Diff {
-        let is_new = self.manifest(cx, TARGETS).revision == 0;
-        let Some(targets) = targets.filter(|_| takes_effect || is_new) else {
-            return self.empty_diff(cx);
-        };
-        let mut diff = Diff::default();
-        let mut names = BTreeSet::new();
-        for definition in &targets.definitions {
-            let name = &definition.name;
-            names.insert(Arc::clone(name));
-            // If the API defines the name too, the row has the file's definition.
-            let entry = cx.known(name).filter(|entry| entry.in_file);
-            match entry.map(|entry| cx.row(entry.slot).definition()) {
-                None => diff.added.push(Arc::clone(name)),
-                Some(old) if old == *definition => diff.unchanged += 1,
-                Some(_) => diff.changed.push(Arc::clone(name)),
-            }
-        }
-        let keep = |name: &str| names.contains(name);
-        diff.removed = cx
-            .targets
-            .catalogue
-            .names_without(Source::File, keep, cx.targets.rows);
-        diff
     }
 
     pub(super) fn is_in_effect(&self, cx: &Context<'_>, part: &str) -> bool {
@@ -232,29 +230,14 @@ impl ConfigSync {
 
     /// Handles the response to [`crate::Output::ReadFile`]. The targets are used only if the file is
     /// unchanged.
-    fn accept_requested_file(
-        &mut self,
-        cx: &mut Context<'_>,
-        checksums: &BTreeMap<Arc<str>, (u64, u64)>,
-        targets: Option<Targets>,
-    ) {
-        let now = cx.now;
-        let diff = self.empty_diff(cx);
-        self.effects.push(Effect::Loaded(diff));
+    fn accept_requested_file(&mut self, cx: &Context<'_>, targets: Option<Targets>) {
+        self.loads.push_back(Load::new(None, false));
         let last = self.own_file.reading.parts.get(TARGETS);
-        let is_same = last.zip(checksums.get(TARGETS));
-        if is_same.is_some_and(|(last, (written, _))| last.written == *written) {
-            self.own_file.targets = targets;
-            self.publisher.write_at_once(now);
-        }
-    }
-
-    /// The diff of a load that changes no target.
-    pub(super) fn empty_diff(&self, cx: &Context<'_>) -> Diff {
-        let (catalogue, rows) = (cx.targets.catalogue, cx.targets.rows);
-        Diff {
-            unchanged: catalogue.names_without(Source::File, |_| false, rows).len(),
-            ..Diff::default()
+        if let Some((last, targets)) = last.zip(targets)
+            && last.written == targets.written
+        {
+            self.own_file.targets = Some(targets);
+            self.publisher.write_at_once(cx.now);
         }
     }
 }

@@ -15,10 +15,14 @@ const SETTLED: Duration = Duration::from_secs(60);
 const COLLAPSE: Duration = Duration::from_secs(3);
 
 impl ConfigSync {
-    /// The newest known revision of a part.
+    /// The newest known revision of a part, which may still be being written.
     pub(super) fn manifest(&self, cx: &Context<'_>, part: &str) -> Manifest {
         if part == TARGETS {
-            return cx.cluster.revisions.manifest().clone();
+            let revisions = &cx.cluster.revisions;
+            return revisions
+                .announced()
+                .unwrap_or(revisions.manifest())
+                .clone();
         }
         self.sections.manifest(part)
     }
@@ -88,7 +92,8 @@ impl ConfigSync {
     /// Only the first node by name does this.
     pub(crate) fn update_cluster_identity(&mut self, cx: &mut Context<'_>) {
         let (now, wall) = (cx.now, wall_ms(cx));
-        if !cx.cluster.is_first() {
+        // The manifest of an announced revision would replace this write.
+        if !cx.cluster.is_first() || cx.cluster.revisions.announced().is_some() {
             self.identity = None;
             return;
         }

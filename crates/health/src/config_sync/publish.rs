@@ -69,6 +69,7 @@ impl ConfigSync {
         let now = cx.now;
         self.publisher.compare_at = now;
         self.sections.due = now;
+        self.update_announced(cx);
         self.effects.push(Effect::FilesChanged);
     }
 

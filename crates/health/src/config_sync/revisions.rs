@@ -3,38 +3,42 @@
 //! A revision takes effect when the store reports that all its entries have arrived, and is applied
 //! in slices. `file.rs` and `publish.rs` decide when a file becomes a revision.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::{Duration, Time, hash64};
 
+use super::update::{Goal, Update};
 use super::{ConfigSync, Effect, RANK};
-use crate::cluster::{Notice, definition_key, manifest_key, sum_of};
+use crate::cluster::{Manifest, Notice, definition_key, manifest_key};
 use crate::context::Context;
 use crate::definition::{self, Definition, Source};
 use crate::file::{TARGETS, Targets};
 use crate::row::Row;
+use crate::slice::Slice;
 
 /// How long entries of a revision may be missing before a node that has its file rewrites them.
 const REPAIR_AFTER: Duration = Duration::from_secs(2);
 
 /// The previous values of overwritten file entries; `None` if the name was not in the file.
-type Aside = BTreeMap<Arc<str>, Option<Vec<u8>>>;
+pub(super) type Overwritten = BTreeMap<Arc<str>, Option<Vec<u8>>>;
 
-/// This node's latest config file, or else the one in effect. It is kept to repair the winning
-/// revision if a concurrent revision overwrites some of its entries.
+/// The content of a revision, kept to repair it if a concurrent or abandoned revision overwrites
+/// some of its entries.
 #[derive(Debug)]
-struct HeldFile {
-    /// The sum of its entries' hashes.
-    sum: u64,
-    content: Content,
+enum Held {
+    /// A full copy, needed until the revision has taken effect completely.
+    Whole(Targets),
+    /// The revision with this sum has been in effect. The store holds all its other entries.
+    Stored(u64, Overwritten),
 }
 
 /// State for applying and repairing revisions.
 #[derive(Debug, Default)]
 pub(super) struct Revisions {
-    /// The file that this node can repair a revision from.
-    file: Option<HeldFile>,
+    held: Option<Held>,
+    /// Previous values that are no longer needed. Freeing a million takes too long for one turn.
+    garbage: Vec<Overwritten>,
     /// When to rewrite missing entries, and the entries' checksum when that timer was set.
     repair_at: Option<(Time, u64)>,
     /// The revision last logged, so that late entries do not log it again.
@@ -43,47 +47,44 @@ pub(super) struct Revisions {
     slice: Option<Vec<Arc<str>>>,
 }
 
-#[derive(Clone, Debug)]
-enum Content {
-    /// A full copy, needed until the revision has taken effect completely.
-    Whole(Vec<Arc<Definition>>),
-    /// The revision has been in effect: the store holds it, except for these overwritten entries.
-    Stored(Aside),
-}
-
-impl HeldFile {
-    const fn new(sum: u64, definitions: Vec<Arc<Definition>>) -> Self {
-        Self {
-            sum,
-            content: Content::Whole(definitions),
+impl Revisions {
+    fn hold(&mut self, held: Held) {
+        if let Some(Held::Stored(_, old)) = self.held.replace(held) {
+            self.garbage.extend((!old.is_empty()).then_some(old));
         }
     }
 
-    /// The file, if it was written and has not been in effect yet.
-    fn not_in_effect(self) -> Option<Vec<Arc<Definition>>> {
-        match self.content {
-            Content::Whole(definitions) => Some(definitions),
-            Content::Stored(_) => None,
-        }
+    fn held_sum(&self) -> Option<u64> {
+        self.held.as_ref().map(|held| match held {
+            Held::Whole(targets) => targets.sum(),
+            Held::Stored(sum, _) => *sum,
+        })
     }
 
-    /// What to hold once the revision with checksum `sum` is in effect. A local file that lost to
-    /// it is kept, because its writes may still be on their way to the disk.
-    fn in_effect(file: Option<Self>, sum: u64) -> Self {
-        match file {
-            Some(lost) if lost.sum != sum && matches!(lost.content, Content::Whole(_)) => lost,
-            Some(_) | None => Self {
-                sum,
-                content: Content::Stored(Aside::new()),
-            },
+    pub(super) const fn overwritten(&self) -> Option<&Overwritten> {
+        match &self.held {
+            Some(Held::Stored(_, overwritten)) => Some(overwritten),
+            Some(Held::Whole(_)) | None => None,
         }
     }
 
     /// Saves the value of an entry that has changed in the store; `row` was in effect before.
     fn save_overwritten(&mut self, name: &Arc<str>, row: Option<&Row>) {
-        if let Content::Stored(aside) = &mut self.content {
-            let was = || row.map(|row| row.packed().to_vec());
-            aside.entry(Arc::clone(name)).or_insert_with(was);
+        if let Some(Held::Stored(_, overwritten)) = &mut self.held {
+            let old = || row.map(|row| row.packed().to_vec());
+            overwritten.entry(Arc::clone(name)).or_insert_with(old);
+        }
+    }
+
+    pub(super) const fn has_garbage(&self) -> bool {
+        !self.garbage.is_empty()
+    }
+
+    pub(super) fn free_garbage(&mut self, slice: &mut Slice) {
+        while let Some(last) = self.garbage.last_mut().filter(|_| slice.take_read()) {
+            if last.pop_first().is_none() {
+                self.garbage.pop();
+            }
         }
     }
 }
@@ -131,8 +132,8 @@ impl ConfigSync {
             }
             let revisions = &cx.cluster.revisions;
             if revisions.is_in_effect() {
-                let file = self.revisions.file.take();
-                self.revisions.file = Some(HeldFile::in_effect(file, revisions.manifest().sum));
+                self.revisions
+                    .hold(Held::Stored(revisions.manifest().sum, Overwritten::new()));
             }
             if !revisions.is_applying() {
                 self.files_changed(cx);
@@ -141,138 +142,98 @@ impl ConfigSync {
         self.repair_revision(cx);
     }
 
-    /// Writes these targets as the next revision. `is_reload`: an operator reloaded the file.
+    /// Starts to write these targets as the next revision. `is_reload`: an operator reloaded the file.
     pub(super) fn write_revision(
         &mut self,
         cx: &mut Context<'_>,
         targets: Targets,
         is_reload: bool,
     ) {
-        let now = cx.now;
-        let Targets {
-            definitions,
-            written,
-        } = targets;
-        let encoded: Vec<Vec<u8>> = definitions.iter().map(|d| definition::encode(d)).collect();
-        let sum = sum_of(encoded.iter().map(Vec::as_slice));
-        let next = self.next_revision(cx, TARGETS, written, sum, is_reload);
-        // The manifest goes first. A long file takes a while to replicate, and peers with the same
-        // file would otherwise start writing it too.
-        cx.cluster
-            .write(now, manifest_key(TARGETS), Some(next.encode()));
-        // Apply it before it is on disk, so that a further revision gets a higher number.
-        cx.cluster.revisions.hear(now, next);
-        let mut unseen = BTreeSet::new();
-        if let Some(written) = self.revisions.file.take().and_then(HeldFile::not_in_effect) {
-            unseen.extend(written.iter().map(|d| Arc::clone(&d.name)));
-            // The deletes of the previous revision may not have been applied yet.
-            unseen.extend(cx.cluster.names_in_file());
+        let sum = (targets.sum(), targets.count() as u64);
+        let next = self.next_revision(cx, TARGETS, targets.written, sum, is_reload);
+        self.update = Some(Update::new(Goal::Publish(Box::new(next)), targets));
+        self.update_announced(cx);
+    }
+
+    /// Continues the revision that the previous process was writing, if the file is unchanged. It
+    /// keeps its manifest, so it still loses to any revision that was made in the meantime.
+    pub(super) fn resume_revision(
+        &mut self,
+        cx: &mut Context<'_>,
+        interrupted: Option<Manifest>,
+        targets: &Targets,
+    ) {
+        let newest = cx.cluster.revisions.manifest();
+        if let Some(own) = interrupted.filter(|it| it.sum == targets.sum() && it.outranks(newest)) {
+            self.update = Some(Update::new(Goal::Publish(Box::new(own)), targets.clone()));
+            self.update_announced(cx);
         }
-        self.write_entries(cx, &definitions, &encoded, unseen);
-        self.revisions.file = Some(HeldFile::new(sum.0, definitions));
+    }
+
+    /// Writes the manifest of a revision whose entries have all been written.
+    pub(super) fn commit_revision(
+        &mut self,
+        cx: &mut Context<'_>,
+        manifest: Manifest,
+        targets: Targets,
+    ) {
+        let key = manifest_key(TARGETS);
+        // A peer's manifest may be in the store but not yet on disk; this write would supersede it.
+        self.manifest_stored(cx, TARGETS, &key);
+        if cx.cluster.revisions.manifest().outranks(&manifest) {
+            return;
+        }
+        cx.cluster.write(cx.now, key, Some(manifest.encode()));
+        // Apply it before it is on disk, so that a further revision gets a higher number.
+        cx.cluster.revisions.hear(cx.now, manifest);
+        self.revisions.hold(Held::Whole(targets));
     }
 
     /// Keeps the local file for repairs if it matches a revision that is not yet in effect.
-    pub(super) fn hold_for_repair(
-        &mut self,
-        cx: &mut Context<'_>,
-        sum: u64,
-        definitions: &[Arc<Definition>],
-    ) {
+    pub(super) fn hold_for_repair(&mut self, cx: &Context<'_>, targets: &Targets) {
         let revisions = &cx.cluster.revisions;
-        if revisions.manifest().sum == sum && !revisions.is_in_effect() {
-            self.revisions.file = Some(HeldFile::new(sum, definitions.to_vec()));
+        if revisions.manifest().sum == targets.sum() && !revisions.is_in_effect() {
+            self.revisions.hold(Held::Whole(targets.clone()));
         }
     }
 
-    /// Writes the entries that differ from the store. Names in `unseen` have local writes in
-    /// flight, so they cannot be compared and are always written.
-    fn write_entries(
-        &mut self,
-        cx: &mut Context<'_>,
-        definitions: &[Arc<Definition>],
-        encoded: &[Vec<u8>],
-        unseen: BTreeSet<Arc<str>>,
-    ) {
-        let now = cx.now;
-        let mut gone: BTreeSet<Arc<str>> = cx.cluster.names_in_file().collect();
-        gone.extend(unseen.iter().cloned());
-        for (definition, content) in definitions.iter().zip(encoded) {
-            let name = &definition.name;
-            gone.remove(name);
-            let here = self.entry_hash(cx, name);
-            if here != Some(hash64(content)) || unseen.contains(name) {
-                let key = definition_key(Source::File, name);
-                cx.cluster.write(now, key, Some(content.clone()));
-            }
-        }
-        for name in gone {
-            self.delete_entry(cx, &name);
-        }
-    }
-
-    /// Deletes a file entry but not its status, because another revision may still win. The owner
-    /// deletes the status once the removal takes effect.
-    fn delete_entry(&mut self, cx: &mut Context<'_>, name: &str) {
-        let now = cx.now;
-        let key = definition_key(Source::File, name);
-        cx.cluster.write(now, key, None);
-    }
-
-    /// Restores the entries that were overwritten since the revision took effect.
-    fn write_back(&mut self, cx: &mut Context<'_>, aside: Aside) {
-        let now = cx.now;
-        for (name, was) in aside {
-            let here = self.entry_hash(cx, &name);
-            match was {
-                Some(content) if here != Some(hash64(&content)) => {
-                    let key = definition_key(Source::File, &name);
-                    cx.cluster.write(now, key, Some(content));
-                }
-                None if here.is_some() => self.delete_entry(cx, &name),
-                Some(_) | None => {}
-            }
-        }
-    }
-
-    /// Repairs the winner of two concurrent revisions, if this node has its file.
-    fn repair_revision(&mut self, cx: &mut Context<'_>) {
-        let now = cx.now;
+    /// Repairs the newest revision after a concurrent or abandoned one, if this node has its content.
+    fn repair_revision(&mut self, cx: &Context<'_>) {
         let revisions = &cx.cluster.revisions;
-        let sum = revisions.manifest().sum;
-        let has_it = self
-            .revisions
-            .file
-            .as_ref()
-            .is_some_and(|mine| mine.sum == sum);
-        let needs_repair = has_it && !revisions.is_complete() && revisions.manifest().revision > 0;
+        let manifest = revisions.manifest();
+        let is_damaged = !revisions.is_complete() && manifest.revision > 0;
         // Unexpected entries may belong to a winning revision whose manifest is still on its way.
-        if !needs_repair || !cx.cluster.may_repair() {
+        let needs_repair = is_damaged
+            && self.revisions.held_sum() == Some(manifest.sum)
+            && revisions.announced().is_none()
+            && cx.cluster.may_repair();
+        if !needs_repair {
+            self.update.take_if(|it| matches!(it.goal, Goal::Repair));
+        }
+        if !needs_repair || self.update.is_some() {
             self.revisions.repair_at = None;
             return;
         }
-        // The timer restarts as long as entries keep arriving.
-        let here = revisions.sum();
-        let rank = cx.cluster.rank();
         // Staggered by rank, so that usually only one node does the repair.
-        let patience = now + REPAIR_AFTER + RANK * rank;
-        let (due, before) = *self.revisions.repair_at.get_or_insert((patience, here));
-        if here != before {
-            self.revisions.repair_at = Some((patience, here));
-            return;
-        }
-        if now < due {
-            return;
-        }
-        self.revisions.repair_at = None;
-        let file = self.revisions.file.as_ref().expect("it was checked above");
-        match file.content.clone() {
-            Content::Whole(definitions) => {
-                let encoded = definitions.iter().map(|d| definition::encode(d));
-                let encoded = encoded.collect::<Vec<_>>();
-                self.write_entries(cx, &definitions, &encoded, BTreeSet::new());
-            }
-            Content::Stored(aside) => self.write_back(cx, aside),
+        let restarted = (
+            cx.now + REPAIR_AFTER + RANK * cx.cluster.rank(),
+            revisions.sum(),
+        );
+        // The timer restarts as long as entries keep arriving.
+        let running = self
+            .revisions
+            .repair_at
+            .filter(|(_, sum)| *sum == revisions.sum());
+        let (due, _) = *self
+            .revisions
+            .repair_at
+            .insert(running.unwrap_or(restarted));
+        if cx.now >= due {
+            self.revisions.repair_at = None;
+            self.update = Some(match &self.revisions.held {
+                Some(Held::Whole(targets)) => Update::new(Goal::Repair, targets.clone()),
+                Some(Held::Stored(..)) | None => Update::rollback(),
+            });
         }
     }
 
@@ -288,10 +249,8 @@ impl ConfigSync {
         match source {
             Source::File => {
                 let entry = cx.known(name).filter(|entry| entry.in_file);
-                let row = entry.map(|entry| cx.row(entry.slot).clone());
-                if let Some(file) = &mut self.revisions.file {
-                    file.save_overwritten(name, row.as_ref());
-                }
+                let row = entry.map(|entry| cx.row(entry.slot));
+                self.revisions.save_overwritten(name, row);
                 let row = row.map(|row| hash64(row.packed()));
                 let cluster = &mut cx.cluster;
                 let content = cluster.store.get(key);
@@ -305,11 +264,6 @@ impl ConfigSync {
     fn row_hash(&self, cx: &Context<'_>, name: &str) -> Option<u64> {
         let entry = cx.known(name).filter(|entry| entry.in_file)?;
         Some(hash64(cx.row(entry.slot).packed()))
-    }
-
-    /// The hash of the stored file entry for `name`, in effect or not.
-    fn entry_hash(&self, cx: &Context<'_>, name: &str) -> Option<u64> {
-        cx.cluster.revisions.hash(name, self.row_hash(cx, name))
     }
 
     fn apply(&mut self, cx: &mut Context<'_>, source: Source, name: &Arc<str>) {

@@ -5,7 +5,6 @@ use crate::cluster::Notice;
 use crate::config_sync::{ConfigSync, Effect};
 use crate::context::Context;
 use crate::file::File;
-use crate::input::Diff;
 
 impl Node {
     /// The hash of the text from which the cluster's targets were read; see
@@ -46,26 +45,36 @@ impl Node {
             }
             Effect::FilesChanged => self.readers.are_seats_old = true,
             Effect::Reloaded => self.verdicts(|it, cx| it.try_all_again(cx)),
-            Effect::Applied { has_targets, diff } => self.file_applied(has_targets, diff),
+            Effect::Applied { has_targets } => {
+                self.drop_undefined_statuses(has_targets);
+                self.end_boot();
+            }
             Effect::Loaded(diff) => self.staging.open.loaded.push(diff),
         }
     }
 
     pub(super) fn load(&mut self, file: File) {
-        self.loaded_from = self.cluster.store.version();
         self.config_sync(|it, cx| it.load(cx, file));
-        self.end_boot();
+        if self.cluster.is_sole {
+            // The boot ends here, because its slice is unlimited.
+            self.continue_loads();
+        } else if self.is_booting {
+            self.end_boot();
+            self.cluster.slice.renew(self.config.slice.max(1));
+        }
     }
 
-    fn file_applied(&mut self, has_targets: bool, diff: Diff) {
-        self.drop_undefined_statuses(has_targets);
-        self.end_boot();
-        // The load is reported only after its `paused` statuses are written.
-        self.carry_all();
-        let last = self.cluster.store.version();
-        match last.filter(|_| last != self.loaded_from) {
-            Some(last) => self.say_loaded_after(last, diff),
-            None => self.staging.open.loaded.push(diff),
+    /// Does a slice of the work that loads and repairs have left.
+    pub(super) fn continue_loads(&mut self) {
+        if self.config_sync.is_busy() {
+            self.config_sync(ConfigSync::advance);
+            self.carry_all();
+        }
+    }
+
+    pub(super) fn report_loads(&mut self) {
+        if self.config_sync.is_busy() {
+            self.config_sync(ConfigSync::report_loads);
         }
     }
 

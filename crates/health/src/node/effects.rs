@@ -12,7 +12,7 @@ use super::Node;
 use crate::alerts;
 use crate::cluster::{Effect, Kind, Notice, kind_of};
 use crate::config_sync::ConfigSync;
-use crate::input::{Answer, Batch, Diff, Key, Output, Request, Write};
+use crate::input::{Answer, Batch, Key, Output, Request, Write};
 use crate::record;
 use crate::verdicts::Verdicts;
 
@@ -28,8 +28,6 @@ pub(super) struct Flushes {
     at_disk: VecDeque<(Batch, store::FlushId)>,
     /// The latest flush in the batch that is still open.
     open: Option<store::FlushId>,
-    /// Results of config loads, each reported once its last write is on disk and shown.
-    loaded: BTreeMap<Version, Diff>,
     /// Requests that wait for a second disk.
     acks: BTreeMap<Version, (Time, Request, Answer)>,
     /// The members, as the disk remembers them.
@@ -90,6 +88,7 @@ impl Node {
             }
             self.config_sync(ConfigSync::choose_files);
         }
+        self.continue_loads();
         self.config_sync(ConfigSync::update_sections);
         if now >= self.housekeeping_at {
             self.housekeeping_at = now + HOUSEKEEPING_EVERY;
@@ -103,6 +102,7 @@ impl Node {
         // The steps above write to the store, which produces further effects.
         self.carry_all();
         self.pass_empty_flushes();
+        self.report_loads();
         self.send_all();
     }
 
@@ -231,15 +231,8 @@ impl Node {
         self.flushes.acks.insert(version, (until, request, answer));
     }
 
-    /// Reports a config load once `last`, the final write that it caused, is confirmed.
-    pub(super) fn say_loaded_after(&mut self, last: Version, diff: Diff) {
-        self.flushes.loaded.insert(last, diff);
-    }
-
     fn confirmed(&mut self, version: Version) {
         self.incidents(|it, cx| it.write_confirmed(cx, version));
-        let loaded = self.flushes.loaded.remove(&version);
-        self.staging.open.loaded.extend(loaded);
         if let Some((_, request, answer)) = self.flushes.acks.remove(&version) {
             self.answer(request, answer);
         }

@@ -25,6 +25,7 @@ mod pair;
 mod pauses;
 mod pods;
 mod redefined;
+mod reloads;
 mod revisions;
 mod routes;
 mod scene;

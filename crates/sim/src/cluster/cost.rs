@@ -13,10 +13,6 @@ const fn micros(count: usize, each: u64) -> Duration {
 pub(super) fn of_input(input: &Input) -> Duration {
     let items = match input {
         Input::Restored(records) => micros(records.len(), 5),
-        Input::Load(file) => {
-            let targets = file.targets.as_ref();
-            micros(targets.map_or(0, |it| it.definitions.len()), 3)
-        }
         Input::Received(.., bytes) => micros(bytes.len() / 32, 1),
         _ => Duration::ZERO,
     };

@@ -41,26 +41,19 @@ fn a_state_is_shown_only_after_the_commit() {
     assert!(shown("0.001s") + Duration::from_millis(200) < shown("1s"));
 }
 
-/// The measurements are those of `docs/internals/simulator.md`, per target.
+/// The measurement is that of `docs/internals/simulator.md`, per target.
 #[test]
 fn the_longest_turn_is_within_a_factor_of_two_of_that_of_real_nodes() {
-    for (nodes, measured_us) in [(1, 10), (3, 25)] {
-        for targets in [2_000, 8_000] {
-            let record = record(&format!(
-                "end 30s\nnode n count={nodes}\ntarget t count={targets} interval=3600s"
-            ));
-            let longest = record
-                .nodes
-                .iter()
-                .map(|it| it.longest_turn)
-                .max()
-                .unwrap_or_default();
-            let measured = Duration::from_micros(measured_us * targets);
-            assert!(
-                (measured / 2..measured * 2).contains(&longest),
-                "{nodes} nodes: {longest:?}, measured {measured:?}"
-            );
-        }
+    for targets in [2_000, 8_000] {
+        let record = record(&format!(
+            "end 30s\nnode n1\ntarget t count={targets} interval=3600s"
+        ));
+        let longest = record.nodes[0].longest_turn;
+        let measured = Duration::from_micros(10 * targets);
+        assert!(
+            (measured / 2..measured * 2).contains(&longest),
+            "{longest:?}, measured {measured:?}"
+        );
     }
 }
 

@@ -60,7 +60,7 @@ fn an_overloaded_node_checks_all_targets_equally_often_and_warns_once() {
 fn slow_reload(seconds: u32) -> Run {
     let slowness = seconds * 1_000 / 15;
     let text = format!(
-        "end 70s\ndetail api\nnode n1 slowness={slowness}\nnode n2\nnode n3\n\
+        "seed 0\nend 70s\ndetail api\nnode n1 slowness={slowness}\nnode n2\nnode n3\n\
          target web count=3\ntarget big count=1000 interval=86400s edition=1\n\
          20s reload n1 targets=web*,big* edition=1"
     );
@@ -78,6 +78,27 @@ fn a_busy_node_is_not_declared_dead_but_a_stuck_one_is() {
         matches!(stuck[..], [(at, 0), ..] if limits.contains(&at)),
         "{stuck:?}"
     );
+}
+
+#[test]
+fn no_turn_of_a_large_reload_takes_100_ms() {
+    for nodes in [1, 2] {
+        let text = format!(
+            "end 50s\ndetail minimal\nnode n count={nodes}\ntarget web\n\
+             target big count=16000 interval=86400s edition=1\n\
+             20s reload n1 targets=web,big* edition=1\n35s reload n1 targets=web edition=1"
+        );
+        let mut cluster = sim::Cluster::new(&parse(&text));
+        for (second, count) in [(19, 1), (34, 16_001), (49, 1)] {
+            cluster.run_until(Time::ZERO + SECOND * second);
+            assert!(cluster.views().all(|(_, view, _)| view.len() == count));
+            let longest = cluster.take_longest_turn(0);
+            assert!(
+                longest < SECOND / 10,
+                "{nodes} nodes, {second} s: {longest:?}"
+            );
+        }
+    }
 }
 
 #[test]

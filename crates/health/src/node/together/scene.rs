@@ -76,6 +76,10 @@ pub(super) struct Agent {
     /// What it told sinks, which hear everything.
     pub(super) alerts: Vec<crate::alerts::Message>,
     pub(super) has_left: bool,
+    /// The results of its loads, each with the number of targets that it showed then.
+    pub(super) loads: Vec<(crate::Diff, usize)>,
+    /// Replaces the default of [`Config::slice`].
+    pub(super) slice: Option<usize>,
     /// How far its wall clock is ahead.
     pub(super) skew_ms: i64,
     /// It knows no address until it is given [`Input::Join`].
@@ -201,6 +205,7 @@ impl Scene {
             cluster,
             fresh_origin: Origin(seed),
             defect: self.hosts[at].defect,
+            slice: self.hosts[at].slice.unwrap_or(Config::default().slice),
             ..Config::default()
         };
         let node = Node::new(config).expect("the config is well");
@@ -273,7 +278,7 @@ impl Scene {
             ..
         }) = &input
         {
-            self.hosts[at].file.clone_from(&targets.definitions);
+            self.hosts[at].file = targets.definitions().collect();
         }
         for output in self
             .world
@@ -349,7 +354,11 @@ impl Scene {
                 self.give(at, Input::Load(file));
             }
             Output::Section(name, content) => drop(agent.sections.insert(name, content)),
-            Output::Loaded(..) | Output::Judged(..) | Output::View(_) | Output::Inquired(..) => {}
+            Output::Loaded(diff) => {
+                let node = self.world.node(host(at)).expect("it runs");
+                agent.loads.push((*diff, node.0.view().len()));
+            }
+            Output::Judged(..) | Output::View(_) | Output::Inquired(..) => {}
             Output::Past(version, events) => agent.past.push((version.origin, events)),
         }
     }

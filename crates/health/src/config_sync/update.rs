@@ -1,0 +1,228 @@
+//! The job that makes the rows or the store match a list of targets, a slice per tick.
+//!
+//! Each step compares one name with the current state, so a newer job can replace a running one at
+//! any point.
+//!
+//! A revision's manifest is written last, which commits it. Until then its author announces the
+//! manifest with its checksums, and other nodes leave the new entries alone. If the author dies, they
+//! repair the previous revision. If it restarts with the same file, it resumes.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use super::revisions::Overwritten;
+use super::{ConfigSync, Effect, file_row, is_durable};
+use crate::cluster::{Manifest, definition_key};
+use crate::context::Context;
+use crate::definition::Source;
+use crate::file::{Order, Targets, decode_entry};
+
+/// The most slices that wait for the disk. One turn applies all writes that a commit confirms.
+const SLICES_IN_FLIGHT: usize = 4;
+
+/// What an update is for.
+#[derive(Debug)]
+pub(super) enum Goal {
+    /// Define the targets of a sole node, without a copy in the store.
+    Define,
+    /// Write the entries of this revision, and then its manifest.
+    Publish(Box<Manifest>),
+    /// Write the entries that the newest revision lacks.
+    Repair,
+}
+
+/// The position of an update. Targets are removed last, because a removal cannot be undone without
+/// losing the status.
+#[derive(Debug)]
+enum Cursor {
+    /// In the list of targets.
+    Target(usize),
+    /// Among the stored entries that may have no row. They precede the rows, because they can get one.
+    Unsettled(Bound<Arc<str>>),
+    Row(usize),
+    /// Among the entries that were overwritten since the newest revision took effect.
+    Overwritten(Bound<Arc<str>>),
+    End,
+}
+
+/// A name and its new definition.
+type Change = (Arc<str>, Option<Vec<u8>>);
+
+/// A running update.
+#[derive(Debug)]
+pub(super) struct Update {
+    pub(super) goal: Goal,
+    targets: Targets,
+    cursor: Cursor,
+    has_begun: bool,
+}
+
+impl Update {
+    pub(super) const fn new(goal: Goal, targets: Targets) -> Self {
+        Self {
+            goal,
+            targets,
+            cursor: Cursor::Target(0),
+            has_begun: false,
+        }
+    }
+
+    /// A repair from the previous values of overwritten entries.
+    pub(super) fn rollback() -> Self {
+        Self {
+            cursor: Cursor::Overwritten(Bound::Unbounded),
+            ..Self::new(Goal::Repair, Targets::default())
+        }
+    }
+
+    /// Visits one name, and returns its change if it needs one.
+    fn step(&mut self, cx: &Context<'_>, overwritten: Option<&Overwritten>) -> Option<Change> {
+        let revisions = &cx.cluster.revisions;
+        let removal =
+            |name: &str| (!self.targets.contains(name)).then(|| change(cx, name, None))?;
+        let (next, change) = match &self.cursor {
+            Cursor::Target(at) => match self.targets.get(Order::Schedule, *at) {
+                Some((name, content)) => (Cursor::Target(at + 1), change(cx, name, Some(content))),
+                None => (Cursor::Unsettled(Bound::Unbounded), None),
+            },
+            Cursor::Unsettled(after) => match revisions.next_unsettled(borrowed(after)) {
+                Some(name) => (Cursor::Unsettled(excluding(name)), removal(name)),
+                None => (Cursor::Row(0), None),
+            },
+            Cursor::Row(slot) if *slot < cx.targets.rows.room() => {
+                let row = file_row(cx, *slot).filter(|row| !revisions.is_unsettled(row.name()));
+                (
+                    Cursor::Row(slot + 1),
+                    row.and_then(|row| removal(row.name())),
+                )
+            }
+            Cursor::Overwritten(after) => {
+                let rest = (borrowed(after), Bound::Unbounded);
+                match overwritten.and_then(|all| all.range::<str, _>(rest).next()) {
+                    Some((name, old)) => (
+                        Cursor::Overwritten(excluding(name)),
+                        change(cx, name, old.as_deref()),
+                    ),
+                    None => (Cursor::End, None),
+                }
+            }
+            Cursor::Row(_) | Cursor::End => (Cursor::End, None),
+        };
+        self.cursor = next;
+        change
+    }
+}
+
+fn borrowed(bound: &Bound<Arc<str>>) -> Bound<&str> {
+    bound.as_ref().map(|name| &**name)
+}
+
+fn excluding(name: &Arc<str>) -> Bound<Arc<str>> {
+    Bound::Excluded(Arc::clone(name))
+}
+
+/// The change that gives a name this definition from the file, unless it has it already.
+fn change(cx: &Context<'_>, name: &str, content: Option<&[u8]>) -> Option<Change> {
+    let current = if cx.cluster.is_sole {
+        let entry = cx.known(name).filter(|entry| entry.in_file);
+        entry.map(|entry| cx.row(entry.slot).packed())
+    } else {
+        cx.cluster.store.get(&definition_key(Source::File, name))
+    };
+    (current != content).then(|| (name.into(), content.map(<[u8]>::to_vec)))
+}
+
+impl ConfigSync {
+    /// Whether [`Self::advance`] or [`Self::report_loads`] may have anything to do.
+    pub(crate) fn is_busy(&self) -> bool {
+        !self.loads.is_empty() || self.update.is_some() || self.revisions.has_garbage()
+    }
+
+    /// Whether work is left that waits for nothing but the next slice.
+    pub(crate) fn has_bulk_work(&self) -> bool {
+        self.loads.iter().any(|load| load.is_comparing())
+            || self.may_update()
+            || self.revisions.has_garbage()
+    }
+
+    /// The store shows a write only once it is on disk, so an update cannot compare its entries
+    /// while those of the previous one are in flight.
+    fn may_update(&self) -> bool {
+        let limit = |it: &Update| if it.has_begun { SLICES_IN_FLIGHT } else { 1 };
+        let update = self.update.as_ref();
+        update.is_some_and(|it| self.in_flight.len() < limit(it))
+    }
+
+    /// Does one slice of work. Diffs come first, because they describe the state before the update.
+    pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
+        self.in_flight.retain(|last| !is_durable(cx, *last));
+        let newest = cx.cluster.revisions.manifest();
+        if self.publishing().is_some_and(|own| newest.outranks(own)) {
+            // The nodes that have the winning revision repair it.
+            self.update = None;
+        }
+        if self.loads.iter_mut().all(|load| load.compare(cx)) && self.may_update() {
+            self.continue_update(cx);
+        }
+        self.revisions.free_garbage(&mut cx.cluster.slice);
+        if self.own_file.reading.publishing.as_ref() != self.publishing() {
+            self.publish_checksums(cx);
+        }
+        self.update_announced(cx);
+    }
+
+    fn continue_update(&mut self, cx: &mut Context<'_>) {
+        let mut update = self.update.take().expect("an update may proceed");
+        update.has_begun = true;
+        let mut last_write = None;
+        while !matches!(update.cursor, Cursor::End) && cx.cluster.slice.take_read() {
+            let Some((name, content)) = update.step(cx, self.revisions.overwritten()) else {
+                continue;
+            };
+            cx.cluster.slice.take();
+            if cx.cluster.is_sole {
+                let definition = content.as_deref().map(decode_entry);
+                self.effects
+                    .push(Effect::Define(name, Source::File, definition));
+            } else {
+                // The status of a removed target stays, because another revision may still win. The
+                // owner deletes it once the removal takes effect.
+                let key = definition_key(Source::File, &name);
+                last_write = Some(cx.cluster.write(cx.now, key, content));
+            }
+        }
+        self.in_flight.extend(last_write);
+        if !matches!(update.cursor, Cursor::End) {
+            self.update = Some(update);
+            return;
+        }
+        match update.goal {
+            Goal::Define => self.effects.push(Effect::Applied { has_targets: true }),
+            Goal::Publish(manifest) => self.commit_revision(cx, *manifest, update.targets),
+            Goal::Repair => {}
+        }
+    }
+
+    /// The revision whose entries this node is writing.
+    pub(super) fn publishing(&self) -> Option<&Manifest> {
+        match &self.update.as_ref()?.goal {
+            Goal::Publish(manifest) => Some(manifest),
+            Goal::Define | Goal::Repair => None,
+        }
+    }
+
+    /// Whether the file that is being loaded defines this name.
+    pub(super) fn is_about_to_define(&self, name: &str) -> bool {
+        let update = self.update.as_ref();
+        update.is_some_and(|it| it.targets.contains(name))
+    }
+
+    /// Finds the newest revision that a live member, perhaps this one, is still writing.
+    pub(super) fn update_announced(&self, cx: &mut Context<'_>) {
+        let all = cx.cluster.announced_revisions().chain(self.publishing());
+        let newest = all
+            .reduce(|a, b| if b.outranks(a) { b } else { a })
+            .cloned();
+        cx.cluster.revisions.set_announced(newest);
+    }
+}
