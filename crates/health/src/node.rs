@@ -10,9 +10,8 @@
 
 mod announcements;
 mod components;
-mod definitions;
+mod config;
 mod effects;
-mod file;
 mod heartbeats;
 mod inquire;
 mod leaving;
@@ -24,7 +23,6 @@ mod pauses;
 mod readers;
 mod restore;
 mod scheduling;
-mod sections;
 mod statuses;
 mod targets;
 mod told;
@@ -43,6 +41,7 @@ use crate::announcement::Ledger;
 use crate::catalogue::Catalogue;
 use crate::clock::NodeClock;
 use crate::cluster::{Cluster, ClusterConfig, ClusterError, Dropped, Known, Responder};
+use crate::config_sync::ConfigSync;
 use crate::defect::Defect;
 use crate::definition::ProbeKinds;
 use crate::heartbeat::Calendar;
@@ -56,9 +55,7 @@ use crate::status::State;
 use crate::uplink::{self, Witness};
 use crate::verdicts::Verdicts;
 use crate::view::{Counts, View};
-use definitions::Revisions;
 use effects::Flushes;
-use file::OwnFile;
 use heartbeats::Heartbeats;
 use inquire::Inquiries;
 use leftovers::Leftovers;
@@ -66,7 +63,6 @@ use notices::Untold;
 use origins::Origins;
 use pauses::Pausing;
 use readers::Readers;
-use sections::Sections;
 use statuses::Orphans;
 use zones::Zoning;
 
@@ -176,10 +172,7 @@ pub struct Node {
     spoken_for: usize,
     zoning: Zoning,
     pausing: Pausing,
-    /// This node's config file among those of the others.
-    own_file: OwnFile,
-    sections: Sections,
-    revisions: Revisions,
+    config_sync: ConfigSync,
     /// The store origins that this node has published as its own.
     origins: Origins,
     /// Pending requests to other owners for a target's recent outcomes.
@@ -248,9 +241,7 @@ impl Node {
             spoken_for: 0,
             zoning: Zoning::default(),
             pausing: Pausing::default(),
-            own_file: OwnFile::default(),
-            sections: Sections::default(),
-            revisions: Revisions::default(),
+            config_sync: ConfigSync::new(config.probes, config.targets_max),
             origins: Origins::default(),
             inquiries: Inquiries::default(),
             incidents: Box::new(incidents),
@@ -306,9 +297,13 @@ impl Node {
                 }
             }
             Input::Load(file) => self.load(file),
-            Input::Unusable(items) => self.set_unusable(items),
-            Input::Put(request, definition) => self.put(request, &definition),
-            Input::Delete(request, name) => self.delete(request, &name),
+            Input::Unusable(items) => self.config_sync(|it, cx| it.set_unusable(cx, items)),
+            Input::Put(request, definition) => {
+                self.config_sync(|it, cx| it.put(cx, request, &definition))
+            }
+            Input::Delete(request, name) => {
+                self.config_sync(|it, cx| it.delete(cx, request, &name))
+            }
             Input::Pause(request, selectors, pause) => self.pause(request, selectors, &pause),
             Input::Resume(request, selectors) => self.resume(request, &selectors),
             Input::Probed(probed) => self.probed(probed),
@@ -391,7 +386,7 @@ impl Node {
         or(self.readers.deadline());
         or(self.verdicts.deadline(self.now));
         or(self.cluster.revisions.deadline());
-        or(self.own_file.deadline());
+        or(self.config_sync.deadline());
         or(self.inquiries.deadline());
         or(self.incidents.deadline());
         or((self.pausing.is_due() || self.has_bulk_work()).then_some(self.now));
@@ -477,6 +472,7 @@ impl Node {
     fn has_bulk_work(&self) -> bool {
         self.cluster.ownership.has_moves()
             || self.cluster.revisions.is_applying()
+            || self.config_sync.has_bulk_work()
             || self.scheduler.is_reviewing()
             || self.scheduler.is_handover_due(self.last_turn)
     }

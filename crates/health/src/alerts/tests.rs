@@ -575,6 +575,7 @@ fn what_both_sides_of_a_cut_have_told_is_not_told_again() {
     let mut office = Office::new();
     let now = office.wall();
     let record = |began, level| DeliveryRecord {
+        is_restored: false,
         kind: Kind::Outage,
         began: Wall(now.0 + began),
         level,

@@ -1,0 +1,132 @@
+//! The component that keeps the targets and sections in line with the config files and the API.
+//!
+//! A loaded file (`file.rs`) becomes the next revision at an operator's request, or when the nodes
+//! choose it (`publish.rs`). A revision is a manifest (`manifests.rs`) with either the targets
+//! (`revisions.rs`) or a section (`sections.rs`). A sole node needs no revisions of its targets. The
+//! diff of a load (`loads.rs`) and its changes (`update.rs`) are computed in slices. Start reading at
+//! [`ConfigSync::load`], and apply [`ConfigSync::take_effects`] after every call. Does not know how a
+//! target is checked.
+
+mod api;
+mod file;
+mod loads;
+mod manifests;
+mod publish;
+mod revisions;
+mod sections;
+mod update;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use base::{Duration, Slot, Time, Version};
+
+use crate::cluster::{Manifest, Notice};
+use crate::context::Context;
+use crate::definition::{Definition, ProbeKinds, Source};
+use crate::input::{Answer, Diff, Output, Request};
+use crate::row::Row;
+use file::OwnFile;
+use loads::Load;
+use publish::Publisher;
+use revisions::Revisions;
+use sections::Sections;
+use update::Update;
+
+/// The delay per rank among nodes that would all make the same write.
+const RANK: Duration = Duration::from_millis(300);
+
+/// What the rest of the node must do.
+#[derive(Debug)]
+pub(crate) enum Effect {
+    /// Pass this to the agent.
+    Output(Output),
+    /// Log this.
+    Event(Notice),
+    /// Set or remove the definition that this source has for the name.
+    Define(Arc<str>, Source, Option<Arc<Definition>>),
+    /// The stored definition of this name is invalid in this release.
+    Unreadable(Arc<str>),
+    /// Respond to a request.
+    Answer(Request, Answer),
+    /// Respond to a request once this write is durable.
+    AnswerWhenSafe(Version, Request, Answer),
+    /// The set of members whose file is in effect may have changed.
+    FilesChanged,
+    /// An operator has reloaded the file of a cluster member.
+    Reloaded,
+    /// A sole node has defined all targets of its file, which may have no `targets` key.
+    Applied { has_targets: bool },
+    /// Report the result of a load.
+    Loaded(Diff),
+}
+
+/// See the module documentation.
+#[derive(Debug)]
+pub(crate) struct ConfigSync {
+    probes: ProbeKinds,
+    targets_max: u32,
+    own_file: OwnFile,
+    publisher: Publisher,
+    sections: Sections,
+    revisions: Revisions,
+    loads: VecDeque<Load>,
+    update: Option<Update>,
+    /// The last write of each slice of an update that may not be on disk yet.
+    in_flight: Vec<Version>,
+    /// A pending update of the manifest's cluster identity, and since when it has been stable.
+    identity: Option<(Manifest, Time)>,
+    effects: Vec<Effect>,
+}
+
+impl ConfigSync {
+    pub(crate) fn new(probes: ProbeKinds, targets_max: u32) -> Self {
+        Self {
+            probes,
+            targets_max,
+            own_file: OwnFile::default(),
+            publisher: Publisher::default(),
+            sections: Sections::default(),
+            revisions: Revisions::default(),
+            loads: VecDeque::new(),
+            update: None,
+            in_flight: Vec::new(),
+            identity: None,
+            effects: Vec::new(),
+        }
+    }
+
+    /// The effects since the last call, in the order in which they must be applied.
+    pub(crate) fn take_effects(&mut self) -> Vec<Effect> {
+        std::mem::take(&mut self.effects)
+    }
+
+    /// When a timer expires.
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.publisher.deadline()
+    }
+
+    /// The newest revision of every section.
+    pub(crate) fn section_manifests(&self) -> impl Iterator<Item = (&str, &Manifest)> {
+        self.sections.manifests()
+    }
+
+    fn output(&mut self, output: Output) {
+        self.effects.push(Effect::Output(output));
+    }
+}
+
+fn wall_ms(cx: &Context<'_>) -> u64 {
+    cx.wall().0.max(0).unsigned_abs()
+}
+
+/// Whether a write of this node is on its disk.
+fn is_durable(cx: &Context<'_>, write: Version) -> bool {
+    !cx.cluster.store.is_behind() || cx.cluster.store.claims(write)
+}
+
+/// The row with this index, if the file defines it and it is not a per-zone check.
+fn file_row<'a>(cx: &Context<'a>, index: usize) -> Option<&'a Row> {
+    let row = cx.targets.rows.get(Slot(u32::try_from(index).ok()?))?;
+    (row.source == Source::File && row.zone().is_none()).then_some(row)
+}
