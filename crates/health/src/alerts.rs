@@ -439,7 +439,8 @@ impl Alerts {
         for delivery in self.deliveries.values_mut() {
             // The entry stays: its delivery records mirror the store, whatever the config says.
             (delivery.sink, delivery.is_elsewhere) = (None, false);
-            delivery.invalidate_all();
+            delivery.queue.clear();
+            delivery.evaluation = None;
         }
         for name in &plan.elsewhere {
             self.deliveries
@@ -599,9 +600,12 @@ impl Alerts {
                     all.remove(&id);
                 }
                 // The queues may hold alerts that are silenced now.
-                self.deliveries
-                    .values_mut()
-                    .for_each(Delivery::invalidate_all);
+                for delivery in self.deliveries.values_mut() {
+                    delivery.queue.clear();
+                    if let Some(due) = &mut delivery.evaluation {
+                        due.are_silences_old = true;
+                    }
+                }
                 self.dispatch_at(now + SLICE_EVERY);
             }
             Key::Warnings(_)

@@ -19,7 +19,7 @@ pub(crate) const SWEEP_EVERY: Duration = Duration::from_secs(1);
 /// A tombstone is collected after this long even if it is not stable.
 const DELETE_MAX: Duration = Duration::from_hours(1);
 /// Entries looked at in one sweep.
-const SWEEP: usize = 20_000;
+const SWEEP: usize = 4_000;
 /// Entries that are copied to the own origin in one sweep.
 const COPIES: usize = 200;
 
@@ -200,7 +200,10 @@ impl Store {
                 known.stable
             };
             let dots = self.waiting.range((slot, least)..=(slot, most));
-            stable.extend(dots.map(|(&(slot, seq), &(at, _))| (slot, seq, at)));
+            stable.extend(
+                dots.take(SWEEP)
+                    .map(|(&(slot, seq), &(at, _))| (slot, seq, at)),
+            );
         }
         stable.truncate(SWEEP);
         stable

@@ -16,6 +16,7 @@ use super::message::Act;
 use super::plan::Sink;
 use super::retry::Retries;
 use super::sender::{FAILING, Failure, REJECTED, THROTTLED};
+use super::silences::Coverage;
 use super::subject::{Kind, after};
 use super::{Alerts, SLICE_EVERY};
 use crate::defect::Defect;
@@ -116,6 +117,20 @@ impl Alerts {
         }
         // Subjects may have changed between the slices.
         due.alerts.retain(|it| !delivery.outdated.contains(&it.id));
+        if due.are_silences_old {
+            self.refresh_silences(now, wall);
+            due.alerts.retain(|it| {
+                let Some(subject) = self.subjects.get(&it.id).filter(|_| it.act == Act::Begins)
+                else {
+                    return true;
+                };
+                let coverage = self
+                    .silences
+                    .coverage(&it.id, subject, (it.record.kind, None));
+                due.is_incomplete |= coverage == Coverage::Unknown;
+                coverage == Coverage::Clear
+            });
+        }
         if sink.is_lossy(&self.avoided) {
             let lacks_uplink = |id: &str| self.subjects.get(id).is_some_and(|it| it.lacks_uplink());
             due.alerts

@@ -149,12 +149,6 @@ impl Delivery {
         }
     }
 
-    /// Voids all alerts until the next evaluation.
-    pub(super) fn invalidate_all(&mut self) {
-        self.queue.clear();
-        self.evaluation = None;
-    }
-
     /// Voids the queued alerts of a subject until the next evaluation.
     pub(super) fn invalidate(&mut self, id: &Arc<str>) {
         if !self.queue.is_empty() || self.evaluation.is_some() {

@@ -49,6 +49,8 @@ pub(super) struct Due {
     pub(super) next: Option<Wall>,
     /// Some incidents have not been matched against the silences yet.
     pub(super) is_incomplete: bool,
+    /// A silence has changed since the evaluation began.
+    pub(super) are_silences_old: bool,
     /// Some incidents that the sink has not received wait for a result.
     pub(super) has_pending: bool,
     /// The last subject whose incidents were compared, and the last whose records were.

@@ -38,7 +38,9 @@ impl Incidents {
             .iter()
             .filter(|(slot, _)| cx.targets.rows.get(**slot).is_some())
         {
-            if until.is_some_and(|until| until <= cx.now) || verdicts.has_result(cx, slot) {
+            if until.is_some_and(|until| until <= cx.now)
+                || verdicts.has_result(cx, slot, until.map(|it| it - CONFIRM_MAX))
+            {
                 self.touched.push(slot);
             }
         }
@@ -104,10 +106,13 @@ impl Incidents {
         let row = cx.masked(slot).unwrap_or_else(|| cx.row(slot));
         let is_new = row.transition() == 0 && !self.core.knows(row.name());
         let row = (!is_new || cause.is_some()).then(|| row.open());
-        let is_confirmed = cause.is_none() && verdicts.has_result(cx, slot)
+        let waited = self.pending.remove(&slot).flatten();
+        // The end of a partition can end an outage, so only checks that follow its arrival confirm one.
+        let is_outage = row.as_ref().is_some_and(|row| row.is_outage());
+        let since = is_outage.then(|| waited.map_or(now, |until| until - CONFIRM_MAX));
+        let is_confirmed = cause.is_none() && verdicts.has_result(cx, slot, since)
             || cx.row(slot).is_paused()
             || Defect::IncidentsNeedNoEvidence.is_in(cx.defect);
-        let waited = self.pending.remove(&slot).flatten();
         let gap = match (&row, &cause) {
             (Some(row), Some(cause)) => {
                 let has_had_result = cx.active[slot.index()].passed.get().is_some();

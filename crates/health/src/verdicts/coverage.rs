@@ -1,11 +1,12 @@
 //! Finds out whether a target has a result, and if not, why.
 
-use base::{Duration, Slot, Wall};
+use base::{Duration, Slot, Time, Wall};
 
 use super::{Effect, Verdicts};
 use crate::active_checks::Role;
 use crate::context::Context;
 use crate::defect::Defect;
+use crate::fleet::Dated;
 use crate::gaps::Cause;
 use crate::outcome::{Doubt, Reason};
 use crate::row::Row;
@@ -68,8 +69,8 @@ impl Verdicts {
         }
     }
 
-    /// Whether a recent check has confirmed a target's status.
-    pub(crate) fn has_result(&self, cx: &Context<'_>, slot: Slot) -> bool {
+    /// Whether a recent check has confirmed a target's status. Another node's must follow `since`.
+    pub(crate) fn has_result(&self, cx: &Context<'_>, slot: Slot, since: Option<Time>) -> bool {
         let (active, checks) = (&cx.active[slot.index()], self.overalls.zone_checks(slot));
         let row = cx.row(slot);
         if row.state() == State::Unknown && !row.is_outage() {
@@ -79,13 +80,13 @@ impl Verdicts {
             let supports = |check: Slot| row.state() != State::Up || !cx.row(check).is_outage();
             return checks
                 .iter()
-                .any(|it| supports(*it) && self.has_result(cx, *it));
+                .any(|it| supports(*it) && self.has_result(cx, *it, since));
         }
         if active.role == Role::Owner {
             return active.has_recent_result(cx.now);
         }
         let freshness = cx.view().freshness(row, cx.now);
-        freshness.is_some_and(|freshness| !freshness.is_stale)
+        freshness.is_some_and(|it| !it.is_stale && it.checked >= since.map(Dated::of))
     }
 
     /// Why a target with `each` is down in some zone, if it has recovered in none since then. It may
