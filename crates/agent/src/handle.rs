@@ -48,6 +48,10 @@ use applied::Applied;
 use events::Events;
 use latency::Latencies;
 
+/// How long a request waits for the driver. A reload of a million targets takes most of a minute.
+const TIMEOUT: Duration = Duration::from_secs(5);
+const RELOAD_TIMEOUT: Duration = Duration::from_mins(2);
+
 pub(crate) use applied::found_by;
 pub use inbox::Inbox;
 
@@ -347,7 +351,7 @@ impl NodeHandle {
         // This only wakes the driver. If its queue is full, it is awake already.
         self.requests
             .try_send(NodeRequest::Heartbeats(Arc::clone(&self.heartbeats)));
-        self.response(answer)
+        self.response(TIMEOUT, answer)
     }
 
     /// Sends a test notification. Returns `None` if the sink does not exist.
@@ -420,7 +424,8 @@ impl NodeHandle {
             true => Cause::Forced,
             false => Cause::Asked,
         };
-        self.call(|tx| NodeRequest::Reload(cause, tx)).await
+        self.call_within(RELOAD_TIMEOUT, |tx| NodeRequest::Reload(cause, tx))
+            .await
     }
 
     /// Sends a message to another node, or drops it if the queue is full.
@@ -433,6 +438,14 @@ impl NodeHandle {
         &self,
         make: impl FnOnce(oneshot::Sender<T>) -> NodeRequest,
     ) -> Response<T> {
+        self.call_within(TIMEOUT, make).await
+    }
+
+    async fn call_within<T>(
+        &self,
+        timeout: Duration,
+        make: impl FnOnce(oneshot::Sender<T>) -> NodeRequest,
+    ) -> Response<T> {
         let (reply, answer) = oneshot::channel();
         if !self.requests.try_send(make(reply)) {
             return Err(if *self.stopping.borrow() {
@@ -441,11 +454,11 @@ impl NodeHandle {
                 RequestError::Busy
             });
         }
-        self.response(answer).await
+        self.response(timeout, answer).await
     }
 
-    async fn response<T>(&self, answer: oneshot::Receiver<T>) -> Response<T> {
-        match tokio::time::timeout(Duration::from_secs(5), answer).await {
+    async fn response<T>(&self, timeout: Duration, answer: oneshot::Receiver<T>) -> Response<T> {
+        match tokio::time::timeout(timeout, answer).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(_)) if self.meters.store_failing.get() > 0 => Err(RequestError::Disk),
             Ok(Err(_)) => Err(RequestError::Stopping),

@@ -159,7 +159,7 @@ impl Client {
         self.document(self.with_token(request).send_empty())
     }
 
-    /// Like [`Self::post`], for requests in which the node waits for an external service.
+    /// Like [`Self::post`], for requests in which the node waits for an external service or a large file.
     pub(crate) fn post_with_long_timeout(&self, path: &str) -> Result<Value, RequestError> {
         let request = self.http.post(format!("{}{path}", self.base)).config();
         let request = request.timeout_recv_response(Some(LONG_TIMEOUT)).build();

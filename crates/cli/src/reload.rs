@@ -9,7 +9,7 @@ use crate::table::{items, plain, scalar, thousands};
 
 pub(crate) fn reload(node: &Client, force: bool, json: bool) -> Result<(), Failure> {
     // Older releases reject the parameter, so send it only when needed.
-    let diff = node.post(if force {
+    let diff = node.post_with_long_timeout(if force {
         "/-/reload?force=true"
     } else {
         "/-/reload"

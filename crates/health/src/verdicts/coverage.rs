@@ -6,7 +6,6 @@ use super::{Effect, Verdicts};
 use crate::active_checks::Role;
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::fleet::Dated;
 use crate::gaps::Cause;
 use crate::outcome::{Doubt, Reason};
 use crate::row::Row;
@@ -86,7 +85,7 @@ impl Verdicts {
             return active.has_recent_result(cx.now);
         }
         let freshness = cx.view().freshness(row, cx.now);
-        freshness.is_some_and(|it| !it.is_stale && it.checked >= since.map(Dated::of))
+        freshness.is_some_and(|it| !it.is_stale && it.checked >= since)
     }
 
     /// Why a target with `each` is down in some zone, if it has recovered in none since then. It may
