@@ -19,7 +19,9 @@ const GRACE: Duration = Duration::from_secs(25);
 /// A job has had its own grace period before its check becomes inconclusive.
 const GRACE_OF_JOBS: Duration = Duration::from_secs(10);
 /// A gap from before a restart becomes an incident no sooner, in case the node is still connecting.
-const GRACE_OF_RESUMED: Duration = Duration::from_secs(5);
+pub(crate) const GRACE_OF_RESUMED: Duration = Duration::from_secs(5);
+/// A node that finds no peer at its start goes on alone within this time.
+const ABSENCES_FOUND_WITHIN: Duration = Duration::from_secs(10);
 /// The most characters of a cause's detail.
 const DETAIL_MAX: usize = 200;
 
@@ -157,11 +159,28 @@ impl Gaps {
         }
     }
 
-    /// The value to store, if it has changed. It is empty without gaps.
-    pub(crate) fn take_change(&mut self, now: Time) -> Option<Vec<u8>> {
+    /// The start that the previous process has stored for a cause or an absence.
+    pub(crate) fn inherited(&self, key: &str) -> Option<Wall> {
+        self.inherited.get(key).map(|(group, _)| group.since)
+    }
+
+    /// The value to store, if it has changed. It is empty without gaps and `absences`, which are
+    /// subjects with their starts.
+    pub(crate) fn take_change(
+        &mut self,
+        now: Time,
+        absences: Vec<(Arc<str>, Wall)>,
+    ) -> Option<Vec<u8>> {
+        let group = |since| Group {
+            count: 1,
+            since,
+            found_within: ABSENCES_FOUND_WITHIN,
+        };
+        let absences = Vec::from_iter(absences.into_iter().map(|(id, since)| (id, group(since))));
         self.inherited.retain(|_, (_, until)| *until > now);
         let inherited = self.inherited.iter().map(|(reason, it)| (reason, &it.0));
-        let groups: BTreeMap<_, _> = inherited.chain(&self.groups).collect();
+        let absences = absences.iter().map(|(id, group)| (id, group));
+        let groups: BTreeMap<_, _> = inherited.chain(&self.groups).chain(absences).collect();
         let mut w = Writer::new();
         for (reason, group) in groups {
             w.bytes(reason.as_bytes());

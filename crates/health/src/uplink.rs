@@ -230,6 +230,11 @@ impl Uplink {
         self.public().is_lost
     }
 
+    /// When that path last began to work again, unless it is lost.
+    pub(crate) fn restored(&self) -> Option<Time> {
+        self.public().restored.filter(|_| !self.is_lost())
+    }
+
     /// The start of the test of `witness` that is in progress.
     pub(crate) fn testing_since(&self, witness: &Witness) -> Option<Time> {
         self.witnesses.running(witness)

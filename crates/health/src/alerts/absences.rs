@@ -9,6 +9,7 @@ use std::sync::Arc;
 use base::{Duration, Time, Wall};
 
 use super::subject::{Subject, node_id, zone_as_node};
+use crate::gaps::GRACE_OF_RESUMED;
 
 /// How long an absence must last to be notified: long enough for a restart.
 pub(crate) const GRACE: Duration = Duration::from_secs(20);
@@ -24,7 +25,9 @@ pub(crate) struct Why {
 
 #[derive(Debug)]
 struct Absence {
-    since: (Time, Wall),
+    since: Wall,
+    /// When it is notified.
+    due: Time,
     why: Why,
     is_reported: bool,
 }
@@ -44,28 +47,43 @@ impl Absences {
         before.any(|(name, it)| it.why.text.is_some() && !absent.contains_key(name))
     }
 
-    /// Replaces the absences, and returns the subjects that have changed.
+    /// The subject and the start of each absence that is more than suspected.
+    pub(crate) fn starts(&self) -> impl Iterator<Item = (Arc<str>, Wall)> {
+        let certain = self.0.iter().filter(|(_, it)| it.why.text.is_some());
+        certain.map(|(name, it)| (node_id(name), it.since))
+    }
+
+    /// Replaces the absences, and returns the subjects that have changed. `inherited` returns the
+    /// start of a subject's absence before a restart.
     pub(crate) fn update(
         &mut self,
         (now, wall): (Time, Wall),
         absent: BTreeMap<Arc<str>, Why>,
+        inherited: impl Fn(&str) -> Option<Wall>,
     ) -> Vec<(Arc<str>, Subject)> {
         let (mut before, mut changed) = (std::mem::take(&mut self.0), Vec::new());
         for (name, why) in absent {
             let known = before.remove(&name);
-            // The grace period begins anew if, say, a node returns and its checks are overdue.
+            // The grace period restarts if, say, a node returns and its checks are overdue.
             let is_same = |it: &&Absence| it.why == why || it.is_reported && why.text.is_some();
-            let since = known
-                .as_ref()
-                .filter(is_same)
-                .map_or((now, wall), |it| it.since);
-            let is_reported = why.text.is_some() && now.since(since.0) >= GRACE;
+            let (since, due) = match known.as_ref().filter(is_same) {
+                Some(known) => (known.since, known.due),
+                None => {
+                    let since = inherited(&node_id(&name)).map_or(wall, |it| it.min(wall));
+                    let elapsed = Duration::from_millis(wall.0.abs_diff(since.0));
+                    (
+                        since,
+                        now + GRACE.saturating_sub(elapsed).max(GRACE_OF_RESUMED),
+                    )
+                }
+            };
+            let is_reported = why.text.is_some() && due <= now;
             if known.is_none_or(|it| it.is_reported != is_reported || it.why.zone != why.zone) {
                 let zone = why.zone.iter().map(|zone| node_id(&zone_as_node(zone)));
                 let subject = Subject {
                     depends_on: zone.collect(),
                     rises_in: GRACE,
-                    ..Subject::lost_node(&name, since.1, why.text.as_deref().unwrap_or(""))
+                    ..Subject::lost_node(&name, since, why.text.as_deref().unwrap_or(""))
                 };
                 let subject = if is_reported {
                     subject
@@ -78,6 +96,7 @@ impl Absences {
                 name,
                 Absence {
                     since,
+                    due,
                     why,
                     is_reported,
                 },

@@ -47,8 +47,8 @@ pub(crate) struct Job {
     basis: Basis,
     /// By how much a corrected clock has reduced the age.
     correction: Duration,
-    /// The age at which the next heartbeat is due; cached because calendars are slow.
-    due: Option<Duration>,
+    /// The time of arrival, and the age at which the next heartbeat is due. Calendars are slow.
+    due: Option<(Wall, Duration)>,
     /// When a check here first found the target down.
     pub(crate) down_since: Option<Time>,
     /// A notification about the target has been recorded since it was last up.
@@ -115,9 +115,8 @@ impl Job {
         record.stamps.iter().all(is_past)
     }
 
-    /// Recomputes what depends on the wall clock or on the stamps.
+    /// Recomputes the age, which may depend on the wall clock and on the stamps.
     pub(crate) fn recompute(&mut self, now: Now) {
-        self.reschedule();
         // A stamp in the future is certainly wrong. Of the others, the latest cannot cause a false
         // alert as long as one of them is right.
         let mut stamps = self.record.stamps.iter();
@@ -159,10 +158,16 @@ impl Job {
     }
 
     fn due(&mut self, push: &Push, now: Now) -> Option<Duration> {
-        if self.due.is_none() {
-            self.due = now.calendar.due_after(push, self.arrival(now));
+        // A small step of the clock must not move a heartbeat to before the run that sent it.
+        let arrival = self.arrival(now);
+        let has_moved = |at: Wall| Duration::from_millis(at.0.abs_diff(arrival.0)) > TOLERANCE;
+        if self.due.is_none_or(|(at, _)| has_moved(at)) {
+            self.due = now
+                .calendar
+                .due_after(push, arrival)
+                .map(|due| (arrival, due));
         }
-        self.due
+        self.due.map(|(_, due)| due)
     }
 
     /// When the last heartbeat arrived, if the monotonic clock reaches back that far.

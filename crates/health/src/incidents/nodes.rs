@@ -46,7 +46,10 @@ impl Incidents {
         if self.absences.has_returned(&absent) {
             self.handle(cx, alerts::Input::Reconnected);
         }
-        for (id, subject) in self.absences.update((now, wall), absent) {
+        for (id, subject) in self
+            .absences
+            .update((now, wall), absent, |id| self.gaps.inherited(id))
+        {
             self.handle(cx, alerts::Input::Subject(id, Some(Arc::new(subject))));
         }
         for id in self.core.nodes_with_incidents() {

@@ -29,7 +29,10 @@ impl Incidents {
     pub(crate) fn review(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         self.core.await_targets(cx.cluster.revisions.is_pending());
         self.touched.extend(self.gaps.poll(cx.now));
-        if let Some(value) = self.gaps.take_change(cx.now) {
+        // In a majority, the other nodes keep count of the absences while this one restarts.
+        let is_minority = cx.cluster.living_in(None) * 2 <= cx.cluster.others() + 1;
+        let absences = self.absences.starts().take_while(|_| is_minority).collect();
+        if let Some(value) = self.gaps.take_change(cx.now, absences) {
             let key = Key::Gaps(Arc::clone(&cx.cluster.name));
             self.write_entry(cx, key, Some(value).filter(|it| !it.is_empty()));
         }
@@ -159,7 +162,17 @@ impl Incidents {
             let since = since.min(self.core.outage_began(row.name()).unwrap_or(since));
             let zones = cx.zones_of(slot).filter(|_| cause.is_no_live_node());
             let zones = zones.map_or(&[][..], |zones| zones);
-            return Some(subject.unchecked((since, floor), cause, zones));
+            // The next check may end a gap that the uplink has caused.
+            let restored = verdicts
+                .uplink()
+                .restored()
+                .filter(|_| cause.is_no_uplink());
+            let subject = subject.unchecked((since, floor), cause, zones);
+            let Some(until) = restored.map(|at| at + OLD).filter(|it| *it > now) else {
+                return Some(subject);
+            };
+            self.pending.insert(slot, Some(until));
+            return Some(subject.pending());
         }
         let Some(began) = self.core.outage_began(row.name()) else {
             self.relocated.remove(&slot);

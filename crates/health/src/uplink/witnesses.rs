@@ -307,7 +307,7 @@ impl Witnesses {
             && now.since(since) >= OUTAGE_MIN
             && let Some(Connection::Failed(_, error)) = tests.last.take()
             // On a lossy link, new failures must not prolong the wait for ever.
-            && tests.settling.is_none()
+            && (tests.settling.is_none() || tests.lossy.is_none())
         {
             // A failure is found only by the next check that times out.
             let interrupted = tests.settled.filter(|(end, _)| since <= *end + SETTLE_MIN);

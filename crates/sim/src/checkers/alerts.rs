@@ -180,7 +180,10 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
             };
             let (mut anywhere, mut reported) = (Spans::default(), None);
             for (node, _) in truth.nodes() {
-                let listed = (truth.lists(node, target, edition) & &truth.runs[node]) - &silenced;
+                let listed = truth.lists(node, target, edition);
+                // A file that comes with restarts takes effect at no step's time.
+                let removed = Spans::after(listed.iter().map(|it| it.1 - SECOND / 4), SECOND / 4);
+                let listed = (listed & &truth.runs[node]) - &silenced - &removed;
                 let sees = |verdict| verdicts[node].when(|it| *it == Some(verdict));
                 let down = sees(Verdict::Down) | &can_pass.complement();
                 let seen = sees(Verdict::Down) - &truth.lost_support(node, target, edition);

@@ -47,7 +47,7 @@ impl Truth<'_> {
         let valid = |it: &Probe| {
             let lost = losses
                 .iter()
-                .find(|loss| loss.0 >= it.at && !self.survives(it.at));
+                .find(|loss| loss.1 > it.at && !self.survives(it.at));
             let until = it.at + edition.every + Target::GRACE;
             let edit = edits.iter().find(|edit| edit.0 >= it.at);
             let ends = [lost, edit].into_iter().flatten().map(|it| it.0);
@@ -143,7 +143,13 @@ pub(super) fn no_false_up(truth: &Truth<'_>, violations: &mut Violations) {
             let shown = record.shows(target, |it| it.state == State::Up && !it.is_stale);
             // A starved process needs a moment to respond after a stall.
             let responds = truth.runs[node].held(SECOND / 10);
-            Some((((shown & &responds) - &passed).first()?, node))
+            // A node that starts with its clock behind cannot know the age of a stored heartbeat.
+            let behind = truth.spans(Action::Behind, node);
+            let is_job = truth.env.original(target).is_job();
+            let boots = record.boots.iter().map(|it| it.from);
+            let boots = boots.filter(|at| is_job && behind.contains(*at));
+            let undated = Spans::after(boots, validity) & &behind.recently(SECOND * 2);
+            Some((((shown & &responds) - &passed - &undated).first()?, node))
         });
         if let Some((at, node)) = wrong.min() {
             let message = format!(
