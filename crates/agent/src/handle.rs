@@ -48,12 +48,12 @@ use applied::Applied;
 use events::Events;
 use latency::Latencies;
 
+pub(crate) use applied::found_by;
+pub use inbox::Inbox;
+
 /// How long a request waits for the driver. A reload of a million targets takes most of a minute.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const RELOAD_TIMEOUT: Duration = Duration::from_mins(2);
-
-pub(crate) use applied::found_by;
-pub use inbox::Inbox;
 
 /// The capacity of the driver's queue, in messages.
 pub(crate) const QUEUE_CAPACITY: usize = 8_192;

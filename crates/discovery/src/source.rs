@@ -261,11 +261,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_watched_sources_and_first_failures_are_fetched_before_they_are_due() {
+    async fn only_watched_sources_and_failures_are_fetched_before_they_are_due() {
         // Both fail without a request: the file is missing and the variable is not set.
         for (yaml, due) in [
-            ("file_sd: { files: /no/such.json, refresh: 10s }", 15),
-            ("dns_sd: { names: '${NO_SUCH_VARIABLE}', refresh: 10s }", 13),
+            ("file_sd: { files: /no/such.json, refresh: 10s }", 13),
+            ("dns_sd: { names: '${NO_SUCH_VARIABLE}', refresh: 10s }", 11),
         ] {
             let mut fetcher = fetcher(yaml).unwrap();
             let at = |seconds| Time::ZERO + Duration::from_secs(seconds);

@@ -241,11 +241,21 @@ impl Fleet {
     /// Whether any member with this name is alive or suspect. O(log n).
     #[must_use]
     pub fn lives(&self, name: &str) -> bool {
+        self.states_of(name)
+            .any(|state| matches!(state, "alive" | "suspect"))
+    }
+
+    /// Whether a target's owner has stopped responding, so that another node is about to take over.
+    pub(crate) fn awaits_takeover(&self, owned: Owned) -> bool {
+        let owner = self.name(owned.three[0]);
+        owner.is_some_and(|name| self.states_of(name).all(|state| state != "alive"))
+    }
+
+    fn states_of(&self, name: &str) -> impl Iterator<Item = &'static str> {
         let from = self.members.partition_point(|seat| &*seat.name < name);
-        let mut lives = self.members[from..]
-            .iter()
-            .take_while(|seat| &*seat.name == name);
-        lives.any(|seat| matches!(seat.state, "alive" | "suspect"))
+        let seats = self.members[from..].iter();
+        let seats = seats.take_while(move |seat| &*seat.name == name);
+        seats.map(|seat| seat.state)
     }
 
     /// How many members answer, and how many there are; those that left count in neither.

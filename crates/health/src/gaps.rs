@@ -20,6 +20,8 @@ const GRACE: Duration = Duration::from_secs(25);
 const GRACE_OF_JOBS: Duration = Duration::from_secs(10);
 /// A gap from before a restart becomes an incident no sooner, in case the node is still connecting.
 pub(crate) const GRACE_OF_RESUMED: Duration = Duration::from_secs(5);
+/// A gap that is overdue by this much, and never became an incident, predates a long downtime.
+const OVERDUE_MAX: Duration = Duration::from_mins(1);
 /// A node that finds no peer at its start goes on alone within this time.
 const ABSENCES_FOUND_WITHIN: Duration = Duration::from_secs(10);
 /// The most characters of a cause's detail.
@@ -88,6 +90,7 @@ struct Group {
     since: Wall,
     /// The longest time in which a restarted node finds one of them again.
     found_within: Duration,
+    has_incident: bool,
 }
 
 /// The open gaps.
@@ -117,8 +120,10 @@ impl Gaps {
                 false => GRACE + definition.timeout,
             };
             let mut wait = definition.interval * (u32::from(definition.rule.fall) - 1) + grace;
-            let inherited = self.inherited.get(&cause.reason);
-            let since = inherited.map_or(wall, |(it, _)| it.since.max(floor).min(wall));
+            let inherited = self.inherited.get(&cause.reason).map(|(it, _)| it);
+            let inherited = inherited
+                .filter(|it| it.has_incident || after(it.since, wait + OVERDUE_MAX) > wall);
+            let since = inherited.map_or(wall, |it| it.since.max(floor).min(wall));
             if since < wall {
                 let left = u64::try_from(after(since, wait).0.saturating_sub(wall.0));
                 wait = Duration::from_millis(left.unwrap_or(0)).max(GRACE_OF_RESUMED);
@@ -128,6 +133,7 @@ impl Gaps {
             let group = self.groups.entry(Arc::clone(&reason)).or_default();
             (group.count, group.since) = (group.count + 1, group.since.max(since));
             group.found_within = group.found_within.max(definition.interval + grace);
+            group.has_incident |= inherited.is_some_and(|it| it.has_incident);
             let joins_at = now
                 + if definition.probe.is_push() {
                     GRACE_OF_JOBS / 2
@@ -148,11 +154,14 @@ impl Gaps {
     pub(crate) fn restore(&mut self, now: Time, value: &[u8]) {
         self.stored = value.to_vec();
         let mut r = Reader::new(value);
-        while let (Ok(reason), Ok(since), Ok(millis)) = (r.text(), r.signed(), r.number()) {
+        while let (Ok(reason), Ok(since), Ok(millis), Ok(has_incident)) =
+            (r.text(), r.signed(), r.number(), r.number())
+        {
             let group = Group {
                 count: 0,
                 since: Wall(since),
                 found_within: Duration::from_millis(millis.min(u32::MAX.into())),
+                has_incident: has_incident != 0,
             };
             let until = now + group.found_within;
             self.inherited.insert(reason.into(), (group, until));
@@ -175,6 +184,7 @@ impl Gaps {
             count: 1,
             since,
             found_within: ABSENCES_FOUND_WITHIN,
+            has_incident: false,
         };
         let absences = Vec::from_iter(absences.into_iter().map(|(id, since)| (id, group(since))));
         self.inherited.retain(|_, (_, until)| *until > now);
@@ -186,6 +196,7 @@ impl Gaps {
             w.bytes(reason.as_bytes());
             w.signed(group.since.0);
             w.number(crate::clock::micros(group.found_within) / 1_000);
+            w.number(group.has_incident.into());
         }
         let value = w.finish();
         (std::mem::replace(&mut self.stored, value) != self.stored).then(|| self.stored.clone())
@@ -225,6 +236,11 @@ impl Gaps {
             *due <= now || gap.joins_at <= now && reasons.contains(&gap.reason)
         };
         let due: Vec<Slot> = self.timers.extract_if(.., is_due).map(|it| it.1).collect();
+        for reason in reasons {
+            self.groups
+                .entry(reason)
+                .and_modify(|it| it.has_incident = true);
+        }
         for slot in &due {
             self.open.entry(*slot).and_modify(|gap| gap.due = None);
         }

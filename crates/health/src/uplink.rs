@@ -162,6 +162,18 @@ impl Hosts {
     }
 }
 
+/// What is known of the route to private addresses outside this node's subnet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Route {
+    #[default]
+    Untried,
+    /// There have only been timeouts.
+    Silent,
+    /// The same, although peers reach the targets. They are in the network of another site.
+    Missing,
+    Works,
+}
+
 /// This node's connection to the outside; see the module documentation.
 #[derive(Debug, Default)]
 pub(crate) struct Uplink {
@@ -173,6 +185,7 @@ pub(crate) struct Uplink {
     paths: [Path; 4],
     /// The number of [`Input::Outvoted`] since any target has responded.
     outvoted: u8,
+    route: Route,
     is_reported_lost: bool,
     avoided: Avoided,
     deadline: Option<Time>,
@@ -197,7 +210,12 @@ impl Uplink {
             }
             Input::Suspicion => self.witnesses.request(),
             Input::Urgent => self.witnesses.request_urgently(),
-            Input::Outvoted => self.outvoted = self.outvoted.saturating_add(1),
+            Input::Outvoted => {
+                self.outvoted = self.outvoted.saturating_add(1);
+                if self.route == Route::Silent {
+                    self.route = Route::Missing;
+                }
+            }
             Input::Tested(witness, connection) => self.witnesses.finish(now, &witness, connection),
             Input::Tick => {}
         }
@@ -311,6 +329,11 @@ impl Uplink {
         self.outvoted >= OUTVOTED_MAX
     }
 
+    /// Whether this node has never reached such addresses, although its peers do.
+    pub(crate) fn lacks_route(&self, location: Location) -> bool {
+        location == Location::Routed && self.route == Route::Missing
+    }
+
     const fn public(&self) -> &Path {
         &self.paths[Location::Public as usize]
     }
@@ -332,6 +355,9 @@ impl Uplink {
     pub(crate) fn responded(&mut self, now: Time, location: Location, so_far: &mut Responses) {
         if std::mem::take(&mut self.outvoted) > 0 {
             self.report();
+        }
+        if location == Location::Routed {
+            self.route = Route::Works;
         }
         // A response also proves the paths to what is nearer.
         for path in &mut self.paths[..=location as usize] {
@@ -365,6 +391,9 @@ impl Uplink {
                 self.witnesses.suspect_refusals();
             }
             return self.public().prove_refusal(attempt.started, attempt.since);
+        }
+        if attempt.location == Location::Routed && self.route == Route::Untried {
+            self.route = Route::Silent;
         }
         if self.is_contradicted() {
             return Proof::Missing;

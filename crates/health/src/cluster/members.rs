@@ -202,7 +202,8 @@ impl Cluster {
             self.living_members().any(|m| self.store.has_synced(m.id))
         };
         let is_alone = self.now.since(began) >= ALONE_AFTER && self.membership.living() == 1;
-        if has_met || is_alone || !self.has_company {
+        // Peers must not hand over targets that this node does not have yet.
+        if has_met && !self.revisions.lacks_targets() || is_alone || !self.has_company {
             self.set_ready();
         }
     }

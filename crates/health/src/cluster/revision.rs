@@ -344,6 +344,11 @@ impl RevisionTracker {
         self.has_news() || self.is_applying() || self.announced().is_some()
     }
 
+    /// Whether no revision is in effect, because the node has started while one was being written.
+    pub(crate) fn lacks_targets(&self) -> bool {
+        self.effective == (0, 0) && self.has_news()
+    }
+
     /// The name of the next entry to apply.
     pub(crate) fn next_entry(&mut self) -> Option<Arc<str>> {
         self.applying.pop_first().map(|(_, name)| name)

@@ -129,6 +129,10 @@ impl ConfigSync {
         let behind: Vec<Arc<str>> = checksums.keys().filter(is_behind).cloned().collect();
         let mut changed = self.record_checksums(cx, checksums);
         changed.retain(|part| !behind.contains(part));
+        if changed.contains(TARGETS) && !cx.is_booting {
+            let announced = cx.cluster.revisions.announced().cloned();
+            self.publisher.awaited = announced.filter(|_| self.is_in_effect(cx, TARGETS));
+        }
         let was_alone = self.own_file.past.is_some();
         let overrules = Defect::BootOverrules.is_in(cx.defect);
         let takes_effect = |part: &&Arc<str>| match (cause, cx.is_booting) {

@@ -113,7 +113,9 @@ impl Comparison {
 impl ConfigSync {
     /// Reports the loads that are in effect. Call it after all other effects of a turn.
     pub(crate) fn report_loads(&mut self, cx: &mut Context<'_>) {
-        let is_changing = self.update.is_some() || cx.cluster.revisions.is_pending();
+        let is_changing = self.update.is_some()
+            || self.publisher.awaited.is_some()
+            || cx.cluster.revisions.is_pending();
         let is_done = |load: &mut Load| {
             if load.is_comparing() || load.awaits_targets && is_changing {
                 return false;

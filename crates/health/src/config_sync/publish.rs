@@ -8,7 +8,7 @@ use std::sync::Arc;
 use base::{Duration, Time};
 
 use super::{ConfigSync, Effect, RANK, wall_ms};
-use crate::cluster::Notice;
+use crate::cluster::{Manifest, Notice};
 use crate::context::Context;
 use crate::file::{Cause, TARGETS};
 use crate::input::Output;
@@ -31,6 +31,8 @@ pub(super) struct Publisher {
     due: BTreeMap<Arc<str>, Time>,
     /// Parts that were reloaded before this node could publish them.
     deferred: BTreeMap<Arc<str>, Cause>,
+    /// A peer's unfinished revision of the same targets that were reloaded here.
+    pub(super) awaited: Option<Manifest>,
     compare_at: Time,
     /// When the agent was last asked to read the file.
     requested: Option<Time>,
@@ -83,6 +85,14 @@ impl ConfigSync {
         if !cx.cluster.may_publish() {
             return;
         }
+        if let Some(awaited) = self.publisher.awaited.take() {
+            if awaited.outranks(&self.manifest(cx, TARGETS)) {
+                // Its author has died, and the reload here must not be lost with it.
+                self.publisher.defer(TARGETS.into(), Cause::Asked);
+            } else if cx.cluster.revisions.announced().is_some() {
+                self.publisher.awaited = Some(awaited);
+            }
+        }
         for (part, cause) in std::mem::take(&mut self.publisher.deferred) {
             let is_in_file = self.own_file.reading.parts.contains_key(&part);
             if is_in_file && (cause == Cause::Forced || !self.is_in_effect(cx, &part)) {
@@ -104,7 +114,7 @@ impl ConfigSync {
         let chosen = cx.cluster.chosen(part, &manifest, wall);
         let Some(chosen) = chosen.filter(|it| mine.is_some_and(|mine| mine.is_same(it))) else {
             self.publisher.due.remove(part);
-            if **part == *TARGETS && manifest.revision > 0 {
+            if **part == *TARGETS && manifest.revision > 0 && self.publisher.awaited.is_none() {
                 // Free the memory; the file can be read again if it is chosen later.
                 own.targets = None;
             }

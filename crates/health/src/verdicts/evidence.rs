@@ -1,6 +1,6 @@
 //! Applies the [`Uplink`](crate::uplink::Uplink) to the results of checks.
 
-use base::{Slot, Time};
+use base::{Duration, Slot, Time};
 
 use super::{Effect, Verdicts};
 use crate::active_checks::Role;
@@ -13,10 +13,19 @@ use crate::status::State;
 use crate::uplink::{self, Attempt, Connection, Location, Proof, Responses, Scope, Witness};
 use crate::verdict;
 
+/// A failure waits this long for a test only if the process was stalled. The next check replaces it.
+const UNPROVEN_MAX: Duration = Duration::from_secs(10);
+const NO_ROUTE: &str = "the node has no route to private addresses outside its subnet";
+
 impl Verdicts {
     /// Counts the result of a regular check, or keeps it until a witness has been tested.
-    pub(crate) fn count(&mut self, cx: &mut Context<'_>, probed: Probed) {
-        let (slot, judged) = (probed.slot, verdict::judge(&probed));
+    pub(crate) fn count(&mut self, cx: &mut Context<'_>, mut probed: Probed) {
+        let (slot, mut judged) = (probed.slot, verdict::judge(&probed));
+        if matches!(judged, Finding::Failed(reason) if reason.is_timeout())
+            && self.uplink.lacks_route(self.location(cx, &probed))
+        {
+            (judged, probed.detail) = (Finding::Inconclusive(Doubt::Unable), Some(NO_ROUTE.into()));
+        }
         let proof = self.prove(cx, &probed, judged);
         let (finding, detail) = match proof {
             Proof::Given | Proof::Pending => (judged, probed.detail),
@@ -194,6 +203,9 @@ impl Verdicts {
     }
 
     fn decide_unproven(&mut self, cx: &mut Context<'_>) {
+        self.unproven.retain(|_, (attempt, probed)| {
+            cx.now.since(attempt.started) < probed.timeout + UNPROVEN_MAX
+        });
         for slot in self.unproven.keys().copied().collect::<Vec<Slot>>() {
             let responses = &mut cx.active[slot.index()].responses;
             let proof = self

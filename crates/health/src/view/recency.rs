@@ -164,7 +164,13 @@ impl View {
             self.cluster()?
                 .covered(owned, row.name(), row.pace().0, basis)
         };
-        let watermark = covered(Basis::Settled).max(covered(Basis::Progress));
-        watermark.max(owned.carried.get())
+        let mut settled = covered(Basis::Settled);
+        if self.cluster().is_some_and(|it| it.awaits_takeover(owned)) {
+            // The takeover will carry this evidence over, and the target must not turn stale before.
+            settled = settled.map(|at| at.plus(row.definition().verdict_time()));
+        }
+        settled
+            .max(covered(Basis::Progress))
+            .max(owned.carried.get())
     }
 }

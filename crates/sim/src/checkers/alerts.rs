@@ -344,6 +344,9 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
 /// reconnected to the sink since.
 fn is_stale(truth: &Truth<'_>, request: &Notification, alert: &Alert) -> bool {
     let Notification { at, node, sink, .. } = *request;
+    // A request that arrives as a stall ends was already on its way when the process stopped.
+    let stalls = truth.spans(Action::Stall, node);
+    let at = stalls.iter().find(|it| it.1 == at).map_or(at, |it| it.0);
     let (over, real, recovery) = match truth.target_of(alert.alertname, &alert.name) {
         Some(target) => {
             let reported = truth.has_reported(target, truth.env.original(target));

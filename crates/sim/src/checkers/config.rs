@@ -303,7 +303,11 @@ pub(super) fn replication(truth: &Truth<'_>, violations: &mut Violations) {
     // Nodes that have to find each other at new addresses, or behind NAT, need longer.
     let reconnection = truth.detection_times()[0] - SECOND * 6;
     let calm = calm.held(CONVERGENCE + reconnection + truth.distance() * 20);
-    let spread = SPREAD + truth.env.poll_period() + truth.transfer_time() + truth.distance() * 8;
+    // A change is shown once it is on disk. It may wait for one commit, and then needs its own.
+    let disks = truth.env.scenario.nodes.iter().map(|it| it.disk);
+    let commits = disks.max().unwrap_or_default() * 2;
+    let spread =
+        SPREAD + truth.env.poll_period() + truth.transfer_time() + truth.distance() * 8 + commits;
     for target in 0..truth.env.targets.len() {
         let differs = (disagreement(truth, target) & &calm).held(spread);
         violations.forbid(

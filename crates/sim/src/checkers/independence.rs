@@ -72,6 +72,12 @@ pub fn check_independence(
         let first = (forgets.unwrap_or_default() & &apart.recently(SECOND * 5)).first();
         first.map(Spans::since).unwrap_or_default()
     };
+    // A node that restarts in a partition and then loses its uplink has no time to report the others.
+    let offline = truths[0].during(|it| it == Action::Offline);
+    let mut restarts = env.effects.iter().filter(|it| it.step.unrelated);
+    let silenced = restarts
+        .find(|it| apart.contains(it.from) && offline.meets(it.from, it.until + SECOND * 15));
+    let silenced = Spans::after(silenced.map(|it| it.from), SECOND).extended_by(&apart);
     let mut violations = Violations(Vec::new());
     for (sink, alertname, name) in subjects {
         let target = truths[0].target_of(alertname, name);
@@ -97,7 +103,7 @@ pub fn check_independence(
         // Which side of a partition a heartbeat or a `forget` goes to is a matter of chance too.
         let differs = match target.is_some_and(|it| env.original(it).is_job()) {
             true => differs - &truths[0].united.complement().recently(limit),
-            false if alertname == NODE_DOWN => differs - &forgotten_apart(name),
+            false if alertname == NODE_DOWN => differs - &forgotten_apart(name) - &silenced,
             false => differs,
         };
         // A target that never fails is notified in both runs or in neither, whenever that is.

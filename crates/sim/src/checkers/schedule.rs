@@ -146,7 +146,12 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
     let edits = Spans::after(edits(truth).into_iter().chain(pauses), CATCH_UP)
         .extended_by(&truth.disturbed.recently(CATCH_UP * 3));
     let split = truth.during(|it| matches!(it, Action::Congest | Action::Partition));
-    let unsettled = truth.unsettled() | &edits | &clocks.recently(SECOND * 15);
+    // A node that suspects its router takes its targets back when the sink accepts connections again.
+    let sinks_down = truth.during(|it| it == Action::SinkDown);
+    let yields = truth
+        .looks_reset()
+        .extended_by(&sinks_down.recently(SECOND * 8));
+    let unsettled = truth.unsettled() | &edits | &clocks.recently(SECOND * 15) | &yields;
     let takeover = truth.detection_times()[2] + CATCH_UP;
     let stalls = truth.during(|it| it == Action::Stall);
     let troubled = truth.united.complement() | &truth.imperfect() | &truth.rough | &stalls;

@@ -295,6 +295,10 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
         let failures = truth.record.probes[target].iter();
         let failures = failures.filter(|it| edition.is_job() && it.response == Response::Bad);
         let held = Spans::after(failures.map(|it| it.at), SECOND * 20);
+        // A new process does not know for how long its predecessor has tried.
+        let boots = truth.nodes().flat_map(|(_, it)| &it.boots);
+        let restarts = boots.map(|it| it.from).filter(|at| held.contains(*at));
+        let held = Spans::after(restarts, SECOND * 20) | &held;
         let wrong = truth
             .nodes()
             .filter(|it| truth.env.nodes[it.0].0.concurrency >= 100)

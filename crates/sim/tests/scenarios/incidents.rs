@@ -2,7 +2,7 @@
 
 use sim::{Run, State};
 
-use crate::script::holds;
+use crate::script::{holds, parse};
 
 /// The seconds at which sinks received problems (`true`) and recoveries of the targets with a prefix.
 fn alerts(run: &Run, prefix: &str) -> Vec<(u64, bool)> {
@@ -26,6 +26,15 @@ fn a_restart_loop_does_not_postpone_the_alert_about_a_gap() {
         let first = alerts(&holds(&text), "db").first().copied();
         assert!(matches!(first, Some((..=125, true))), "{first:?}\n{text}");
     }
+}
+
+#[test]
+fn zones_that_are_stopped_and_started_one_after_the_other_cause_no_alert() {
+    let run = holds(
+        "end 420s\nnode a zone=a\nnode b zone=b\ntarget db from=b interval=10s\nsink hook\n\
+         40s..325s stop b\n55s..300s stop a",
+    );
+    assert_eq!(alerts(&run, "db"), []);
 }
 
 #[test]
@@ -106,6 +115,24 @@ fn a_lost_uplink_is_no_outage_of_a_plugin_or_of_a_target_behind_a_vpn() {
         let down = notifications.find(|it| it.alerts.iter().any(is_down));
         let at = down.map(|it| it.at.0 / 1_000_000);
         assert!(matches!(at, Some(200..230)), "{kind} on {nodes}: {at:?}");
+    }
+}
+
+#[test]
+fn targets_in_the_network_of_a_lost_site_have_no_outage_on_a_node_that_never_reached_them() {
+    for nodes in [1, 2] {
+        let text = format!(
+            "end 240s\nsite home\nnode n count={nodes} site=home\nnode vps\n\
+             target lan count=9 vpn=true site=home interval=5s\ntarget web count=6 interval=5s\n\
+             sink hook\n0s.. drop lan* by=vps\n90s..180s offline home"
+        );
+        let run = sim::run(&parse(&text), None);
+        let alerts = run.record.notifications.iter().flat_map(|it| &it.alerts);
+        let problems = alerts.filter(|it| it.name.starts_with("lan") && it.end.is_none());
+        let states = Vec::from_iter(problems.map(|it| it.state));
+        assert_eq!(states, [State::Unchecked; 9], "{text}");
+        let mut uptimes = run.record.nodes.iter().flat_map(|it| it.uptime.values());
+        assert!(uptimes.all(|it| it.down.is_zero()), "{text}");
     }
 }
 

@@ -52,6 +52,22 @@ fn a_quick_restart_or_a_takeover_changes_nothing_that_readers_see() {
 }
 
 #[test]
+fn a_takeover_leaves_no_stale_target_while_a_pending_verdict_holds_the_watermark_back() {
+    for tenths in (0..50).step_by(2) {
+        let at = 20.0 + f64::from(tenths) / 10.0;
+        let run = holds(&format!(
+            "end 40s\nseed {tenths}\ndetail api\nnode n count=5\n\
+             target web count=20 interval=1s timeout=0.2s\n\
+             target ill count=20 interval=1s timeout=0.2s fall=5\n20s.. error ill*\n{at}s.. kill n1"
+        ));
+        let is_healthy = |target: usize| run.env.targets[target].name.starts_with("web");
+        let mut found = not_up(&run, 15);
+        found.retain(|(_, target, _)| is_healthy(*target));
+        assert_eq!(found, [], "killed at {at} s");
+    }
+}
+
+#[test]
 fn the_long_absence_of_one_node_leaves_no_gap() {
     for step in ["kill n1", "stall n1", "partition n1"] {
         let run = holds(&format!(

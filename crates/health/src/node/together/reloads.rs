@@ -134,6 +134,34 @@ fn a_reload_whose_author_dies_is_undone_and_resumed_at_its_restart() {
 }
 
 #[test]
+fn a_reload_that_waits_for_the_same_one_of_a_peer_takes_effect_if_that_peer_dies() {
+    let mut scene = scene(3);
+    load(&mut scene, 0, new());
+    scene.run_ms(1_200);
+    load(&mut scene, 1, new());
+    scene.kill(0);
+    settles_on(&mut scene, &new(), "taken over");
+    let shown = Vec::from_iter(reports(&scene, 1).iter().map(|it| it[4]));
+    assert_eq!(shown, [new().len()]);
+}
+
+#[test]
+fn a_node_that_restarts_in_the_reload_of_a_peer_owns_no_target_before_it_has_them() {
+    let mut scene = scene(3);
+    load(&mut scene, 0, new());
+    scene.run_ms(1_200);
+    scene.disk(0).latency = Some(Duration::from_secs(4));
+    scene.boot(1);
+    scene.run(8);
+    assert!(scene.node(1).view().get("t30").is_none());
+    let view = scene.node(2).view();
+    let mut owners = view.rows(None).filter_map(|it| view.owners(it.slot).next());
+    assert!(owners.all(|name| **name != *"n1"));
+    scene.disk(0).latency = Some(Duration::from_millis(3));
+    settles_on(&mut scene, &new(), "restarted");
+}
+
+#[test]
 fn a_crash_in_a_reload_leaves_one_whole_file_whichever_the_node_restarts_with() {
     let restarts = [(new(), new()), (old(), old()), (file(30..40, 0), old())];
     for (on_disk, expected) in restarts {
