@@ -92,7 +92,8 @@ async fn a_hung_request_does_not_block_later_ones(kind: Kind, ours: u16) {
         };
         tokio::select! {
             biased;
-            ended = hung => panic!("the later requests waited for {ended:?}"),
+            // A client that was reconnecting anyway sends the write on the new connection.
+            Err(error) = hung => panic!("the later requests waited for: {error}"),
             () = later => {}
         }
         let revision = written(&direct, vec![put("hung/live", "")]).await;

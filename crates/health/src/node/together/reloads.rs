@@ -155,8 +155,8 @@ fn a_node_that_restarts_in_the_reload_of_a_peer_owns_no_target_before_it_has_the
     scene.run(8);
     assert!(scene.node(1).view().get("t30").is_none());
     let view = scene.node(2).view();
-    let mut owners = view.rows(None).filter_map(|it| view.owners(it.slot).next());
-    assert!(owners.all(|name| **name != *"n1"));
+    let owners = view.rows(None).filter_map(|it| view.owners(it.slot).next());
+    assert_eq!(owners.filter(|name| ***name == *"n1").count(), 0);
     scene.disk(0).latency = Some(Duration::from_millis(3));
     settles_on(&mut scene, &new(), "restarted");
 }
