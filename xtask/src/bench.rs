@@ -14,9 +14,6 @@ pub(crate) enum Name {
     Cluster,
     /// Check results processed per second by the pure core, with 1,000 to 1,000,000 targets
     Core,
-    /// CPU time of status, reload and a mass outage at 10,000 and 100,000 targets; bytes written
-    /// per day
-    Cost,
     /// Cost of keeping months of history: time per check, writes and disk usage
     History,
     /// Target assignment: moves, balance and computation time
@@ -57,19 +54,6 @@ pub(crate) fn run(name: Name, rest: &[String]) -> Result<()> {
         Name::Fleet => return fleet(rest),
         Name::Cluster => return cluster(rest),
         Name::Core => ("core", &["--package", "roundsman-bench", "--bin", "core"]),
-        Name::Cost => (
-            "cost",
-            &[
-                "--package",
-                "roundsman-bench",
-                "--package",
-                "roundsman",
-                "--bin",
-                "cost",
-                "--bin",
-                "roundsman",
-            ],
-        ),
         Name::History => (
             "history",
             &["--package", "roundsman-bench", "--bin", "history"],
