@@ -625,6 +625,7 @@ impl Alerts {
             return;
         }
         self.next_dispatch = None;
+        self.silences.renew_budget();
         let is_evaluating = self.next_slice.is_some();
         if !is_evaluating && self.next_evaluation().is_some_and(|due| due <= now) {
             (self.looked, self.is_news, self.wake) = (now, false, None);

@@ -66,14 +66,18 @@ impl Silences {
         }
     }
 
-    /// Starts an evaluation: updates the rules and renews the budget.
+    /// Call it once per turn.
+    pub(super) const fn renew_budget(&mut self) {
+        self.spent = 0;
+    }
+
+    /// Updates the rules.
     pub(super) fn refresh(
         &mut self,
         quiet: &Quiet,
         wall: Wall,
         has_elapsed: impl Fn(&Silence) -> bool,
     ) {
-        self.spent = 0;
         self.backlog.clear();
         let before = std::mem::take(&mut self.rules);
         let numbers: BTreeMap<_, _> = before
@@ -132,9 +136,8 @@ impl Silences {
         !self.backlog.is_empty()
     }
 
-    /// Spends another budget on the queries that the last evaluation left unanswered.
+    /// Spends the budget on the queries that the last evaluation left unanswered.
     pub(super) fn resume(&mut self, subjects: &BTreeMap<Arc<str>, Arc<Subject>>) {
-        self.spent = 0;
         while self.spent < BUDGET
             && let Some((id, query)) = self.backlog.pop()
         {

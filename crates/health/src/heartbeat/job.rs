@@ -14,6 +14,8 @@ use crate::status::{State, Status};
 
 /// Clock readings that differ by at most this much agree.
 const TOLERANCE: Duration = Duration::from_secs(3);
+/// A smaller change of the wall clock is noise.
+const STEP_MIN: Duration = Duration::from_millis(100);
 /// The longest extra wait for a heartbeat that could not be received.
 const EXTENSION_MAX: Duration = Duration::from_hours(1);
 /// A heartbeat may be sent this long before it is due.
@@ -158,14 +160,14 @@ impl Job {
     }
 
     fn due(&mut self, push: &Push, now: Now) -> Option<Duration> {
-        // A small step of the clock must not move a heartbeat to before the run that sent it.
         let arrival = self.arrival(now);
-        let has_moved = |at: Wall| Duration::from_millis(at.0.abs_diff(arrival.0)) > TOLERANCE;
-        if self.due.is_none_or(|(at, _)| has_moved(at)) {
-            self.due = now
-                .calendar
-                .due_after(push, arrival)
-                .map(|due| (arrival, due));
+        let step = |at: Wall| Duration::from_millis(at.0.abs_diff(arrival.0));
+        if self.due.is_none_or(|(at, _)| step(at) > STEP_MIN) {
+            // A small step of the clock must not move a heartbeat to before the run that sent it.
+            let kept = self.due.filter(|(at, _)| step(*at) <= TOLERANCE);
+            let due = now.calendar.due_after(push, arrival);
+            let due = due.max(kept.map(|(_, due)| due));
+            self.due = due.map(|due| (arrival, due));
         }
         self.due.map(|(_, due)| due)
     }

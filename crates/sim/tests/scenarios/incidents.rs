@@ -18,7 +18,7 @@ fn a_restart_loop_does_not_postpone_the_alert_about_a_gap() {
     for (nodes, action) in [(1, "kill"), (1, "stop"), (3, "kill")] {
         let mut text = format!(
             "end 200s\nnode n count={nodes}\nnode far zone=far\n\
-             target db from=far interval=10s\nsink hook\n30s.. kill far\n"
+             target db from=far interval=10s team=pay\nsink hook team=pay\n30s.. kill far\n"
         );
         for at in (50..200).step_by(20) {
             text += &format!("{at}s {action} n*\n");
