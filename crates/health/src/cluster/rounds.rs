@@ -22,6 +22,8 @@ struct Class {
     /// Never 0: a slot that is new is not done.
     round: u32,
     began: Time,
+    /// When the latest target was added.
+    joined: Time,
     total: usize,
     /// Neither done in this round nor behind.
     remaining: usize,
@@ -43,11 +45,13 @@ impl Rounds {
         let class = self.classes.entry(interval).or_insert(Class {
             round: 1,
             began: now,
+            joined: now,
             total: 0,
             remaining: 0,
             watermark: None,
             behind: BTreeSet::new(),
         });
+        class.joined = now;
         // The current watermark does not cover a new target, so it starts as an exception.
         if class.behind.insert(slot) {
             class.total += 1;
@@ -172,11 +176,15 @@ impl Rounds {
         })
     }
 
-    /// The intervals whose watermark is missing or will soon be stale, with their numbers of targets.
+    /// The intervals whose watermark is missing, will soon be stale or omits new targets, with their
+    /// numbers of targets.
     pub(crate) fn lagging(&self, now: Time) -> impl Iterator<Item = (Duration, usize)> {
         let lags = move |(interval, class): &(&Duration, &Class)| {
             let at = class.watermark.unwrap_or(class.began);
-            class.behind.len() > EXCEPTIONS_MAX || now.since(at) > Self::age_max(**interval)
+            let age_max = Self::age_max(**interval);
+            // After a takeover, the previous owner's evidence for them is about to expire.
+            let omits_new = !class.behind.is_empty() && now.since(class.joined) <= age_max;
+            class.behind.len() > EXCEPTIONS_MAX || now.since(at) > age_max || omits_new
         };
         let lagging = self.classes.iter().filter(lags);
         lagging.map(|(interval, class)| (*interval, class.total))
