@@ -77,7 +77,7 @@ pub fn check_independence(
     let mut restarts = env.effects.iter().filter(|it| it.step.unrelated);
     let silenced = restarts
         .find(|it| apart.contains(it.from) && offline.meets(it.from, it.until + SECOND * 15));
-    let silenced = Spans::after(silenced.map(|it| it.from), SECOND).extended_by(&apart);
+    let silenced = Spans::after(silenced.map(|it| it.until), SECOND).extended_by(&apart);
     let mut violations = Violations(Vec::new());
     for (sink, alertname, name) in subjects {
         let target = truths[0].target_of(alertname, name);

@@ -232,7 +232,8 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
                 .nodes()
                 .map(|(_, it)| it.shows(target, |it| it.state != State::Paused))
                 .collect();
-            (truth.sees_pass(node, target) - &truth.failing(target) - &warned)
+            let reported = truth.has_reported(target, truth.env.original(target));
+            ((truth.sees_pass(node, target) & &reported) - &truth.failing(target) - &warned)
                 | &(listed.complement() & &truth.whole)
         }
         None => {
