@@ -39,6 +39,8 @@ pub(crate) struct ActiveCheck {
     /// The last check was conclusive and left no verdict pending.
     pub(crate) has_result: bool,
     pub(crate) responses: Responses,
+    /// The last check went to a private address outside the node's subnet.
+    pub(crate) is_routed: bool,
     /// Why it is checked here.
     pub(crate) role: Role,
     /// The watermark round in which the target last had no verdict pending.

@@ -18,6 +18,8 @@ pub const FIRST_HEARTBEAT: &str = "waiting for its first heartbeat";
 
 /// The most that a heartbeat may precede its scheduled run, because the job's clock may be ahead.
 const EARLY_MAX: Duration = Duration::from_mins(2);
+/// Clocks that are set correctly can still differ by this much.
+const EARLY_MIN: Duration = Duration::from_secs(3);
 
 /// The result of one run, as a job reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,7 +62,7 @@ impl Calendar {
         // The tolerance shrinks with the gap between runs, so that a slow or late run is not
         // mistaken for an early start of the next.
         let idle = between(previous, next).saturating_sub(push.grace);
-        if between(at, next) <= EARLY_MAX.min(idle / 20) {
+        if between(at, next) <= (idle / 20).clamp(EARLY_MIN.min(idle / 2), EARLY_MAX) {
             next = self.0(schedule, next)?.1;
         }
         Some(between(at, next))
@@ -104,6 +106,7 @@ mod tests {
     #[test]
     fn a_job_whose_clock_is_slightly_ahead_is_on_time() {
         assert_eq!(due_after(60, 5, 59), 61);
+        assert_eq!(due_after(60, 45, 57), 63);
         assert_eq!(due_after(3_600, 360, 3_490), 3_710);
         assert_eq!(due_after(86_400, 3_600, 86_100), 300);
     }

@@ -50,7 +50,7 @@ pub(crate) enum Input {
     /// A verdict waits for a test although no timeout has passed, so any delay would be noticed.
     Urgent,
     /// Peers have reached a target that timed out here.
-    Outvoted,
+    Outvoted { is_routed: bool },
     /// The result of an [`Output::Test`].
     Tested(Witness, Connection),
     /// The deadline has come.
@@ -196,7 +196,7 @@ impl Uplink {
     pub(crate) fn handle(&mut self, now: Time, input: Input) {
         let has_changed = !matches!(input, Input::Suspicion | Input::Urgent | Input::Tick);
         let has_new_witnesses =
-            has_changed && !matches!(input, Input::Tested(..) | Input::Outvoted);
+            has_changed && !matches!(input, Input::Tested(..) | Input::Outvoted { .. });
         match input {
             Input::Configured(servers) => self.configured = servers,
             Input::Sinks(servers) => self.sinks = servers,
@@ -210,9 +210,9 @@ impl Uplink {
             }
             Input::Suspicion => self.witnesses.request(),
             Input::Urgent => self.witnesses.request_urgently(),
-            Input::Outvoted => {
+            Input::Outvoted { is_routed } => {
                 self.outvoted = self.outvoted.saturating_add(1);
-                if self.route == Route::Silent {
+                if is_routed && self.route == Route::Silent {
                     self.route = Route::Missing;
                 }
             }

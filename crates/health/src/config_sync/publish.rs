@@ -82,9 +82,6 @@ impl ConfigSync {
             return;
         }
         self.publisher.compare_at = now + COMPARE_EVERY;
-        if !cx.cluster.may_publish() {
-            return;
-        }
         if let Some(awaited) = self.publisher.awaited.take() {
             if awaited.outranks(&self.manifest(cx, TARGETS)) {
                 // Its author has died, and the reload here must not be lost with it.
@@ -92,6 +89,9 @@ impl ConfigSync {
             } else if cx.cluster.revisions.announced().is_some() {
                 self.publisher.awaited = Some(awaited);
             }
+        }
+        if !cx.cluster.may_publish() {
+            return;
         }
         for (part, cause) in std::mem::take(&mut self.publisher.deferred) {
             let is_in_file = self.own_file.reading.parts.contains_key(&part);

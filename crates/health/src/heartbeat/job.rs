@@ -163,10 +163,13 @@ impl Job {
         let arrival = self.arrival(now);
         let step = |at: Wall| Duration::from_millis(at.0.abs_diff(arrival.0));
         if self.due.is_none_or(|(at, _)| step(at) > STEP_MIN) {
-            // A small step of the clock must not move a heartbeat to before the run that sent it.
+            // A small step of the clock must not move a heartbeat to another run.
             let kept = self.due.filter(|(at, _)| step(*at) <= TOLERANCE);
             let due = now.calendar.due_after(push, arrival);
-            let due = due.max(kept.map(|(_, due)| due));
+            let due = match kept {
+                Some((_, kept)) => due.map(|due| due.clamp(kept, kept + TOLERANCE)),
+                None => due,
+            };
             self.due = due.map(|due| (arrival, due));
         }
         self.due.map(|(_, due)| due)

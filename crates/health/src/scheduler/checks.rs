@@ -5,7 +5,7 @@
 
 use base::{Duration, Slot, Time};
 
-use super::schedule::{Next, TOO_LATE, next_due, phase};
+use super::schedule::{Next, SKIP_COSTS_MAX, TOO_LATE, next_due, phase};
 use super::{Scheduler, Timing};
 use crate::active_checks::{ActiveCheck, ActiveChecks, Role};
 use crate::clock::{NodeClock, NodeTime};
@@ -85,7 +85,11 @@ impl Scheduler {
         for slot in self.pace.forget_if_late(now) {
             let active = &mut checks[slot.index()];
             (active.waits, active.is_overdue) = (false, false);
-            self.tally.skipped += 1;
+            if active.interval > SKIP_COSTS_MAX {
+                self.check_soon(checks, slot);
+            } else {
+                self.tally.skipped += 1;
+            }
         }
     }
 

@@ -3,7 +3,7 @@
 //! Due times are `k·interval + phase`, `phase = hash(name) mod interval`, on the node clock. The
 //! targets of one interval form a ring that is sorted by phase. A cursor points at the next one, and
 //! advancing it costs O(1). (A timer heap costs a cache miss per level; the ring is read in order.)
-//! Missed due times are skipped. Does not know what is checked or whether there is room.
+//! A missed due time is skipped if the next is near. Does not know what is checked or whether there is room.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +17,8 @@ pub(super) const TOO_LATE: Duration = Duration::from_millis(100);
 /// A pass over all targets, as in a reload or a mass outage, keeps a large node busy for longer than
 /// that. Its checks may therefore be this many microseconds late for each target.
 const LATE_PER_TARGET: u64 = 20;
+/// A check is skipped only if the next one is due within this time.
+pub(super) const SKIP_COSTS_MAX: Duration = Duration::from_mins(1);
 
 /// A change of a ring moves at most this many entries.
 const BLOCK_MAX: usize = 512;
@@ -136,6 +138,7 @@ impl Schedule {
             .get_mut(&interval)
             .expect("`order` holds only rings that are there");
         let tolerance = (LATE_PER_TARGET * self.targets as u64).min(interval / 10);
+        let tolerance = tolerance.max(interval.saturating_sub(micros(SKIP_COSTS_MAX)));
         let next = ring.next(now, tolerance.max(micros(TOO_LATE)));
         let after = ring.due().expect("a ring in `order` has entries");
         if after != due {
@@ -176,6 +179,9 @@ impl Ring {
         if self.blocks.is_empty() {
             self.done = now.0;
             self.blocks.push(Vec::new());
+        } else if self.due().is_some_and(|due| due > now) {
+            // A new entry has missed no due time.
+            self.done = self.done.max(now.0.saturating_sub(micros(TOO_LATE)));
         }
         self.len += entries.len();
         entries.sort_unstable();
@@ -354,6 +360,16 @@ mod tests {
         let (due, missed) = drain(&mut schedule, at(35_520));
         assert_eq!(due, [2], "only what is due now");
         assert_eq!(missed, 30 + 30 + 15);
+    }
+
+    #[test]
+    fn a_missed_check_is_made_up_for_unless_the_next_is_due_within_a_minute() {
+        let hourly = |slot, second: u64| (Slot(slot), 3_600 * SECOND, second * 1_000_000);
+        let mut schedule = Schedule::default();
+        schedule.add(at(0), [hourly(1, 10), hourly(2, 100)]);
+        assert_eq!(drain(&mut schedule, at(3_590_000)), (vec![2], 1));
+        schedule.add(at(3_590_000), [hourly(3, 1_000)]);
+        assert_eq!(drain(&mut schedule, at(3_590_000)), (vec![], 0));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::status::State;
 use crate::uplink::{self, Attempt, Connection, Location, Proof, Responses, Scope, Witness};
 use crate::verdict;
 
-/// A failure waits this long for a test only if the process was stalled. The next check replaces it.
+/// A failure waits this long for a test only if the process was stalled. The target is checked again.
 const UNPROVEN_MAX: Duration = Duration::from_secs(10);
 const NO_ROUTE: &str = "the node has no route to private addresses outside its subnet";
 
@@ -43,6 +43,7 @@ impl Verdicts {
     fn prove(&mut self, cx: &mut Context<'_>, probed: &Probed, finding: Finding) -> Proof {
         let location = self.location(cx, probed);
         let active = &mut cx.active[probed.slot.index()];
+        active.is_routed = location == Location::Routed;
         let is_refusal = finding == Finding::Failed(Reason::Refused);
         let is_timeout = matches!(finding, Finding::Failed(reason) if reason.is_timeout());
         match finding {
@@ -203,8 +204,11 @@ impl Verdicts {
     }
 
     fn decide_unproven(&mut self, cx: &mut Context<'_>) {
-        self.unproven.retain(|_, (attempt, probed)| {
-            cx.now.since(attempt.started) < probed.timeout + UNPROVEN_MAX
+        self.unproven.retain(|slot, (attempt, probed)| {
+            let is_recent = cx.now.since(attempt.started) < probed.timeout + UNPROVEN_MAX;
+            self.effects
+                .extend((!is_recent).then_some(Effect::CheckSoon(*slot)));
+            is_recent
         });
         for slot in self.unproven.keys().copied().collect::<Vec<Slot>>() {
             let responses = &mut cx.active[slot.index()].responses;

@@ -190,7 +190,9 @@ impl Verdicts {
         if is_timeout && ruling == Ruling::Outvoted {
             self.outvoted_at = Some(cx.now);
             if self.times_outvoted(slot) == 0 {
-                self.uplink.handle(cx.now, crate::uplink::Input::Outvoted);
+                let is_routed = cx.active[slot.index()].is_routed;
+                self.uplink
+                    .handle(cx.now, crate::uplink::Input::Outvoted { is_routed });
             }
         }
         let is_contradicted = self.outvoted_at > Some(vote_round.opened);

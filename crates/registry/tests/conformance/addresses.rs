@@ -81,10 +81,13 @@ async fn a_hung_request_does_not_block_later_ones(kind: Kind, ours: u16) {
     let client = at(kind, &[relays[0].port, relays[1].port]);
     let direct = at(kind, &[ours]);
     let mut watch = client.watch("hung/live".into(), read(&client, "hung/").await.0);
-    for (dead, alive) in [(0, 1), (1, 0)] {
+    let mut overtaken = 0;
+    for (dead, alive) in [(0, 1), (1, 0)].repeat(3) {
         relays[dead].silence();
         relays[alive].switch(ours);
+        let mut is_pending = true;
         let hung = client.submit(op(Vec::new(), vec![put("hung/lost", "")]));
+        let hung = async { hung.await.inspect(|_| is_pending = false) };
         let later = async {
             // This read is sent on the dead connection too, and is repeated on the next one.
             read(&client, "hung/").await;
@@ -101,7 +104,12 @@ async fn a_hung_request_does_not_block_later_ones(kind: Kind, ours: u16) {
             events(&mut watch, 1).await,
             [format!("hung/live=@{}", revision.0)]
         );
+        overtaken += u32::from(is_pending);
+        if overtaken == 2 {
+            return;
+        }
     }
+    panic!("later requests overtook a hung one in only {overtaken} of 6 rounds");
 }
 
 async fn an_address_of_another_registry_is_avoided_until_all_change(

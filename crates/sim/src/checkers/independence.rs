@@ -73,10 +73,16 @@ pub fn check_independence(
         first.map(Spans::since).unwrap_or_default()
     };
     // A node that restarts in a partition and then loses its uplink has no time to report the others.
-    let offline = truths[0].during(|it| it == Action::Offline);
+    let offline = |node: &usize| truths[0].spans(Action::Offline, env.nodes[*node].1);
     let mut restarts = env.effects.iter().filter(|it| it.step.unrelated);
-    let silenced = restarts
-        .find(|it| apart.contains(it.from) && offline.meets(it.from, it.until + SECOND * 15));
+    let silenced = restarts.find(|it| {
+        apart.contains(it.from)
+            && it
+                .on
+                .iter()
+                .map(offline)
+                .any(|offline| offline.meets(it.from, it.until + SECOND * 15))
+    });
     let silenced = Spans::after(silenced.map(|it| it.until), SECOND).extended_by(&apart);
     let mut violations = Violations(Vec::new());
     for (sink, alertname, name) in subjects {

@@ -137,6 +137,32 @@ fn targets_in_the_network_of_a_lost_site_have_no_outage_on_a_node_that_never_rea
 }
 
 #[test]
+fn an_outvoted_public_target_does_not_hide_the_outage_of_a_private_one() {
+    let run = holds(
+        "end 150s\nnode n count=3\ntarget erp count=12 vpn=true interval=30s\n\
+         target web count=9 interval=2s\nsink hook\n0s.. drop erp*\n2s..10s drop web* by=n3\n\
+         10s..18s drop web* by=n2\n18s..26s drop web* by=n1",
+    );
+    let alerts = run.record.notifications.iter().flat_map(|it| &it.alerts);
+    let states = alerts
+        .filter(|it| it.name.starts_with("erp"))
+        .map(|it| it.state);
+    assert_eq!(Vec::from_iter(states), [State::Down; 12]);
+}
+
+#[test]
+fn a_stall_before_or_during_a_check_does_not_cost_an_interval() {
+    let text = "end 900s\nsite home delay=0.2s\nnode n1 site=home\ntarget web interval=300s fall=1\n\
+                sink hook\n10s.. drop web";
+    let (at, _) = alerts(&holds(text), "web")[0];
+    for from in at - 6..at {
+        let run = holds(&format!("{text}\n{from}s..{}s stall n1", from + 15));
+        let (late, _) = alerts(&run, "web")[0];
+        assert!(late < at + 60, "{late} s after a stall at {from} s");
+    }
+}
+
+#[test]
 fn a_dependency_that_cannot_be_checked_hides_no_outage() {
     let run = holds(
         "end 160s\nnode n count=2\nnode far zone=far\ntarget db from=far interval=5s\n\
