@@ -29,6 +29,8 @@ const DETAIL_MAX: usize = 200;
 
 /// The reason of a gap that this node's own uplink causes.
 pub(crate) const NO_UPLINK: &str = "no uplink";
+/// The stored fact that the servers which prove this node's uplink have responded.
+pub(crate) const SERVERS_RESPONDED: &str = "servers responded";
 
 /// Why a target cannot be checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -134,12 +136,12 @@ impl Gaps {
             (group.count, group.since) = (group.count + 1, group.since.max(since));
             group.found_within = group.found_within.max(definition.interval + grace);
             group.has_incident |= inherited.is_some_and(|it| it.has_incident);
-            let joins_at = now
-                + if definition.probe.is_push() {
-                    GRACE_OF_JOBS / 2
-                } else {
-                    GRACE
-                };
+            let joins_at = match definition.probe.is_push() {
+                true => now + GRACE_OF_JOBS / 2,
+                // One uplink, unlike the nodes of several zones, cannot be about to return for some.
+                false if cause.is_no_uplink() => now + GRACE_OF_JOBS,
+                false => now + GRACE,
+            };
             Gap {
                 since,
                 joins_at,
@@ -168,17 +170,17 @@ impl Gaps {
         }
     }
 
-    /// The start that the previous process has stored for a cause or an absence.
+    /// The start that the previous process has stored for a cause or a fact.
     pub(crate) fn inherited(&self, key: &str) -> Option<Wall> {
         self.inherited.get(key).map(|(group, _)| group.since)
     }
 
-    /// The value to store, if it has changed. It is empty without gaps and `absences`, which are
-    /// subjects with their starts.
+    /// The value to store, if it has changed. It is empty without gaps and `facts`, which are other
+    /// things that a restart must not forget, such as absent subjects with their starts.
     pub(crate) fn take_change(
         &mut self,
         now: Time,
-        absences: Vec<(Arc<str>, Wall)>,
+        facts: Vec<(Arc<str>, Wall)>,
     ) -> Option<Vec<u8>> {
         let group = |since| Group {
             count: 1,
@@ -186,11 +188,11 @@ impl Gaps {
             found_within: ABSENCES_FOUND_WITHIN,
             has_incident: false,
         };
-        let absences = Vec::from_iter(absences.into_iter().map(|(id, since)| (id, group(since))));
+        let facts = Vec::from_iter(facts.into_iter().map(|(id, since)| (id, group(since))));
         self.inherited.retain(|_, (_, until)| *until > now);
         let inherited = self.inherited.iter().map(|(reason, it)| (reason, &it.0));
-        let absences = absences.iter().map(|(id, group)| (id, group));
-        let groups: BTreeMap<_, _> = inherited.chain(&self.groups).chain(absences).collect();
+        let facts = facts.iter().map(|(id, group)| (id, group));
+        let groups: BTreeMap<_, _> = inherited.chain(&self.groups).chain(facts).collect();
         let mut w = Writer::new();
         for (reason, group) in groups {
             w.bytes(reason.as_bytes());

@@ -21,7 +21,7 @@ use crate::alerts::{
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition::ProbeKinds;
-use crate::gaps::Gaps;
+use crate::gaps::{Gaps, SERVERS_RESPONDED};
 use crate::input::Output;
 use crate::pause::Pauses;
 use crate::status::State;
@@ -43,6 +43,8 @@ pub(crate) enum Effect {
     Notified(Arc<str>),
     /// The warnings of this target, which may be gone, have changed.
     Warnings(Arc<str>),
+    /// The servers that prove the uplink responded to the previous process.
+    ServersResponded,
 }
 
 /// See the module documentation.
@@ -393,6 +395,9 @@ impl Incidents {
             Key::Gaps(node) if cx.is_booting && *node == cx.cluster.name => {
                 self.gaps
                     .restore(cx.now, live.last().map_or(&[], Vec::as_slice));
+                let responded = self.gaps.inherited(SERVERS_RESPONDED);
+                self.effects
+                    .extend(responded.map(|_| Effect::ServersResponded));
             }
             // This node may be the next sender and then needs the target's current state.
             Key::Delivery(_, subject) if !self.core.is_out(subject) => {

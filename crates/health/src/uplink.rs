@@ -45,6 +45,8 @@ pub(crate) enum Input {
     Sinks(Vec<Arc<str>>),
     /// Whether the cluster has other members, and whether it has some in other zones.
     Peers { any: bool, other_zones: bool },
+    /// The servers responded to the previous process, so no firewall explains their silence.
+    Inherited,
     /// Something suggests that the uplink may be lost.
     Suspicion,
     /// A verdict waits for a test although no timeout has passed, so any delay would be noticed.
@@ -208,6 +210,7 @@ impl Uplink {
                 ];
                 self.peers = peers.into_iter().flatten().collect();
             }
+            Input::Inherited => self.paths[Location::Public as usize].silence = 1,
             Input::Suspicion => self.witnesses.request(),
             Input::Urgent => self.witnesses.request_urgently(),
             Input::Outvoted { is_routed } => {
@@ -322,6 +325,11 @@ impl Uplink {
     /// Whether the witnesses for public targets are servers, and have responded before.
     pub(crate) const fn has_servers(&self) -> bool {
         self.public().silence > 0 && self.public().has_servers
+    }
+
+    /// Whether there are witnesses for public targets, and they have responded before.
+    pub(crate) const fn has_witnesses(&self) -> bool {
+        self.public().silence > 0 && self.public().needed.is_some()
     }
 
     /// Whether peers reach the targets and this node reaches none.

@@ -130,7 +130,7 @@ impl Faults {
             let lasted = now.since(report.first_failure.unwrap_or(now));
             match (&report.text, entry.get_mut(fault)) {
                 (Some(text), Some(published)) => published.1 = Arc::clone(text),
-                (Some(text), None) if lasted >= GRACE => {
+                (Some(text), None) if lasted >= GRACE && !self.is_shared(*fault, text) => {
                     let millis = i64::try_from(lasted.as_millis()).unwrap_or(i64::MAX);
                     let began = Wall(wall.0.saturating_sub(millis));
                     entry.insert(*fault, (began, Arc::clone(text)));
@@ -140,6 +140,12 @@ impl Faults {
             }
         }
         (entry != before).then(|| encode(&entry))
+    }
+
+    /// Whether a node that has read the same lists before this one has published their failure.
+    fn is_shared(&self, fault: Fault, text: &Arc<str>) -> bool {
+        let mut published = self.entries.values().filter_map(|entry| entry.get(&fault));
+        fault == Fault::Discovery && published.any(|(_, other)| other == text)
     }
 
     /// Reads the live values of a node's key, and returns the subjects that have changed. `None`

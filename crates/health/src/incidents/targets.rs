@@ -12,7 +12,7 @@ use crate::alerts::{self, Absences, Key, Subject};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition::split_zone;
-use crate::gaps::Cause;
+use crate::gaps::{Cause, SERVERS_RESPONDED};
 use crate::outcome::Reason;
 use crate::pause::Pauses;
 use crate::row::OpenRow;
@@ -31,8 +31,13 @@ impl Incidents {
         self.touched.extend(self.gaps.poll(cx.now));
         // In a majority, the other nodes keep count of the absences while this one restarts.
         let is_minority = cx.cluster.living_in(None) * 2 <= cx.cluster.others() + 1;
-        let absences = self.absences.starts().take_while(|_| is_minority).collect();
-        if let Some(value) = self.gaps.take_change(cx.now, absences) {
+        let absences = self.absences.starts().take_while(|_| is_minority);
+        let servers =
+            (verdicts.uplink().has_servers()).then(|| (SERVERS_RESPONDED.into(), Wall(0)));
+        if let Some(value) = self
+            .gaps
+            .take_change(cx.now, absences.chain(servers).collect())
+        {
             let key = Key::Gaps(Arc::clone(&cx.cluster.name));
             self.write_entry(cx, key, Some(value).filter(|it| !it.is_empty()));
         }

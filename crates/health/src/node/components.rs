@@ -116,6 +116,9 @@ impl Node {
                 self.hear_heartbeat(&target, &live);
                 self.find_leftovers(&target, false);
             }
+            Effect::ServersResponded => {
+                self.verdicts(|it, cx| it.update_uplink(cx.now, uplink::Input::Inherited));
+            }
             Effect::Notified(subject) => self.heartbeats.notified(&subject),
             Effect::Warnings(target) => {
                 if let Some(entry) = self.known(&target) {

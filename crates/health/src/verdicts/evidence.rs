@@ -52,6 +52,7 @@ impl Verdicts {
             _ if is_timeout || is_refusal && self.uplink.doubts_refusals(location) => {}
             // A plugin or a name server may or may not depend on the uplink.
             Finding::Failed(_) if probed.address.is_none() && self.uplink.has_servers() => {}
+            Finding::Failed(Reason::Exit(_)) if self.uplink.has_witnesses() => {}
             _ if probed.address.is_none() => {
                 self.uplink.count_response(location, &mut active.responses);
                 return Proof::Given;

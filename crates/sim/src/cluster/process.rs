@@ -369,7 +369,7 @@ impl Cluster {
             if process.faults.insert(fault, is_failing) != Some(is_failing) {
                 self.submit(
                     node,
-                    Input::Fault(fault, is_failing.then(|| "error".into())),
+                    Input::Fault(fault, is_failing.then(|| format!("error on {node}").into())),
                 );
             }
         }

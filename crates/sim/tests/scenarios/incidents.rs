@@ -119,6 +119,40 @@ fn a_lost_uplink_is_no_outage_of_a_plugin_or_of_a_target_behind_a_vpn() {
 }
 
 #[test]
+fn a_plugin_has_no_outage_after_a_boot_without_uplink_or_with_only_peers_as_witnesses() {
+    let zones = "node far count=2 zone=far\n";
+    for rest in [
+        "sink hook\n45s kill n1",
+        "sink hook\n20s..45s kill n1",
+        zones,
+    ] {
+        let text = format!(
+            "end 200s\nsite home\nnode n1 site=home zone=home\n\
+             target erp count=6 plugin=true interval=5s\nsink mail private=true site=home\n\
+             {rest}\n30s..130s offline home"
+        );
+        let run = sim::run(&parse(&text), None);
+        let mut alerts = run.record.notifications.iter().flat_map(|it| &it.alerts);
+        let is_down = |it: &sim::Alert| it.name.starts_with("erp") && it.state == State::Down;
+        assert!(!alerts.any(is_down), "{text}");
+        let mut uptimes = run.record.nodes.iter().flat_map(|it| it.uptime.values());
+        assert!(uptimes.all(|it| it.down.is_zero()), "{text}");
+    }
+}
+
+#[test]
+fn a_disconnected_node_reports_itself_once_and_blames_no_peer_even_after_a_restart() {
+    let run = holds(
+        "end 150s\nsite home\nnode n1 site=home zone=home\nnode vps zone=vps\n\
+         target web count=12 interval=5s\nsink hook\nsink mail private=true site=home\n\
+         30s.. offline home\n90s kill n1",
+    );
+    assert_eq!(alerts(&run, "vps"), []);
+    let gaps = alerts(&run, "web");
+    assert_eq!(gaps, [gaps[0]; 12]);
+}
+
+#[test]
 fn targets_in_the_network_of_a_lost_site_have_no_outage_on_a_node_that_never_reached_them() {
     for nodes in [1, 2] {
         let text = format!(

@@ -132,6 +132,22 @@ fn a_restart_neither_ends_nor_repeats_a_warning() {
 }
 
 #[test]
+fn a_node_that_takes_over_an_unreadable_list_does_not_repeat_the_warning() {
+    let mut scene = scene(3);
+    report(&mut scene, 0, Fault::Discovery, Some("refused"));
+    assert_eq!(sent(&mut scene, 30), ["Begins DiscoveryFailing n0"]);
+    report(&mut scene, 1, Fault::Discovery, Some("refused"));
+    assert_eq!(sent(&mut scene, 60), [""; 0]);
+    report(&mut scene, 0, Fault::Discovery, None);
+    let mut after = sent(&mut scene, 60);
+    after.sort();
+    assert_eq!(
+        after,
+        ["Begins DiscoveryFailing n1", "Ends DiscoveryFailing n0"]
+    );
+}
+
+#[test]
 fn the_warning_of_a_stopped_node_lasts_until_the_node_is_forgotten() {
     for leaves in [false, true] {
         let mut scene = scene(3);
