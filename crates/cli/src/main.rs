@@ -15,6 +15,7 @@ mod leave;
 mod logs;
 mod manual;
 mod members;
+mod memory;
 mod notice;
 mod out;
 mod owners;
@@ -34,10 +35,6 @@ use clap::Parser;
 use arguments::{Arguments, Command};
 use client::Client;
 use failure::Failure;
-
-/// See the root `Cargo.toml` for the reason.
-#[global_allocator]
-static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     // This must come first: a reload or stop signal can arrive while the node is still starting.

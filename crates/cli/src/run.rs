@@ -25,6 +25,7 @@ pub(crate) fn run(run: &Run, signals: EarlySignals, log: Option<Log>) -> Result<
         signals,
         log,
     };
+    crate::memory::release_periodically();
     agent::run(options).map_err(failure)?;
     Ok(())
 }

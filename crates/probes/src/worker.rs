@@ -9,6 +9,8 @@ use std::io;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -21,7 +23,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::http::idle::Idle;
-use crate::{Prepared, Run, Shared};
+use crate::{Prepared, PreparedKind, Run, Shared};
 
 /// The period of the timer that detects stalls.
 const HEARTBEAT: Duration = Duration::from_millis(20);
@@ -29,6 +31,8 @@ const HEARTBEAT: Duration = Duration::from_millis(20);
 const TOLERANCE: Duration = Duration::from_millis(5);
 /// The most checks that start together, and the most outcomes in one batch.
 const BATCH: usize = 64;
+/// This many checks go to one worker, because waking another costs more CPU time than a check.
+const GROUP: usize = 16;
 /// The longest that an outcome waits for its batch. Every batch wakes the driver, which costs CPU.
 const FLUSH_AFTER: Duration = Duration::from_millis(12);
 
@@ -72,6 +76,8 @@ enum Order {
 pub struct Workers {
     orders: Vec<UnboundedSender<Order>>,
     threads: Vec<JoinHandle<()>>,
+    /// Counts the groups of checks, which the workers take in turn.
+    next: AtomicUsize,
 }
 
 impl Workers {
@@ -88,6 +94,7 @@ impl Workers {
         let mut workers = Self {
             orders: Vec::new(),
             threads: Vec::new(),
+            next: AtomicUsize::new(0),
         };
         for number in 0..count.max(1) {
             let (sender, orders) = unbounded_channel();
@@ -116,7 +123,7 @@ impl Workers {
         Ok(workers)
     }
 
-    /// Runs `jobs`. A slot always runs on the same worker, which holds its idle connection.
+    /// Runs `jobs`. A slot with an idle connection always runs on the worker that holds it.
     ///
     /// The queue is unbounded because the caller limits the checks in flight.
     pub fn submit(&self, jobs: Vec<Job>) {
@@ -125,8 +132,14 @@ impl Workers {
             return;
         }
         let mut parts: Vec<Vec<Job>> = self.orders.iter().map(|_| Vec::new()).collect();
-        for job in jobs {
-            parts[self.worker_of(job.check.slot)].push(job);
+        let groups = jobs.len().div_ceil(GROUP);
+        let first = self.next.fetch_add(groups, Relaxed);
+        for (nth, job) in jobs.into_iter().enumerate() {
+            let worker = match &job.prepared.kind {
+                PreparedKind::Http(http) if http.keep_alive => self.worker_of(job.check.slot),
+                _ => first.wrapping_add(nth / GROUP) % parts.len(),
+            };
+            parts[worker].push(job);
         }
         for (sender, part) in self.orders.iter().zip(parts) {
             if !part.is_empty() {
