@@ -557,6 +557,11 @@ impl Observer for NodeHandle {
         self.statistics.passed_at(slot)
     }
 
+    fn is_inconclusive(&self, slot: Slot) -> bool {
+        let last = self.statistics.last(slot);
+        last.is_some_and(|it| matches!(it.finding, health::Finding::Inconclusive(_)))
+    }
+
     fn wall(&self) -> Wall {
         self.clock.wall()
     }

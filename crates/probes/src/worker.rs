@@ -136,7 +136,7 @@ impl Workers {
         let first = self.next.fetch_add(groups, Relaxed);
         for (nth, job) in jobs.into_iter().enumerate() {
             let worker = match &job.prepared.kind {
-                PreparedKind::Http(http) if http.keep_alive => self.worker_of(job.check.slot),
+                PreparedKind::Http(http) if http.keeps_alive() => self.worker_of(job.check.slot),
                 _ => first.wrapping_add(nth / GROUP) % parts.len(),
             };
             parts[worker].push(job);

@@ -11,7 +11,7 @@ use super::scope::{Connection, Location, Scope};
 
 /// The least time between two rounds of tests.
 const ROUND_EVERY: Duration = Duration::from_secs(1);
-const URGENT_ROUND_EVERY: Duration = Duration::from_millis(200);
+const URGENT_ROUND_EVERY: Duration = Duration::from_millis(150);
 /// How often configured witnesses, and those that have failed, are tested without demand.
 const RETEST_EVERY: Duration = Duration::from_secs(5);
 /// How long peers have to respond.

@@ -17,6 +17,10 @@ use crate::verdict;
 const UNPROVEN_MAX: Duration = Duration::from_secs(10);
 const NO_ROUTE: &str = "the node has no route to private addresses outside its subnet";
 
+fn has_expired(now: Time, (attempt, probed): &(Attempt, Probed)) -> bool {
+    now.since(attempt.started) >= probed.timeout + UNPROVEN_MAX
+}
+
 impl Verdicts {
     /// Counts the result of a regular check, or keeps it until a witness has been tested.
     pub(crate) fn count(&mut self, cx: &mut Context<'_>, mut probed: Probed) {
@@ -97,7 +101,10 @@ impl Verdicts {
             self.uplink.handle(cx.now, uplink::Input::Urgent);
         }
         let timeout = (attempt, probed.clone());
-        self.unproven.entry(probed.slot).or_insert(timeout);
+        let waiting = self.unproven.get(&probed.slot);
+        if waiting.is_none_or(|it| has_expired(cx.now, it)) {
+            self.unproven.insert(probed.slot, timeout);
+        }
         Proof::Pending
     }
 
@@ -205,12 +212,14 @@ impl Verdicts {
     }
 
     fn decide_unproven(&mut self, cx: &mut Context<'_>) {
-        self.unproven.retain(|slot, (attempt, probed)| {
-            let is_recent = cx.now.since(attempt.started) < probed.timeout + UNPROVEN_MAX;
-            self.effects
-                .extend((!is_recent).then_some(Effect::CheckSoon(*slot)));
-            is_recent
-        });
+        for (slot, _) in self
+            .unproven
+            .extract_if(.., |_, it| has_expired(cx.now, it))
+        {
+            if cx.active[slot.index()].interval > UNPROVEN_MAX * 2 {
+                self.yields.retry_at(cx.now, slot);
+            }
+        }
         for slot in self.unproven.keys().copied().collect::<Vec<Slot>>() {
             let responses = &mut cx.active[slot.index()].responses;
             let proof = self

@@ -18,6 +18,8 @@ pub trait Observer {
     fn last_check(&self, slot: Slot) -> Option<Time>;
     /// The time of this node's last passed check of a target.
     fn last_pass(&self, slot: Slot) -> Option<Time>;
+    /// Whether this node's last check of a target had no result.
+    fn is_inconclusive(&self, slot: Slot) -> bool;
     /// The wall clock.
     fn wall(&self) -> Wall;
     /// How the node's previous process ended.
@@ -118,9 +120,15 @@ impl<'a> Recency<'a> {
             ..*self
         };
         // A target that is masked as unknown may have a stored status of up.
+        // The next process dates all results to the end of this one, which a gap would outlast.
+        let has_gap = |row: &Row| {
+            row.state() == State::Up
+                && self.observer.is_inconclusive(row.slot)
+                && self.is_checked_here(row)
+        };
         self.view
             .all_rows()
-            .all(|row| row.is_outage() || !own.is_stale(row))
+            .all(|row| row.is_outage() || !own.is_stale(row) && !has_gap(row))
     }
 
     /// Tries the evidence in the order of its cost.

@@ -22,6 +22,15 @@ pub(crate) enum HttpCheck {
     Dynamic(Box<Dynamic>),
 }
 
+impl HttpCheck {
+    pub(crate) const fn keeps_alive(&self) -> bool {
+        match self {
+            Self::Fixed(http) => http.keep_alive,
+            Self::Dynamic(http) => http.base.keep_alive,
+        }
+    }
+}
+
 /// A serialized request and the conditions on its response.
 #[derive(Clone)]
 pub(crate) struct PreparedHttp {

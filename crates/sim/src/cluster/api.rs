@@ -93,6 +93,13 @@ impl Observer for Api<'_> {
         self.process.checks.get(&slot)?.passed
     }
 
+    fn is_inconclusive(&self, slot: Slot) -> bool {
+        self.process
+            .checks
+            .get(&slot)
+            .is_some_and(|it| it.is_inconclusive)
+    }
+
     fn wall(&self) -> Wall {
         self.wall
     }

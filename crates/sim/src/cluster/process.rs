@@ -71,6 +71,7 @@ pub(super) struct Check {
     /// Its last conclusive result, by the same clock.
     pub(super) checked: Option<Time>,
     pub(super) passed: Option<Time>,
+    pub(super) is_inconclusive: bool,
 }
 
 #[derive(Debug)]
@@ -292,15 +293,18 @@ impl Cluster {
                     deadline: local + definition.timeout,
                     checked: process.checks.get(&slot).and_then(|it| it.checked),
                     passed: process.checks.get(&slot).and_then(|it| it.passed),
+                    is_inconclusive: false,
                     definition,
                 };
                 process.checks.insert(slot, check);
             }
             Output::Undefine(slot) => drop(process.checks.remove(&slot)),
             Output::Judged(slot, finding) => {
-                let is_open = matches!(finding, Finding::Inconclusive(_));
-                if let Some(check) = process.checks.get_mut(&slot).filter(|_| !is_open) {
-                    check.checked = Some(local.min(check.deadline));
+                if let Some(check) = process.checks.get_mut(&slot) {
+                    check.is_inconclusive = matches!(finding, Finding::Inconclusive(_));
+                    if !check.is_inconclusive {
+                        check.checked = Some(local.min(check.deadline));
+                    }
                     if finding == Finding::Passed {
                         check.passed = check.checked;
                     }

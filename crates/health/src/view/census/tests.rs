@@ -41,6 +41,10 @@ impl Observer for Rig {
         self.passes.get(&slot).copied()
     }
 
+    fn is_inconclusive(&self, _: Slot) -> bool {
+        false
+    }
+
     fn wall(&self) -> Wall {
         self.wall
     }
