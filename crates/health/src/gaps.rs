@@ -29,7 +29,8 @@ const DETAIL_MAX: usize = 200;
 
 /// The reason of a gap that this node's own uplink causes.
 pub(crate) const NO_UPLINK: &str = "no uplink";
-/// The stored fact that the servers which prove this node's uplink have responded.
+/// The stored fact that the servers which prove this node's uplink have responded. Their hash
+/// takes the place of its start.
 pub(crate) const SERVERS_RESPONDED: &str = "servers responded";
 
 /// Why a target cannot be checked.

@@ -43,8 +43,8 @@ pub(crate) enum Effect {
     Notified(Arc<str>),
     /// The warnings of this target, which may be gone, have changed.
     Warnings(Arc<str>),
-    /// The servers that prove the uplink responded to the previous process.
-    ServersResponded,
+    /// The servers with this hash responded to the previous process.
+    ServersResponded(u64),
 }
 
 /// See the module documentation.
@@ -397,7 +397,7 @@ impl Incidents {
                     .restore(cx.now, live.last().map_or(&[], Vec::as_slice));
                 let responded = self.gaps.inherited(SERVERS_RESPONDED);
                 self.effects
-                    .extend(responded.map(|_| Effect::ServersResponded));
+                    .extend(responded.map(|it| Effect::ServersResponded(it.0.cast_unsigned())));
             }
             // This node may be the next sender and then needs the target's current state.
             Key::Delivery(_, subject) if !self.core.is_out(subject) => {

@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use base::{Duration, Time};
+use base::{Duration, Time, hash64};
 
 pub(crate) use scope::Location;
 pub use scope::{Connection, Scope};
@@ -45,8 +45,8 @@ pub(crate) enum Input {
     Sinks(Vec<Arc<str>>),
     /// Whether the cluster has other members, and whether it has some in other zones.
     Peers { any: bool, other_zones: bool },
-    /// The servers responded to the previous process, so no firewall explains their silence.
-    Inherited,
+    /// [`Uplink::responded_servers`] of the previous process. No firewall explains their silence.
+    Inherited(u64),
     /// Something suggests that the uplink may be lost.
     Suspicion,
     /// A verdict waits for a test although no timeout has passed, so any delay would be noticed.
@@ -80,7 +80,7 @@ pub(crate) struct Attempt {
     /// `None` if the check got no address.
     pub(crate) address: Option<IpAddr>,
     pub(crate) interval: Duration,
-    /// The target was up before.
+    /// The target was up before, and is a host instead of a plugin.
     pub(crate) is_up: bool,
     /// The target's address refused the connection.
     pub(crate) is_refusal: bool,
@@ -188,6 +188,7 @@ pub(crate) struct Uplink {
     /// The number of [`Input::Outvoted`] since any target has responded.
     outvoted: u8,
     route: Route,
+    responded_servers: Option<u64>,
     is_reported_lost: bool,
     avoided: Avoided,
     deadline: Option<Time>,
@@ -210,7 +211,7 @@ impl Uplink {
                 ];
                 self.peers = peers.into_iter().flatten().collect();
             }
-            Input::Inherited => self.paths[Location::Public as usize].silence = 1,
+            Input::Inherited(servers) => self.responded_servers = Some(servers),
             Input::Suspicion => self.witnesses.request(),
             Input::Urgent => self.witnesses.request_urgently(),
             Input::Outvoted { is_routed } => {
@@ -296,6 +297,14 @@ impl Uplink {
             path.accepted = tests.clone().filter_map(Tests::accepted).max();
             path.proven = tests.filter_map(|tests| tests.proven).max();
         }
+        let servers = self.configured.iter().chain(&self.sinks);
+        let servers = servers.fold(0_u64, |sum, it| sum.wrapping_add(hash64(it.as_bytes())));
+        let public = &mut self.paths[Location::Public as usize];
+        if (self.witnesses.of(Location::Public)).any(|it| it.is_server() && it.is_prompt()) {
+            self.responded_servers = Some(servers);
+        } else if self.responded_servers == Some(servers) {
+            public.silence = public.silence.max(1);
+        }
         if self.is_lost() && !was_lost && !self.configured.is_empty() {
             // No timeout will cause a round now, and an untested sink would not be avoided.
             self.witnesses.request();
@@ -327,9 +336,14 @@ impl Uplink {
         self.public().silence > 0 && self.public().has_servers
     }
 
-    /// Whether there are witnesses for public targets, and they have responded before.
-    pub(crate) const fn has_witnesses(&self) -> bool {
-        self.public().silence > 0 && self.public().needed.is_some()
+    /// Whether the witnesses for public targets are in other zones, and have responded before.
+    pub(crate) const fn has_other_zones(&self) -> bool {
+        self.public().silence > 0 && matches!(self.public().needed, Some(Rank::OtherZone))
+    }
+
+    /// A hash of all servers at the last time when one of them proved the uplink.
+    pub(crate) const fn responded_servers(&self) -> Option<u64> {
+        self.responded_servers
     }
 
     /// Whether peers reach the targets and this node reaches none.

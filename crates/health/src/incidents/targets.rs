@@ -32,8 +32,8 @@ impl Incidents {
         // In a majority, the other nodes keep count of the absences while this one restarts.
         let is_minority = cx.cluster.living_in(None) * 2 <= cx.cluster.others() + 1;
         let absences = self.absences.starts().take_while(|_| is_minority);
-        let servers =
-            (verdicts.uplink().has_servers()).then(|| (SERVERS_RESPONDED.into(), Wall(0)));
+        let servers = verdicts.uplink().responded_servers();
+        let servers = servers.map(|hash| (SERVERS_RESPONDED.into(), Wall(hash.cast_signed())));
         if let Some(value) = self
             .gaps
             .take_change(cx.now, absences.chain(servers).collect())

@@ -116,8 +116,8 @@ impl Node {
                 self.hear_heartbeat(&target, &live);
                 self.find_leftovers(&target, false);
             }
-            Effect::ServersResponded => {
-                self.verdicts(|it, cx| it.update_uplink(cx.now, uplink::Input::Inherited));
+            Effect::ServersResponded(servers) => {
+                self.verdicts(|it, cx| it.update_uplink(cx.now, uplink::Input::Inherited(servers)));
             }
             Effect::Notified(subject) => self.heartbeats.notified(&subject),
             Effect::Warnings(target) => {

@@ -190,3 +190,18 @@ fn working_sinks_are_not_contacted_without_a_reason() {
     rig.wait(3_600);
     assert_eq!(rig.tests, 2);
 }
+
+#[test]
+fn a_restarted_node_knows_that_its_servers_have_responded_unless_they_have_changed() {
+    let before = Rig::with([sinks(&["chat"])]).uplink.responded_servers();
+    for (sink, is_disconnected) in [("chat", true), ("blocked", false)] {
+        let mut rig = Rig {
+            silent: vec![server(sink)],
+            ..Rig::default()
+        };
+        rig.give(Input::Inherited(before.expect("the sink has responded")));
+        rig.give(sinks(&[sink]));
+        rig.wait(10);
+        assert_eq!(rig.uplink.is_disconnected(), is_disconnected, "{sink}");
+    }
+}

@@ -130,7 +130,7 @@ impl Tests {
             .filter(|_| matches!(self.acceptance, Acceptance::Accepts | Acceptance::Unknown))
     }
 
-    fn is_prompt(&self) -> bool {
+    pub(super) const fn is_prompt(&self) -> bool {
         matches!(self.last, Some(Connection::Prompt(_)))
     }
 }

@@ -56,7 +56,7 @@ impl Verdicts {
             _ if is_timeout || is_refusal && self.uplink.doubts_refusals(location) => {}
             // A plugin or a name server may or may not depend on the uplink.
             Finding::Failed(_) if probed.address.is_none() && self.uplink.has_servers() => {}
-            Finding::Failed(Reason::Exit(_)) if self.uplink.has_witnesses() => {}
+            Finding::Failed(Reason::Exit(_)) if self.uplink.has_other_zones() => {}
             _ if probed.address.is_none() => {
                 self.uplink.count_response(location, &mut active.responses);
                 return Proof::Given;
@@ -80,7 +80,8 @@ impl Verdicts {
             location,
             address: probed.address,
             interval: active.interval,
-            is_up: counters.state == State::Up,
+            is_up: counters.state == State::Up
+                && !matches!(finding, Finding::Failed(Reason::Exit(_))),
         };
         match self.uplink.judge(cx.now, &attempt, &mut active.responses) {
             _ if Defect::TimeoutNeedsNoWitness.is_in(cx.defect) => return Proof::Given,

@@ -141,6 +141,20 @@ fn a_plugin_has_no_outage_after_a_boot_without_uplink_or_with_only_peers_as_witn
 }
 
 #[test]
+fn a_plugin_goes_down_with_the_partner_or_with_the_only_public_host() {
+    for (nodes, fault) in [(2, "30s.. kill n2"), (3, "30s.. drop web")] {
+        let text = format!(
+            "end 120s\nnode n count={nodes}\ntarget erp count=6 plugin=true interval=5s\n\
+             target web interval=5s\nsink mail private=true\n{fault}\n30s.. drop erp*"
+        );
+        let run = sim::run(&parse(&text), None);
+        let alerts = run.record.notifications.iter().flat_map(|it| &it.alerts);
+        let down = alerts.filter(|it| it.name.starts_with("erp") && it.state == State::Down);
+        assert_eq!(down.count(), 6, "{text}");
+    }
+}
+
+#[test]
 fn a_disconnected_node_reports_itself_once_and_blames_no_peer_even_after_a_restart() {
     let run = holds(
         "end 150s\nsite home\nnode n1 site=home zone=home\nnode vps zone=vps\n\
