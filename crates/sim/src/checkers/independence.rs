@@ -72,8 +72,10 @@ pub fn check_independence(
         let first = (forgets.unwrap_or_default() & &apart.recently(SECOND * 5)).first();
         first.map(Spans::since).unwrap_or_default()
     };
-    // A node that restarts in a partition and then loses its uplink has no time to report the others.
-    let offline = |node: &usize| truths[0].spans(Action::Offline, env.nodes[*node].1);
+    // A node that restarts in a partition and then sleeps or goes offline has no time to report the others.
+    let offline = |&node: &usize| {
+        truths[0].spans(Action::Offline, env.nodes[node].1) | &truths[0].spans(Action::Stall, node)
+    };
     let mut restarts = env.effects.iter().filter(|it| it.step.unrelated);
     let silenced = restarts.find(|it| {
         apart.contains(it.from)
