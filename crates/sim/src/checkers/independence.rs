@@ -85,7 +85,10 @@ pub fn check_independence(
                 .map(offline)
                 .any(|offline| offline.meets(it.from, it.until + SECOND * 15))
     });
-    let silenced = Spans::after(silenced.map(|it| it.until), SECOND).extended_by(&apart);
+    // Only that node can end what it has reported in the other run, so the difference lasts until it returns.
+    let away = |node| offline(node) | &truths[0].spans(Action::Kill, *node);
+    let away: Spans = silenced.iter().flat_map(|it| &it.on).map(away).collect();
+    let silenced = Spans::after(silenced.map(|it| it.until), SECOND).extended_by(&(away | &apart));
     let mut violations = Violations(Vec::new());
     for (sink, alertname, name) in subjects {
         let target = truths[0].target_of(alertname, name);
@@ -112,6 +115,7 @@ pub fn check_independence(
         let differs = match target.is_some_and(|it| env.original(it).is_job()) {
             true => differs - &truths[0].united.complement().recently(limit),
             false if alertname == NODE_DOWN => differs - &forgotten_apart(name) - &silenced,
+            false if alertname == ZONE_UNREACHABLE => differs - &silenced,
             false => differs,
         };
         // A target that never fails is notified in both runs or in neither, whenever that is.
