@@ -6,7 +6,7 @@
 use std::net::SocketAddr;
 use std::ops::Bound::{Excluded, Unbounded};
 
-use base::{Duration, Time};
+use base::{Duration, Time, Way};
 
 use crate::message::Message;
 use crate::peer::{Peer, Rtt};
@@ -41,6 +41,17 @@ pub(crate) struct Relay {
     cursors: [Option<SocketAddr>; 2],
 }
 
+fn carries_datagram(frame: &[u8]) -> bool {
+    let Some(Message::Forward(_, inner) | Message::Forwarded(_, inner)) = Message::decode(frame)
+    else {
+        return false;
+    };
+    matches!(
+        Message::decode(inner),
+        Some(Message::Data(Way::Datagram, _))
+    )
+}
+
 impl Router {
     /// Sends an encoded message to `to` through `via`.
     pub(crate) fn forward(&mut self, via: SocketAddr, to: SocketAddr, inner: &[u8]) {
@@ -53,6 +64,8 @@ impl Router {
             peer.tcp.want_for_relay(router.now);
             match peer.tcp.any() {
                 Some(connection) => router.write(peer, connection, frame),
+                // A datagram may be lost, but it must not be late: some state their own age.
+                None if carries_datagram(&frame) => {}
                 None => router.hold(to, crate::Held::Frame(frame)),
             }
         });
