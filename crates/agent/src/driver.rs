@@ -56,8 +56,11 @@ pub(crate) use urgent::Urgent;
 
 /// The shortest sleep between scheduled turns. A longer one delays checks; a shorter one costs CPU.
 pub(crate) const TICK: Duration = Duration::from_millis(8);
-/// The most messages that are handled between two turns.
+/// The most messages that are handled between two turns, and the time after which no more are taken.
 const BATCH: usize = 256;
+const BATCH_TIME: Duration = Duration::from_millis(10);
+/// The node applies writes when they are on disk, so a turn confirms only about this many.
+const CONFIRMED_MAX: usize = 1_000;
 const WALL_CLOCK_EVERY: Duration = Duration::from_secs(1);
 /// A disk that confirms no write for this long is treated as failing.
 const DISK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -155,6 +158,8 @@ pub(crate) struct Driver {
     /// The last batch of the initial load. Startup is complete once it is on disk.
     loaded: Batch,
     synced: Batch,
+    /// The batches that the node does not know to be on disk, with their numbers of writes.
+    unconfirmed: VecDeque<(Batch, usize)>,
     /// When the oldest unconfirmed write was queued.
     unsynced_since: Option<Time>,
     dropped: Dropped,
@@ -248,6 +253,7 @@ impl Driver {
             last_batch: Batch(0),
             loaded: Batch(0),
             synced: Batch(0),
+            unconfirmed: VecDeque::new(),
             unsynced_since: None,
             dropped: Dropped::default(),
             api_refused: 0,
@@ -290,6 +296,7 @@ impl Driver {
         while !stopping {
             self.urgent.idle();
             let first = messages.recv_timeout(self.until_wake());
+            let end = self.handle.clock.now() + BATCH_TIME;
             stopping = match first {
                 Ok(message) => self.take(message),
                 Err(RecvTimeoutError::Timeout) => false,
@@ -297,7 +304,7 @@ impl Driver {
             };
             let mut taken = 1;
             // Bounded, so that a busy queue cannot delay the probes that `turn` submits.
-            while taken < BATCH && !stopping {
+            while taken < BATCH && !stopping && self.handle.clock.now() < end {
                 let Ok(message) = messages.try_recv() else {
                     break;
                 };
@@ -318,6 +325,13 @@ impl Driver {
     }
 
     fn until_wake(&self) -> Duration {
+        if self
+            .unconfirmed
+            .front()
+            .is_some_and(|it| it.0 <= self.synced)
+        {
+            return Duration::ZERO;
+        }
         if self.awaits_history() {
             return TICK;
         }
@@ -333,6 +347,7 @@ impl Driver {
     /// Performs all work that is due.
     fn turn(&mut self) {
         self.take_urgent();
+        self.confirm_writes();
         // Boot is not complete until the initial load is on disk.
         if self.synced >= self.loaded {
             self.handle.liveness.turn(self.handle.clock.now());
@@ -418,7 +433,18 @@ impl Driver {
         self.synced = self.synced.max(batch);
         let waits = self.synced < self.last_batch;
         self.unsynced_since = waits.then(|| self.handle.clock.now());
-        self.feed(Input::Persisted(batch));
+    }
+
+    fn confirm_writes(&mut self) {
+        let (mut last, mut count) = (None, 0);
+        while count < CONFIRMED_MAX
+            && let Some((batch, writes)) = self.unconfirmed.pop_front_if(|it| it.0 <= self.synced)
+        {
+            (last, count) = (Some(batch), count + writes);
+        }
+        if let Some(batch) = last {
+            self.feed(Input::Persisted(batch));
+        }
     }
 
     /// Treats the writes of a hanging disk as done, so that it cannot hide outages from readers.
@@ -472,6 +498,7 @@ impl Driver {
     /// Waits for notifications in flight and flushes pending writes, for at most [`FLUSH`].
     fn shut_down(mut self, messages: &Receiver<Message>) {
         self.urgent.set_responder(None);
+        self.feed(Input::Persisted(self.synced));
         self.take_heartbeats();
         self.feed(Input::Stop);
         self.dispatcher.cancel_unsent();

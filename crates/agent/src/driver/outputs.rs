@@ -16,6 +16,7 @@ impl Driver {
             Output::Judged(slot, finding) => self.judged(slot, finding),
             Output::Persist { batch, writes } => {
                 self.last_batch = batch;
+                self.unconfirmed.push_back((batch, writes.len()));
                 self.unsynced_since
                     .get_or_insert_with(|| self.handle.clock.now());
                 self.disk.write(batch, writes);

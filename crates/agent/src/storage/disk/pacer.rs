@@ -9,9 +9,11 @@ const BURST: Duration = Duration::from_secs(2);
 /// The cost of a small commit. It matches the store's push interval, so that a node keeps up with
 /// sequential API writes to a peer.
 const SMALL: Duration = Duration::from_millis(100);
-/// The cost of a commit with at least [`LARGE_RECORDS`] records, which indicates a mass change.
-const LARGE: Duration = Duration::from_millis(250);
-const LARGE_RECORDS: usize = 32;
+/// The cost of the largest commits. Those of a mass change share more pages, the rarer they are.
+const LARGE: Duration = Duration::from_millis(500);
+const PER_RECORD: Duration = Duration::from_millis(4);
+/// A commit of this many records wastes little. It belongs to a load, which waits for each commit.
+const BULK_RECORDS: u32 = 2_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Pacer {
@@ -34,10 +36,9 @@ impl Pacer {
 
     /// Records a commit. One that did not wait delays the next by at most its own cost.
     pub(super) fn charge(&mut self, now: Time, records: usize) {
-        let cost = if records < LARGE_RECORDS {
-            SMALL
-        } else {
-            LARGE
+        let cost = match u32::try_from(records) {
+            Ok(records @ ..BULK_RECORDS) => (PER_RECORD * records).clamp(SMALL, LARGE),
+            _ => SMALL,
         };
         self.full_at = self.full_at.clamp(now, now + BURST) + cost;
     }
@@ -64,7 +65,8 @@ mod tests {
         for _ in 0..2 {
             assert_eq!(delays(&mut pacer, &mut now, 21, 3), [0; 21]);
             assert_eq!(delays(&mut pacer, &mut now, 50, 3), [100; 50]);
-            assert_eq!(delays(&mut pacer, &mut now, 50, 200)[1..], [250; 49]);
+            assert_eq!(delays(&mut pacer, &mut now, 50, 200)[1..], [500; 49]);
+            assert_eq!(delays(&mut pacer, &mut now, 50, 4_000)[1..], [100; 49]);
             now += Duration::from_secs(3);
         }
     }

@@ -18,9 +18,9 @@ use super::{FILE, HistoryResponse, NodeContext, Post, Progress, file};
 const SYNC_EVERY: Duration = Duration::from_mins(1);
 /// How often the next part of the file is checked for damage.
 const VERIFY_EVERY: Duration = Duration::from_secs(10);
-/// The least time between two layouts, and what each target adds to keep their cost below 1 % CPU.
+/// The least time between two layouts, and what each target adds to keep their cost below 5 % CPU.
 const LAYOUT_EVERY: Duration = Duration::from_millis(20);
-const LAYOUT_EACH: Duration = Duration::from_micros(20);
+const LAYOUT_EACH: Duration = Duration::from_micros(40);
 /// The least time between two reports that the node is running.
 const RUNNING_EVERY: Duration = Duration::from_millis(900);
 /// What each target adds to the time between two searches for stale ones.
