@@ -23,6 +23,8 @@ pub(crate) struct Catalogue {
     count: usize,
     in_file: usize,
     sources: Vec<Sources>,
+    /// The hash of each slot's name. Reading a million names to grow the index would stall the node.
+    hashes: Vec<u32>,
     hidden: BTreeMap<Slot, Arc<Definition>>,
     free: Vec<Slot>,
 }
@@ -50,9 +52,8 @@ pub(crate) struct Winner {
     pub(crate) shadowed: bool,
 }
 
-fn home(name: &str, mask: usize) -> usize {
-    let hash = hash64(name.as_bytes()) & mask as u64;
-    usize::try_from(hash).expect("below the length of the index")
+fn hash_of(name: &str) -> u32 {
+    hash64(name.as_bytes()) as u32
 }
 
 /// The name in a slot; a slot that was just given to a name has no row yet, and bears no other.
@@ -95,9 +96,10 @@ impl Catalogue {
     /// Where in the index a name is, or where it would be; `None` while there is no index.
     fn find(&self, name: &str, rows: &Rows) -> Option<usize> {
         let mask = self.index.len().checked_sub(1)?;
-        let mut place = home(name, mask);
+        let hash = hash_of(name);
+        let mut place = hash as usize & mask;
         while let Some(slot) = self.slot_at(place) {
-            if name_of(slot, rows) == name {
+            if self.hashes[slot.index()] == hash && name_of(slot, rows) == name {
                 break;
             }
             place = (place + 1) & mask;
@@ -105,20 +107,27 @@ impl Catalogue {
         Some(place)
     }
 
-    fn enter(&mut self, name: &str, slot: Slot, rows: &Rows) {
+    fn enter(&mut self, name: &str, slot: Slot) {
+        self.hashes[slot.index()] = hash_of(name);
         if (self.count + 1) * 4 > self.index.len() * 3 {
             let old = std::mem::take(&mut self.index);
             self.index = vec![None; (old.len() * 2).max(16)];
-            for slot in old.into_iter().flatten() {
-                let name = name_of(Slot(slot.get() - 1), rows);
-                let place = self.find(name, rows).expect("there is an index");
-                self.index[place] = Some(slot);
+            for number in old.into_iter().flatten() {
+                self.insert(Slot(number.get() - 1));
             }
         }
-        let place = self.find(name, rows).expect("there is an index");
-        let number = NonZeroU32::new(slot.0 + 1).expect("one more than something");
-        self.index[place] = Some(number);
+        self.insert(slot);
         self.count += 1;
+    }
+
+    /// Puts a slot into the first free place for its hash.
+    fn insert(&mut self, slot: Slot) {
+        let mask = self.index.len() - 1;
+        let mut place = self.hashes[slot.index()] as usize & mask;
+        while self.index[place].is_some() {
+            place = (place + 1) & mask;
+        }
+        self.index[place] = NonZeroU32::new(slot.0 + 1);
     }
 
     /// Takes a name out, and moves back what was displaced past its place.
@@ -129,7 +138,7 @@ impl Catalogue {
         self.count -= 1;
         let mut place = (gap + 1) & mask;
         while let Some(slot) = self.slot_at(place) {
-            let wanted = home(name_of(slot, rows), mask);
+            let wanted = self.hashes[slot.index()] as usize & mask;
             // It may stand in the gap unless its home lies behind that.
             if (place.wrapping_sub(wanted) & mask) >= (place.wrapping_sub(gap) & mask) {
                 self.index[gap] = self.index[place].take();
@@ -152,7 +161,7 @@ impl Catalogue {
         if known.is_none() && definition.is_none() {
             return (Slot::default(), None, None);
         }
-        let slot = known.map_or_else(|| self.take_slot(name, rows), |entry| entry.slot);
+        let slot = known.map_or_else(|| self.take_slot(name), |entry| entry.slot);
         let shown = || rows.get(slot).map(Row::definition);
         let Sources { file, api } = self.sources[slot.index()];
         let (mut file, mut api) = match (file, api) {
@@ -190,15 +199,17 @@ impl Catalogue {
         self.in_file
     }
 
-    fn take_slot(&mut self, name: &str, rows: &Rows) -> Slot {
+    fn take_slot(&mut self, name: &str) -> Slot {
         let slot = self.free.pop().unwrap_or_else(|| {
             let slot = u32::try_from(self.sources.len()).expect("fewer than four billion");
             let slot = Slot(slot);
             make_room(&mut self.sources, slot);
             self.sources.push(Sources::default());
+            make_room(&mut self.hashes, slot);
+            self.hashes.push(0);
             slot
         });
-        self.enter(name, slot, rows);
+        self.enter(name, slot);
         slot
     }
 }

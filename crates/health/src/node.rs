@@ -143,6 +143,8 @@ pub struct Tally {
 
 /// Capacity that the output queue keeps once it is drained.
 const OUTPUTS_KEPT: usize = 64;
+/// A view copies a pointer per chunk of rows, so very large ones are made less often.
+const VIEW_PER_ROW: Duration = Duration::from_nanos(200);
 
 /// One node.
 #[derive(Debug)]
@@ -355,7 +357,8 @@ impl Node {
             // Views are rate-limited, except when an answer waits for one.
             if self.staging.is_ready() && (self.now >= self.view_at || self.staging.is_awaited()) {
                 self.staging.show(&self.rows, &mut self.outputs);
-                self.view_at = self.now + self.config.view_every;
+                let rows = u32::try_from(self.rows.room()).unwrap_or(u32::MAX);
+                self.view_at = self.now + self.config.view_every.max(VIEW_PER_ROW * rows);
             }
         }
         let first = self.outputs.pop_front();

@@ -460,14 +460,20 @@ impl View {
         let mut edits: Vec<(&str, Option<Slot>)> = removed.chain(added).collect();
         edits.retain(|(name, _)| is_zone_check(name) == of_zones);
         edits.sort_unstable();
-        let mut rest = match of_zones {
-            true => &before.zone_checks[..],
-            false => &before.by_name[..],
+        let list = match of_zones {
+            true => &before.zone_checks,
+            false => &before.by_name,
         };
+        if edits.is_empty() {
+            return Arc::clone(list);
+        }
+        let mut rest = &list[..];
         let mut merged = Vec::with_capacity(rest.len() + edits.len());
+        // Each name that is read is a cache miss, so the search starts with the mean distance.
+        let distance = (rest.len() / edits.len()).max(1);
         for (name, added) in edits {
             let is_earlier = |slot: &Slot| before.at(*slot).name() < name;
-            let mut bound = 1;
+            let mut bound = distance;
             while rest.get(bound - 1).is_some_and(is_earlier) {
                 bound *= 2;
             }

@@ -18,7 +18,7 @@ pub(super) const TOO_LATE: Duration = Duration::from_millis(100);
 /// that. Its checks may therefore be this many microseconds late for each target.
 const LATE_PER_TARGET: u64 = 20;
 /// A check is skipped only if the next one is due within this time.
-pub(super) const SKIP_COSTS_MAX: Duration = Duration::from_mins(1);
+pub(super) const SKIP_COSTS_MAX: Duration = Duration::from_secs(30);
 
 /// A change of a ring moves at most this many entries.
 const BLOCK_MAX: usize = 512;
@@ -63,10 +63,16 @@ pub(super) enum Next {
     Missed(u64),
 }
 
+/// The time between two groups of checks, and the fewest groups that an interval has.
+const GROUP_EVERY: Duration = Duration::from_millis(30);
+const GROUPS_MIN: u32 = 50;
+
 /// Where in its interval a target of this name is checked. All zones check a target at the same
 /// time, so that they notice an outage together.
 pub(crate) fn phase(name: &str, interval: Duration) -> u64 {
-    hash64(crate::split_zone(name).0.as_bytes()) % micros(interval)
+    let phase = hash64(crate::split_zone(name).0.as_bytes()) % micros(interval);
+    // Waking the threads costs as much as several checks, so checks start in groups.
+    phase - phase % micros(GROUP_EVERY.min(interval / GROUPS_MIN)).max(1)
 }
 
 /// A target's first due time after `now`.
