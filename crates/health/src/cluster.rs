@@ -113,6 +113,8 @@ pub(crate) struct Cluster {
     now: Time,
     began: Option<Time>,
     is_ready: bool,
+    /// Until when the members of a new cluster that are ready wait for the others.
+    start_together: Option<Time>,
     /// The node is configured to run without peers.
     is_alone: bool,
     /// The peers of the first sync, while it runs.
@@ -224,6 +226,7 @@ impl Cluster {
             now: Time::ZERO,
             began: None,
             is_ready: false,
+            start_together: None,
             is_alone: config.is_alone,
             sources,
             is_draining: false,
@@ -298,6 +301,7 @@ impl Cluster {
             self.housekeeping_at = now + HOUSEKEEPING_EVERY;
             self.settle_watermarks(Look::All);
             self.become_ready();
+            self.review_joint_start();
             self.seek();
         }
     }

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use base::{Duration, NodeId, Time, Way};
-use membership::{Standing, State};
+use membership::{Member, Standing, State};
 
 use super::{Cluster, DIRECT_MAX, Effect, Notice, Section, state_name};
 use crate::defect::Defect;
@@ -31,6 +31,10 @@ const ACCUSATIONS_MAX: usize = 64;
 const FRONTIER: Duration = Duration::from_mins(10);
 /// How often silent members are called while a quorum is needed.
 const CALL_EVERY: Duration = Duration::from_millis(200);
+/// How long the members of a new cluster wait for each other, for each entry of the store. A small
+/// cluster moves its targets in less than the minimum, and does not wait.
+const START_PER_ENTRY: Duration = Duration::from_micros(200);
+const START_WAIT_MIN: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Contacts remembered members not seen since boot and, while alone, the join addresses.
@@ -111,8 +115,7 @@ impl Cluster {
 
     /// Members that are dead because their disk lives on under another identity are forgotten.
     pub(crate) fn forget_the_succeeded(&mut self, now: Time) {
-        let is_over =
-            |m: &&membership::Member| m.state == State::Dead && self.peers.is_given_up(m.id);
+        let is_over = |m: &&Member| m.state == State::Dead && self.peers.is_given_up(m.id);
         let over = self.membership.members().filter(is_over);
         let over: Vec<NodeId> = over.map(|member| member.id).collect();
         for id in over {
@@ -145,9 +148,7 @@ impl Cluster {
 
     /// Forgets the dead or departed members with this name and returns their ids.
     pub(crate) fn forget(&mut self, now: Time, name: &str) -> Vec<NodeId> {
-        let is_it = |m: &&membership::Member| {
-            &*m.name == name && matches!(m.state, State::Dead | State::Left)
-        };
+        let is_it = |m: &&Member| &*m.name == name && matches!(m.state, State::Dead | State::Left);
         let mut ids: Vec<NodeId> = self
             .membership
             .members()
@@ -273,7 +274,7 @@ impl Cluster {
         self.effects.push_back(Effect::Members);
     }
 
-    pub(super) fn member_changed(&mut self, member: &membership::Member) {
+    pub(super) fn member_changed(&mut self, member: &Member) {
         let state = member.state;
         if Defect::FormerAddress.is_in(self.defect) {
             let former = self.former.entry(Arc::clone(&member.name));
@@ -316,6 +317,32 @@ impl Cluster {
         }
     }
 
+    /// Once a second. The author of a new cluster's first revision is ready long before the members
+    /// that wait for it. It would take all targets and hand most back a moment later, which costs a
+    /// large cluster much time and memory. Until all are ready, none is therefore preferred.
+    pub(super) fn review_joint_start(&mut self) {
+        let wait = START_PER_ENTRY * u32::try_from(self.store.len()).unwrap_or(u32::MAX);
+        let is_first = self.revisions.manifest().revision == 0
+            && (self.revisions.announced()).is_some_and(|it| it.past.is_empty())
+            // A node that has run alone must go on checking all its targets.
+            && self.names_with_status().next().is_none();
+        let until = (is_first && wait >= START_WAIT_MIN).then(|| self.now + wait);
+        let is_starting = |it: &Member| it.meta.standing == Standing::Draining;
+        let lasts = |until: &Time| *until > self.now && self.living_members().any(is_starting);
+        let until = until.or(self.start_together).filter(lasts);
+        if std::mem::replace(&mut self.start_together, until).is_some() == until.is_some() {
+            return;
+        }
+        let names = self.ownership.members().map(|it| Arc::clone(&it.name));
+        for name in names.collect::<Vec<_>>() {
+            let bearer = self.living(&name).and_then(|id| self.membership.member(id));
+            if let Some(member) = bearer {
+                self.joining.push(self.as_owner(name, member));
+            }
+        }
+        self.drain();
+    }
+
     /// Tells ownership who bears a name now, if anybody does.
     pub(super) fn seat(&mut self, name: Arc<str>, bearer: Option<NodeId>) {
         let member = bearer.and_then(|id| self.membership.member(id));
@@ -327,21 +354,25 @@ impl Cluster {
             self.effects.push_back(Effect::Seated(Arc::clone(&name)));
         }
         match member {
-            Some(member) => self.joining.push(ownership::Member {
-                name,
-                zone: Arc::clone(&member.meta.zone),
-                weight: u32::from(member.meta.weight),
-                supports_zones: super::zones::zone_of(member).is_some(),
-                standing: match member.meta.standing {
-                    Standing::Usable => ownership::Standing::Usable,
-                    Standing::Draining => ownership::Standing::Draining,
-                },
-            }),
+            Some(member) => self.joining.push(self.as_owner(name, member)),
             None => {
                 // Flush the batch first, so that ownership sees joins and leaves in order.
                 self.seat_the_joining();
                 self.own(ownership::Input::Left(name));
             }
+        }
+    }
+
+    fn as_owner(&self, name: Arc<str>, member: &Member) -> ownership::Member {
+        ownership::Member {
+            name,
+            zone: Arc::clone(&member.meta.zone),
+            weight: u32::from(member.meta.weight),
+            supports_zones: super::zones::zone_of(member).is_some(),
+            standing: match member.meta.standing {
+                Standing::Usable if self.start_together.is_none() => ownership::Standing::Usable,
+                Standing::Usable | Standing::Draining => ownership::Standing::Draining,
+            },
         }
     }
 
@@ -355,7 +386,7 @@ impl Cluster {
     }
 
     /// Whether a member counts towards the quorum. A node that lost its disk is one node, not two.
-    pub(super) fn counts(&self, member: &membership::Member) -> bool {
+    pub(super) fn counts(&self, member: &Member) -> bool {
         let is_over = member.state == State::Dead && self.peers.is_succeeded(member);
         member.state != State::Left && !is_over
     }
