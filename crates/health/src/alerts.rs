@@ -265,6 +265,11 @@ impl Alerts {
         subject.is_some_and(|subject| subject.incident(Kind::Outage).is_some())
     }
 
+    /// Whether a subject has a gap that this node's uplink has caused.
+    pub(crate) fn lacks_uplink(&self, id: &str) -> bool {
+        self.subjects.get(id).is_some_and(|it| it.lacks_uplink())
+    }
+
     /// Whether a subject has an outage, or a sink may have been notified of one.
     pub(crate) fn is_out(&self, id: &str) -> bool {
         let mut records = self.deliveries.values().flat_map(|it| it.records(id));

@@ -64,6 +64,8 @@ pub(crate) struct Incidents {
     relocated: BTreeSet<Slot>,
     /// Targets whose incident waits for a result, at most until this time.
     pending: BTreeMap<Slot, Option<Time>>,
+    /// Targets with results over a lossy link, and when those end their incident.
+    steady: BTreeMap<Slot, Time>,
     warnings: Warnings,
     thresholds: Thresholds,
     /// This node's latest write per key, until it is on disk. Until then the store returns an older
@@ -76,6 +78,10 @@ pub(crate) struct Incidents {
     woke_at: Option<Time>,
     /// Dead members that membership no longer remembers.
     dropped: BTreeSet<Arc<str>>,
+    /// Members that have been out of reach lately, and until when that counts.
+    unsteady: BTreeMap<Arc<str>, Time>,
+    /// Those of them that this node does not rely on to send, because its own uplink loses packets.
+    passed_over: Vec<Arc<str>>,
     /// Members that report being isolated.
     isolated: BTreeSet<Arc<str>>,
     /// Which sinks each node knows, as it says.
@@ -107,12 +113,15 @@ impl Incidents {
             gaps: Gaps::default(),
             relocated: BTreeSet::new(),
             pending: BTreeMap::new(),
+            steady: BTreeMap::new(),
             warnings: BTreeMap::new(),
             ahead: BTreeMap::new(),
             unsafe_yet: BTreeMap::new(),
             absences: Absences::default(),
             woke_at: None,
             dropped: BTreeSet::new(),
+            unsteady: BTreeMap::new(),
+            passed_over: Vec::new(),
             isolated: BTreeSet::new(),
             able: BTreeMap::new(),
             are_members_old: true,
@@ -142,6 +151,7 @@ impl Incidents {
     pub(crate) fn remove(&mut self, slot: Slot, name: &str) {
         self.gaps.close(slot);
         self.pending.remove(&slot);
+        self.steady.remove(&slot);
         self.relocated.remove(&slot);
         if self.is_watching {
             self.gone.push(name.into());
@@ -293,7 +303,7 @@ impl Incidents {
             |state| matches!(state, membership::State::Alive | membership::State::Suspect);
         let all = cluster.membership.members();
         let lives: BTreeMap<&str, u64> = all
-            .filter(|member| is_here(member.state))
+            .filter(|member| is_here(member.state) && !self.passed_over.contains(&member.name))
             .map(|member| (&*member.name, member.incarnation.0))
             .collect();
         let members = cluster.ownership.members().filter_map(|member| {

@@ -331,14 +331,25 @@ impl Uplink {
         self.is_lost() && self.has_servers()
     }
 
+    /// Whether no server is prompt, but some have responded lately.
+    pub(crate) fn loses_packets(&self, now: Time) -> bool {
+        self.is_disconnected() && now < self.public().lossy_until
+    }
+
+    /// Whether the uplink loses most packets, but not all, so that a response may be luck.
+    pub(crate) fn is_lossy(&self) -> bool {
+        let mut tests = self.witnesses.of(Location::Public);
+        self.is_disconnected() && tests.any(|it| it.is_server() && it.is_lossy())
+    }
+
     /// Whether the witnesses for public targets are servers, and have responded before.
     pub(crate) const fn has_servers(&self) -> bool {
         self.public().silence > 0 && self.public().has_servers
     }
 
-    /// Whether the witnesses for public targets are in other zones, and have responded before.
-    pub(crate) const fn has_other_zones(&self) -> bool {
-        self.public().silence > 0 && matches!(self.public().needed, Some(Rank::OtherZone))
+    /// Whether the witnesses for public targets are nodes. As members, they have responded before.
+    pub(crate) const fn has_nodes(&self) -> bool {
+        matches!(self.public().needed, Some(Rank::OtherZone | Rank::Quorum))
     }
 
     /// A hash of all servers at the last time when one of them proved the uplink.

@@ -76,6 +76,10 @@ pub(crate) struct Verdicts {
     unproven: BTreeMap<Slot, (Attempt, Probed)>,
     /// Peers count as alive, but none has been heard for a while.
     is_cut_off: bool,
+    /// The peers whose watermarks are overdue, and when their targets were last examined.
+    late: (Vec<Arc<str>>, Time),
+    /// Since when each peer's watermarks have been overdue, however briefly.
+    late_since: BTreeMap<Arc<str>, Time>,
     /// Statuses written by this node that are not on disk yet.
     ahead: BTreeMap<Slot, Status>,
     /// Targets whose new status another node has already written, but which is not yet on this disk

@@ -23,6 +23,8 @@ use crate::defect::Defect;
 
 /// The longest delay for batching.
 const BATCH_WAIT_MAX: Duration = Duration::from_secs(15);
+/// An outage that has been due for this long waits for no others.
+const OVERDUE: Duration = Duration::from_secs(20);
 /// How long to wait for peers' verdicts after the last target was seen failing.
 const ECHO: Duration = Duration::from_millis(500);
 /// The polling interval while a message is delayed.
@@ -132,9 +134,8 @@ impl Alerts {
             });
         }
         if sink.is_lossy(&self.avoided) {
-            let lacks_uplink = |id: &str| self.subjects.get(id).is_some_and(|it| it.lacks_uplink());
             due.alerts
-                .retain(|it| it.act != Act::Begins || !lacks_uplink(&it.id));
+                .retain(|it| it.act != Act::Begins || !self.lacks_uplink(&it.id));
         }
         if let Some(next) = due.next {
             self.wake_at(now, wall, next);
@@ -260,9 +261,19 @@ impl Alerts {
             // With an `after` delay, it is known which incidents are about to become due.
             let is_soon =
                 |next| !sink.after.is_zero() && next <= after(wall, BATCH_WAIT_MAX - waited);
+            // The timer restarts with each change of the sender, which must not postpone an outage.
+            let is_overdue = |Alert { id, record, .. }: &&Alert| {
+                record.kind == Kind::Outage
+                    && after(record.began, sink.after + OVERDUE) <= wall
+                    && self
+                        .subjects
+                        .get(id)
+                        .is_some_and(|it| !it.is_unchecked && !it.is_node)
+            };
             due.is_incomplete
                 || due.next.is_some_and(is_soon)
-                || self.expects_more(&begins, waited, (now, wall), fails)
+                || !(self.members.is_some() && begins.iter().any(is_overdue))
+                    && self.expects_more(&begins, waited, (now, wall), fails)
         });
         let ends_wait = waited(&mut delivery.ends_since, &ends, now).is_some_and(|waited| {
             ends.iter().any(|end| {

@@ -75,7 +75,10 @@ impl Alerts {
         let why = match answer {
             Answer::Delivered => {
                 delivery.retries.succeeded(&batch.alerts);
-                self.set_failure(sink, delivery, now, FAILING.into(), None);
+                // The dead man's switch must also wait for the alerts that failed with these.
+                if !delivery.retries.expects_success() {
+                    self.set_failure(sink, delivery, now, FAILING.into(), None);
+                }
                 return self.set_failure(sink, delivery, now, me, None);
             }
             Answer::Partial(reached, why) => {

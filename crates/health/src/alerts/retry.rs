@@ -93,6 +93,11 @@ impl Retries {
         self.alerts.len()
     }
 
+    /// Whether any alert waits for a retry that is likely to succeed.
+    pub(super) fn expects_success(&self) -> bool {
+        self.alerts.values().any(|retry| !retry.is_stuck())
+    }
+
     pub(super) fn blame_sink(&self) -> bool {
         self.alerts.values().any(|retry| retry.blames_sink)
     }

@@ -82,6 +82,10 @@ impl ConfigSync {
             return;
         }
         self.publisher.compare_at = now + COMPARE_EVERY;
+        if self.update.is_none() && cx.cluster.readings.contains_key(&cx.cluster.me) {
+            // Peers may return checksums of an earlier process, which its full disk had refused.
+            self.publish_checksums(cx);
+        }
         if let Some(awaited) = self.publisher.awaited.take() {
             if awaited.outranks(&self.manifest(cx, TARGETS)) {
                 // Its author has died, and the reload here must not be lost with it.

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use base::Duration;
+
 use super::Incidents;
 use crate::alerts::absences::{self, Why};
 use crate::alerts::{self, Able, Key, Subject};
@@ -11,6 +13,8 @@ use crate::uplink::Uplink;
 use crate::verdicts::Verdicts;
 
 const SILENT: &str = "the node does not respond to other nodes";
+/// How long a member counts as unsteady after it was suspected or dead.
+const UNSTEADY_FOR: Duration = Duration::from_mins(1);
 
 /// What other components know of nodes and zones.
 #[derive(Debug)]
@@ -42,6 +46,7 @@ impl Incidents {
         for name in returned {
             self.write_entry(cx, Key::Dropped(name), None);
         }
+        self.pass_over_unsteady(cx, verdicts.uplink(), presence);
         let absent = self.absent(cx, verdicts, presence);
         if self.absences.has_returned(&absent) {
             self.handle(cx, alerts::Input::Reconnected);
@@ -75,6 +80,25 @@ impl Incidents {
             };
             self.handle(cx, alerts::Input::Subject(id, Some(Arc::new(subject))));
         }
+    }
+
+    /// Over a lossy uplink, peers seem alive, but their reports of failed requests do not arrive. A
+    /// sink that only this node reaches must not wait for those.
+    fn pass_over_unsteady(&mut self, cx: &Context<'_>, uplink: &Uplink, presence: &Presence) {
+        let missing = cx.cluster.missing().map(|(name, _)| name);
+        for name in missing.chain(&presence.suspects) {
+            self.unsteady
+                .insert(Arc::clone(name), cx.now + UNSTEADY_FOR);
+        }
+        self.unsteady
+            .retain(|name, until| *until > cx.now && *name != cx.cluster.name);
+        let names = self
+            .unsteady
+            .keys()
+            .filter(|_| uplink.loses_packets(cx.now));
+        let names = Vec::from_iter(names.cloned());
+        self.are_members_old |= names != self.passed_over;
+        self.passed_over = names;
     }
 
     fn absent(
@@ -114,6 +138,11 @@ impl Incidents {
             absent.values_mut().for_each(|why| why.text = None);
         }
         absent
+    }
+
+    /// Whether a node has an incident, or a sink may have been notified of one.
+    pub(crate) fn is_node_out(&self, name: &str) -> bool {
+        self.core.is_out(&alerts::node_id(name))
     }
 
     /// Keeps the incident of a dead member that membership no longer remembers.

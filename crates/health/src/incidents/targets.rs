@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition::split_zone;
 use crate::gaps::{Cause, SERVERS_RESPONDED};
-use crate::outcome::Reason;
+use crate::outcome::{Doubt, Reason};
 use crate::pause::Pauses;
 use crate::row::OpenRow;
 use crate::status::State;
@@ -23,6 +23,9 @@ use crate::verdicts::Verdicts;
 const OLD: Duration = Duration::from_secs(10);
 /// The longest wait for a result that confirms such an outage.
 const CONFIRM_MAX: Duration = Duration::from_secs(20);
+/// Over a lossy link, a result may be luck, and the next gap would be notified again. Results must
+/// keep coming for this long and two intervals.
+const STEADY: Duration = Duration::from_secs(45);
 
 impl Incidents {
     /// Once a second.
@@ -115,6 +118,7 @@ impl Incidents {
         let is_new = row.transition() == 0 && !self.core.knows(row.name());
         let row = (!is_new || cause.is_some()).then(|| row.open());
         let waited = self.pending.remove(&slot).flatten();
+        let steady_at = self.steady.remove(&slot);
         // The end of a partition can end an outage, so only checks that follow its arrival confirm one.
         let is_outage = row.as_ref().is_some_and(|row| row.is_outage());
         let since = is_outage.then(|| waited.map_or(now, |until| until - CONFIRM_MAX));
@@ -149,7 +153,10 @@ impl Incidents {
                 cause.as_ref().is_some_and(Cause::is_no_uplink) && !verdicts.uplink().is_lost();
             let rise = row.definition.interval * u32::from(row.definition.rule.rise);
             let until = waited.unwrap_or(now + CONFIRM_MAX + rise * u32::from(is_reconnected));
-            let is_late = alerts::after(row.status.since, OLD) < wall
+            // A confirmation does not make it new: its votes may predate the end of a partition.
+            let outage = subject.incident(alerts::Kind::Outage);
+            let began = outage.map_or(row.status.since, |it| it.began);
+            let is_late = alerts::after(began, OLD) < wall
                 && (waited.is_some()
                     || !self.core.has_outage(row.name())
                     || is_reconnected && cx.owns(slot));
@@ -191,12 +198,17 @@ impl Incidents {
             return Some(subject.still_down(began, reason));
         }
         // No transition ends the incident of a gap, so a result must.
-        if is_confirmed || began < floor {
+        let is_lossy = verdicts.uplink().is_lossy() && self.core.lacks_uplink(row.name());
+        let steady_at = steady_at.unwrap_or(now + STEADY + row.definition.interval * 2);
+        if is_confirmed && (!is_lossy || steady_at <= now) || began < floor {
             return Some(subject);
         }
         if cause.is_none() {
             self.pending.insert(slot, None);
+            self.steady
+                .extend(is_confirmed.then_some((slot, steady_at)));
         }
+        let cause = cause.or_else(|| is_lossy.then(|| Cause::of(Doubt::NothingAnswers, None)));
         let cause = cause.unwrap_or_else(Cause::no_result);
         Some(subject.unchecked((wall, floor), cause, &[]).pending())
     }

@@ -191,6 +191,7 @@ impl Node {
                 .map(|it| (Arc::clone(it), self.why_unreachable(it)))
                 .collect(),
         };
+        self.verdicts(|it, cx| it.set_late(cx, &presence.late));
         self.with(|it| {
             it.incidents
                 .update_absences(&mut it.cx, it.verdicts, &presence)

@@ -140,8 +140,19 @@ impl Node {
                 continue;
             }
             let age = held.at.age(now);
+            // A node is not to blame for the time before its boot, at which its incarnation starts.
+            let booted = self
+                .cluster
+                .membership
+                .member(owner)
+                .map(|it| it.incarnation.0);
+            let uptime = booted.map(|it| self.clock.wall(now).0.abs_diff(it.cast_signed()));
+            let blamed = match uptime.map(Duration::from_millis) {
+                Some(uptime) if !self.incidents.is_node_out(&name) => age.min(uptime),
+                _ => age,
+            };
             // The interval is the longest possible timeout, so late means that all are stale.
-            let is_late = is_stale(Some(age), (interval, interval), spacing);
+            let is_late = is_stale(Some(blamed), (interval, interval), spacing);
             let was_late = late.remove(&place);
             if is_late {
                 self.untold.late.insert(place);

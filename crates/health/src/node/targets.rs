@@ -182,6 +182,9 @@ impl Node {
             active.in_flight = false;
             active.counters = Counters::new(State::Paused);
             self.verdicts.stop_checking(slot);
+        } else if self.row(slot).is_paused() && !self.verdicts.is_writing(slot) {
+            // If the pause has ended before its status was written, no status will reset them.
+            self.active[slot.index()].counters = Counters::new(row.state());
         }
         if role != Role::None {
             self.scheduler.schedule(slot, &row.scheduled());

@@ -24,6 +24,10 @@ const OUTAGE_MIN: Duration = Duration::from_secs(5);
 const SETTLE: Duration = Duration::from_secs(20);
 /// The wait is halved down to this while the uplink keeps failing before it is over.
 const SETTLE_MIN: Duration = Duration::from_secs(5);
+/// A failed test adds this to a link's losses, and a slow one subtracts 1. They grow on a link that
+/// loses most packets, and stay near zero on one that loses a quarter.
+const LOSS_PER_FAILURE: u8 = 3;
+const LOSSES_MAX: u8 = 12;
 /// A link that stays lossy for this long may be the best that the node has.
 const LOSSY_MAX: Duration = Duration::from_mins(5);
 
@@ -100,7 +104,9 @@ pub(super) struct Tests {
     acceptance: Acceptance,
     /// How many prompt tests must still follow before one counts.
     doubts: u8,
-    /// Since when, and until when, the link counts as lossy.
+    /// See [`LOSS_PER_FAILURE`].
+    losses: u8,
+    /// Since when, and until when, the link counts as lossy: it loses most packets, but not all.
     lossy: Option<(Time, Time)>,
     /// The start of the first of consecutive failed tests.
     failing_since: Option<Time>,
@@ -128,6 +134,10 @@ impl Tests {
     pub(super) fn accepted(&self) -> Option<Time> {
         self.proven
             .filter(|_| matches!(self.acceptance, Acceptance::Accepts | Acceptance::Unknown))
+    }
+
+    pub(super) const fn is_lossy(&self) -> bool {
+        self.lossy.is_some()
     }
 
     pub(super) const fn is_prompt(&self) -> bool {
@@ -166,6 +176,7 @@ impl Witnesses {
                     last: None,
                     acceptance: Acceptance::Unknown,
                     doubts: 0,
+                    losses: 0,
                     lossy: None,
                     failing_since: None,
                     settling: None,
@@ -306,8 +317,8 @@ impl Witnesses {
         } else if let Some(since) = tests.failing_since.take()
             && now.since(since) >= OUTAGE_MIN
             && let Some(Connection::Failed(_, error)) = tests.last.take()
-            // On a lossy link, new failures must not prolong the wait for ever.
-            && (tests.settling.is_none() || tests.lossy.is_none())
+            // Where packets are lost, one failure is no outage, and more must not prolong the wait.
+            && (tests.doubts == 0 || tests.losses > LOSS_PER_FAILURE && tests.settling.is_none())
         {
             // A failure is found only by the next check that times out.
             let interrupted = tests.settled.filter(|(end, _)| since <= *end + SETTLE_MIN);
@@ -329,7 +340,12 @@ impl Witnesses {
                 connection
             }
         });
-        if tests.doubts > 0 {
+        tests.losses = match tests.last {
+            Some(Connection::Failed(..)) => LOSSES_MAX.min(tests.losses + LOSS_PER_FAILURE),
+            Some(Connection::Slow(_)) => tests.losses.saturating_sub(1),
+            _ => 0,
+        };
+        if tests.doubts > 0 && tests.losses > LOSS_PER_FAILURE {
             tests.lossy = Some((tests.lossy.map_or(now, |it| it.0), now + SETTLE));
         }
         if tests.is_prompt() {

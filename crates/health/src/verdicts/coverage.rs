@@ -1,5 +1,7 @@
 //! Finds out whether a target has a result, and if not, why.
 
+use std::sync::Arc;
+
 use base::{Duration, Slot, Time, Wall};
 
 use super::{Effect, Verdicts};
@@ -13,8 +15,49 @@ use crate::status::State;
 
 /// A node that has heard no peer for this long gets no results for their targets.
 const CUT_OFF: Duration = Duration::from_secs(10);
+/// An owner that has just returned from a partition is late until its next watermark.
+const LATE_MIN: Duration = Duration::from_secs(20);
+/// The targets of a late owner become stale one by one, so all are examined this often. Each target
+/// adds to that time, and to the least time between two such passes.
+const REVIEW_LATE_EVERY: Duration = Duration::from_secs(10);
+const REVIEW_PER_TARGET: Duration = Duration::from_micros(200);
 
 impl Verdicts {
+    /// Notes the owners whose watermarks are overdue.
+    pub(crate) fn set_late(&mut self, cx: &Context<'_>, owners: &[Arc<str>]) {
+        self.late_since.retain(|name, _| owners.contains(name));
+        for name in owners {
+            self.late_since.entry(Arc::clone(name)).or_insert(cx.now);
+        }
+        let lasting = self
+            .late_since
+            .iter()
+            .filter(|it| cx.now.since(*it.1) >= LATE_MIN);
+        let owners = Vec::from_iter(lasting.map(|it| Arc::clone(it.0)));
+        let (late, reviewed) = &mut self.late;
+        let targets = u32::try_from(cx.targets.rows.room()).unwrap_or(u32::MAX);
+        let pause = match *late == owners {
+            true if owners.is_empty() => return,
+            true => REVIEW_LATE_EVERY,
+            false => Duration::ZERO,
+        };
+        if cx.now.since(*reviewed) >= pause + REVIEW_PER_TARGET * targets {
+            (*late, *reviewed) = (owners, cx.now);
+            self.effects.push_back(Effect::AllGapsChanged);
+        }
+    }
+
+    /// Whether a target's owner lives, but its results do not arrive.
+    fn lacks_results(&self, cx: &Context<'_>, slot: Slot) -> bool {
+        let mut late = self.late.0.iter();
+        let is_stale = || {
+            let (view, row) = (cx.view(), cx.row(slot));
+            let age = view.vouched(row).map(|at| at.age(cx.now));
+            view.is_stale(row, age) && view.is_stale_remotely(row, cx.now, || cx.wall())
+        };
+        late.any(|it| cx.cluster.ownership.is_owner(slot, it)) && is_stale()
+    }
+
     /// Once a second. A node that hears nobody distrusts itself, and needs about ten seconds for
     /// each member that it declares dead. Its gaps must not wait for that. Over a lossy uplink, packets
     /// still arrive, but peers are suspected and their results do not get through.
@@ -57,14 +100,15 @@ impl Verdicts {
         match cx.owned(slot).is_fallback {
             true => own.or_else(|| Some(self.cause_of_yields(cx, slot))),
             false if cx.owns(slot) => own,
-            false => self
-                .is_cut_off
-                .then(|| match self.uplink.is_disconnected() {
-                    true => Cause::of(Doubt::NothingAnswers, None),
-                    false => {
-                        Cause::of(Doubt::NothingAnswers, Some("no other node responds".into()))
-                    }
-                }),
+            false if !self.is_cut_off && !self.lacks_results(cx, slot) => None,
+            false => {
+                let detail = match self.is_cut_off {
+                    _ if self.uplink.is_disconnected() => None,
+                    true => Some("no other node responds".into()),
+                    false => Some("the owner's results do not arrive".into()),
+                };
+                Some(Cause::of(Doubt::NothingAnswers, detail))
+            }
         }
     }
 

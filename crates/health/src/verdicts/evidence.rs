@@ -56,7 +56,7 @@ impl Verdicts {
             _ if is_timeout || is_refusal && self.uplink.doubts_refusals(location) => {}
             // A plugin or a name server may or may not depend on the uplink.
             Finding::Failed(_) if probed.address.is_none() && self.uplink.has_servers() => {}
-            Finding::Failed(Reason::Exit(_)) if self.uplink.has_other_zones() => {}
+            Finding::Failed(Reason::Exit(_)) if self.uplink.has_nodes() => {}
             _ if probed.address.is_none() => {
                 self.uplink.count_response(location, &mut active.responses);
                 return Proof::Given;
@@ -204,7 +204,7 @@ impl Verdicts {
                     self.effects
                         .extend(masked.map(|slot| Effect::GapChanged(*slot)));
                     if !is_lost {
-                        self.try_all_again(cx);
+                        self.uplink_returned(cx);
                     }
                 }
                 uplink::Output::Avoid(servers) => self.effects.push_back(Effect::Avoid(servers)),

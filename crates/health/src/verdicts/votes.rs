@@ -244,6 +244,15 @@ impl Verdicts {
                 cx.cluster.vote_rounds.drop(slot);
                 Ruling::Outvoted
             }
+            // A peer has a heartbeat that has not reached this node yet.
+            Ruling::Unconfirmed
+                if !is_down
+                    && vote_round.reason == Reason::Missed
+                    && vote_round.passes_elsewhere() =>
+            {
+                cx.cluster.vote_rounds.drop(slot);
+                Ruling::Outvoted
+            }
             other => other,
         }
     }

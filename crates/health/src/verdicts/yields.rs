@@ -21,6 +21,9 @@ use crate::outcome::Doubt;
 
 /// How long a target stays yielded while another node checks it.
 const YIELD: Duration = Duration::from_mins(10);
+/// The same after the uplink has returned. Over a lossy link it keeps doing so, and a target that
+/// moved each time would get neither a verdict nor a gap.
+const AFTER_RETURN: Duration = Duration::from_mins(1);
 /// An inconclusive check is repeated once after this, and a passing fault may last this long.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// A node that has heard no peer for this long has nobody to yield to.
@@ -42,7 +45,7 @@ pub(super) enum Unable {
 pub(crate) struct Yields {
     /// Who can't probe which target.
     unable: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
-    /// Targets that this node has given to the next in order: since when, and why.
+    /// Targets that this node has given to the next in order: until when, and why.
     yielded: BTreeMap<Arc<str>, (Time, Unable)>,
     /// The targets that have had no result here since an inconclusive check: since when, and why.
     inconclusive: BTreeMap<Slot, (Time, Cause)>,
@@ -137,7 +140,7 @@ impl Verdicts {
             let yielded = &mut self.yields.yielded;
             if is_unable {
                 let entry = yielded.entry(Arc::clone(target));
-                entry.or_insert((now, Unable::Inherited));
+                entry.or_insert((now + YIELD, Unable::Inherited));
             } else {
                 yielded.remove(target);
             }
@@ -278,7 +281,7 @@ impl Verdicts {
             return;
         }
         let key = unable_key(&cx.cluster.name, &name);
-        self.yields.yielded.insert(name, (now, why));
+        self.yields.yielded.insert(name, (now + YIELD, why));
         let value = self.yields.cause(slot).map(encode).unwrap_or_default();
         cx.cluster.write(now, key, Some(value));
     }
@@ -292,10 +295,22 @@ impl Verdicts {
         }
     }
 
-    /// Tries the targets without a result again, because a reload or the uplink's return may have
-    /// supplied what was missing.
+    /// Tries the targets without a result again, because a reload may have supplied what was missing.
     pub(crate) fn try_all_again(&mut self, cx: &mut Context<'_>) {
         self.take_back(cx, |(_, why)| why != Unable::Outvoted);
+        self.check_inconclusive(cx);
+    }
+
+    /// The same after the uplink's return, except that other nodes keep their targets for a while.
+    pub(super) fn uplink_returned(&mut self, cx: &mut Context<'_>) {
+        let yielded = self.yields.yielded.values_mut();
+        for (until, _) in yielded.filter(|(_, why)| *why != Unable::Outvoted) {
+            *until = (cx.now + AFTER_RETURN).min(*until);
+        }
+        self.check_inconclusive(cx);
+    }
+
+    fn check_inconclusive(&mut self, cx: &mut Context<'_>) {
         for slot in self.yields.inconclusive.keys().copied().collect::<Vec<_>>() {
             self.effects.push_back(Effect::GapChanged(slot));
             if cx.active[slot.index()].interval > RETRY_AFTER {
@@ -304,14 +319,14 @@ impl Verdicts {
         }
     }
 
-    /// Takes back the targets that were yielded [`YIELD`] ago.
+    /// Takes back the targets whose yields have expired.
     pub(crate) fn expire_yields(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
-        self.take_back(cx, |(since, _)| now.since(since) >= YIELD);
-        for (since, _) in self.yields.yielded.values_mut() {
+        self.take_back(cx, |(until, _)| until <= now);
+        for (until, _) in self.yields.yielded.values_mut() {
             // The remaining ones are being retried, and need no lookup in every second.
-            if now.since(*since) >= YIELD {
-                *since = now - YIELD + RETRY_AFTER * 6;
+            if *until <= now {
+                *until = now + RETRY_AFTER * 6;
             }
         }
     }
@@ -323,7 +338,7 @@ impl Verdicts {
                 .is_some_and(|it| self.must_retry(cx, it.slot))
         };
         let yielded = self.yields.yielded.iter();
-        let ended = yielded.filter(|(name, since)| selects(**since) && !is_retried(name));
+        let ended = yielded.filter(|(name, it)| selects(**it) && !is_retried(name));
         let names: Vec<Arc<str>> = ended.map(|(name, _)| Arc::clone(name)).collect();
         for name in names {
             self.take_back_target(cx, &name);

@@ -166,7 +166,7 @@ impl<'a> Recency<'a> {
 
 impl View {
     /// The latest time for which the watermark of a target's owner, or of a previous one, vouches.
-    fn vouched(&self, row: &Row) -> Option<Dated> {
+    pub(crate) fn vouched(&self, row: &Row) -> Option<Dated> {
         let owned = self.owned(row.slot);
         let covered = |basis| {
             self.cluster()?

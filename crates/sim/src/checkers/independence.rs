@@ -11,7 +11,7 @@ use super::alerts::{FLAPPING, LIMIT, NODE_DOWN, ZONE_UNREACHABLE};
 use super::pairing::incidents;
 use super::truth::{SECOND, Truth};
 use super::{Invariant, Violation, Violations};
-use crate::environment::Environment;
+use crate::environment::{Effect, Environment};
 use crate::record::Record;
 use crate::scenario::{Action, Scenario};
 use crate::spans::Spans;
@@ -72,23 +72,20 @@ pub fn check_independence(
         let first = (forgets.unwrap_or_default() & &apart.recently(SECOND * 5)).first();
         first.map(Spans::since).unwrap_or_default()
     };
-    // A node that restarts in a partition and then sleeps or goes offline has no time to report the others.
-    let offline = |&node: &usize| {
-        truths[0].spans(Action::Offline, env.nodes[node].1) | &truths[0].spans(Action::Stall, node)
+    // A node that restarts in a partition, and is away again before it has found its peers missing,
+    // can report them only after its return.
+    let silence = |(restart, node): (&Effect, usize)| {
+        let away = truths[0].spans(Action::Offline, env.nodes[node].1)
+            | &truths[0].spans(Action::Stall, node)
+            | &truths[0].spans(Action::Kill, node);
+        let searched = restart.until + SECOND * 26;
+        let is_silenced = apart.contains(restart.from) && away.meets(restart.until, searched);
+        let search = Spans::from_iter(is_silenced.then_some((restart.from, searched)));
+        search.extended_by(&away.recently(SECOND * 30))
     };
-    let mut restarts = env.effects.iter().filter(|it| it.step.unrelated);
-    let silenced = restarts.find(|it| {
-        apart.contains(it.from)
-            && it
-                .on
-                .iter()
-                .map(offline)
-                .any(|offline| offline.meets(it.from, it.until + SECOND * 15))
-    });
-    // Only that node can end what it has reported in the other run, so the difference lasts until it returns.
-    let away = |node| offline(node) | &truths[0].spans(Action::Kill, *node);
-    let away: Spans = silenced.iter().flat_map(|it| &it.on).map(away).collect();
-    let silenced = Spans::after(silenced.map(|it| it.until), SECOND).extended_by(&(away | &apart));
+    let restarts = env.effects.iter().filter(|it| it.step.unrelated);
+    let restarts = restarts.flat_map(|it| it.on.iter().map(move |&node| (it, node)));
+    let silenced: Spans = restarts.map(silence).collect();
     let mut violations = Violations(Vec::new());
     for (sink, alertname, name) in subjects {
         let target = truths[0].target_of(alertname, name);
@@ -112,6 +109,7 @@ pub fn check_independence(
         let lost = with.iter().map(|it| it.0 - SECOND).find(is_lost);
         let differs = differs - &congested - &lost.map(Spans::since).unwrap_or_default();
         // Which side of a partition a heartbeat or a `forget` goes to is a matter of chance too.
+        let silenced = silenced.clone() & &without;
         let differs = match target.is_some_and(|it| env.original(it).is_job()) {
             true => differs - &truths[0].united.complement().recently(limit),
             false if alertname == NODE_DOWN => differs - &forgotten_apart(name) - &silenced,

@@ -140,7 +140,10 @@ fn has_evidence(
     let has_happened = |steps: Spans| steps.meets(Time::ZERO, request.at);
     let target = truth.target_of(alert.alertname, &alert.name);
     let earliest = opened - target.map_or(LIMIT, |it| truth.limit(it));
-    let since = began(truth, alert, opened).unwrap_or(earliest);
+    // A certificate's alert does not say when it began, and its problem may never have arrived.
+    let is_dated = alert.alertname != "CertificateEndsSoon" || incident.alerts[0].1.end.is_none();
+    let since = began(truth, alert, opened).filter(|_| is_dated);
+    let since = since.unwrap_or(earliest);
     let Some(target) = target else {
         let has_left = |(node, it): (usize, &crate::NodeRecord)| {
             let is_named = match alert.alertname {

@@ -151,6 +151,18 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
     let yields = truth
         .looks_reset()
         .extended_by(&sinks_down.recently(SECOND * 8));
+    // A minute after its witnesses have returned, a node takes back the targets that it has yielded.
+    let lost = truth.united.complement() | &truth.rough | &yields;
+    let lost = lost | &truth.during(|it| matches!(it, Action::Offline | Action::Blackout));
+    let longer = lost.extended_by(&truth.disturbed);
+    let returns = lost
+        .iter()
+        .chain(longer.iter())
+        .map(|it| (it.0.max(it.1 - SECOND * 60), it.1));
+    let yields = returns
+        .map(|it| (it.0 + SECOND * 60, it.1 + SECOND * 85))
+        .collect::<Spans>()
+        | &yields;
     let unsettled = truth.unsettled() | &edits | &clocks.recently(SECOND * 15) | &yields;
     let takeover = truth.detection_times()[2] + CATCH_UP;
     let stalls = truth.during(|it| it == Action::Stall);

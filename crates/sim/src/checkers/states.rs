@@ -294,11 +294,16 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
         // A failed run is held until its notification is sent, for up to 20 s.
         let failures = truth.record.probes[target].iter();
         let failures = failures.filter(|it| edition.is_job() && it.response == Response::Bad);
-        let held = Spans::after(failures.map(|it| it.at), SECOND * 20);
+        let mut held = Spans::after(failures.map(|it| it.at), SECOND * 20);
         // A new process does not know for how long its predecessor has tried.
-        let boots = truth.nodes().flat_map(|(_, it)| &it.boots);
-        let restarts = boots.map(|it| it.from).filter(|at| held.contains(*at));
-        let held = Spans::after(restarts, SECOND * 20) | &held;
+        let boots = truth.nodes().flat_map(|(_, it)| it.boots.windows(2));
+        let mut restarts = Vec::from_iter(boots.map(|it| (it[0].until, it[1].from)));
+        restarts.sort_unstable();
+        for (exit, start) in restarts {
+            if held.recently(down).meets(exit, start) {
+                held = Spans::after([start], SECOND * 20) | &held;
+            }
+        }
         let wrong = truth
             .nodes()
             .filter(|it| truth.env.nodes[it.0].0.concurrency >= 100)

@@ -141,15 +141,19 @@ fn a_plugin_has_no_outage_after_a_boot_without_uplink_or_with_only_peers_as_witn
 }
 
 #[test]
-fn a_plugin_goes_down_with_the_partner_or_with_the_only_public_host() {
-    for (nodes, fault) in [(2, "30s.. kill n2"), (3, "30s.. drop web")] {
+fn a_plugin_that_fails_with_the_partner_or_with_the_only_public_host_is_notified() {
+    // Without its partner, a node cannot rule out that it has lost its uplink.
+    for (nodes, fault, state) in [
+        (2, "30s.. kill n2", State::Unchecked),
+        (3, "30s.. drop web", State::Down),
+    ] {
         let text = format!(
             "end 120s\nnode n count={nodes}\ntarget erp count=6 plugin=true interval=5s\n\
              target web interval=5s\nsink mail private=true\n{fault}\n30s.. drop erp*"
         );
         let run = sim::run(&parse(&text), None);
         let alerts = run.record.notifications.iter().flat_map(|it| &it.alerts);
-        let down = alerts.filter(|it| it.name.starts_with("erp") && it.state == State::Down);
+        let down = alerts.filter(|it| it.name.starts_with("erp") && it.state == state);
         assert_eq!(down.count(), 6, "{text}");
     }
 }
@@ -228,4 +232,52 @@ fn an_uplink_that_keeps_failing_does_not_hold_back_an_outage() {
         text += &format!("{at}s..{}s offline home\n", at + 12);
     }
     assert!(matches!(alerts(&holds(&text), "shop")[..], [(..100, true)]));
+}
+
+#[test]
+fn a_host_that_dies_behind_a_link_that_loses_a_quarter_of_the_packets_is_notified_in_time() {
+    for (nodes, seed) in [1, 3]
+        .into_iter()
+        .flat_map(|it| (0..10).map(move |seed| (it, seed)))
+    {
+        let run = holds(&format!(
+            "seed {seed}\nend 200s\nsite home\nnode n count={nodes} site=home\n\
+             target web count=3 interval=5s\ntarget db interval=5s\nsink hook\n\
+             30s.. congest home permille=250\n100s.. drop db"
+        ));
+        let alerts = alerts(&run, "db");
+        assert!(
+            matches!(alerts[..], [(100..=180, true), ..]),
+            "{nodes} nodes, seed {seed}: {alerts:?}"
+        );
+    }
+}
+
+#[test]
+fn a_link_that_keeps_losing_most_packets_does_not_open_and_close_alerts() {
+    for seed in 0..10 {
+        let run = holds(&format!(
+            "seed {seed}\nend 1000s\nsite home\nnode n site=home\n\
+             target web count=6 interval=5s\nsink hook\n30s..900s congest home permille=750"
+        ));
+        let alerts = alerts(&run, "web");
+        let early = alerts
+            .iter()
+            .filter(|(at, is_problem)| *at < 900 && !is_problem);
+        assert_eq!(early.count(), 0, "seed {seed}: {alerts:?}");
+    }
+}
+
+#[test]
+fn a_target_on_this_side_of_a_lossy_uplink_recovers_in_time() {
+    let run = holds(
+        "end 400s\nsite home\nnode n site=home\ntarget lan site=home interval=5s\n\
+         target web interval=5s\nsink hook\nsink mail private=true site=home\n\
+         30s.. congest home permille=750\n60s..160s drop lan",
+    );
+    let alerts = alerts(&run, "lan");
+    assert!(
+        matches!(alerts[..], [(_, true), (160..=235, false)]),
+        "{alerts:?}"
+    );
 }

@@ -135,3 +135,21 @@ fn a_sender_that_is_still_applying_a_revision_ends_no_alert_of_its_targets() {
         .map(|it| it.end);
     assert_eq!(Vec::from_iter(ends), [None; 40]);
 }
+
+#[test]
+fn a_short_stall_does_not_cost_a_target_its_check_of_a_whole_minute() {
+    let run = holds(
+        "end 200s\ndetail api\nnode n\ntarget web count=300 interval=60s\n100s..102s stall n",
+    );
+    let gap = longest_gap(&run, Time::ZERO + SECOND * 60);
+    assert!(gap < SECOND * 90, "{gap:?}");
+}
+
+#[test]
+fn a_node_that_joins_is_not_blamed_for_the_age_of_its_targets() {
+    let text = "end 290s\ndetail minimal\nnode n count=3\nnode new\n\
+                target web count=2000 interval=60s\nsink hook\n0s..260s kill new";
+    let mut cluster = sim::Cluster::new(&parse(text));
+    cluster.run_until(Time::ZERO + SECOND * 290);
+    assert_eq!(cluster.record().notifications.len(), 0);
+}

@@ -57,6 +57,9 @@ fn a_node_that_reaches_nothing_gives_its_targets_to_who_does_and_takes_them_back
         n,
         Notice::Uplink { is_lost: false }
     )));
+    // The uplink must have worked for a minute first.
+    assert_eq!(owned(&scene, 1, 0, targets), 0);
+    scene.run(60);
     assert_eq!(owned(&scene, 1, 0, targets), before);
 }
 
