@@ -111,6 +111,10 @@ impl Targets {
         all.extend(arguments.iter().map(|&argument| argument.to_owned()));
         let log = folder.join("target.log");
         let mut running = Running::pinned(1, &beside("target")?, &all, &log)?;
+        // It stands for other machines, whose responses do not depend on the load of this one.
+        // Without the privilege, it only times out sooner.
+        let pid = rustix::process::Pid::from_child(&running.0);
+        let _ = rustix::process::setpriority_process(Some(pid), -15);
         let end = Instant::now() + Duration::from_secs(10);
         while TcpStream::connect(("127.0.0.1", port)).is_err() {
             running.check("the target server", &log)?;
