@@ -87,6 +87,14 @@ impl Cluster {
         }
     }
 
+    /// Sends this node's watermarks to a member that may have restarted. They are otherwise sent only
+    /// when they advance, which an overdue one does not.
+    pub(super) fn repeat_watermarks(&mut self, to: NodeId) {
+        for section in packet::watermarks_in_sections(self.watermarks.of(self.now, self.me)) {
+            self.say(to, &section);
+        }
+    }
+
     /// How far apart owners offer their watermarks.
     pub(crate) fn spacing(&self) -> Duration {
         let others = self.membership.living().saturating_sub(1);

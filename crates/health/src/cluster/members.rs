@@ -305,6 +305,10 @@ impl Cluster {
         if change.is_other || change.bearer == Some(member.id) {
             self.seat(Arc::clone(&member.name), change.bearer);
         }
+        if state == State::Alive && member.meta.standing == Standing::Usable && member.id != self.me
+        {
+            self.repeat_watermarks(member.id);
+        }
         self.is_count_old = true;
         self.effects.push_back(Effect::Members);
         if change.state {

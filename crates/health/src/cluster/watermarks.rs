@@ -36,6 +36,20 @@ struct Waiting {
     queued: bool,
 }
 
+impl Waiting {
+    fn to_watermark(&self, (owner, interval, basis): Place, now: Time) -> Watermark {
+        Watermark {
+            owner,
+            interval,
+            basis,
+            age: self.at.age(now),
+            sum: self.sum,
+            version: self.version,
+            except: self.except.clone(),
+        }
+    }
+}
+
 /// Which pending watermarks to evaluate. With a thousand owners, evaluating all of them on every
 /// packet would saturate the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -237,9 +251,25 @@ impl Watermarks {
 
     /// Whether an owner writes under this origin now, as its watermarks say.
     pub(crate) fn writes_as(&self, owner: NodeId, origin: Origin) -> bool {
+        self.newest_of(owner)
+            .any(|(_, watermark)| watermark.version.origin == origin)
+    }
+
+    /// Whether any watermark of an owner has been accepted.
+    pub(crate) fn holds_any(&self, owner: NodeId) -> bool {
+        self.newest_of(owner)
+            .any(|(place, _)| self.held.contains_key(place))
+    }
+
+    /// An owner's newest watermarks, whether or not they have been sent.
+    pub(crate) fn of(&self, now: Time, owner: NodeId) -> Vec<Watermark> {
+        let newest = self.newest_of(owner);
+        newest.map(|(at, it)| it.to_watermark(*at, now)).collect()
+    }
+
+    fn newest_of(&self, owner: NodeId) -> impl Iterator<Item = (&Place, &Waiting)> {
         let watermarks = self.newest.range((owner, Duration::ZERO, Basis::Settled)..);
-        let mut watermarks = watermarks.take_while(|((of, ..), _)| *of == owner);
-        watermarks.any(|(_, watermark)| watermark.version.origin == origin)
+        watermarks.take_while(move |((of, ..), _)| *of == owner)
     }
 
     /// Up to `most` watermarks to send now. Each is requeued until it has been sent `times` times.
@@ -255,15 +285,7 @@ impl Watermarks {
             if waiting.queued {
                 self.queue.push_back(place);
             }
-            news.push(Watermark {
-                owner: place.0,
-                interval: place.1,
-                basis: place.2,
-                age: waiting.at.age(now),
-                sum: waiting.sum,
-                version: waiting.version,
-                except: waiting.except.clone(),
-            });
+            news.push(waiting.to_watermark(place, now));
         }
         news
     }

@@ -66,16 +66,20 @@ impl Incidents {
                 Some(zone) => presence.live_zones.contains(zone),
                 None => cx.cluster.living(&name).is_some(),
             };
+            let is_recent = |at| now.since(at) < absences::GRACE;
+            let has_just_started = is_recent(cx.cluster.began());
+            let lacks_watermark = |id| id != cx.cluster.me && !cx.cluster.watermarks.holds_any(id);
             let subject = match is_back {
-                true if self
-                    .woke_at
-                    .is_some_and(|at| now.since(at) < absences::GRACE) =>
+                true if self.woke_at.is_some_and(is_recent) => continue,
+                // The member's checks may still be overdue.
+                true if has_just_started
+                    && cx.cluster.living(&name).is_some_and(lacks_watermark) =>
                 {
                     continue;
                 }
                 true => Subject::returned_node(&name, wall),
-                // A node that has just started may not know all members yet.
-                false if now.since(cx.cluster.began()) < absences::GRACE => continue,
+                // This node may not know all members yet.
+                false if has_just_started => continue,
                 false => Subject::forgotten(&id, wall),
             };
             self.handle(cx, alerts::Input::Subject(id, Some(Arc::new(subject))));

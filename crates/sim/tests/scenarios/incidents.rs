@@ -76,6 +76,22 @@ fn a_restart_does_not_end_an_outage_that_only_a_stopped_zone_has_seen() {
 }
 
 #[test]
+fn a_restart_of_the_sender_does_not_end_the_alert_about_overdue_checks() {
+    for restart in ["400s kill n2", "400s stop n2", "410s..412s kill n2"] {
+        let text = format!(
+            "end 520s\nnode n1 concurrency=1\nnode n2\n\
+             target web count=80 interval=30s timeout=20s\nsink hook\n50s.. hang web*\n{restart}"
+        );
+        // The checkers expect nodes to have enough capacity.
+        let run = sim::run(&parse(&text), None);
+        let all = run.record.notifications.iter().flat_map(|it| &it.alerts);
+        let of_node = all.filter(|it| it.key.starts_with("node/n1/outage"));
+        let ends = Vec::from_iter(of_node.map(|it| it.end.is_some()));
+        assert_eq!(ends, [false], "{restart}");
+    }
+}
+
+#[test]
 fn a_router_that_resets_connections_causes_no_outage() {
     for (nodes, targets, fall) in [(1, 1, 3), (1, 6, 1), (2, 6, 3)] {
         let run = holds(&format!(
