@@ -32,6 +32,12 @@ const CONFIRM_EVERY: u32 = 4;
 const PROBE: u32 = 1 << 31;
 /// The part number that says that the sender has no such exchange.
 const UNKNOWN: u32 = u32::MAX;
+/// The largest part that a transport has to carry. Tests use less, to reach it quickly.
+pub(crate) const PART_MAX: usize = if cfg!(test) {
+    140_000
+} else {
+    (1 << 20) - 1_024
+};
 /// The state of an exchange is dropped after this long without a message.
 const EXPIRY: Duration = Duration::from_mins(1);
 

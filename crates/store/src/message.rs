@@ -144,6 +144,49 @@ pub enum Message {
     Ack(Origin, Seen),
 }
 
+impl Marker {
+    /// Live dots that do not fit into the real marker, which follows.
+    pub(crate) fn piece(live: Live) -> Self {
+        Self {
+            live: Some(live),
+            ..Self::default()
+        }
+    }
+
+    /// The real marker of a reset always has a floor.
+    pub(crate) fn is_piece(&self) -> bool {
+        self.live.is_some() && self.floors.is_empty()
+    }
+}
+
+impl Live {
+    /// Splits the lists into pieces of at most `dots` dots.
+    pub(crate) fn pieces(&self, dots: usize) -> Vec<Self> {
+        let split = |lists: &[(Origin, Vec<u64>)]| -> Vec<Vec<(Origin, Vec<u64>)>> {
+            let lists = lists.iter();
+            let pieces = lists.flat_map(|(origin, seqs)| {
+                seqs.chunks(dots).map(|it| vec![(*origin, it.to_vec())])
+            });
+            pieces.collect()
+        };
+        let entries = split(&self.entries).into_iter().map(|entries| Self {
+            entries,
+            originals: Vec::new(),
+        });
+        let originals = split(&self.originals).into_iter().map(|originals| Self {
+            entries: Vec::new(),
+            originals,
+        });
+        entries.chain(originals).collect()
+    }
+
+    /// Adds the next piece.
+    pub(crate) fn append(&mut self, mut piece: Self) {
+        self.entries.append(&mut piece.entries);
+        self.originals.append(&mut piece.originals);
+    }
+}
+
 impl Message {
     /// The bytes of a message.
     #[must_use]
@@ -168,7 +211,10 @@ impl Message {
                 entries,
                 marker,
             } => {
-                kind(&mut w, 3).number(u64::from(*exchange));
+                // An older version must not take a piece for the marker. It cannot decode this
+                // kind, and then rejects the marker because a part is missing.
+                let is_piece = marker.as_ref().is_some_and(|it| it.is_piece());
+                kind(&mut w, if is_piece { 7 } else { 3 }).number(u64::from(*exchange));
                 w.number(u64::from(*number));
                 w.number(u64::from(*whole));
                 put_groups(&mut w, entries);
@@ -239,7 +285,7 @@ impl Message {
                 answer: r.number()? != 0,
                 vector: get_vector(r)?,
             },
-            3 => Self::Part {
+            3 | 7 => Self::Part {
                 exchange: r.small("exchange")?,
                 number: r.small("part")?,
                 whole: r.number()? != 0,

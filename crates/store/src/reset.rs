@@ -120,10 +120,12 @@ impl Store {
     }
 
     fn lists_by_slot(&mut self, lists: Vec<(Origin, Vec<u64>)>) -> BTreeMap<Slot, Vec<u64>> {
-        let named = lists.into_iter();
-        named
-            .map(|(origin, seqs)| (self.slot(origin), seqs))
-            .collect()
+        let mut by_slot: BTreeMap<Slot, Vec<u64>> = BTreeMap::new();
+        for (origin, seqs) in lists {
+            // A long list arrives in several pieces, in order.
+            by_slot.entry(self.slot(origin)).or_default().extend(seqs);
+        }
+        by_slot
     }
 
     pub(crate) fn raise_floor(&mut self, origin: Origin, floor: u64) {

@@ -1,6 +1,6 @@
 //! The entries, indexed by key and by origin.
 //!
-//! An entry costs 48 bytes besides its key and value, plus 4 to 8 in the hash index. Values that
+//! An entry costs 48 bytes besides its key and value, plus 11 to 21 in the hash index. Values that
 //! readers also hold are shared through an `Arc`, without the key if the value contains it. The
 //! entries of a key form a chain. Those of an origin form a list ordered by sequence number, so
 //! what a peer lacks is found from the end. Does not know when an entry is superseded.
@@ -8,7 +8,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use base::{hash64, hash64_of};
+use base::hash64;
 
 /// No entry.
 const NONE: u32 = u32::MAX;
@@ -72,6 +72,19 @@ struct List {
     len: u32,
 }
 
+/// A place in the index. With the hash, neither a search nor growth reads other keys, each of which
+/// would be a cache miss.
+#[derive(Clone, Copy, Debug)]
+struct Bucket {
+    first: u32,
+    hash: u32,
+}
+
+const EMPTY: Bucket = Bucket {
+    first: NONE,
+    hash: 0,
+};
+
 /// All entries.
 #[derive(Clone, Debug)]
 pub(crate) struct Table {
@@ -80,7 +93,7 @@ pub(crate) struct Table {
     free: u32,
     live: usize,
     /// Open addressing over the first entry of each key.
-    index: Vec<u32>,
+    index: Vec<Bucket>,
     keys: usize,
     lists: Vec<List>,
 }
@@ -97,7 +110,7 @@ impl Table {
             count: 0,
             free: NONE,
             live: 0,
-            index: vec![NONE; 16],
+            index: vec![EMPTY; 16],
             keys: 0,
             lists: Vec::new(),
         }
@@ -159,7 +172,7 @@ impl Table {
 
     /// The entries under a key.
     pub(crate) fn under(&self, key: &[u8]) -> impl Iterator<Item = At> {
-        let mut at = self.index[self.find(key)];
+        let mut at = self.index[self.find(key).0].first;
         std::iter::from_fn(move || {
             let here = (at != NONE).then_some(At(at))?;
             at = self.entry(here.0).next;
@@ -208,8 +221,8 @@ impl Table {
         let flag = if value.is_none() { DELETED } else { 0 };
         let key_len = u16::try_from(key.len()).expect("keys are at most 1,024 bytes") | flag;
         let bytes = [key, value.unwrap_or_default()].concat().into_boxed_slice();
-        let place = self.find(key);
-        let next = self.index[place];
+        let (place, hash) = self.find(key);
+        let next = self.index[place].first;
         let at = self.take_room(Entry {
             seq,
             content: Content::Own(bytes),
@@ -220,7 +233,7 @@ impl Table {
             newer: NONE,
         });
         self.keys += usize::from(next == NONE);
-        self.index[place] = at;
+        self.index[place] = Bucket { first: at, hash };
         self.live += 1;
         self.link(at);
         At(at)
@@ -229,16 +242,16 @@ impl Table {
     /// Takes an entry out.
     pub(crate) fn remove(&mut self, at: At) {
         self.unlink(at.0);
-        let place = self.find_entry(at.0);
+        let (place, _) = self.find(&self.key(at).whole());
         let next = self.entry(at.0).next;
-        if self.index[place] == at.0 {
-            self.index[place] = next;
+        if self.index[place].first == at.0 {
+            self.index[place].first = next;
             if next == NONE {
                 self.keys -= 1;
                 self.close_gap(place);
             }
         } else {
-            let mut before = self.index[place];
+            let mut before = self.index[place].first;
             while self.entry(before).next != at.0 {
                 before = self.entry(before).next;
             }
@@ -283,14 +296,15 @@ impl Table {
         at
     }
 
-    /// Where the first entry of `key` is in the index, or where it would be.
-    fn find(&self, key: &[u8]) -> usize {
+    /// Where the first entry of `key` is in the index, or where it would be, and the key's hash.
+    fn find(&self, key: &[u8]) -> (usize, u32) {
         let mask = self.index.len() - 1;
-        let mut place = home(key, mask);
+        let hash = u32::try_from(hash64(key) & u64::from(u32::MAX)).expect("32 bits");
+        let mut place = hash as usize & mask;
         loop {
-            let at = self.index[place];
-            if at == NONE || self.is_under(at, key) {
-                return place;
+            let bucket = self.index[place];
+            if bucket.first == NONE || bucket.hash == hash && self.is_under(bucket.first, key) {
+                return (place, hash);
             }
             place = (place + 1) & mask;
         }
@@ -309,29 +323,16 @@ impl Table {
             }
     }
 
-    /// Where in the index the first entry under the key of this one is.
-    fn find_entry(&self, at: u32) -> usize {
-        match self.key(At(at)) {
-            InTable { head, tail: [] } => self.find(head),
-            key => self.find(&key.whole()),
-        }
-    }
-
-    fn home_of(&self, at: u32, mask: usize) -> usize {
-        let InTable { head, tail } = self.key(At(at));
-        within(hash64_of([head, tail]), mask)
-    }
-
     fn grow(&mut self) {
         let old = std::mem::take(&mut self.index);
-        self.index = vec![NONE; old.len() * 2];
-        for at in old.into_iter().filter(|&at| at != NONE) {
-            let mask = self.index.len() - 1;
-            let mut place = self.home_of(at, mask);
-            while self.index[place] != NONE {
+        self.index = vec![EMPTY; old.len() * 2];
+        let mask = self.index.len() - 1;
+        for bucket in old.into_iter().filter(|it| it.first != NONE) {
+            let mut place = bucket.hash as usize & mask;
+            while self.index[place].first != NONE {
                 place = (place + 1) & mask;
             }
-            self.index[place] = at;
+            self.index[place] = bucket;
         }
     }
 
@@ -341,16 +342,16 @@ impl Table {
         let mut place = gap;
         loop {
             place = (place + 1) & mask;
-            let at = self.index[place];
-            if at == NONE {
+            let bucket = self.index[place];
+            if bucket.first == NONE {
                 return;
             }
-            let wanted = self.home_of(at, mask);
+            let wanted = bucket.hash as usize & mask;
             // Stays if its home lies cyclically in (gap, place].
             let stays = (place.wrapping_sub(wanted) & mask) < (place.wrapping_sub(gap) & mask);
             if !stays {
-                self.index[gap] = at;
-                self.index[place] = NONE;
+                self.index[gap] = bucket;
+                self.index[place] = EMPTY;
                 gap = place;
             }
         }
@@ -440,14 +441,6 @@ impl Table {
         }
         list.len -= 1;
     }
-}
-
-fn home(key: &[u8], mask: usize) -> usize {
-    within(hash64(key), mask)
-}
-
-fn within(hash: u64, mask: usize) -> usize {
-    usize::try_from(hash & mask as u64).expect("below the length of the index")
 }
 
 /// Where in a value the rest of its key is: looked for near its beginning only.

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use base::{Duration, NodeId, Origin, Time, Way};
 
 use super::{CONFIRM_EVERY, EXPIRY, PROBE, UNKNOWN};
-use crate::message::{Marker, Message, Sent};
+use crate::message::{Live, Marker, Message, Sent};
 use crate::{Output, Store};
 
 /// The bounds of the request timeout.
@@ -21,6 +21,8 @@ const REQUESTS: usize = 8;
 const STALL: Duration = Duration::from_secs(1);
 /// After this long without progress, the receiver may request a new exchange.
 const GIVE_UP: Duration = Duration::from_secs(10);
+/// The number of parts from which a reset is received from one peer only.
+const LARGE_RESET: u32 = 64;
 /// An exchange with more new entries does not push them to other peers.
 const PUSHED_MAX: usize = 64;
 
@@ -55,6 +57,8 @@ struct Running {
     is_stalled: bool,
     /// The entries of a reset, which are merged with the marker.
     buffered: Entries,
+    /// The live dots of a reset that have arrived before the marker.
+    live: Live,
 }
 
 impl Requests {
@@ -112,11 +116,12 @@ impl Requests {
 
     /// Takes out the exchange that this part begins or continues, advanced by the part.
     fn advance(&mut self, now: Time, exchange: u32, number: u32) -> Option<Running> {
-        let buffered = if number == 0 {
-            self.measure(now, exchange).then(Vec::new)?
+        let (buffered, live) = if number == 0 {
+            self.measure(now, exchange).then(Default::default)?
         } else {
             let is_next = |it: &mut Running| it.exchange == exchange && it.next == number;
-            self.running.take_if(is_next)?.buffered
+            let running = self.running.take_if(is_next)?;
+            (running.buffered, running.live)
         };
         Some(Running {
             exchange,
@@ -124,6 +129,7 @@ impl Requests {
             advanced_at: now,
             is_stalled: false,
             buffered,
+            live,
         })
     }
 
@@ -173,6 +179,9 @@ impl Requests {
 impl Store {
     /// Requests an exchange by sending this node's vector, unless one is in progress.
     pub(crate) fn request_exchange(&mut self, to: NodeId, answer: bool) {
+        if self.has_reset_beyond(to, 0) {
+            return;
+        }
         // An id is never reused: parts of two runs under one id would make the marker unsafe.
         let exchange = u32::try_from(self.rng.word() >> 32).expect("the upper half");
         let requests = &mut self.peers.entry(to).or_default().requests;
@@ -190,6 +199,18 @@ impl Store {
         self.outputs.push_back(Output::Send(to, way, bytes));
     }
 
+    /// Whether a large reset from another peer is advancing and has passed this part. A second one
+    /// would buffer the whole store again.
+    fn has_reset_beyond(&self, peer: NodeId, number: u32) -> bool {
+        let others = self.peers.iter().filter(|(id, _)| **id != peer);
+        let mut running = others.filter_map(|(_, it)| it.requests.running.as_ref());
+        running.any(|it| {
+            it.next > number.max(LARGE_RESET)
+                && !it.buffered.is_empty()
+                && self.now.since(it.advanced_at) < GIVE_UP
+        })
+    }
+
     pub(super) fn receive_part(
         &mut self,
         from: NodeId,
@@ -197,13 +218,18 @@ impl Store {
         number: u32,
         whole: bool,
         mut entries: Entries,
-        marker: Option<Marker>,
+        mut marker: Option<Marker>,
     ) {
         if number >= PROBE {
             self.receive_signal(from, exchange, number);
             return;
         }
+        let is_redundant = whole && marker.is_none() && self.has_reset_beyond(from, number);
         let requests = &mut self.peers.entry(from).or_default().requests;
+        if is_redundant {
+            requests.running = None;
+            return;
+        }
         let Some(mut running) = requests.advance(self.now, exchange, number) else {
             // The sender has checked this process's vector against its floors, so the entries are
             // safe without the other parts. The marker is not.
@@ -218,7 +244,14 @@ impl Store {
             // list.
             running.buffered.append(&mut entries);
         }
-        if let Some(marker) = marker {
+        if let Some(piece) = marker.take_if(|it| it.is_piece()) {
+            running.live.append(piece.live.unwrap_or_default());
+        }
+        if let Some(mut marker) = marker {
+            if let Some(last) = &mut marker.live {
+                running.live.append(std::mem::take(last));
+                *last = running.live;
+            }
             requests.finish(exchange);
             entries.append(&mut running.buffered);
             self.merge_part(from, &entries, number > 0);

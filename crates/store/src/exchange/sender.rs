@@ -10,13 +10,15 @@ use std::collections::VecDeque;
 use base::{NodeId, Origin, Time, Way};
 
 use super::pace::Pace;
-use super::{CONFIRM_EVERY, EXPIRY, Has, PROBE, UNKNOWN};
-use crate::message::{Marker, Message, Sent, Vector, size_of};
+use super::{CONFIRM_EVERY, EXPIRY, Has, PART_MAX, PROBE, UNKNOWN};
+use crate::message::{Live, Marker, Message, Sent, Vector, size_of};
 use crate::table::At;
 use crate::{Defect, FlushId, Known, Output, Seen, Slot, Store};
 
 /// The maximum number of unconfirmed parts.
 const WINDOW: u32 = 2 * CONFIRM_EVERY;
+/// The live dots in one part. A dot takes one to eight bytes.
+const LIVE_DOTS_MAX: usize = 16 << 10;
 
 /// An exchange on its way to a peer.
 #[derive(Clone, Debug)]
@@ -28,6 +30,8 @@ pub(super) struct Transfer {
     queue: VecDeque<(At, Slot, u64)>,
     /// The dots already scanned. Later arrivals are queued before the marker.
     scanned: Vec<Seen>,
+    /// The remaining parts, once the marker has been split, in the order of sending.
+    tail: VecDeque<Vec<u8>>,
     /// The number of parts that the receiver has confirmed.
     confirmed: u32,
     /// The parts after those.
@@ -93,6 +97,7 @@ impl Store {
             has,
             queue: VecDeque::new(),
             scanned: Vec::new(),
+            tail: VecDeque::new(),
             confirmed: 0,
             unconfirmed: VecDeque::new(),
             has_marker: false,
@@ -212,23 +217,10 @@ impl Store {
     fn fill_window(&mut self, to: NodeId, transfer: &mut Transfer) {
         while transfer.has_room() {
             let number = transfer.next();
-            let (entries, size) = self.fill_part(transfer, transfer.pace.room());
-            transfer.pace.filled(number, size);
-            if transfer.queue.is_empty() {
-                // The marker carries the current vector, so entries that arrived meanwhile go
-                // first.
-                self.queue_missing(transfer);
-            }
-            let cut = self.cut_short(transfer, &entries);
-            let is_last = transfer.queue.is_empty();
-            let bytes = Message::Part {
-                exchange: transfer.exchange,
-                number,
-                whole: transfer.resets,
-                entries,
-                marker: is_last.then(|| Box::new(self.marker(transfer, cut))),
-            }
-            .encode();
+            let (bytes, is_last) = match transfer.tail.pop_front() {
+                Some(bytes) => (bytes, transfer.tail.is_empty()),
+                None => self.next_part(transfer),
+            };
             transfer.unconfirmed.push_back(InFlight {
                 bytes: bytes.clone(),
                 size: transfer.pace.size(),
@@ -248,6 +240,51 @@ impl Store {
                 self.outputs.push_back(Output::Send(to, way, bytes));
             }
         }
+    }
+
+    /// Fills the next part, and returns whether it has the marker.
+    fn next_part(&self, transfer: &mut Transfer) -> (Vec<u8>, bool) {
+        let (exchange, number, whole) = (transfer.exchange, transfer.next(), transfer.resets);
+        let (entries, size) = self.fill_part(transfer, transfer.pace.room());
+        transfer.pace.filled(number, size);
+        if transfer.queue.is_empty() {
+            // The marker carries the current vector, so entries that arrived meanwhile go first.
+            self.queue_missing(transfer);
+        }
+        let cut = self.cut_short(transfer, &entries);
+        let is_last = transfer.queue.is_empty();
+        let marker = is_last.then(|| Box::new(self.marker(transfer, cut)));
+        let part = |number, entries, marker| Message::Part {
+            exchange,
+            number,
+            whole,
+            entries,
+            marker,
+        };
+        let message = part(number, entries, marker);
+        let bytes = message.encode();
+        let Message::Part {
+            entries,
+            marker: Some(mut marker),
+            ..
+        } = message
+        else {
+            return (bytes, false);
+        };
+        // Older versions read the live dots only from the marker, so they stay there if they fit.
+        let Some(live) = marker.live.as_mut().filter(|_| bytes.len() > PART_MAX) else {
+            return (bytes, true);
+        };
+        let pieces = (number + 1..).zip(Live::pieces(&std::mem::take(live), LIVE_DOTS_MAX));
+        let pieces = pieces.map(|(number, piece)| {
+            part(number, Vec::new(), Some(Box::new(Marker::piece(piece)))).encode()
+        });
+        transfer.tail = pieces.collect();
+        let last = number + 1 + u32::try_from(transfer.tail.len()).expect("fewer than the entries");
+        transfer
+            .tail
+            .push_back(part(last, Vec::new(), Some(marker)).encode());
+        (part(number, entries, None).encode(), false)
     }
 
     /// Sends a marker once everything that its vector claims is on disk.

@@ -5,6 +5,7 @@ use world::{Link, Packet};
 
 use super::SECOND;
 use super::scene::Scene;
+use crate::exchange::PART_MAX;
 use crate::{Config, Input, Message, Output, Store, Vector};
 
 const MILLI: Duration = Duration::from_millis(1);
@@ -86,6 +87,57 @@ fn a_backlog_crosses_any_link_about_once_and_at_its_speed() {
             assert_eq!(scene.store(2).counters().resets > 0, resets, "{case}");
         }
     }
+}
+
+#[test]
+fn a_reset_whose_live_dots_exceed_a_message_is_complete_and_drops_only_deleted_entries() {
+    let mut scene = Scene::new(2, 1);
+    scene.put(1, "stale", "x");
+    scene.run(4 * SECOND);
+    let away = scene.take_out(2);
+    scene.connect_all();
+    for n in 0..PART_MAX {
+        scene.put(1, &n.to_string(), "");
+    }
+    scene.delete(1, "stale");
+    scene.run(4 * SECOND);
+    scene.bring_back(2, away);
+    scene.connect_all();
+    let mut has_lost_one = false;
+    converge(&mut scene, |scene, _| {
+        scene.give(
+            2,
+            Input::Received(NodeId(1), Way::Datagram, Message::Pull(0).encode()),
+        );
+        deliver_except(scene, |packet| {
+            assert!(packet.bytes.len() <= PART_MAX);
+            let is_live = matches!(Message::decode(&packet.bytes), Ok(Message::Part { marker: Some(it), .. }) if it.is_piece());
+            is_live && !std::mem::replace(&mut has_lost_one, true)
+        });
+    });
+    assert!(has_lost_one && scene.store(2).counters().resets > 0);
+    assert_eq!(scene.store(2).get(b"stale"), None);
+}
+
+#[test]
+fn a_large_reset_comes_from_one_peer_only() {
+    let mut scene = Scene::new(3, 1);
+    let away = scene.take_out(3);
+    scene.connect_all();
+    for n in 0..400 {
+        scene.put(1, &n.to_string(), &"x".repeat(50_000));
+    }
+    scene.put(1, "gone", "x");
+    scene.delete(1, "gone");
+    scene.run(10 * SECOND);
+    let before = scene.sent(1) + scene.sent(2);
+    scene.world.network.default = link(20, 20_000);
+    scene.bring_back(3, away);
+    scene.connect_all();
+    scene.run(30 * SECOND);
+    assert!(scene.are_equal() && scene.store(3).counters().resets > 0);
+    let sent = scene.sent(1) + scene.sent(2) - before;
+    assert!(sent < 27_000_000, "{sent}");
 }
 
 #[test]
