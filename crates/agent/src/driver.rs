@@ -121,6 +121,8 @@ pub(crate) struct Driver {
     exit_reason: Option<ExitReason>,
     /// The targets that this node checks, by slot.
     defined: HashMap<Slot, Defined>,
+    /// Checks that became due before their targets' files were read.
+    held_checks: HashMap<Slot, Vec<health::Check>>,
     preparer: Preparer,
     is_leaving: bool,
     jobs: Vec<Job>,
@@ -226,6 +228,7 @@ impl Driver {
             responder: None,
             exit_reason: None,
             defined: HashMap::new(),
+            held_checks: HashMap::new(),
             preparer: Preparer::default(),
             is_leaving: false,
             jobs: Vec::new(),

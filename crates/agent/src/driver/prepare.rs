@@ -24,7 +24,8 @@ pub(crate) type Encoded = Arc<[u8]>;
 pub(super) struct Defined {
     /// The encoded definition. It is rarely needed, and takes a quarter of the memory this way.
     encoded: Encoded,
-    timeout: Duration,
+    /// In microseconds, which keeps this struct small.
+    timeout: u64,
     /// The wire version that the definition needs.
     pub(super) wire: u8,
     /// It depends on files, the environment or `api.allow_targets`.
@@ -35,8 +36,6 @@ pub(super) struct Defined {
     compiled: Option<Compiled>,
     /// Its files are being read.
     is_reading: bool,
-    /// Checks that became due before the files were read.
-    held: Vec<Check>,
     /// The secret files that were read for it. Most targets have none.
     pub(super) secret_files: Option<Box<SecretFiles>>,
 }
@@ -64,7 +63,7 @@ impl Driver {
         self.workers.forget(slot);
         let mut defined = Defined {
             encoded: health::encode_definition(definition).into(),
-            timeout: definition.timeout,
+            timeout: u64::try_from(definition.timeout.as_micros()).unwrap_or(u64::MAX),
             wire: definition.wire_version(),
             reads_outside: source == Source::Api || probes::reads_outside(definition),
             // Targets created through the API are not allowed to read files.
@@ -72,13 +71,12 @@ impl Driver {
             source,
             compiled: None,
             is_reading: false,
-            held: Vec::new(),
             secret_files: None,
         };
         self.prepare(slot, &mut defined, definition);
         self.defined.insert(slot, defined);
         // The node recognizes results that belong to the previous definition.
-        for check in known.into_iter().flat_map(|known| known.held) {
+        for check in self.held_checks.remove(&slot).unwrap_or_default() {
             self.probe(check);
         }
         self.handle.liveness.count();
@@ -89,19 +87,20 @@ impl Driver {
         let Some(known) = self.defined.remove(&slot) else {
             return;
         };
-        for check in known.held {
-            self.abandon(check, known.timeout, &"the target was removed".into());
+        for check in self.held_checks.remove(&slot).unwrap_or_default() {
+            let timeout = Duration::from_micros(known.timeout);
+            self.abandon(check, timeout, &"the target was removed".into());
         }
     }
 
     pub(super) fn probe(&mut self, check: Check) {
         let defined = self
             .defined
-            .get_mut(&check.slot)
+            .get(&check.slot)
             .expect("the node defines a slot before it checks it");
-        let timeout = defined.timeout;
+        let timeout = Duration::from_micros(defined.timeout);
         match &defined.compiled {
-            None => defined.held.push(check),
+            None => self.held_checks.entry(check.slot).or_default().push(check),
             Some(Ok(prepared)) => {
                 let prepared = Arc::clone(prepared);
                 self.jobs.push(Job {
@@ -228,7 +227,7 @@ impl Driver {
             defined.secret_files.get_or_insert_default().add(files);
         }
         defined.take(compiled);
-        for check in std::mem::take(&mut defined.held) {
+        for check in self.held_checks.remove(&slot).unwrap_or_default() {
             self.probe(check);
         }
     }

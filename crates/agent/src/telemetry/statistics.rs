@@ -16,6 +16,10 @@ use health::{Doubt, Finding, Findings, Outcome, Past, Phases, Reason, TlsFallbac
 /// How many outcomes of each target are kept.
 pub const RECENT: usize = 24;
 const PAGE: usize = 256;
+/// A result is packed into a word with its time above these bits, which lasts until the year 2109.
+const FINDING_BITS: u32 = 22;
+/// Stands for a pass, and is followed by the doubts. No stored reason has such a low byte.
+const PASSED: u32 = 240;
 
 /// The statistics of all checked slots, in pages that never move.
 #[derive(Debug, Default)]
@@ -48,18 +52,22 @@ pub struct Reading {
     pub tls_fallback: Option<Arc<TlsFallback>>,
 }
 
+/// With its reference counts, this fills a block of 384 bytes.
 #[derive(Debug, Default)]
 struct Entry {
     checked_at: AtomicU64,
     passed_at: AtomicU64,
-    written: AtomicU32,
+    /// The number of results, which wraps from twice [`RECENT`] to [`RECENT`].
+    written: AtomicU16,
     http_status: AtomicU16,
     phases: [AtomicU32; 5],
     cert_expiry: AtomicI64,
     tls_fallback: ArcSwapOption<TlsFallback>,
     address: [AtomicU64; 2],
     detail: ArcSwapOption<Arc<str>>,
-    recent: [[AtomicU64; 2]; RECENT],
+    recent: [AtomicU64; RECENT],
+    /// In microseconds.
+    latencies: [AtomicU32; RECENT],
 }
 
 impl Statistics {
@@ -227,11 +235,13 @@ impl Entry {
         if outcome.detail.is_some() || self.detail.load().is_some() {
             self.detail.store(outcome.detail.clone().map(Arc::new));
         }
-        let written = self.written.load(Relaxed);
-        let [when, what] = &self.recent[written as usize % RECENT];
-        when.store(wall.0.cast_unsigned(), Relaxed);
-        what.store(pack(finding, outcome.phases.total()), Relaxed);
-        self.written.store(written.wrapping_add(1).max(1), Relaxed);
+        let written = usize::from(self.written.load(Relaxed));
+        let micros = u32::try_from(outcome.phases.total().as_micros()).unwrap_or(u32::MAX);
+        self.recent[written % RECENT].store(pack(wall, finding), Relaxed);
+        self.latencies[written % RECENT].store(micros, Relaxed);
+        let next = (written + 1).min(RECENT + (written + 1) % RECENT);
+        let next = u16::try_from(next).expect("below twice a small constant");
+        self.written.store(next, Relaxed);
     }
 
     fn read(&self) -> Reading {
@@ -257,7 +267,7 @@ impl Entry {
     }
 
     fn last(&self) -> Option<Past> {
-        self.past(self.written.load(Relaxed).checked_sub(1)?)
+        self.past(self.written.load(Relaxed).checked_sub(1)?.into())
     }
 
     fn phases(&self) -> Phases {
@@ -270,19 +280,18 @@ impl Entry {
     }
 
     fn recent(&self) -> Vec<Past> {
-        let written = self.written.load(Relaxed);
-        let kept = u32::try_from(RECENT).expect("a small constant");
-        let first = written - kept.min(written);
+        let written = usize::from(self.written.load(Relaxed));
+        let first = written.saturating_sub(RECENT);
         (first..written).filter_map(|n| self.past(n)).collect()
     }
 
-    fn past(&self, n: u32) -> Option<Past> {
-        let [when, what] = &self.recent[n as usize % RECENT];
-        let (finding, latency) = unpack(what.load(Relaxed))?;
+    fn past(&self, n: usize) -> Option<Past> {
+        let (at, finding) = unpack(self.recent[n % RECENT].load(Relaxed))?;
+        let micros = self.latencies[n % RECENT].load(Relaxed);
         Some(Past {
-            at: Wall(when.load(Relaxed).cast_signed()),
+            at,
             finding,
-            latency,
+            latency: Duration::from_micros(micros.into()),
         })
     }
 }
@@ -294,26 +303,25 @@ fn to_v6(address: IpAddr) -> Ipv6Addr {
     }
 }
 
-/// Latency in the upper half, the stored reason above the kind in the lower.
-fn pack(finding: Finding, latency: Duration) -> u64 {
-    let (kind, reason) = match finding {
-        Finding::Passed => (1, 0),
-        Finding::Failed(reason) => (2, reason.to_stored()),
-        Finding::Inconclusive(doubt) => (3 + doubt as u64, 0),
+/// A reason keeps 14 bits of its argument, which is enough for the codes of all protocols.
+fn pack(at: Wall, finding: Finding) -> u64 {
+    let code = match finding {
+        Finding::Passed => PASSED,
+        Finding::Failed(reason) => reason.to_stored() % (1 << FINDING_BITS),
+        Finding::Inconclusive(doubt) => PASSED + 1 + doubt as u32,
     };
-    let micros = u32::try_from(latency.as_micros()).unwrap_or(u32::MAX);
-    u64::from(micros) << 32 | u64::from(reason) << 8 | kind
+    at.0.max(0).cast_unsigned() << FINDING_BITS | u64::from(code)
 }
 
-fn unpack(word: u64) -> Option<(Finding, Duration)> {
-    let reason = u32::try_from(word >> 8 & 0x00ff_ffff).expect("24 bits");
-    let finding = match word & 0xff {
-        0 => return None,
-        1 => Finding::Passed,
-        2 => Finding::Failed(Reason::from_stored(reason)),
-        n => Finding::Inconclusive(*Doubt::ALL.get(usize::try_from(n - 3).expect("a byte"))?),
+/// `None` if nothing has been stored yet.
+fn unpack(word: u64) -> Option<(Wall, Finding)> {
+    let finding = match u32::try_from(word % (1 << FINDING_BITS)).expect("22 bits") {
+        _ if word == 0 => return None,
+        PASSED => Finding::Passed,
+        code @ PASSED..256 => Finding::Inconclusive(*Doubt::ALL.get((code - PASSED - 1) as usize)?),
+        code => Finding::Failed(Reason::from_stored(code)),
     };
-    Some((finding, Duration::from_micros(word >> 32)))
+    Some((Wall((word >> FINDING_BITS).cast_signed()), finding))
 }
 
 #[cfg(test)]
@@ -355,7 +363,7 @@ mod tests {
     fn the_last_outcomes_come_back_oldest_first() {
         let statistics = Statistics::default();
         statistics.clear(Slot(300));
-        for i in 1..=40_u64 {
+        for i in 1..=100_u64 {
             let finding = if i % 2 == 0 {
                 Finding::Passed
             } else {
@@ -366,11 +374,11 @@ mod tests {
         }
         let recent = statistics.recent(Slot(300));
         assert_eq!(recent.len(), RECENT);
-        assert_eq!(recent.first().map(|p| p.at), Some(Wall(17_000)));
+        assert_eq!(recent.first().map(|p| p.at), Some(Wall(77_000)));
         assert_eq!(
             recent.last(),
             Some(&Past {
-                at: Wall(40_000),
+                at: Wall(100_000),
                 finding: Finding::Passed,
                 latency: Duration::from_micros(7)
             })
@@ -407,6 +415,23 @@ mod tests {
             statistics.record(Slot(0), Time(1), Wall(0), Finding::Passed, &outcome);
             assert_eq!(statistics.read(Slot(0)).address, Some(address));
         }
+    }
+
+    #[test]
+    fn every_finding_comes_back_with_its_time() {
+        let statistics = Statistics::default();
+        statistics.clear(Slot(0));
+        let reasons = (1..64)
+            .map(Reason::from_stored)
+            .chain([Reason::Status(999)]);
+        let doubts = Doubt::ALL.map(Finding::Inconclusive);
+        for finding in reasons.map(Finding::Failed).chain(doubts) {
+            let at = Wall(4_000_000_000_001);
+            statistics.record(Slot(0), Time(1), at, finding, &outcome(finding, 1));
+            let last = statistics.last(Slot(0)).unwrap();
+            assert_eq!((last.at, last.finding), (at, finding));
+        }
+        assert!(size_of::<Entry>() + 16 <= 384);
     }
 
     #[test]
