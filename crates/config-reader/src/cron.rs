@@ -1,11 +1,12 @@
 //! Five-field cron schedules, evaluated in a time zone.
 //!
-//! A time that a clock change skips is shifted forward. A time that occurs twice runs once.
+//! Clock changes follow cron(8). A job at a fixed time runs right after a change that skips that time,
+//! and once if the time repeats. A job with `*` as its minute or hour follows the new time.
 
 use base::Wall;
 use health::Schedule;
 use jiff::civil::Date;
-use jiff::tz::TimeZone;
+use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{Timestamp, ToSpan};
 
 /// A schedule: minutes, hours, days of the month, months and days of the week.
@@ -14,8 +15,11 @@ pub struct Cron {
     fields: [u64; 5],
     /// If both day fields are restricted, a match in either is enough.
     either_day: bool,
+    /// Neither the minute nor the hour starts with `*`.
+    has_fixed_time: bool,
 }
 
+const SEARCHED_DAYS: usize = 4 * 366 + 1;
 const FIELDS: [(&str, u32, u32); 5] = [
     ("minute", 0, 59),
     ("hour", 0, 23),
@@ -54,7 +58,11 @@ impl std::str::FromStr for Cron {
         // Sunday is 0 and 7.
         fields[4] |= fields[4] >> 7 & 1;
         let either_day = !parts[2].starts_with('*') && !parts[4].starts_with('*');
-        Ok(Self { fields, either_day })
+        Ok(Self {
+            fields,
+            either_day,
+            has_fixed_time: !parts[0].starts_with('*') && !parts[1].starts_with('*'),
+        })
     }
 }
 
@@ -124,54 +132,49 @@ impl Cron {
         is_day && self.has(3, date.month())
     }
 
-    /// Up to `limit` runs at or after `from`, in order. Searches four years ahead.
-    pub fn after(&self, from: Timestamp, zone: &TimeZone, limit: usize) -> Vec<Timestamp> {
-        let mut found = Vec::new();
-        let mut date = zone.to_datetime(from).date();
-        for _ in 0..4 * 366 {
-            if self.is_day(date) {
-                for hour in (0..24).filter(|hour| self.has(1, *hour)) {
-                    for minute in (0..60).filter(|minute| self.has(0, *minute)) {
-                        let time = date.at(hour, minute, 0, 0);
-                        let at = zone.to_ambiguous_timestamp(time).compatible();
-                        if let Ok(at) = at
-                            && at >= from
-                            && !found.contains(&at)
-                        {
-                            found.push(at);
-                        }
-                        if found.len() >= limit {
-                            return found;
-                        }
+    /// The runs of one local date, in order.
+    fn runs_on(&self, date: Date, zone: &TimeZone) -> Vec<Timestamp> {
+        let mut runs = Vec::new();
+        for hour in (0..24).filter(|hour| self.has(1, *hour) && self.is_day(date)) {
+            for minute in (0..60).filter(|minute| self.has(0, *minute)) {
+                let time = zone.to_ambiguous_timestamp(date.at(hour, minute, 0, 0));
+                let (earlier, later) = (time.earlier().ok(), time.later().ok());
+                match (time.offset(), self.has_fixed_time) {
+                    (AmbiguousOffset::Gap { .. }, true) => {
+                        let change = earlier.and_then(|at| zone.following(at).next());
+                        runs.extend(change.map(|it| it.timestamp()));
                     }
+                    (AmbiguousOffset::Gap { .. }, false) => {}
+                    (AmbiguousOffset::Fold { .. }, false) => {
+                        runs.extend(earlier.iter().chain(&later))
+                    }
+                    _ => runs.extend(earlier),
                 }
             }
-            let Ok(next) = date.checked_add(1.day()) else {
-                break;
-            };
-            date = next;
         }
-        found
+        runs.sort_unstable();
+        runs.dedup();
+        runs
+    }
+
+    /// Up to `limit` runs at or after `from`, in order. Searches four years ahead.
+    pub fn after(&self, from: Timestamp, zone: &TimeZone, limit: usize) -> Vec<Timestamp> {
+        // A change at midnight can move a run of the previous date to `from`.
+        let first = zone.to_datetime(from.checked_sub(1.second()).unwrap_or(from));
+        let dates = first.date().series(1.day()).take(SEARCHED_DAYS);
+        let mut previous = None;
+        let runs = dates.flat_map(|date| self.runs_on(date, zone));
+        let runs = runs.filter(|at| *at >= from && previous.replace(*at) != Some(*at));
+        runs.take(limit).collect()
     }
 
     /// The last run at or before `until`. Searches four years back.
     pub(crate) fn last(&self, until: Timestamp, zone: &TimeZone) -> Option<Timestamp> {
-        let mut date = zone.to_datetime(until).date();
-        for _ in 0..4 * 366 {
-            if self.is_day(date) {
-                for hour in (0..24).rev().filter(|hour| self.has(1, *hour)) {
-                    for minute in (0..60).rev().filter(|minute| self.has(0, *minute)) {
-                        let time = date.at(hour, minute, 0, 0);
-                        let at = zone.to_ambiguous_timestamp(time).compatible().ok()?;
-                        if at <= until {
-                            return Some(at);
-                        }
-                    }
-                }
-            }
-            date = date.checked_sub(1.day()).ok()?;
-        }
-        None
+        let dates = zone.to_datetime(until).date().series((-1).day());
+        dates.take(SEARCHED_DAYS).find_map(|date| {
+            let runs = self.runs_on(date, zone);
+            runs.into_iter().rfind(|at| *at <= until)
+        })
     }
 }
 
@@ -207,10 +210,19 @@ mod tests {
         assert_eq!(found, sundays);
         // 02:30 does not exist on this day: it opens when the clock has moved.
         let found = opens("30 2 * * *", "Europe/Berlin", "2026-03-28T12:00:00Z", 2);
-        assert_eq!(found, ["2026-03-29T01:30:00Z", "2026-03-30T00:30:00Z"]);
+        assert_eq!(found, ["2026-03-29T01:00:00Z", "2026-03-30T00:30:00Z"]);
         // 02:30 comes twice on this one: it opens once.
         let found = opens("30 2 * * *", "Europe/Berlin", "2026-10-24T12:00:00Z", 2);
         assert_eq!(found, ["2026-10-25T00:30:00Z", "2026-10-26T01:30:00Z"]);
+    }
+
+    #[test]
+    fn a_job_with_a_wildcard_follows_the_new_time() {
+        let found = opens("*/30 * * * *", "Europe/Berlin", "2026-10-25T00:01:00Z", 4);
+        let times = ["00:30", "01:00", "01:30", "02:00"];
+        assert_eq!(found, times.map(|it| format!("2026-10-25T{it}:00Z")));
+        let found = opens("*/30 2 * * *", "Europe/Berlin", "2026-03-28T12:00:00Z", 1);
+        assert_eq!(found, ["2026-03-30T00:00:00Z"]);
     }
 
     #[test]

@@ -30,6 +30,8 @@ const CACHE_MAX: usize = 4_096;
 pub struct Decoder<'e> {
     /// The errors so far.
     pub errors: Errors,
+    /// The settings so far that have no effect.
+    pub warnings: crate::Warnings,
     env: Env<'e>,
     reads_files: bool,
     stand_ins: Option<&'e StandIns>,
@@ -46,6 +48,7 @@ impl<'e> Decoder<'e> {
     pub fn new(env: Env<'e>) -> Self {
         Self {
             errors: Errors::default(),
+            warnings: crate::Warnings::default(),
             env,
             reads_files: true,
             stand_ins: None,

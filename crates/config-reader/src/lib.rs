@@ -12,6 +12,7 @@ pub mod expand;
 pub mod export;
 pub mod files;
 pub mod host;
+pub mod indent;
 pub mod json;
 pub mod pattern;
 pub mod quantity;
@@ -21,6 +22,7 @@ pub mod source;
 pub mod stand_in;
 pub mod text;
 pub mod values;
+pub mod warning;
 pub mod watch;
 pub mod yaml;
 
@@ -32,4 +34,5 @@ pub use export::{Object, choice_name, hide_sent, put, put_duration, put_if, put_
 pub use quantity::duration_text;
 pub use secret::Secret;
 pub use values::{network, sent_text};
+pub use warning::Warnings;
 pub use yaml::{Key, Kind, Node};

@@ -90,15 +90,22 @@ pub fn resolve(
 pub fn read_file(path: &str) -> Result<Secret, SecretError> {
     let bytes = read_bounded(path, SECRET_FILE_MAX)?;
     let text = String::from_utf8(bytes).map_err(|_| SecretError::NotText(path.to_owned()))?;
-    let text = text
-        .strip_suffix("\r\n")
-        .or_else(|| text.strip_suffix('\n'))
-        .unwrap_or(&text);
+    let text = without_blank_lines(text.trim_start_matches('\u{feff}'));
     if text.is_empty() {
         return Err(SecretError::Empty(path.to_owned()));
     }
     has_read(path);
     Ok(Secret::new(text))
+}
+
+/// Removes blank lines and line breaks at both ends. Spaces may be part of a password, so they stay.
+fn without_blank_lines(text: &str) -> &str {
+    let start = text.len() - text.trim_start().len();
+    let text = &text[text[..start].rfind('\n').map_or(0, |at| at + 1)..];
+    let end = text.trim_end().len();
+    &text[..text[end..]
+        .find(['\r', '\n'])
+        .map_or(text.len(), |at| end + at)]
 }
 
 /// The content of the regular file at `path`, at most `limit` bytes.
@@ -177,5 +184,15 @@ mod tests {
         let nowhere = SecretSource::File("/no/such/file".into());
         let refused = resolve(&nowhere, &|_| None);
         assert!(matches!(refused, Err(SecretError::Unreadable { .. })));
+    }
+
+    #[test]
+    fn blank_lines_and_a_byte_order_mark_are_no_part_of_a_secret() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for text in ["a b ", "\u{feff}a b \r\n", "\n \r\na b \n\n \n"] {
+            fs::write(&file, text).unwrap();
+            let secret = read_file(file.path().to_str().unwrap()).unwrap();
+            assert_eq!(secret.expose(), "a b ", "{text:?}");
+        }
     }
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::error::Errors;
 use crate::yaml::{Reader, SyntaxError};
-use crate::{ConfigError, Node, Position, encoding, files, watch};
+use crate::{ConfigError, Node, Position, encoding, files, indent, watch};
 
 /// The maximum size of a config file in bytes.
 pub(crate) const FILE_MAX: u64 = 256 << 20;
@@ -29,7 +29,8 @@ pub fn list(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
 /// Reads a UTF-8 or UTF-16 file of at most `FILE_MAX` bytes.
 pub fn read(path: &Path) -> Result<String, (Position, String)> {
     watch::opening(path);
-    read_text(path).inspect(|text| watch::has_read(path, text))
+    let text = read_text(path).map(indent::repair);
+    text.inspect(|text| watch::has_read(path, text))
 }
 
 fn read_text(path: &Path) -> Result<String, (Position, String)> {

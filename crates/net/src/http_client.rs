@@ -1,4 +1,4 @@
-//! The HTTP client for notifications and discovery.
+//! The HTTP client for notifications and discovery. Mail uses its connections too.
 //!
 //! Errors distinguish requests that were never sent from those that may have arrived. Resolved
 //! addresses are remembered, because an outage may include the name server.
@@ -24,7 +24,6 @@ use hyper::{Method, Request};
 use hyper_util::client::proxy::matcher::Intercept;
 use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
-use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -33,7 +32,7 @@ use tokio_rustls::TlsConnector;
 use url::{Position, Url};
 
 use crate::resolver::lookup_host;
-use crate::{lock, tls};
+use crate::{Alpn, Tls, lock, tls};
 
 pub use route::{Proxy, Route};
 
@@ -65,7 +64,6 @@ pub struct HttpRequest {
 
 /// An HTTP/1.1 client that opens a connection per request.
 pub struct HttpClient {
-    tls: Arc<ClientConfig>,
     /// The last known addresses of each host.
     known: Arc<Mutex<Addresses>>,
     may_have_sent: AtomicBool,
@@ -76,18 +74,18 @@ type Addresses = HashMap<(String, u16), Vec<SocketAddr>>;
 impl HttpClient {
     /// Loads the system's trusted roots.
     pub fn new() -> Self {
+        // A failure during an outage, such as a lack of descriptors, would leave them incomplete.
+        tls::trust::system();
         Self {
-            tls: tls::trust::machine_trust(),
             known: Arc::default(),
             may_have_sent: AtomicBool::new(false),
         }
     }
 
-    /// A client for one delivery, which shares this one's roots and addresses.
+    /// A client for one delivery, which shares this one's addresses.
     #[must_use]
     pub fn for_delivery(&self) -> Self {
         Self {
-            tls: Arc::clone(&self.tls),
             known: Arc::clone(&self.known),
             may_have_sent: AtomicBool::new(false),
         }
@@ -137,7 +135,7 @@ impl HttpClient {
         let Some(proxy) = route.proxy_for(url) else {
             let request = request(outgoing, None)?;
             let stream = self.connect(url).await?;
-            return Ok((self.secured(url, stream, route).await?, request));
+            return Ok((secured(url, stream, route).await?, request));
         };
         let is_told = route::forwards_requests(&proxy, url);
         let request = request(outgoing, is_told.then_some(&proxy))?;
@@ -153,60 +151,32 @@ impl HttpClient {
             replaced.map_err(|()| "the URL has no host")?;
         }
         let stream = route::tunnel(proxy, stream, destination).await?;
-        Ok((self.secured(url, stream, route).await?, request))
+        Ok((secured(url, stream, route).await?, request))
     }
 
     async fn to_proxy(&self, proxy: &Intercept) -> Result<Box<dyn Stream>, String> {
         let url = proxy.uri().to_string();
         let url: Url = url.parse().map_err(|_| "the proxy URL is invalid")?;
         let stream = match self.connect(&url).await {
-            Ok(stream) => self.secured(&url, stream, &Route::default()).await,
+            Ok(stream) => secured(&url, stream, &Route::default()).await,
             Err(why) => Err(why),
         };
         stream.map_err(|why| format!("cannot connect to the proxy: {why}"))
-    }
-
-    /// Starts TLS on the connection if the URL requires it.
-    async fn secured(
-        &self,
-        url: &Url,
-        stream: Box<dyn Stream>,
-        route: &Route,
-    ) -> Result<Box<dyn Stream>, String> {
-        if url.scheme() != "https" {
-            return Ok(stream);
-        }
-        let host = url.host_str().unwrap_or_default();
-        let tls = route.tls.as_ref();
-        let name = tls
-            .and_then(|tls| tls.server_name.as_deref())
-            .unwrap_or(host);
-        let name = name.trim_start_matches('[').trim_end_matches(']');
-        let name = ServerName::try_from(name.to_owned())
-            .map_err(|_| format!("'{name}' is not a valid TLS server name"))?;
-        let config = match tls {
-            Some(tls) => tls::client_config(tls)?,
-            None => Arc::clone(&self.tls),
-        };
-        let stream = TlsConnector::from(config).connect(name, stream).await;
-        let stream = stream.map_err(|error| format!("TLS: {error}"))?;
-        let version = stream.get_ref().1.protocol_version();
-        if tls.is_some_and(|tls| tls.min_version == Some(tls::options::TlsVersion::V1_3))
-            && version != Some(rustls::ProtocolVersion::TLSv1_3)
-        {
-            return Err("the server chose TLS 1.2, expected at least TLS 1.3".to_owned());
-        }
-        Ok(Box::new(stream))
     }
 
     async fn connect(&self, url: &Url) -> Result<Box<dyn Stream>, String> {
         let host = url.host_str().ok_or("the URL has no host")?;
         // Only SOCKS URLs lack a known default port.
         let port = url.port_or_known_default().unwrap_or(1080);
+        Ok(Box::new(self.connect_to(host, port).await?))
+    }
+
+    /// Connects to the first address of `host` that accepts.
+    pub async fn connect_to(&self, host: &str, port: u16) -> Result<TcpStream, String> {
         let mut last = format!("'{host}' has no address");
         for address in self.resolve(host, port).await? {
             match tokio::time::timeout(CONNECT, TcpStream::connect(address)).await {
-                Ok(Ok(stream)) => return Ok(Box::new(stream)),
+                Ok(Ok(stream)) => return Ok(stream),
                 Ok(Err(error)) => last = format!("{address}: {error}"),
                 Err(_) => last = format!("{address}: no response within {CONNECT:?}"),
             }
@@ -215,7 +185,7 @@ impl HttpClient {
     }
 
     /// The addresses of `host`, or the last known ones if the lookup fails; at least one.
-    pub async fn resolve(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
+    async fn resolve(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
         let key = (host.to_owned(), port);
         let known = lock(&self.known).get(&key).cloned();
         let lookup = lookup_host(host, port);
@@ -232,9 +202,48 @@ impl HttpClient {
 }
 
 /// A connection, with or without TLS.
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
 
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + Sync> Stream for S {}
+
+/// Starts TLS on the connection if the URL requires it.
+async fn secured(
+    url: &Url,
+    stream: Box<dyn Stream>,
+    route: &Route,
+) -> Result<Box<dyn Stream>, String> {
+    if url.scheme() != "https" {
+        return Ok(stream);
+    }
+    let host = url.host_str().unwrap_or_default();
+    start_tls(stream, host, route.tls.as_ref(), Alpn::Http).await
+}
+
+/// Performs a TLS handshake with `host`. Without options, the system's roots are trusted.
+pub async fn start_tls(
+    stream: Box<dyn Stream>,
+    host: &str,
+    options: Option<&Tls>,
+    alpn: Alpn,
+) -> Result<Box<dyn Stream>, String> {
+    let options = options.cloned().unwrap_or_default();
+    let name = options.server_name.as_deref().unwrap_or(host);
+    let name = name.trim_matches(['[', ']']);
+    let name = ServerName::try_from(name.to_owned())
+        .map_err(|_| format!("'{name}' is not a valid TLS server name"))?;
+    let connector = TlsConnector::from(tls::client_config(&options, alpn)?);
+    let stream = connector.connect(name, stream).await.map_err(|error| {
+        let explained = tls::error::tls_error(&error).map(|it| it.words());
+        format!("TLS: {}", explained.unwrap_or_else(|| error.to_string()))
+    })?;
+    let version = stream.get_ref().1.protocol_version();
+    if options.min_version == Some(tls::options::TlsVersion::V1_3)
+        && version != Some(rustls::ProtocolVersion::TLSv1_3)
+    {
+        return Err("the server chose TLS 1.2, expected at least TLS 1.3".to_owned());
+    }
+    Ok(Box::new(stream))
+}
 
 /// The response, with at most `max` bytes of its body that arrive within `body_wait`.
 async fn exchange(

@@ -1,6 +1,7 @@
 //! Outgoing connections: name resolution, address rules, proxies, TLS and error classification.
 //!
-//! Probes connect through [`connect`]. Notifications and discovery use [`http_client`].
+//! Probes connect through [`connect`]. Notifications, including mail, and discovery use
+//! [`http_client`]. All share one certificate verifier and one set of trusted roots.
 
 pub mod clock;
 pub mod connect;
@@ -33,7 +34,7 @@ pub use options::{Close, FAMILIES, Family, choice_number, get_choice, get_family
 pub use reach::each_address;
 pub use resolver::Resolver;
 pub use tls::options::{Tls, TlsVersion, get_tls, parse_tls, put_tls, tls_json, tls_or_not};
-pub use tls::{Alpn, TlsOptions, TlsTarget};
+pub use tls::{Alpn, NameRule, TlsOptions, TlsTarget};
 pub use trace::{ProbeError, Trace};
 
 /// Locks `mutex` even if a thread panicked while holding it, so that one check cannot stop the rest.

@@ -53,6 +53,10 @@ fn sink(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<SinkConfig> {
     if name.is_none() && decoder.errors.count() == before {
         decoder.error(at, "a sink needs a 'name'");
     }
+    let is_switch_filtered = fields.has("alive")
+        && ["states", "match", "after", "remind"]
+            .iter()
+            .any(|key| fields.has(key));
     let mut sink = Sink::new(name.as_deref().unwrap_or("unnamed"));
     let timeout = fields.read(decoder, "timeout", Decoder::duration);
     if let Some(node) = fields.take("states") {
@@ -82,6 +86,13 @@ fn sink(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<SinkConfig> {
         every: None,
     };
     let channel = (kind.parse)(&mut parser, fields.take(kind.name)?);
+    if is_switch_filtered {
+        parser.warn(
+            "'states', 'match', 'after' and 'remind' have no effect on 'alive'; remove them from",
+        );
+    } else if parser.sink.remind.is_some() && parser.sink.repeat.is_some() {
+        parser.warn("Alertmanager decides about reminders; remove 'remind' from");
+    }
     let Parser { sink, every, .. } = parser;
     fields.finish(decoder, &[]);
     (decoder.errors.count() == before).then_some(SinkConfig {
@@ -120,6 +131,23 @@ fn states(decoder: &mut Decoder<'_>, node: Node<'_>) -> Subscriptions {
         }
     }
     states
+}
+
+/// The values that a matcher of [`matchers`] lists.
+pub fn listed_values(matcher: &Matcher) -> Vec<String> {
+    if !matcher.is_regex {
+        return vec![matcher.value.clone().into()];
+    }
+    let (mut values, mut value, mut chars) = (Vec::new(), String::new(), matcher.value.chars());
+    while let Some(c) = chars.next() {
+        match c {
+            '|' => values.push(std::mem::take(&mut value)),
+            '\\' => value.extend(chars.next()),
+            c => value.push(c),
+        }
+    }
+    values.push(value);
+    values
 }
 
 /// Reads `match: { group: db, team: [pay, shop] }`. Each label must have one of its values.

@@ -12,6 +12,9 @@ use net::http_client::{HttpClient, Route};
 use crate::endpoint::Endpoint;
 use crate::{Channel, Origin};
 
+pub(crate) const UNUSED_TLS: &str =
+    "'tls' has no effect on an unencrypted connection; remove it from";
+
 /// A kind of sink, implemented by the type that holds its settings.
 pub(crate) trait SinkKind: Sized {
     /// The key that selects this kind in an entry of `alerts`.
@@ -49,6 +52,15 @@ impl Parser<'_, '_> {
     /// Notes that the sink is reached through `endpoint`.
     pub(crate) fn connects_to(&mut self, endpoint: &Endpoint) {
         self.sink.servers.extend(endpoint.server().map(Arc::from));
+        if endpoint.url.scheme() == "http" && self.route.as_ref().is_some_and(|it| it.tls.is_some())
+        {
+            self.warn(UNUSED_TLS);
+        }
+    }
+
+    /// Reports a setting of the sink that has no effect.
+    pub(crate) fn warn(&mut self, message: &'static str) {
+        self.decoder.warnings.add(message, &self.sink.name);
     }
 }
 

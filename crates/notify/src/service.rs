@@ -1,6 +1,6 @@
 //! The interface of a chat, push or paging service, and the code that all services share.
 
-use base::Wall;
+use base::{Duration, Wall};
 use config_reader::secret::Secret;
 use config_reader::yaml::{self, Node};
 use health::alerting::{Act, Answer, Item, Kind, Message};
@@ -25,6 +25,8 @@ pub(crate) trait Service: Sized {
     const FROM_KEY: Option<fn(Secret) -> Self> = None;
     /// See [`crate::Channel::keeps_open`].
     const KEEPS_OPEN: bool = false;
+    /// The time that the service requires between a server error and the next request.
+    const PAUSE_AFTER_ERROR: Duration = Duration::ZERO;
 
     /// Reads the keys besides `url` and `headers`. The error completes "'NAME' needs …".
     fn parse(keys: &mut Keys<'_, '_, '_>) -> Result<Self, &'static str>;
@@ -108,7 +110,17 @@ impl<S: Service> SinkKind for ServiceSink<S> {
         let Some(request) = self.1.request(&self.0, &content) else {
             return Answer::Delivered;
         };
-        endpoint::send(delivery.client, &request, &self.0.secrets(), classify::<S>).await
+        let mut has_failed = false;
+        let classify = |response: &Response| {
+            has_failed = response.status >= 500;
+            classify::<S>(response)
+        };
+        let answer = endpoint::send(delivery.client, &request, &self.0.secrets(), classify).await;
+        if has_failed {
+            // No node retries before it has the result.
+            tokio::time::sleep(S::PAUSE_AFTER_ERROR).await;
+        }
+        answer
     }
 }
 

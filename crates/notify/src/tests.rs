@@ -7,7 +7,7 @@ mod zones;
 use std::io::BufReader;
 use std::io::{BufRead, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, LazyLock, Mutex};
+use std::sync::{Arc, Mutex};
 
 use base::Wall;
 use config_reader::decode::Decoder;
@@ -92,12 +92,11 @@ fn parse_list(yaml: &str) -> Result<SinkConfig, Vec<ConfigError>> {
 
 /// Sends `message` to the sink that `keys` configure.
 pub(crate) fn deliver(keys: &str, message: &Message) -> Answer {
-    // Loading the system's certificates is slow.
-    static CLIENT: LazyLock<Arc<HttpClient>> = LazyLock::new(|| Arc::new(HttpClient::new()));
+    let client = Arc::new(HttpClient::new());
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().build().unwrap();
     let channel = parse(keys).unwrap().channel;
-    runtime.block_on(channel.deliver(message, &origin(), &CLIENT))
+    runtime.block_on(channel.deliver(message, &origin(), &client))
 }
 
 pub(crate) fn send(keys: &str) -> Answer {

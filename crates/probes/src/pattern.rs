@@ -37,10 +37,10 @@ impl Pattern {
     }
 
     /// The first group that takes part in the first match, or the whole match if there are no groups.
-    pub(crate) fn first_group<'b>(&self, bytes: &'b [u8]) -> Option<&'b [u8]> {
+    pub(crate) fn first_group(&self, bytes: &[u8]) -> Option<std::ops::Range<usize>> {
         let groups = self.regex.captures(bytes)?;
         let found = groups.iter().skip(usize::from(groups.len() > 1));
-        found.flatten().next().map(|group| group.as_bytes())
+        found.flatten().next().map(|group| group.range())
     }
 
     /// Whether the pattern starts by switching from characters to bytes, as `(?-u)` does.

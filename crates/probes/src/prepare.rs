@@ -122,12 +122,23 @@ impl Preparer<'_> {
         family: Family,
         tls: Option<(&Tls, Option<Duration>, Alpn)>,
     ) -> Option<ConnectOptions> {
+        let tls = tls.map(|(tls, valid_for, alpn)| (tls, valid_for, TlsOptions::new(alpn)));
+        self.options_with(endpoint, family, tls)
+    }
+
+    /// Like [`Self::options`], with the TLS options that the config does not set.
+    pub(crate) fn options_with(
+        &mut self,
+        endpoint: Endpoint,
+        family: Family,
+        tls: Option<(&Tls, Option<Duration>, TlsOptions)>,
+    ) -> Option<ConnectOptions> {
         let secure = match tls {
-            Some((tls, valid_for, alpn)) => Some(Box::new(self.secure(
+            Some((tls, valid_for, base)) => Some(Box::new(self.secure(
                 tls,
                 &endpoint.host,
                 valid_for,
-                alpn,
+                base,
             )?)),
             None => None,
         };
@@ -170,7 +181,7 @@ impl Preparer<'_> {
         tls: &Tls,
         host: &Host,
         valid_for: Option<Duration>,
-        alpn: Alpn,
+        base: TlsOptions,
     ) -> Option<TlsTarget> {
         let ca = match &tls.ca_file {
             Some(path) => Some(self.file(path)?),
@@ -194,7 +205,7 @@ impl Preparer<'_> {
             ca,
             client,
             verify: tls.verify,
-            ..TlsOptions::new(alpn)
+            ..base
         });
         let setup = setup.map_err(|error| {
             let place = tls

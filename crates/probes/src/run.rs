@@ -20,7 +20,7 @@ use crate::pattern::Patterns;
 use crate::weak_map::WeakMap;
 use crate::{Prepared, PreparedKind, ProbeKind};
 
-/// State shared by all probes of a process: name cache, trusted roots, TLS sessions, patterns.
+/// State shared by all probes of a process: name cache, TLS sessions, patterns.
 #[derive(Default)]
 pub struct Shared {
     pub(crate) names: resolver::Resolver,
@@ -43,11 +43,6 @@ impl Shared {
     /// Allows or forbids `exec` probes. They are forbidden by default.
     pub fn allow_programs(&self, are_allowed: bool) {
         self.programs.are_allowed.store(are_allowed, Relaxed);
-    }
-
-    /// Reloads the system's trusted certificates. Blocks for a few milliseconds.
-    pub fn renew(&self) {
-        self.tls.renew();
     }
 }
 

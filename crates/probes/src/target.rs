@@ -2,6 +2,7 @@
 
 mod alerting;
 pub mod defaults;
+mod lint;
 mod locations;
 
 use std::sync::Arc;
@@ -132,7 +133,13 @@ fn from_request(decoder: &mut Decoder<'_>, node: Node<'_>, name: &str) -> Option
             format!("'name' is {inner} but the request path specifies {name}; remove 'name'");
         decoder.error(at, message);
     }
-    definition_from(decoder, fields, name.into(), &Defaults::built_in(), before)
+    definition_from(
+        decoder,
+        fields,
+        (name.into(), None),
+        &Defaults::built_in(),
+        before,
+    )
 }
 
 /// Reads an item of `targets`. Returns its name and position if the name is valid, and its
@@ -141,6 +148,20 @@ pub fn item(
     decoder: &mut Decoder<'_>,
     node: Node<'_>,
     defaults: &Defaults,
+) -> (Option<(Arc<str>, Position)>, Option<Definition>) {
+    item_of(decoder, node, defaults, None)
+}
+
+/// Validates the settings of the discovery source `source` with a sample target.
+pub fn check_sample(decoder: &mut Decoder<'_>, node: Node<'_>, defaults: &Defaults, source: &str) {
+    item_of(decoder, node, defaults, Some(source));
+}
+
+fn item_of(
+    decoder: &mut Decoder<'_>,
+    node: Node<'_>,
+    defaults: &Defaults,
+    source: Option<&str>,
 ) -> (Option<(Arc<str>, Position)>, Option<Definition>) {
     let before = decoder.errors.count();
     let Some(mut fields) = decoder.fields("a target", node) else {
@@ -155,7 +176,7 @@ pub fn item(
         .map_or_else(placeholder, |(name, _)| Arc::clone(name));
     (
         name,
-        definition_from(decoder, fields, known, defaults, before),
+        definition_from(decoder, fields, (known, source), defaults, before),
     )
 }
 
@@ -166,11 +187,12 @@ fn name(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Arc<str
     Some(name.into())
 }
 
-/// Reads every key except `name`. `before` is the error count before this target.
+/// Reads every key except `name`. `before` is the error count before this target. Warnings name
+/// `source` if the target is its sample.
 fn definition_from(
     decoder: &mut Decoder<'_>,
     mut fields: Fields<'_>,
-    name: Arc<str>,
+    (name, source): (Arc<str>, Option<&str>),
     defaults: &Defaults,
     before: usize,
 ) -> Option<Definition> {
@@ -180,8 +202,7 @@ fn definition_from(
     decoder.compiled = None;
     let timing = Timing::read(decoder, &mut fields);
     let from = locations::read(decoder, &mut fields);
-    let probe = probe.map(|probe| (probe.spec(), probe.is_local()));
-    let is_push = probe.as_ref().is_some_and(|(spec, _)| spec.is_push());
+    let is_push = matches!(probe, Some(Probe::Push(_)));
     if let Some((Some(_), at)) = from
         && is_push
     {
@@ -204,13 +225,17 @@ fn definition_from(
     }
     let (interval, timeout) = schedule(decoder, &timing, defaults, at)?;
     // Other nodes cannot confirm a probe of this node's own machine.
-    let (probe, is_local) = probe?;
-    let votes = if is_local { 0 } else { defaults.confirm };
+    let probe = probe?;
+    let votes = if probe.is_local() {
+        0
+    } else {
+        defaults.confirm
+    };
     let (mut rule, mut confirm) = (defaults.rule, votes);
     timing.apply(&mut rule, &mut confirm);
     let definition = Definition {
         name,
-        probe,
+        probe: probe.spec(),
         interval,
         timeout,
         rule,
@@ -228,6 +253,14 @@ fn definition_from(
     // The checks above have better positions; this one catches any that they miss.
     let checked = definition.check().map_err(|error| error.to_string());
     decoder.value(at, checked)?;
+    let subject = source.unwrap_or(&definition.name);
+    let mut warn = |message| decoder.warnings.add(message, subject);
+    lint::check((&definition, &probe), source.is_none(), &mut warn);
+    // An exported definition lists the default timeout.
+    let sets_timeout = timing.timeout.is_some() && timeout != Defaults::TIMEOUT.min(interval);
+    if is_push && sets_timeout {
+        warn("'timeout' does not delay the deadline of a heartbeat; use 'push.grace' instead in");
+    }
     Some(definition)
 }
 

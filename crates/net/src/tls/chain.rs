@@ -1,8 +1,8 @@
 //! Verifies a server's certificate chain and determines when it expires.
 //!
 //! webpki builds the path, and only certificates on that path count. webpki rejects a server
-//! certificate that is also marked as a CA, but other clients accept it, so that path is built
-//! here.
+//! certificate that is also marked as a CA or has version 1, but other clients accept those, so
+//! their paths are built here.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -11,20 +11,24 @@ use std::sync::{Arc, Mutex};
 use arc_swap::ArcSwap;
 use base::Wall;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::crypto::{
+    WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+    verify_tls13_signature_with_raw_key,
+};
+use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::{
     CertificateError, DigitallySignedStruct, Error as TlsError, OtherError, RootCertStore,
     SignatureScheme,
 };
 use webpki::{
     EndEntityCert, Error as PathError, ExtendedKeyUsageValidator, KeyPurposeId, KeyPurposeIdIter,
-    KeyUsage, RequiredEkuNotFoundContext,
+    KeyUsage, RawPublicKeyEntity, RequiredEkuNotFoundContext,
 };
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
-use x509_parser::x509::X509Name;
+use x509_parser::x509::{X509Name, X509Version};
 
+use super::NameRule;
 use super::certificate::explain;
 use crate::lock;
 
@@ -83,6 +87,7 @@ impl Roots {
 #[derive(Debug)]
 pub(crate) struct Verifier {
     pub(crate) roots: Option<Arc<ArcSwap<Roots>>>,
+    pub(crate) names: NameRule,
     pub(crate) algorithms: WebPkiSupportedAlgorithms,
     pub(crate) ends: ExpiryCache,
 }
@@ -101,10 +106,7 @@ impl Verifier {
         };
         let roots = roots.load();
         let path = self.path(&roots, leaf, rest, now);
-        let path = path.and_then(|end| {
-            EndEntityCert::try_from(leaf)?.verify_is_valid_for_subject_name(name)?;
-            Ok(end)
-        });
+        let path = path.and_then(|end| self.names.verify(leaf, name).map(|()| end));
         path.map_err(|error| {
             let fault = explain(&error, leaf, rest, &roots, now);
             let other = OtherError(Arc::new(fault));
@@ -123,6 +125,12 @@ impl Verifier {
             let (_, parsed) = X509Certificate::from_der(leaf).map_err(|_| PathError::BadDer)?;
             check_validity(&parsed, now)?;
             return Ok(expiry_of(leaf));
+        }
+        if self.version_1_key(leaf).is_some() {
+            let (_, parsed) = X509Certificate::from_der(leaf).map_err(|_| PathError::BadDer)?;
+            check_validity(&parsed, now)?;
+            let path = self.build_path(roots, leaf, rest, now, DEPTH);
+            return path.ok_or(PathError::UnknownIssuer);
         }
         let entity = EndEntityCert::try_from(leaf)?;
         let found = entity.verify_for_usage(
@@ -147,6 +155,19 @@ impl Verifier {
                 .ok_or(PathError::CaUsedAsEndEntity),
             Err(error) => Err(error),
         }
+    }
+
+    /// The key of a version 1 certificate. It lists no alternative names, so the web's rule
+    /// accepts none.
+    fn version_1_key<'a>(
+        &self,
+        der: &'a CertificateDer<'_>,
+    ) -> Option<SubjectPublicKeyInfoDer<'a>> {
+        if self.names == NameRule::Web {
+            return None;
+        }
+        let (_, cert) = X509Certificate::from_der(der).ok()?;
+        (cert.version() == X509Version::V1).then(|| cert.tbs_certificate.subject_pki.raw.into())
     }
 
     /// Builds a path from `below` through `rest` to a root, and returns when it expires.
@@ -266,9 +287,22 @@ impl ServerCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, TlsError> {
-        match self.roots {
-            Some(_) => verify_tls12_signature(message, cert, signed, &self.algorithms),
-            None => Ok(HandshakeSignatureValid::assertion()),
+        let key = match (&self.roots, self.version_1_key(cert)) {
+            (None, _) => return Ok(HandshakeSignatureValid::assertion()),
+            (_, None) => return verify_tls12_signature(message, cert, signed, &self.algorithms),
+            (_, Some(key)) => key,
+        };
+        // rustls has no function for a bare key in TLS 1.2.
+        let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
+        let schemes = self.algorithms.mapping.iter();
+        let schemes = schemes.filter(|(scheme, _)| *scheme == signed.scheme);
+        let mut algorithms = schemes.flat_map(|(_, algorithms)| *algorithms);
+        match algorithms.any(|it| {
+            key.verify_signature(*it, message, signed.signature())
+                .is_ok()
+        }) {
+            true => Ok(HandshakeSignatureValid::assertion()),
+            false => Err(CertificateError::BadSignature.into()),
         }
     }
 
@@ -278,9 +312,13 @@ impl ServerCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, TlsError> {
-        match self.roots {
-            Some(_) => verify_tls13_signature(message, cert, signed, &self.algorithms),
-            None => Ok(HandshakeSignatureValid::assertion()),
+        let algorithms = &self.algorithms;
+        match (&self.roots, self.version_1_key(cert)) {
+            (None, _) => Ok(HandshakeSignatureValid::assertion()),
+            (_, None) => verify_tls13_signature(message, cert, signed, algorithms),
+            (_, Some(key)) => {
+                verify_tls13_signature_with_raw_key(message, &key, signed, algorithms)
+            }
         }
     }
 
@@ -356,6 +394,7 @@ mod tests {
             let roots = Roots::new(vec![all[root].clone()], true);
             let verifier = Verifier {
                 roots: Some(Arc::new(ArcSwap::from_pointee(roots))),
+                names: NameRule::Web,
                 algorithms: signature::algorithms(),
                 ends: ExpiryCache::default(),
             };

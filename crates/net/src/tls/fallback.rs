@@ -55,6 +55,10 @@ pub(super) fn context(
     identity: Option<&Identity>,
     protocols: &[Vec<u8>],
 ) -> Result<SslContext, ErrorStack> {
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "this crate builds the TLS clients"
+    )]
     let mut context = SslContext::builder(SslMethod::tls_client())?;
     // Level 0 allows TLS 1.0, SHA-1 handshake signatures and 1024-bit DH groups.
     context.set_security_level(0);

@@ -11,11 +11,14 @@ use rustls::ClientConfig;
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use x509_parser::certificate::X509Certificate;
+use x509_parser::prelude::FromDer;
 
 use super::chain::{ExpiryCache, Roots, Verifier};
 use super::options::{Tls, TlsVersion};
 use super::tickets::Tickets;
-use super::{fallback, signature};
+use super::{NameRule, fallback, signature, trust};
 use crate::lock;
 
 /// The client configuration and session cache for one set of [`TlsOptions`].
@@ -64,6 +67,8 @@ pub struct TlsOptions {
     pub client: Option<(Vec<u8>, Vec<u8>)>,
     /// Whether the server's certificate is verified.
     pub verify: bool,
+    /// How its name is verified.
+    pub names: NameRule,
     /// The protocols to offer.
     pub alpn: Alpn,
     /// The newest version to offer.
@@ -77,17 +82,17 @@ impl TlsOptions {
             ca: None,
             client: None,
             verify: true,
+            names: NameRule::Web,
             alpn,
             max_version: None,
         }
     }
 }
 
-/// The setups in use, and the system's roots, which are loaded on first use.
+/// The setups in use.
 #[derive(Default)]
 pub struct TlsConfigs {
     cache: Mutex<HashMap<TlsOptions, Weak<TlsConfig>>>,
-    roots: OnceLock<Arc<ArcSwap<Roots>>>,
 }
 
 impl TlsConfigs {
@@ -98,34 +103,29 @@ impl TlsConfigs {
             return Ok(setup);
         }
         cache.retain(|_, setup| setup.strong_count() > 0);
-        let setup = Arc::new(self.build(&options)?);
+        let setup = Arc::new(TlsConfig::new(&options)?);
         cache.insert(options, Arc::downgrade(&setup));
         Ok(setup)
     }
+}
 
-    /// Reloads the system's roots for all setups that use them.
-    pub fn renew(&self) {
-        if let Some(roots) = self.roots.get()
-            && let (loaded, true) = system_roots()
-        {
-            roots.store(Arc::new(loaded));
-        }
-    }
-
-    fn build(&self, options: &TlsOptions) -> Result<TlsConfig, String> {
+impl TlsConfig {
+    fn new(options: &TlsOptions) -> Result<Self, String> {
         let roots = match &options.ca {
             _ if !options.verify => None,
             Some(pem) => Some(Arc::new(ArcSwap::from_pointee(custom_roots(pem)?))),
-            None => {
-                let load = || Arc::new(ArcSwap::from_pointee(system_roots().0));
-                Some(Arc::clone(self.roots.get_or_init(load)))
-            }
+            None => Some(Arc::clone(trust::system())),
         };
         let verifier = Arc::new(Verifier {
             roots,
+            names: options.names,
             algorithms: signature::algorithms(),
             ends: ExpiryCache::default(),
         });
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "this crate builds the TLS clients"
+        )]
         let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
@@ -134,9 +134,11 @@ impl TlsConfigs {
         let identity = options.client.as_ref().map(identity).transpose()?;
         let mut config = match &identity {
             None => config.with_no_client_auth(),
-            Some((chain, key)) => config
-                .with_client_auth_cert(chain.clone(), key.clone_key())
-                .map_err(|error| format!("cannot use the client certificate and key: {error}"))?,
+            Some(identity) => {
+                let signer = signer(identity)
+                    .map_err(|why| format!("cannot use the client certificate and key: {why}"))?;
+                config.with_client_cert_resolver(Arc::new(signer))
+            }
         };
         config.alpn_protocols = match options.alpn {
             Alpn::Http => vec![b"http/1.1".to_vec()],
@@ -144,7 +146,7 @@ impl TlsConfigs {
             Alpn::Grpc => vec![b"h2".to_vec()],
             Alpn::None => Vec::new(),
         };
-        Ok(TlsConfig {
+        Ok(Self {
             config,
             verifier,
             tickets: Arc::default(),
@@ -156,16 +158,16 @@ impl TlsConfigs {
 }
 
 /// The rustls configuration for notifications and discovery, which have no OpenSSL fallback.
-pub(crate) fn client_config(tls: &Tls) -> Result<Arc<ClientConfig>, String> {
+pub(crate) fn client_config(tls: &Tls, alpn: Alpn) -> Result<Arc<ClientConfig>, String> {
     let client = tls.client.as_deref();
     let client = client.map(|(chain, key)| Ok::<_, String>((read_pem(chain)?, read_pem(key)?)));
     let options = TlsOptions {
         ca: tls.ca_file.as_deref().map(read_pem).transpose()?,
         client: client.transpose()?,
         verify: tls.verify,
-        ..TlsOptions::new(Alpn::Http)
+        ..TlsOptions::new(alpn)
     };
-    Ok(Arc::new(TlsConfigs::default().build(&options)?.config))
+    Ok(Arc::new(TlsConfig::new(&options)?.config))
 }
 
 /// Reads a file named in the config, after expanding variables in its path.
@@ -181,6 +183,18 @@ fn identity((chain, key): &(Vec<u8>, Vec<u8>)) -> Result<Identity, String> {
     Ok((chain, key))
 }
 
+/// rustls compares the keys by itself, but cannot parse a version 1 certificate, which older
+/// releases of `openssl x509 -req` write by default.
+fn signer((chain, key): &Identity) -> Result<SingleCertAndKey, String> {
+    let key = ring::sign::any_supported_type(key).map_err(|error| error.to_string())?;
+    let leaf = chain.first().ok_or("the file contains no certificate")?;
+    let (_, leaf) = X509Certificate::from_der(leaf).map_err(|error| error.to_string())?;
+    if (key.public_key()).is_some_and(|public| *public != *leaf.public_key().raw) {
+        return Err(format!("the key does not belong to {}", leaf.subject()));
+    }
+    Ok(CertifiedKey::new(chain.clone(), key).into())
+}
+
 fn custom_roots(pem: &[u8]) -> Result<Roots, String> {
     let roots: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     let roots = roots.map_err(|error| error.to_string())?;
@@ -188,15 +202,4 @@ fn custom_roots(pem: &[u8]) -> Result<Roots, String> {
         return Err("the file contains no certificate".to_owned());
     }
     Ok(Roots::new(roots, true))
-}
-
-/// The system's roots, or Mozilla's if the system has none.
-/// The flag is false if a lack of descriptors or memory, or an I/O error, left the list incomplete.
-fn system_roots() -> (Roots, bool) {
-    let found = rustls_native_certs::load_native_certs();
-    let is_complete = !found.errors.iter().any(|error| {
-        matches!(&error.kind, rustls_native_certs::ErrorKind::Io { inner, .. } if config_reader::files::is_transient(inner))
-    });
-    let roots = Some(Roots::new(found.certs, false)).filter(|roots| !roots.is_empty());
-    (roots.unwrap_or_else(Roots::mozilla), is_complete)
 }

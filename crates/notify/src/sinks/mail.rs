@@ -2,7 +2,7 @@
 //!
 //! The server accepts or refuses each recipient separately (RFC 5321, 3.3).
 
-use std::net::SocketAddr;
+mod transport;
 
 use base::{Duration, hash64};
 use config_reader::decode::Decoder;
@@ -14,18 +14,18 @@ use health::alerting::{Act, Answer, Message};
 use lettre::message::header::{ContentType, HeaderName, HeaderValue, MIME_VERSION_1_0};
 use lettre::message::{Mailbox, Mailboxes};
 use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
-use lettre::transport::smtp::client::{
-    AsyncSmtpConnection, Certificate, CertificateStore, Identity, TlsParameters, TlsVersion,
-};
+use lettre::transport::smtp::client::AsyncSmtpConnection;
 use lettre::transport::smtp::extension::{ClientId, Extension, MailParameter};
 use lettre::transport::smtp::{Error, commands};
-use net::http_client::Proxy;
-use net::tls::read_pem;
+use net::Alpn;
+use net::http_client::{HttpClient, Proxy, Stream, start_tls};
+use tokio::net::TcpStream;
 
-use crate::kind::{Delivery, Parser, SinkKind};
+use crate::kind::{Delivery, Parser, SinkKind, UNUSED_TLS};
 use crate::layout::{shortened, text};
 use crate::redact::Redactor;
 use crate::wording::{Origin, link, title};
+use transport::Transport;
 
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Mail {
@@ -107,6 +107,9 @@ impl SinkKind for Mail {
             true => Encryption::Tls,
             false => Encryption::StartTls,
         };
+        if encryption == Some(Encryption::None) && route.tls.is_some() {
+            parser.warn(UNUSED_TLS);
+        }
         parser.sink.servers.push(format!("{host}:{port}").into());
         Some(Self {
             host: host.to_owned(),
@@ -131,18 +134,9 @@ impl SinkKind for Mail {
             Ok(mail) => mail.formatted(),
             Err(error) => return Answer::Rejected(error.to_string().into()),
         };
-        let server = match client.resolve(&self.host, self.port).await {
-            Ok(addresses) => addresses,
-            Err(why) => return Answer::Refused(why.into()),
-        };
-        let tls = (self.encryption != Encryption::None).then(|| self.parameters());
-        let opened = match tls.transpose() {
-            Ok(tls) => self.open(&server, tls).await,
-            Err(why) => return Answer::Refused(why.into()),
-        };
-        let mut connection = match opened {
+        let mut connection = match self.open(client).await {
             Ok(connection) => connection,
-            Err(error) => return self.failure(&error),
+            Err(answer) => return answer,
         };
         client.begin_sending();
         let answer = self.transact(&mut connection, message, &mail).await;
@@ -180,24 +174,55 @@ impl Mail {
     }
 
     /// Connects, encrypts and logs in.
-    async fn open(
-        &self,
-        server: &[SocketAddr],
-        mut tls: Option<TlsParameters>,
-    ) -> Result<AsyncSmtpConnection, Error> {
-        let name = ClientId::Domain(self.client_name());
-        let implicit = tls.take_if(|_| self.encryption == Encryption::Tls);
-        let mut connection =
-            AsyncSmtpConnection::connect_tokio1(server, Some(self.timeout), &name, implicit, None)
-                .await?;
-        if let Some(tls) = tls {
-            connection.starttls(tls, &name).await?;
-        }
+    async fn open(&self, client: &HttpClient) -> Result<AsyncSmtpConnection, Answer> {
+        let stream = client.connect_to(&self.host, self.port).await;
+        let stream = stream.map_err(refused)?;
+        let transport = match self.encryption {
+            Encryption::None => Transport::new(Box::new(stream)),
+            Encryption::Tls => Transport::new(self.encrypt(stream).await?),
+            Encryption::StartTls => {
+                Transport::upgraded(self.encrypt(self.request_tls(stream).await?).await?)
+            }
+        };
+        let mut connection = self.greet(transport).await?;
         if let Some((user, password)) = &self.login {
             let credentials = Credentials::new(user.clone(), password.expose().to_owned());
-            connection.auth(DEFAULT_MECHANISMS, &credentials).await?;
+            let login = connection.auth(DEFAULT_MECHANISMS, &credentials).await;
+            login.map_err(|error| self.failure(&error))?;
         }
         Ok(connection)
+    }
+
+    async fn greet(&self, transport: Transport) -> Result<AsyncSmtpConnection, Answer> {
+        let name = ClientId::Domain(self.client_name());
+        let connection = AsyncSmtpConnection::connect_with_transport(Box::new(transport), &name);
+        connection.await.map_err(|error| self.failure(&error))
+    }
+
+    /// Sends STARTTLS, and returns the connection once the server has agreed.
+    async fn request_tls(&self, stream: TcpStream) -> Result<TcpStream, Answer> {
+        // The library does not return its connection, so it gets a second handle. Dropping its
+        // buffer also discards any plain text that follows the response (RFC 3207, section 4.2).
+        let stream = stream.into_std().map_err(refused)?;
+        let copy = stream.try_clone().and_then(TcpStream::from_std);
+        let mut plain = self
+            .greet(Transport::new(Box::new(copy.map_err(refused)?)))
+            .await?;
+        if !plain.server_info().supports_feature(Extension::StartTls) {
+            return Err(refused(
+                "STARTTLS is not supported on this server; if the connection needs no encryption, \
+                 set `tls: none` in 'mail'",
+            ));
+        }
+        let response = plain.command(commands::Starttls).await;
+        response.map_err(|error| self.failure(&error))?;
+        drop(plain);
+        TcpStream::from_std(stream).map_err(refused)
+    }
+
+    async fn encrypt(&self, stream: TcpStream) -> Result<Box<dyn Stream>, Answer> {
+        let handshake = start_tls(Box::new(stream), &self.host, self.tls.as_ref(), Alpn::None);
+        handshake.await.map_err(refused)
     }
 
     /// Runs one transaction. An error means that the body was not sent.
@@ -285,33 +310,6 @@ impl Mail {
         secrets.excerpt(&error_chain(error))
     }
 
-    fn parameters(&self) -> Result<TlsParameters, String> {
-        let Some(tls) = &self.tls else {
-            let default = TlsParameters::new(self.host.clone());
-            return default.map_err(|error| error.to_string());
-        };
-        let format_error = |error: Error| error_chain(&error);
-        let name = tls.server_name.as_deref().unwrap_or(&self.host);
-        let mut builder = TlsParameters::builder(name.to_owned())
-            .dangerous_accept_invalid_certs(!tls.verify)
-            .dangerous_accept_invalid_hostnames(!tls.verify);
-        if let Some(path) = &tls.ca_file {
-            let authority = Certificate::from_pem(&read_pem(path)?).map_err(format_error)?;
-            builder = builder
-                .certificate_store(CertificateStore::None)
-                .add_root_certificate(authority);
-        }
-        if let Some(client) = &tls.client {
-            let (chain, key) = (read_pem(&client.0)?, read_pem(&client.1)?);
-            builder =
-                builder.identify_with(Identity::from_pem(&chain, &key).map_err(format_error)?);
-        }
-        if tls.min_version == Some(net::tls::options::TlsVersion::V1_3) {
-            builder = builder.set_min_tls_version(TlsVersion::Tlsv13);
-        }
-        builder.build().map_err(format_error)
-    }
-
     /// The name for EHLO. Some servers reject a name that is not fully qualified.
     fn client_name(&self) -> String {
         let system = rustix::system::uname();
@@ -323,7 +321,11 @@ impl Mail {
     }
 }
 
-/// Formats an error with its causes and, where known, a remedy.
+fn refused(why: impl std::fmt::Display) -> Answer {
+    Answer::Refused(why.to_string().into())
+}
+
+/// Formats an error with its causes.
 fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
@@ -334,16 +336,7 @@ fn error_chain(error: &dyn std::error::Error) -> String {
         }
         cause = error.source();
     }
-    let remedy = match () {
-        () if text.contains("STARTTLS is not supported") => {
-            "; if the connection needs no encryption, set `tls: none` in 'mail'"
-        }
-        () if text.contains("UnknownIssuer") => {
-            "; the certificate's issuer is not trusted: set the sink's 'tls: { ca_file: … }'"
-        }
-        () => "",
-    };
-    text.replace("Connection error: Connection error: ", "Connection error: ") + remedy
+    text
 }
 
 #[cfg(test)]
@@ -411,6 +404,95 @@ mod tests {
 
     fn mail(port: u16, keys: &str) -> String {
         format!("mail: {{ server: '127.0.0.1:{port}', tls: none, from: ops@shop.example, {keys} }}")
+    }
+
+    /// Starts a server with a self-signed CA certificate, as `openssl req -x509` makes. Returns the
+    /// keys that reach it, its certificate, and the lines that arrive encrypted.
+    fn serve_tls(mode: &'static str) -> (String, tempfile::NamedTempFile, JoinHandle<Vec<String>>) {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let mut params = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        let certificate = params.self_signed(&key).unwrap();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, certificate.pem()).unwrap();
+        let provider = std::sync::Arc::new(rustls::crypto::ring::default_provider());
+        let config = rustls::ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_cert_resolver(std::sync::Arc::new(rustls::sign::SingleCertAndKey::from(
+                rustls::sign::CertifiedKey::new(
+                    vec![certificate.der().clone()],
+                    rustls::crypto::ring::sign::any_supported_type(
+                        &key.serialize_der().try_into().unwrap(),
+                    )
+                    .unwrap(),
+                ),
+            )));
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let server = spawn(move || {
+            let (mut plain, _) = listener.accept().unwrap();
+            if mode == "starttls" {
+                let mut lines = BufReader::new(plain.try_clone().unwrap()).lines();
+                for reply in ["220 mail\r\n", "250-mail\r\n250 STARTTLS\r\n"] {
+                    plain.write_all(reply.as_bytes()).unwrap();
+                    lines.next();
+                }
+                plain.write_all(b"220 go\r\n554 injected\r\n").unwrap();
+            }
+            let session = rustls::ServerConnection::new(config.into()).unwrap();
+            let mut stream = BufReader::new(rustls::StreamOwned::new(session, plain));
+            let (mut lines, mut is_text) = (Vec::new(), false);
+            let mut reply = if mode == "tls" { "220 mail\r\n" } else { "" };
+            loop {
+                let mut line = String::new();
+                let sent = stream.get_mut().write_all(reply.as_bytes());
+                let read = sent.and_then(|()| stream.read_line(&mut line));
+                if read.unwrap_or(0) == 0 || line == "QUIT\r\n" {
+                    return lines;
+                }
+                (reply, is_text) = match line.trim_end() {
+                    "DATA" => ("354 go\r\n", true),
+                    text if is_text && text != "." => ("", true),
+                    _ => ("250 ok\r\n", false),
+                };
+                lines.push(line);
+            }
+        });
+        let keys =
+            format!("server: '{address}', tls: {mode}, from: a@shop.example, to: b@shop.example");
+        (format!("mail: {{ {keys} }}"), file, server)
+    }
+
+    #[test]
+    fn a_self_signed_certificate_is_trusted_only_through_ca_file() {
+        for mode in ["tls", "starttls"] {
+            let (keys, file, server) = serve_tls(mode);
+            let keys = format!("{keys}, tls: {{ ca_file: '{}' }}", file.path().display());
+            assert_eq!(send(&keys), Answer::Delivered, "{mode}");
+            let lines = server.join().unwrap();
+            assert!(lines[0].starts_with("EHLO ") && lines.contains(&"DATA\r\n".to_owned()));
+
+            let (keys, _, server) = serve_tls(mode);
+            let answer = send(&keys);
+            assert!(
+                matches!(&answer, Answer::Refused(why) if why.contains("ca_file")),
+                "{answer:?}"
+            );
+            assert_eq!(server.join().unwrap(), Vec::<String>::new());
+        }
+    }
+
+    #[test]
+    fn a_server_without_starttls_receives_no_mail() {
+        let (port, server) = serve(false, 1);
+        let answer = send(&mail(port, "to: boss@shop.example").replace("none", "starttls"));
+        assert!(
+            matches!(&answer, Answer::Refused(why) if why.contains("`tls: none`")),
+            "{answer:?}"
+        );
+        assert!(!server.join().unwrap().contains("MAIL FROM"));
     }
 
     #[test]

@@ -26,13 +26,13 @@ impl Service for Ntfy {
             let value = Secret::new(&format!("Bearer {}", token.expose()));
             keys.endpoint.headers.push(("authorization".into(), value));
         }
-        let topic = topic.unwrap_or_else(|| {
-            // The URL of a topic ends in its name, but JSON is posted to the parent path.
-            let path = keys.endpoint.url.path().trim_matches('/').to_owned();
-            let (parent, topic) = path.rsplit_once('/').unwrap_or(("", &path));
+        // The URL of a topic ends in its name, but JSON is posted to the parent path.
+        let path = keys.endpoint.url.path().trim_matches('/').to_owned();
+        let (parent, last) = path.rsplit_once('/').unwrap_or(("", &path));
+        let topic = topic.unwrap_or_else(|| last.to_owned());
+        if topic == last {
             keys.endpoint.url.set_path(parent);
-            topic.to_owned()
-        });
+        }
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
         if !(1..=64).contains(&topic.len()) || !topic.chars().all(is_allowed) {
             return Err(

@@ -1,5 +1,6 @@
 //! Pushover's message API. Text is plain unless HTML is requested.
 
+use base::Duration;
 use config_reader::secret::Secret;
 use net::http_client::HttpRequest;
 use serde_json::json;
@@ -21,6 +22,7 @@ pub(crate) struct Pushover {
 impl Service for Pushover {
     const NAME: &'static str = "pushover";
     const DEFAULT_URL: Option<&'static str> = Some("https://api.pushover.net/1/messages.json");
+    const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(5);
 
     fn parse(keys: &mut Keys<'_, '_, '_>) -> Result<Self, &'static str> {
         let token = keys.secret("token", "token_file");

@@ -205,6 +205,11 @@ fn each_sink_derives_its_request_from_its_keys() {
     for (keys, line, part) in [
         ("ntfy: 'URL/a/b'", "POST /a ", r#""topic":"b""#),
         (
+            "ntfy: { url: URL/b, topic: b }",
+            "POST / ",
+            r#""topic":"b""#,
+        ),
+        (
             "ntfy: { url: URL, topic: b, token: t }",
             "POST / ",
             "bearer t",
@@ -310,4 +315,15 @@ fn a_recovery_is_retried_for_the_alertmanager_that_missed_it() {
     let (repaired, retried) = server(OK);
     assert_eq!(deliver(repaired, &recovery), Answer::Delivered);
     assert_eq!([seen, retried].map(|all| all.lock().unwrap().len()), [1, 1]);
+}
+
+#[test]
+fn pushover_gets_five_seconds_after_a_server_error() {
+    let url = format!("http://{}/", responding("500", ""));
+    let started = std::time::Instant::now();
+    assert!(matches!(
+        send(&sink(service("pushover"), &url)),
+        Answer::Lost(_)
+    ));
+    assert!(started.elapsed() >= Duration::from_secs(5));
 }

@@ -66,8 +66,8 @@ impl Probing<'_> {
                 ca,
                 client,
                 verify: !tls.skips_verification,
-                alpn,
                 max_version,
+                ..TlsOptions::new(alpn)
             })?,
             name: name
                 .map_err(|_| "the server name is not a valid host name or IP address".to_owned())?,

@@ -42,6 +42,7 @@ pub(super) fn encode(w: &mut Writer, http: &Http) {
         w.field(17, |w| oauth2.encode(w));
     }
     put_flag(w, 18, http.traceparent);
+    put_flag(w, 19, http.stream);
 }
 
 pub(super) fn decode(mut r: Reader<'_>) -> Result<Http, DecodeError> {
@@ -67,6 +68,7 @@ pub(super) fn decode(mut r: Reader<'_>) -> Result<Http, DecodeError> {
             16 => http.resolver = Some(field.rest_text()?.into()),
             17 => http.oauth2 = Some(Box::new(OAuth2::decode(field)?)),
             18 => http.traceparent = true,
+            19 => http.stream = true,
             _ => {}
         }
     }

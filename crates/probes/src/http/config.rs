@@ -49,6 +49,7 @@ pub(crate) fn request(
     let redirects = redirects(decoder, &mut fields);
     let expect = fields.take("expect").and_then(|n| expect(decoder, n));
     let max_body = fields.read(decoder, "max_body", max_body);
+    let stream = fields.read_at(decoder, "stream", Decoder::boolean);
     let tls = fields.take("tls").map(|n| (n.at, parse_tls(decoder, n)));
     let auth = fields
         .take("auth")
@@ -71,6 +72,12 @@ pub(crate) fn request(
         one_authorization(decoder, at, headers.iter().chain(&header_files));
     }
     let (expect, cert_at) = expect.unwrap_or_default();
+    if let Some((true, at)) = stream
+        && !expect.body.is_empty()
+    {
+        let message = "'expect.body' needs a body that ends; remove it or 'stream: true'";
+        decoder.error(at, message);
+    }
     let url = url?;
     if redirects == 0 && !decoder.may_start_with(&url, "https://") {
         needs_https(decoder, tls.as_ref().map(|&(at, _)| at), "tls");
@@ -95,6 +102,7 @@ pub(crate) fn request(
         resolver,
         oauth2,
         traceparent: traceparent.is_some_and(|(is_set, _)| is_set),
+        stream: stream.is_some_and(|(is_set, _)| is_set),
         url,
     };
     if let Some((true, at)) = traceparent {

@@ -1,18 +1,17 @@
 //! Requests with headers that change between checks: OAuth2 tokens, secrets from files, and
 //! `traceparent`. Other targets send the same prepared bytes every time.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use health::{Doubt, Reason, SecretSource};
-use net::ProbeError;
 use net::proxy::basic;
+use net::{ProbeError, lock};
 
 use super::Http;
 use super::auth::Auth;
 use super::oauth2::cache::{Client, Token};
+use super::oauth2::rejections::Rejections;
 use super::prepare::PreparedHttp;
 use super::request::Request;
 use super::secret_file::{FRESH_FOR, SecretFile};
@@ -25,8 +24,7 @@ pub(crate) struct Dynamic {
     pub(crate) request: Request,
     files: Box<[(FileHeader, Arc<SecretFile>)]>,
     oauth2: Option<Arc<Client>>,
-    /// Whether the previous check ended with status 401 or 403.
-    was_rejected: AtomicBool,
+    rejections: Mutex<Rejections>,
     traceparent: bool,
 }
 
@@ -74,7 +72,7 @@ impl Preparer<'_> {
             request,
             files: files.into(),
             oauth2,
-            was_rejected: AtomicBool::new(false),
+            rejections: Mutex::default(),
             traceparent: http.traceparent,
         })
     }
@@ -105,8 +103,9 @@ impl Dynamic {
             self.read_files(run, &mut request, Duration::ZERO).await;
             if let (Some(client), Some(token)) = (&self.oauth2, &token)
                 && token.received < started
+                && lock(&self.rejections).allow_renewal(Instant::now(), token.received)
             {
-                let is_repeated = self.was_rejected.load(Relaxed);
+                let is_repeated = lock(&self.rejections).is_latest();
                 let token = client.renew(run, token, is_repeated).await?;
                 authorize(run, &mut request, &token);
             }
@@ -114,7 +113,7 @@ impl Dynamic {
                 result = send(&request).await;
             }
         }
-        self.was_rejected.store(is_rejected(&result), Relaxed);
+        lock(&self.rejections).record(Instant::now(), is_rejected(&result));
         result
     }
 

@@ -2,20 +2,13 @@
 //!
 //! Native checks, redirects, `/probe` and OAuth token requests all use this module.
 
-use std::time::Duration;
-
 use health::{Phase, Reason};
 use net::proxy::proxied_request;
 use net::{Endpoint, ProbeError, Socket, io_error};
-use tokio::time::timeout;
 
-use super::http2;
 use super::response::Response;
+use super::{discard, http2};
 use crate::Run;
-
-/// How long to wait for the end of a body that is not needed. Most servers log an aborted request
-/// if the client disconnects earlier.
-pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Sends `request` in the negotiated HTTP version, then closes the connection.
 ///
@@ -67,8 +60,9 @@ pub(crate) async fn http1(
         }
         socket.acknowledge();
         run.reserve(response).await?;
-        if response.can_skip_rest() {
-            return Box::pin(drain(run, socket, response)).await;
+        if response.discards_body() {
+            let next = async |response: &mut Response| receive_discarded(socket, response).await;
+            return Box::pin(discard::body(run, response, next)).await;
         }
     }
 }
@@ -89,30 +83,20 @@ async fn receive(
     received.await.map_err(|error| io_error(&error, phase))?
 }
 
-/// Briefly reads a body that is not needed. An error fails the check. A body that continues does
-/// not, and the wait for it is not counted as latency.
-async fn drain(
-    run: &Run<'_>,
+/// Like [`receive`], for a body that is not needed.
+async fn receive_discarded(
     socket: &mut Socket,
     response: &mut Response,
-) -> Result<(), ProbeError> {
-    let rest = async {
-        while !response.is_drained() {
-            match receive(socket, response, Phase::Transfer).await {
-                Ok(false) => {}
-                // A reset also ends a body that the connection delimits.
-                Err(error)
-                    if response.ends_with_connection() && error.reason() == Some(Reason::Reset) =>
-                {
-                    return Ok(());
-                }
-                done => return done.map(drop),
-            }
+) -> Result<bool, ProbeError> {
+    match receive(socket, response, Phase::Transfer).await {
+        // A reset also ends a body that the connection delimits.
+        Err(error) if response.ends_with_connection() && error.reason() == Some(Reason::Reset) => {
+            Ok(true)
         }
-        Ok(())
-    };
-    timeout(DRAIN_TIMEOUT, rest).await.unwrap_or_else(|_| {
-        run.trace.exclude_elapsed();
-        Ok(())
-    })
+        Ok(false) => {
+            socket.acknowledge();
+            Ok(false)
+        }
+        result => result,
+    }
 }

@@ -35,6 +35,7 @@ pub(crate) fn to_json(http: &Http) -> Object {
     }
     put_object(&mut out, "expect", expect(&http.expect));
     put_if(&mut out, "max_body", http.max_body, Http::MAX_BODY);
+    put_if(&mut out, "stream", http.stream, false);
     put_object(&mut out, "tls", tls_json(&http.tls));
     if let Some(scheme) = &http.auth {
         put(&mut out, "auth", auth_json(scheme));

@@ -12,6 +12,7 @@ use net::draining::Draining;
 use net::{ProbeError, Socket, io_error};
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use super::discard;
 use super::request::Request;
 use super::response::{HEAD_MAX, Response};
 use crate::Run;
@@ -115,16 +116,19 @@ async fn send(
     run.trace.record_status(reply.status().as_u16());
     let mut is_done = response.feed(&as_http_1(&reply))?;
     let mut stream = reply.into_body();
-    while !is_done {
+    let mut next = async |response: &mut Response| {
         let Some(part) = stream.data().await else {
-            return response.end();
+            return response.end().map(|()| true);
         };
         let part = part.map_err(h2_error)?;
         let _ = stream.flow_control().release_capacity(part.len());
-        if !part.is_empty() {
-            is_done = response.feed(&part)?;
-        }
-        is_done |= response.can_skip_rest();
+        response.feed(&part)
+    };
+    if !is_done && response.discards_body() {
+        return discard::body(run, response, next).await;
+    }
+    while !is_done {
+        is_done = next(response).await?;
         run.reserve(response).await?;
     }
     Ok(())

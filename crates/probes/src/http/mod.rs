@@ -5,6 +5,7 @@ mod codec;
 pub mod config;
 pub(crate) mod content;
 mod cookie;
+mod discard;
 pub(crate) mod dynamic;
 pub(crate) mod exchange;
 pub(crate) mod expect;
@@ -13,7 +14,7 @@ pub(crate) mod follow;
 pub(crate) mod http2;
 pub(crate) mod idle;
 pub(crate) mod json;
-mod keep;
+pub(crate) mod keep;
 pub mod oauth2;
 pub(crate) mod prepare;
 pub(crate) mod redirect;
@@ -77,6 +78,8 @@ pub struct Http {
     pub oauth2: Option<Box<OAuth2>>,
     /// Whether to send a W3C `traceparent` header.
     pub traceparent: bool,
+    /// Whether the body is endless, whatever its content type. Older nodes treat all bodies so.
+    pub stream: bool,
 }
 
 impl Http {
@@ -96,7 +99,7 @@ impl Http {
 
     /// Whether `keep_alive` is set together with a setting that prevents connection reuse.
     #[must_use]
-    pub const fn ignores_keep_alive(&self) -> bool {
+    pub(crate) const fn ignores_keep_alive(&self) -> bool {
         self.keep_alive && (self.http2 || self.proxy.is_some())
     }
 
@@ -131,6 +134,7 @@ impl Http {
             resolver: None,
             oauth2: None,
             traceparent: false,
+            stream: false,
         }
     }
 }

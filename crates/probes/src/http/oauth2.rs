@@ -2,6 +2,7 @@
 
 pub(crate) mod cache;
 pub(crate) mod grant;
+pub(crate) mod rejections;
 
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::export::pair;

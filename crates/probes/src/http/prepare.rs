@@ -41,6 +41,7 @@ pub(crate) struct PreparedHttp {
     pub(crate) redirects: u8,
     pub(crate) keep_alive: bool,
     pub(crate) bodiless: bool,
+    pub(crate) is_stream: bool,
     /// The maximum latency in milliseconds, or 0 for no limit.
     pub(crate) slowest: u32,
 }
@@ -82,6 +83,7 @@ impl Preparer<'_> {
             redirects: http.redirects,
             keep_alive,
             bodiless: method.as_deref() == Some("HEAD"),
+            is_stream: http.stream,
             slowest: http.expect.latency.map_or(0, |most| {
                 u32::try_from(most.as_millis()).map_or(u32::MAX, |ms| ms.max(1))
             }),

@@ -18,12 +18,12 @@ use net::ProbeError;
 
 use super::content::Content;
 use chunked::Chunk;
-use head::{Framing, check_beginning, lenient, not_http, repair};
+use head::{Framing, check_beginning, has_stream_type, lenient, not_http, repair};
 
 /// The size limit of a head, including interim responses. Browsers have the same limit.
 pub(crate) const HEAD_MAX: usize = 256 << 10;
-/// A skipped body is still read to its end if it is no larger than this.
-const DRAIN_MAX: u64 = 64 << 10;
+/// A discarded body of up to this size must end within the timeout.
+const SMALL_MAX: u64 = 64 << 10;
 const HEADERS: usize = 64;
 const HEADERS_MAX: usize = 1_024;
 
@@ -44,8 +44,10 @@ pub(crate) struct ReadOptions {
 /// How a body is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Body {
-    /// Discard it. The caller may stop reading once [`Response::can_skip_rest`] is true.
+    /// Discard it, as `discard.rs` describes.
     Skip,
+    /// Discard it, and do not expect it to end.
+    Stream,
     /// Store it. A declared size over the limit fails before the body is read.
     Store,
     /// Read it up to the limit whatever its declared size, as blackbox_exporter does.
@@ -74,6 +76,8 @@ pub(crate) struct Response {
     content: Option<Box<Content>>,
     body: Vec<u8>,
     body_bytes: u64,
+    /// A discarded body of unknown length is not expected to end.
+    is_endless: bool,
     is_1_1: bool,
     persistent: bool,
     surplus: bool,
@@ -103,6 +107,7 @@ impl Response {
             content: None,
             body: Vec::new(),
             body_bytes: 0,
+            is_endless: false,
             is_1_1: false,
             persistent: false,
             surplus: false,
@@ -219,25 +224,28 @@ impl Response {
         self.is_1_1
     }
 
-    /// Whether only the head is needed and the body is large or of unknown length, such as a
-    /// download or an event stream.
-    pub(crate) fn can_skip_rest(&self) -> bool {
-        let is_long = match self.stage {
-            Stage::Head => false,
-            Stage::Fixed(left) => self.body_bytes + left > DRAIN_MAX,
-            Stage::Chunked(_) | Stage::UntilClose | Stage::Done => true,
-        };
-        is_long && self.options.body == Body::Skip
+    /// Whether the head is complete, and the body is not needed.
+    pub(crate) fn discards_body(&self) -> bool {
+        self.stage != Stage::Head && matches!(self.options.body, Body::Skip | Body::Stream)
+    }
+
+    /// Whether the end of a discarded body does not matter.
+    pub(crate) fn is_stream(&self) -> bool {
+        // The status of an error or a redirect explains more than a body that hangs.
+        self.options.body == Body::Stream || self.is_endless || self.status >= 300
+    }
+
+    /// Whether the body is known to exceed 64 KiB.
+    pub(crate) const fn is_large(&self) -> bool {
+        match self.stage {
+            Stage::Fixed(left) => self.body_bytes.saturating_add(left) > SMALL_MAX,
+            _ => self.body_bytes > SMALL_MAX,
+        }
     }
 
     /// Whether the body ends when the connection closes.
     pub(crate) fn ends_with_connection(&self) -> bool {
         self.stage == Stage::UntilClose
-    }
-
-    /// Whether enough of a skipped body has been read.
-    pub(crate) const fn is_drained(&self) -> bool {
-        self.body_bytes > DRAIN_MAX
     }
 
     /// Whether the connection can be used for another request.
@@ -377,6 +385,8 @@ impl Response {
             }
         };
         self.status = status;
+        self.is_endless = matches!(self.stage, Stage::Chunked(_) | Stage::UntilClose)
+            && has_stream_type(parsed.headers);
         if self.options.body.is_stored() {
             let content = Content::of(parsed.headers);
             self.content = (content != Content::default()).then(|| Box::new(content));
@@ -408,7 +418,7 @@ impl Response {
     fn check_declared_size(&self, size: u64) -> Result<(), ProbeError> {
         match self.options.body {
             Body::Store => self.check_size(size),
-            Body::Skip | Body::Measure { .. } => Ok(()),
+            Body::Skip | Body::Stream | Body::Measure { .. } => Ok(()),
         }
     }
 
@@ -418,7 +428,7 @@ impl Response {
             _ if size <= u64::from(limit) => return Ok(()),
             Body::Store => "max_body",
             Body::Measure { .. } if limit < u32::MAX => "body_size_limit",
-            Body::Skip | Body::Measure { .. } => return Ok(()),
+            Body::Skip | Body::Stream | Body::Measure { .. } => return Ok(()),
         };
         let detail = format!("response body has at least {size} bytes ({setting}: {limit})");
         Err(ProbeError::new(Reason::TooLarge, detail))

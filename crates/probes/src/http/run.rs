@@ -8,12 +8,12 @@ use health::{Doubt, Reason};
 use net::connect::connect;
 use net::{ProbeError, Socket};
 
-use super::exchange::{self, DRAIN_TIMEOUT};
+use super::discard::STREAM_TIMEOUT;
 use super::expect::check_status;
 use super::idle::Connection;
 use super::prepare::PreparedHttp;
 use super::response::{Body, ReadOptions, Response};
-use super::{follow, http2, keep, redirect};
+use super::{exchange, follow, http2, keep, redirect};
 use crate::Run;
 
 /// A larger request needs several packets, so Nagle's algorithm is disabled for it.
@@ -37,7 +37,7 @@ pub(crate) async fn run(run: &Run<'_>, http: &PreparedHttp) -> Result<(), ProbeE
         result.as_ref().err().and_then(ProbeError::reason),
         Some(Reason::Reset | Reason::ClosedEarly | Reason::Unexpected)
     );
-    let has_paused = run.trace.untimed_total() > waited + DRAIN_TIMEOUT;
+    let has_paused = run.trace.untimed_total() > waited + STREAM_TIMEOUT;
     if let Some(flag) = flag {
         flag.store(is_dropped && (reserves_first || has_paused), Relaxed);
     }
@@ -132,7 +132,11 @@ impl PreparedHttp {
             bodiless: self.bodiless,
             head: conditions.is_some_and(|c| c.needs_head()),
             redirect: self.redirects > 0,
-            body: if needs_body { Body::Store } else { Body::Skip },
+            body: match (needs_body, self.is_stream) {
+                (true, _) => Body::Store,
+                (false, true) => Body::Stream,
+                (false, false) => Body::Skip,
+            },
             max_body: self.max_body,
         }
     }

@@ -17,6 +17,7 @@ http:
   follow_redirects: boolean | Follows redirects. Defaults to true.
   max_redirects: 1..50 | The maximum number of redirects. Defaults to 10.
   max_body: text | The maximum size of a body that 'expect.body' inspects. Defaults to 10MiB.
+  stream: boolean | The body never ends, so the check does not wait for it. Defaults to false, except for the content types of streams.
   http2: boolean | Offers HTTP/2 on TLS connections. Defaults to false.
   keep_alive: boolean | Reuses the connection for the next check. Defaults to false.
   proxy: text | http://HOST:PORT or socks5://HOST:PORT

@@ -23,7 +23,7 @@ use super::auth::Auth;
 use super::{BodyRule, Compare, HeaderCondition, HeaderRule, Http, JsonRule};
 use crate::tests::servers::{
     assert_failed, assert_passed, closed_port, define, get, ok, prepared, read_request, reason,
-    respond_with, route, run_http, run_prepared, serve,
+    respond_with, route, run_http, run_prepared, run_probe, serve,
 };
 use crate::{Probe, Shared, prepare};
 
@@ -169,25 +169,78 @@ fn bodies_beyond_the_limit_are_too_large() {
     assert_failed(&run_http(get(respond_with(head))), Reason::TooLarge, "head");
 }
 
+/// A server that sends a status 200 and `rest`, and then nothing until the client closes.
+fn hanging(rest: &'static str) -> std::net::SocketAddr {
+    serve(move |mut stream| {
+        read_request(&mut stream);
+        let _ = stream.write_all(format!("HTTP/1.1 200 OK\r\n{rest}").as_bytes());
+        read_request(&mut stream);
+    })
+}
+
+const UNFINISHED: [&str; 3] = [
+    "Transfer-Encoding: chunked\r\n\r\n1\r\nx\r\n",
+    "Content-Type: text/html\r\n\r\n<html>",
+    "Content-Length: 20971520\r\n\r\nx",
+];
+
 #[test]
-fn an_unneeded_body_is_not_awaited() {
-    for head in [
+fn a_stream_is_not_awaited() {
+    let known = [
         "Content-Type: text/event-stream\r\n\r\ndata: x\n\n",
-        "Transfer-Encoding: chunked\r\n\r\n1\r\nx\r\n",
-        "Content-Length: 20971520\r\n\r\n",
-    ] {
-        let address = serve(move |mut stream| {
-            read_request(&mut stream);
-            let _ = stream.write_all(format!("HTTP/1.1 200 OK\r\n{head}").as_bytes());
-            read_request(&mut stream);
+        "Content-Type: Multipart/X-Mixed-Replace; boundary=a\r\n\r\n--a",
+    ];
+    for rest in known.into_iter().chain(UNFINISHED) {
+        let outcome = run_http(Http {
+            stream: !known.contains(&rest),
+            ..get(hanging(rest))
         });
-        let outcome = run_http(get(address));
         assert_passed(&outcome);
         let waited = outcome.phases.get(Phase::Transfer);
         assert!(
             waited < std::time::Duration::from_millis(100),
             "{waited:?} is not the target's"
         );
+    }
+}
+
+#[test]
+fn a_body_that_hangs_fails_without_a_body_rule() {
+    for rest in UNFINISHED {
+        let probe = Probe::Http(get(hanging(rest)).into());
+        let outcome = run_probe(probe, std::time::Duration::from_secs(1));
+        assert!(matches!(reason(&outcome), Reason::Timeout(_)), "{rest}");
+    }
+}
+
+#[test]
+fn a_body_that_breaks_off_late_fails_without_a_body_rule() {
+    for (head, size) in [
+        ("Transfer-Encoding: chunked\r\n\r\nff\r\n", 1),
+        ("Content-Length: 300000\r\n\r\n", 200_000),
+    ] {
+        let address = serve(move |mut stream| {
+            read_request(&mut stream);
+            let response = format!("HTTP/1.1 200 OK\r\n{head}{}", "x".repeat(size));
+            let _ = stream.write_all(response.as_bytes());
+            std::thread::sleep(std::time::Duration::from_millis(200));
+        });
+        assert_failed(&run_http(get(address)), Reason::ClosedEarly, "of the body");
+    }
+}
+
+#[test]
+fn a_download_passes_although_it_does_not_end_in_time() {
+    for (size, pause) in [(10, 20), (65_536, 0)] {
+        let address = serve(move |mut stream| {
+            read_request(&mut stream);
+            let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 99999999999\r\n\r\n");
+            while stream.write_all(&vec![b'x'; size]).is_ok() {
+                std::thread::sleep(std::time::Duration::from_millis(pause));
+            }
+        });
+        let probe = Probe::Http(get(address).into());
+        assert_passed(&run_probe(probe, std::time::Duration::from_secs(6)));
     }
 }
 

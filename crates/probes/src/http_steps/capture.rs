@@ -8,6 +8,7 @@ use net::{ProbeError, lock};
 use serde_json::Value;
 
 use super::Capture;
+use super::decoding::{decoded, is_markup};
 use crate::capacity::{EVALUATION_MAX, INLINE_MAX, overrun};
 use crate::http::json::{self, Path};
 use crate::http::response::Response;
@@ -80,18 +81,26 @@ impl Extractor {
                 let document = json::parse_under(&text, &[&path.prefix], budget)?;
                 let mut values = path.select(&document, deadline)?.into_iter();
                 let found = values.find_map(|value| match value {
-                    Value::String(text) => self.narrow(text.as_bytes()),
-                    Value::Number(_) | Value::Bool(_) => self.narrow(value.to_string().as_bytes()),
+                    Value::String(text) => self.narrow(text.as_bytes(), false),
+                    Value::Number(_) | Value::Bool(_) => {
+                        self.narrow(value.to_string().as_bytes(), false)
+                    }
                     Value::Null | Value::Array(_) | Value::Object(_) => None,
                 });
                 (Reason::JsonMismatch, found)
             }
             Source::Header(name) => {
                 let mut values = response.header(name).into_iter();
-                let found = values.find_map(|value| self.narrow(value.trim_ascii()));
+                let found = values.find_map(|value| self.narrow(value.trim_ascii(), false));
                 (Reason::HeaderMismatch, found)
             }
-            Source::Body => (Reason::BodyMismatch, self.narrow(&response.text()?)),
+            Source::Body => {
+                let body = response.text()?;
+                (
+                    Reason::BodyMismatch,
+                    self.narrow(&body, is_markup(response, &body)),
+                )
+            }
         };
         let Some(bytes) = found else {
             let what = match (&self.regex, &self.source) {
@@ -109,13 +118,19 @@ impl Extractor {
         text.map_err(|_| ProbeError::new(reason, "the value is not UTF-8 text"))
     }
 
-    /// The non-empty part of `bytes` that the regex selects. It is cut after exceeding the limit.
-    fn narrow(&self, bytes: &[u8]) -> Option<Vec<u8>> {
-        let part = match &self.regex {
+    /// The non-empty part of `bytes` that the regex selects, decoded. It is cut after exceeding the
+    /// limit.
+    fn narrow(&self, bytes: &[u8], is_markup: bool) -> Option<Vec<u8>> {
+        let range = match &self.regex {
             Some(regex) => regex.first_group(bytes)?,
-            None => bytes,
+            None => 0..bytes.len(),
         };
-        (!part.is_empty()).then(|| part[..part.len().min(VALUE_MAX + 1)].to_vec())
+        let (before, part) = (&bytes[..range.start], &bytes[range]);
+        match part.len() {
+            0 => None,
+            ..=VALUE_MAX if self.regex.is_some() => Some(decoded(before, part.to_vec(), is_markup)),
+            length => Some(part[..length.min(VALUE_MAX + 1)].to_vec()),
+        }
     }
 }
 

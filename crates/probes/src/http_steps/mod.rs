@@ -3,6 +3,7 @@
 
 mod capture;
 mod config;
+mod decoding;
 mod placeholder;
 mod run;
 #[cfg(test)]

@@ -341,3 +341,47 @@ fn the_json_form_shows_placeholders_and_hides_secrets() {
     let secret = parse(&yaml.replace("body: ", "body: hunter2")).unwrap();
     assert!(!target_to_json(&secret).to_string().contains("hunter2"));
 }
+
+#[test]
+fn a_value_is_decoded_for_the_place_where_it_was_found() {
+    const HTML: &str = "Content-Type: text/html; charset=utf-8\r\n";
+    const BODY: &str = r#"regex: 'v="?([^"]+)'"#;
+    const LINK: &str = "header: link, regex: 'v=([^&>]+)'";
+    for (headers, body, capture, sent) in [
+        (
+            HTML,
+            r#"<a v="a&#43;b&#x2B;&plus;&amp;%41">"#,
+            BODY,
+            "a%2Bb%2B%2B%26%2541",
+        ),
+        (
+            HTML,
+            r#"<a href="/x?a=1&amp;v=a%2Bb+c">"#,
+            BODY,
+            "a%2Bb%20c",
+        ),
+        (
+            HTML,
+            r#"<a v="/x?a=%20&amp;b">"#,
+            BODY,
+            "%2Fx%3Fa%3D%2520%26b",
+        ),
+        (
+            "Content-Type: text/plain\r\n",
+            "v=a&amp;%41",
+            BODY,
+            "a%26amp%3B%2541",
+        ),
+        ("Link: </x?v=a%3D%3D&b>\r\n", "", LINK, "a%3D%3D"),
+        ("Link: </x?v=a+b/c=>\r\n", "", LINK, "a%2Bb%2Fc%3D"),
+    ] {
+        let site = Recorder::start(move |_, _| response(200, headers, body));
+        let steps = format!(
+            "- {{ name: get, url: URL, capture: {{ v: {{ {capture} }} }} }}\n\
+             - {{ name: use, url: URL, method: POST, body: v=((v)) }}"
+        );
+        assert_passed(&check(&site, &steps));
+        let request = site.requests().pop().unwrap();
+        assert!(request.ends_with(&format!("\r\nv={sent}")), "{request}");
+    }
+}

@@ -3,7 +3,7 @@
 use config_reader::check::PLACEHOLDER_ERROR;
 use config_reader::{choice_name, one_of};
 use health::redact::HIDDEN;
-use net::{Endpoint, Host, Tls, parse_address};
+use net::{Endpoint, Host, NameRule, Tls, parse_address};
 use percent_encoding::percent_decode_str;
 use tokio_postgres::Config;
 use tokio_postgres::config::{self, ChannelBinding, SslNegotiation};
@@ -39,7 +39,7 @@ const PARAMETERS: [&str; 7] = [
     "options",
 ];
 
-/// libpq's `sslmode`, except that `VerifyCa` also verifies the name.
+/// libpq's `sslmode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum SslMode {
     Disable,
@@ -84,6 +84,16 @@ impl Login {
             tls,
             session: given.session()?,
         })
+    }
+
+    /// Anyone can get a certificate from the system's CAs, so `verify-ca` needs `ca_file` to skip
+    /// the name. An explicit `server_name` is always verified.
+    pub(super) fn name_rule(&self) -> NameRule {
+        let names_only_a_ca = |tls: &Tls| tls.ca_file.is_some() && tls.server_name.is_none();
+        match self.sslmode {
+            SslMode::VerifyCa if self.tls.as_ref().is_some_and(names_only_a_ca) => NameRule::Any,
+            _ => NameRule::Libpq,
+        }
     }
 }
 

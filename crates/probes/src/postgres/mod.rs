@@ -13,7 +13,7 @@ use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::{Decoder, Node, Object, escape};
 use health::SecretSource;
-use net::{Alpn, Close, ConnectOptions, Family, ProbeError, Tls};
+use net::{Alpn, Close, ConnectOptions, Family, ProbeError, Tls, TlsOptions};
 
 use crate::{Discovered, Preparer, ProbeKind, Run};
 use expect::Expect;
@@ -54,6 +54,15 @@ impl Postgres {
             expect: Expect::default(),
             family: Family::Any,
         }
+    }
+}
+
+impl Postgres {
+    /// Whether the probe may see a certificate, and the validity that it requires.
+    pub(crate) fn certificate(&self) -> (bool, Option<Duration>) {
+        let is_plain =
+            self.sslmode == Some(SslMode::Disable) || self.server.contains("sslmode=disable");
+        (!is_plain, self.cert_valid_for)
     }
 }
 
@@ -126,12 +135,16 @@ impl ProbeKind for Postgres {
         if let Some(password) = login.session.get_password() {
             preparer.secrets.add(&String::from_utf8_lossy(password));
         }
+        let base = TlsOptions {
+            names: login.name_rule(),
+            ..TlsOptions::new(Alpn::None)
+        };
         let tls = login.tls.as_ref();
-        let tls = tls.map(|tls| (tls, self.cert_valid_for, Alpn::None));
+        let tls = tls.map(|tls| (tls, self.cert_valid_for, base));
         let options = ConnectOptions {
             // The server logs a reset as an error.
             close: Close::Fin,
-            ..preparer.options(login.endpoint, self.family, tls)?
+            ..preparer.options_with(login.endpoint, self.family, tls)?
         };
         let prepared = run::PreparedPostgres {
             session: login.session,

@@ -161,7 +161,7 @@ fn classify(error: &Error, failure: &Cell<Option<ProbeError>>, is_login: bool) -
         // Quotes stay readable, because most messages have some.
         let message = escaped(error.message(), 200).replace("\\\"", "\"");
         let detail = format!("{message} (SQLSTATE {})", escaped(code, 5));
-        return ProbeError::new(reason(code, is_login), detail);
+        return ProbeError::new(reason(code, error.message(), is_login), detail);
     }
     if let Some(failure) = failure.take() {
         return failure;
@@ -183,10 +183,24 @@ fn classify(error: &Error, failure: &Cell<Option<ProbeError>>, is_login: bool) -
     ProbeError::new(reason, detail)
 }
 
-fn reason(sqlstate: &str, is_login: bool) -> Reason {
+/// PgBouncer has one SQLSTATE for all its errors. These mean that it is full or lacks a server.
+const POOLER_UNAVAILABLE: [&str; 9] = [
+    "no more connections allowed",
+    "client connections exceeded",
+    "query_wait_timeout",
+    "client_login_timeout",
+    "cannot connect to server",
+    "server login has been failing",
+    "server conn crashed",
+    "shutting down",
+    "is disabled",
+];
+
+fn reason(sqlstate: &str, message: &str, is_login: bool) -> Reason {
     // Shutdown or startup; too many connections; a database that accepts no connections.
     let is_unavailable = matches!(sqlstate, "57P01" | "57P02" | "57P03" | "53300")
-        || is_login && (sqlstate.starts_with("53") || sqlstate == "55000");
+        || is_login && (sqlstate.starts_with("53") || sqlstate == "55000")
+        || sqlstate == "08P01" && POOLER_UNAVAILABLE.iter().any(|it| message.contains(it));
     match (is_unavailable, is_login) {
         (true, _) => Reason::NotServing,
         (false, true) => Reason::LoginFailed,

@@ -1,5 +1,6 @@
 //! The `postgres` probe's settings, and its checks of servers that misbehave.
 
+mod certificates;
 mod server;
 
 use std::io::{Read, Write};
@@ -121,6 +122,25 @@ fn each_kind_of_broken_server_has_its_reason() {
         (endless, "disable", Reason::TooLarge, "256 KiB"),
     ] {
         assert_failed(&check(&url(address, sslmode)), reason, detail);
+    }
+}
+
+#[test]
+fn a_full_pooler_is_not_a_failed_login() {
+    for (message, expected) in [
+        (
+            "no more connections allowed (max_client_conn)",
+            Reason::NotServing,
+        ),
+        ("password authentication failed", Reason::LoginFailed),
+    ] {
+        let address = serve(move |mut stream| {
+            read(&mut stream);
+            let fields = format!("SFATAL\0C08P01\0M{message}\0\0");
+            let length = u32::try_from(fields.len() + 4).unwrap().to_be_bytes();
+            let _ = stream.write_all(&[&b"E"[..], &length, fields.as_bytes()].concat());
+        });
+        assert_failed(&check(&url(address, "disable")), expected, message);
     }
 }
 

@@ -128,6 +128,7 @@ fn http(rng: &mut Rng) -> Http {
         header_files: list(rng, |rng| (text(rng), text(rng))),
         proxy: some(rng, text),
         http2: rng.chance(50),
+        stream: rng.chance(50),
         resolver: rng.chance(20).then(|| "10.0.0.53".into()),
         oauth2: some(rng, |rng| {
             Box::new(OAuth2 {

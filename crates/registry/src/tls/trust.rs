@@ -30,6 +30,10 @@ const KINDS: &str =
 pub(crate) fn config(tls: &Tls) -> Result<ClientConfig, String> {
     let provider = Arc::new(ring::default_provider());
     let verifier = Arc::new(Verifier::new(tls)?);
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the registry is published without `net`"
+    )]
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?

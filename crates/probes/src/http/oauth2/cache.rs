@@ -11,7 +11,7 @@ use net::{Alpn, ConnectOptions, Family, ProbeError, Trace, endpoint_of, lock};
 use tokio::time::timeout;
 
 use super::OAuth2;
-use super::grant::{ACTIVITY, Grant, Issued, Style};
+use super::grant::{ACTIVITY, Denied, Grant, Issued, Style};
 use crate::http::Http;
 use crate::http::secret_file::{FRESH_FOR, SecretFile};
 use crate::{Preparer, Run};
@@ -22,6 +22,8 @@ const DEFAULT_LIFETIME: Duration = Duration::from_mins(5);
 const REFRESH_MARGIN: Duration = Duration::from_mins(1);
 /// The delay after a failed request starts at one second and doubles this many times.
 const DOUBLINGS_MAX: u32 = 3;
+/// The same after a client error, which rarely goes away by itself and may lock the account.
+const DOUBLINGS_AFTER_REJECTION_MAX: u32 = 8;
 /// On average, a rejected token is replaced at most this often.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 /// The number of replacements that may be made in advance of that rate.
@@ -194,8 +196,8 @@ impl Client {
         let mut state = self.state();
         match result {
             Ok(issued) => Ok(state.store(issued)),
-            Err(error) => {
-                state.fail(error.clone(), None);
+            Err(Denied { error, retry_after }) => {
+                state.fail(error.clone(), None, retry_after);
                 Err(error)
             }
         }
@@ -233,7 +235,7 @@ impl Drop for Pending<'_> {
             let waited = started.elapsed();
             let detail = format!("no response within {}ms", waited.as_millis());
             let error = ProbeError::new(Reason::Timeout(Phase::Processing), detail);
-            client.state().fail(error, Some(waited));
+            client.state().fail(error, Some(waited), None);
         }
     }
 }
@@ -266,13 +268,18 @@ impl State {
         token
     }
 
-    fn fail(&mut self, error: ProbeError, waited: Option<Duration>) {
+    fn fail(&mut self, error: ProbeError, waited: Option<Duration>, retry_after: Option<Duration>) {
         let last = self.failure.as_ref();
         let earlier = last.map_or(0, |it| it.earlier.saturating_add(1));
+        let doublings = match error.reason() {
+            Some(Reason::Status(400..500)) => DOUBLINGS_AFTER_REJECTION_MAX,
+            _ => DOUBLINGS_MAX,
+        };
+        let delay = Duration::from_secs(1 << earlier.min(doublings));
         self.failure = Some(Failure {
             error,
             earlier,
-            retry_at: Instant::now() + Duration::from_secs(1 << earlier.min(DOUBLINGS_MAX)),
+            retry_at: Instant::now() + delay.max(retry_after.unwrap_or_default()),
             waited,
         });
     }

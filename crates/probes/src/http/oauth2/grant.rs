@@ -3,7 +3,7 @@
 //! Redirects are not followed, because the request carries the client secret.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use config_reader::secret::Redactor;
 use health::Reason;
@@ -25,6 +25,7 @@ pub(crate) const ACTIVITY: &str = "OAuth2 token request";
 const RESPONSE_MAX: u32 = 256 << 10;
 /// The most characters that are quoted from an error response.
 const QUOTED_MAX: usize = 200;
+const RETRY_AFTER_MAX: Duration = Duration::from_hours(1);
 
 /// The parameters of a token request, apart from the secret.
 #[derive(Debug)]
@@ -53,6 +54,13 @@ pub(crate) struct Issued {
     pub(crate) style: Style,
 }
 
+/// A failed token request.
+pub(crate) struct Denied {
+    pub(crate) error: ProbeError,
+    /// The delay that the endpoint has requested.
+    pub(crate) retry_after: Option<Duration>,
+}
+
 impl Grant {
     /// Requests a token from the endpoint of `run`. If the endpoint rejects the credentials in the
     /// style `first`, the other style is tried. Errors contain no secrets.
@@ -61,12 +69,15 @@ impl Grant {
         run: &Run<'_>,
         secret: &str,
         first: Style,
-    ) -> Result<Issued, ProbeError> {
+    ) -> Result<Issued, Denied> {
         if secret.is_empty() {
             return self.attempt(run, secret, Style::Body).await;
         }
         let error = match self.attempt(run, secret, first).await {
-            Err(error) if may_be_wrong_style(&error) => error,
+            Err(Denied {
+                error,
+                retry_after: None,
+            }) if may_be_wrong_style(&error) => error,
             result => return result,
         };
         let (other, place) = match first {
@@ -75,24 +86,20 @@ impl Grant {
         };
         self.attempt(run, secret, other).await.map_err(|second| {
             // Either error may be the relevant one, depending on the style that the provider uses.
-            if second == error {
-                return error;
+            if second.error == error {
+                return second;
             }
-            let (first, second) = (error.detail.unwrap_or_default(), second.words());
-            let detail = format!("{first}; with the credentials in the {place}: {second}");
-            ProbeError {
+            let (first, words) = (error.detail.unwrap_or_default(), second.error.words());
+            let detail = format!("{first}; with the credentials in the {place}: {words}");
+            let error = ProbeError {
                 finding: error.finding,
                 detail: Some(detail.into()),
-            }
+            };
+            Denied { error, ..second }
         })
     }
 
-    async fn attempt(
-        &self,
-        run: &Run<'_>,
-        secret: &str,
-        style: Style,
-    ) -> Result<Issued, ProbeError> {
+    async fn attempt(&self, run: &Run<'_>, secret: &str, style: Style) -> Result<Issued, Denied> {
         let request = self.request(secret, style);
         let response = loop {
             match send(run, &request).await {
@@ -100,6 +107,7 @@ impl Grant {
                 result => break result,
             }
         };
+        let retry_after = response.as_ref().ok().and_then(retry_after);
         let result = response.and_then(|response| issued(&response, style));
         result.map_err(|error| {
             let mut secrets = Redactor::default();
@@ -114,7 +122,8 @@ impl Grant {
                 }
             }
             let detail = error.detail.map(|detail| secrets.redact(&detail).into());
-            ProbeError { detail, ..error }
+            let error = ProbeError { detail, ..error };
+            Denied { error, retry_after }
         })
     }
 
@@ -164,13 +173,27 @@ async fn send(run: &Run<'_>, request: &Request) -> Result<Response, ProbeError> 
     let socket = connect(run, endpoint, run.options.secure.as_deref(), true).await?;
     let mut response = Response::new(ReadOptions {
         bodiless: false,
-        head: false,
+        head: true,
         redirect: false,
         body: Body::Store,
         max_body: RESPONSE_MAX,
     });
     exchange::once(run, socket, endpoint, &request.bytes(), &mut response).await?;
     Ok(response)
+}
+
+fn retry_after(response: &Response) -> Option<Duration> {
+    let header = |name| Some(str::from_utf8(response.header(name).first()?).ok()?.trim());
+    let date = |name| httpdate::parse_http_date(header(name)?).ok();
+    let delay = match header("Retry-After")?.parse() {
+        Ok(seconds) => Duration::from_secs(seconds),
+        // The server's own date makes the delay independent of this node's clock.
+        Err(_) => {
+            let now = date("Date").unwrap_or_else(SystemTime::now);
+            date("Retry-After")?.duration_since(now).ok()?
+        }
+    };
+    Some(delay.min(RETRY_AFTER_MAX))
 }
 
 /// The members of a JSON object or a form. Providers do not always declare the right type.

@@ -54,6 +54,32 @@ impl Framing {
     }
 }
 
+/// Parts of the content types of events, live media and watches.
+const STREAM_TYPES: [&str; 11] = [
+    "text/event-stream",
+    "multipart/x-mixed-replace",
+    "audio/",
+    "video/",
+    "application/ogg",
+    "ndjson",
+    "application/jsonl",
+    "application/json-seq",
+    "stream+json",
+    "stream=watch",
+    "application/grpc",
+];
+
+/// Whether responses with this content type usually do not end.
+pub(super) fn has_stream_type(headers: &[Header<'_>]) -> bool {
+    let mut types = headers
+        .iter()
+        .filter(|it| it.name.eq_ignore_ascii_case("content-type"));
+    types.any(|header| {
+        let value = String::from_utf8_lossy(header.value).to_ascii_lowercase();
+        STREAM_TYPES.iter().any(|it| value.contains(it))
+    })
+}
+
 /// Parses one Content-Length header. Repeated values must be equal.
 fn length(mut before: Option<u64>, value: &[u8]) -> Result<Option<u64>, ProbeError> {
     if value.trim_ascii().is_empty() {

@@ -102,35 +102,6 @@ fn folded_headers_are_accepted() {
 }
 
 #[test]
-fn an_unneeded_long_body_can_be_skipped() {
-    let enough = |body: Body, text: &str| {
-        let mut response = Response::new(ReadOptions { body, ..OPTIONS });
-        response
-            .feed(text.as_bytes())
-            .map(|_| response.can_skip_rest())
-    };
-    let head = "HTTP/1.1 200 OK\r\n";
-    for (rest, expected) in [
-        ("", false),
-        ("Content-Length: 5\r\n\r\n", false),
-        ("Content-Length: 65536\r\n\r\nx", false),
-        ("Content-Length: 20971520\r\n\r\n", true),
-        ("Transfer-Encoding: chunked\r\n\r\n", true),
-        ("\r\ndata: x\n\n", true),
-    ] {
-        assert_eq!(
-            enough(Body::Skip, &format!("{head}{rest}")),
-            Ok(expected),
-            "{rest:?}"
-        );
-    }
-    assert_eq!(
-        enough(Body::Store, &format!("{head}\r\ndata: x\n\n")),
-        Ok(false)
-    );
-}
-
-#[test]
 fn interim_responses_are_skipped() {
     let response_text = "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Early Hints\r\nLink: x\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
     assert_eq!(whole(response_text), complete(200, ""));

@@ -212,6 +212,22 @@ fn a_token_is_refreshed_and_a_failed_endpoint_is_retried() {
 }
 
 #[test]
+fn the_endpoint_gets_no_request_before_its_retry_after() {
+    for headers in [
+        "Retry-After: 600\r\n",
+        "Date: Tue, 01 Jan 2002 00:00:00 GMT\r\nRetry-After: Tue, 01 Jan 2002 00:10:00 GMT\r\n",
+    ] {
+        let tokens = Recorder::start(move |_, _| response(429, headers, ""));
+        let target = target(&open_api(), &tokens);
+        assert_eq!(reason(&target.check()), Reason::Status(429));
+        // Longer than the first delay without the header.
+        std::thread::sleep(Duration::from_millis(1_100));
+        assert_eq!(reason(&target.check()), Reason::Status(429));
+        assert_eq!(tokens.requests().len(), 1);
+    }
+}
+
+#[test]
 fn a_failed_refresh_does_not_fail_a_check_while_the_token_is_valid() {
     let tokens = Recorder::start(|_, number| match number {
         1 => token(1, "2"),

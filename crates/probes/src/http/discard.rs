@@ -1,0 +1,49 @@
+//! Reads a body that no rule inspects, to find out whether the response breaks off or hangs.
+//!
+//! A small body must end within the timeout. A large one must only keep arriving, because a download
+//! may take longer than any timeout. A stream is read for a moment.
+
+use std::time::{Duration, Instant};
+
+use net::ProbeError;
+use tokio::time::timeout;
+
+use super::response::Response;
+use crate::Run;
+
+/// How long a stream is read. Most servers log an aborted request if the client disconnects earlier.
+pub(crate) const STREAM_TIMEOUT: Duration = Duration::from_millis(100);
+const STREAM_BYTES_MAX: u64 = 64 << 10;
+/// Bounds the traffic of checking a download.
+const BYTES_MAX: u64 = 1 << 20;
+
+/// `next` reads once, and returns whether the response is complete. Only the time for a small body
+/// counts as latency.
+pub(super) async fn body(
+    run: &Run<'_>,
+    response: &mut Response,
+    mut next: impl AsyncFnMut(&mut Response) -> Result<bool, ProbeError>,
+) -> Result<(), ProbeError> {
+    if response.is_stream() {
+        let sample = async {
+            while response.body_bytes() <= STREAM_BYTES_MAX && !next(response).await? {}
+            Ok(())
+        };
+        return timeout(STREAM_TIMEOUT, sample).await.unwrap_or_else(|_| {
+            run.trace.exclude_elapsed();
+            Ok(())
+        });
+    }
+    let now = Instant::now();
+    let halfway = now + run.until.saturating_duration_since(now) / 2;
+    while !next(response).await? {
+        // If nothing arrives in the second half, the check times out.
+        if response.is_large() && (response.body_bytes() > BYTES_MAX || Instant::now() >= halfway) {
+            break;
+        }
+    }
+    if response.is_large() {
+        run.trace.exclude_elapsed();
+    }
+    Ok(())
+}

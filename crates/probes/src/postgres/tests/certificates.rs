@@ -1,0 +1,170 @@
+//! Certificates that psql accepts and browsers do not.
+
+use std::io::Write;
+use std::net::SocketAddr;
+
+use health::Reason;
+use openssl::asn1::Asn1Time;
+use openssl::ec::{EcGroup, EcKey};
+use openssl::hash::MessageDigest;
+use openssl::nid::Nid;
+use openssl::pkey::{PKey, Private};
+use openssl::ssl::{Ssl, SslContext, SslMethod, SslVerifyMode, SslVersion};
+use openssl::x509::extension::{BasicConstraints, SubjectAlternativeName};
+use openssl::x509::{X509, X509Name};
+use tempfile::NamedTempFile;
+
+use super::{check, read};
+use crate::tests::servers::{reason, serve};
+
+/// What a check that has completed the handshake ends with.
+const ACCEPTED: Reason = Reason::LoginFailed;
+
+struct Identity {
+    certificate: X509,
+    key: PKey<Private>,
+    /// The certificate and the key.
+    file: NamedTempFile,
+}
+
+/// A root, or with an issuer a leaf. A leaf without an alternative name has version 1.
+fn identity(name: &str, alternative: Option<&str>, issuer: Option<&Identity>) -> Identity {
+    let group = EcGroup::from_curve_name(Nid::X9_62_PRIME256V1).unwrap();
+    let key = PKey::from_ec_key(EcKey::generate(&group).unwrap()).unwrap();
+    let mut subject = X509Name::builder().unwrap();
+    subject.append_entry_by_text("CN", name).unwrap();
+    let (subject, mut builder) = (subject.build(), X509::builder().unwrap());
+    builder.set_subject_name(&subject).unwrap();
+    let by = issuer.map_or(&*subject, |it| it.certificate.subject_name());
+    builder.set_issuer_name(by).unwrap();
+    builder.set_pubkey(&key).unwrap();
+    builder
+        .set_not_before(&Asn1Time::from_unix(0).unwrap())
+        .unwrap();
+    builder
+        .set_not_after(&Asn1Time::days_from_now(9).unwrap())
+        .unwrap();
+    let context = builder.x509v3_context(None, None);
+    let extension = match (alternative, issuer) {
+        (Some(name), _) => Some(SubjectAlternativeName::new().dns(name).build(&context)),
+        (None, None) => Some(BasicConstraints::new().critical().ca().build()),
+        (None, Some(_)) => None,
+    };
+    if let Some(extension) = extension {
+        builder.set_version(2).unwrap();
+        builder.append_extension(extension.unwrap()).unwrap();
+    }
+    let signer = issuer.map_or(&key, |it| &it.key);
+    builder.sign(signer, MessageDigest::sha256()).unwrap();
+    let (certificate, file) = (builder.build(), NamedTempFile::new().unwrap());
+    let pem = [certificate.to_pem(), key.private_key_to_pem_pkcs8()];
+    std::fs::write(&file, pem.map(Result::unwrap).concat()).unwrap();
+    Identity {
+        certificate,
+        key,
+        file,
+    }
+}
+
+/// A server that rejects the login after the handshake. With `clients`, it requires a certificate.
+fn server(own: &Identity, newest: SslVersion, clients: Option<&Identity>) -> SocketAddr {
+    let mut context = SslContext::builder(SslMethod::tls_server()).unwrap();
+    context.set_certificate(&own.certificate).unwrap();
+    context.set_private_key(&own.key).unwrap();
+    context.set_max_proto_version(Some(newest)).unwrap();
+    if let Some(root) = clients {
+        let store = context.cert_store_mut();
+        store.add_cert(root.certificate.clone()).unwrap();
+        context.set_verify(SslVerifyMode::PEER | SslVerifyMode::FAIL_IF_NO_PEER_CERT);
+    }
+    let context = context.build();
+    serve(move |mut stream| {
+        read(&mut stream);
+        let _ = stream.write_all(b"S");
+        if let Ok(mut stream) = Ssl::new(&context).unwrap().accept(stream) {
+            let _ = stream.ssl_read(&mut [0; 1_024]);
+            let fields = b"SFATAL\0C28000\0Munknown user\0\0";
+            let length = u32::try_from(fields.len() + 4).unwrap().to_be_bytes();
+            let _ = stream.write_all(&[&b"E"[..], &length, fields].concat());
+        }
+    })
+}
+
+fn result(address: SocketAddr, sslmode: &str, root: &Identity, more: &str) -> Reason {
+    let tls = format!("{{ ca_file: '{}', {more} }}", root.file.path().display());
+    let url = format!("postgres://u@{address}/d?sslmode={sslmode}");
+    reason(&check(&format!("{{ url: '{url}', tls: {tls} }}")))
+}
+
+#[test]
+fn names_are_verified_as_libpq_does() {
+    let (root, other) = (identity("root", None, None), identity("other", None, None));
+    let wrong = Reason::CertWrongHost;
+    for (common, alternative, sslmode, more, expected) in [
+        ("project:orders", None, "verify-ca", "", ACCEPTED),
+        ("db", Some("db.test"), "verify-ca", "", ACCEPTED),
+        (
+            "db",
+            Some("db.test"),
+            "verify-ca",
+            "server_name: a.test",
+            wrong,
+        ),
+        ("project:orders", None, "verify-full", "", wrong),
+        ("127.0.0.1", None, "verify-full", "", ACCEPTED),
+        ("127.0.0.1", Some("db.test"), "verify-full", "", ACCEPTED),
+        (
+            "*.db.test",
+            None,
+            "verify-full",
+            "server_name: a.db.test",
+            ACCEPTED,
+        ),
+        (
+            "*.db.test",
+            None,
+            "verify-full",
+            "server_name: a.b.db.test",
+            wrong,
+        ),
+        (
+            "a.test",
+            Some("db.test"),
+            "verify-full",
+            "server_name: a.test",
+            wrong,
+        ),
+    ] {
+        let leaf = identity(common, alternative, Some(&root));
+        for newest in [SslVersion::TLS1_2, SslVersion::TLS1_3] {
+            let address = server(&leaf, newest, None);
+            let found = result(address, sslmode, &root, more);
+            assert_eq!(found, expected, "{common} {alternative:?} {sslmode} {more}");
+            let found = result(address, sslmode, &other, more);
+            assert!(
+                found.code().starts_with("certificate_"),
+                "{common}: {found:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_version_1_certificate_needs_the_signature_of_the_root() {
+    let (root, namesake) = (identity("root", None, None), identity("root", None, None));
+    let forged = identity("127.0.0.1", None, Some(&namesake));
+    let address = server(&forged, SslVersion::TLS1_3, None);
+    let found = result(address, "verify-ca", &root, "");
+    assert!(found.code().starts_with("certificate_"), "{found:?}");
+}
+
+#[test]
+fn a_version_1_client_certificate_is_sent() {
+    let root = identity("root", None, None);
+    let [own, client] = ["127.0.0.1", "monitor"].map(|name| identity(name, None, Some(&root)));
+    let address = server(&own, SslVersion::TLS1_2, Some(&root));
+    let path = client.file.path().display();
+    let files = format!("cert_file: '{path}', key_file: '{path}'");
+    assert_eq!(result(address, "verify-full", &root, &files), ACCEPTED);
+    assert_ne!(result(address, "verify-full", &root, ""), ACCEPTED);
+}
