@@ -19,7 +19,7 @@ pub(crate) struct Tool {
 }
 
 /// The tools that tests need.
-pub(crate) const TOOLS: [Tool; 15] = [
+pub(crate) const TOOLS: [Tool; 16] = [
     Tool {
         name: "chromium",
         programs: &["chromium"],
@@ -37,6 +37,12 @@ pub(crate) const TOOLS: [Tool; 15] = [
         programs: &["haproxy"],
         package: "haproxy",
         variable: "ROUNDSMAN_TEST_HAPROXY",
+    },
+    Tool {
+        name: "nginx",
+        programs: &["nginx"],
+        package: "nginx",
+        variable: "ROUNDSMAN_TEST_NGINX",
     },
     Tool {
         name: "curl",

@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use arc_swap::ArcSwap;
 use base::{Duration, Slot, Time, Wall};
-use config::public_paths::base_url;
+use config::public_paths::{self, base_url};
 use config::status_page::StatusPage;
 use config::tls::ServerTls;
 use config::{Config, Metrics, ReadCredentials, Token};
@@ -393,13 +393,16 @@ impl NodeHandle {
     #[must_use]
     pub fn prefix(&self) -> String {
         let settings = self.settings.load();
-        let url = base_url(settings.url.as_deref().unwrap_or_default());
-        let rest = url.split_once("://").map_or("", |(_, rest)| rest);
-        let path = rest.split_once('/').map_or("", |(_, path)| path);
-        match path.is_empty() {
-            true => String::new(),
-            false => format!("/{path}"),
-        }
+        public_paths::prefix(settings.url.as_deref().unwrap_or_default()).to_owned()
+    }
+
+    /// The base URL at which visitors reach `/status`, without a trailing slash.
+    #[must_use]
+    pub fn public_page(&self) -> Arc<str> {
+        let page = self.status_page.load();
+        page.url
+            .as_deref()
+            .map_or_else(|| self.page(), |url| base_url(url).into())
     }
 
     /// Logs the warnings that `validate` prints for `config`, and keeps them for the response to a

@@ -203,7 +203,18 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
         .map_err(|error| RunError::Machine(error.to_string()))?;
     let handle = Arc::new(handle(&config, address, &queue, options.log.clone()));
     let is_clustered = config.cluster.listen.is_some();
-    let server = web::serve(listener, Arc::clone(&handle), limits.connections);
+    // Visitors have their own share of the connections, so that they cannot lock operators out.
+    let mut connections = limits.connections;
+    if let Some(address) = config.api.public_listen {
+        let public = TcpListener::bind(address).await.map_err(|error| {
+            RunError::Machine(format!(
+                "cannot listen on {address} (api.public_listen): {error}"
+            ))
+        })?;
+        connections = connections.div_ceil(2);
+        tokio::spawn(web::serve_public(public, Arc::clone(&handle), connections));
+    }
+    let server = web::serve(listener, Arc::clone(&handle), connections);
     let server = tokio::spawn(server);
     tokio::spawn(report::watch(Arc::clone(&handle)));
 

@@ -21,7 +21,7 @@ use crate::handle::NodeHandle;
 use api::{AppState, ErrorText, Problem};
 use auth::Route;
 
-pub use server::serve;
+pub use server::{serve, serve_public};
 
 /// Builds the router for the API and the UI, with a limit of 512 event streams.
 pub fn router(handle: Arc<NodeHandle>) -> Router {

@@ -77,6 +77,9 @@ pub(crate) enum Command {
         /// as not checked. Use this where they are unavailable, such as in CI
         #[arg(long)]
         no_secrets: bool,
+        /// Fail if there are warnings, such as settings without effect
+        #[arg(long)]
+        strict: bool,
     },
     /// Print a JSON Schema of the config file, for completion and validation in editors
     Schema,
@@ -117,6 +120,11 @@ pub(crate) enum Command {
     /// Any node can report on all targets. Pauses, maintenance windows and periods without check
     /// results count as neither uptime nor downtime.
     Uptime(Uptime),
+    /// Exit with status 0 if the node is running and has not stalled
+    ///
+    /// This is the health check of the container image. It needs no token, switches to HTTPS if the
+    /// node requires it, and does not verify the certificate.
+    Health,
     /// List the nodes of the cluster
     Members {
         /// Print JSON

@@ -5,7 +5,7 @@ use std::io::{self, BufReader, BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use agent::storage::backup::InvalidBackup;
+use agent::storage::backup::{FORMAT, InvalidBackup};
 use agent::storage::disk::{self, RestoreError};
 
 use crate::arguments::Restore;
@@ -37,7 +37,7 @@ pub(crate) fn offline(directory: &Path, file: &Path) -> Result<(), Failure> {
     };
     write(file, |to| {
         snapshot
-            .write(agent::storage::history::at_rest(directory)?, to)
+            .write(FORMAT, agent::storage::history::at_rest(directory)?, to)
             .map(drop)
     })
 }

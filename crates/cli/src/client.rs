@@ -2,7 +2,7 @@
 //!
 //! Every response has a time limit and a size limit, except for the event stream and backups.
 
-mod resolver;
+pub(crate) mod resolver;
 
 use std::fs;
 use std::io::{self, BufReader};
@@ -365,7 +365,7 @@ fn trust(bases: &[String]) -> TlsConfig {
         .build()
 }
 
-fn base(api: &str) -> Result<String, Failure> {
+pub(crate) fn base(api: &str) -> Result<String, Failure> {
     let api = api.trim_end_matches('/');
     match api.split_once("://") {
         Some(("http" | "https", host)) if !host.is_empty() => Ok(api.to_owned()),

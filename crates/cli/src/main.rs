@@ -12,6 +12,7 @@ mod events;
 mod explain;
 mod failure;
 mod leave;
+mod liveness;
 mod logs;
 mod manual;
 mod members;
@@ -67,13 +68,20 @@ fn execute(
     let node = || Client::new(&arguments.node, arguments.command.is_for_one_node());
     let done = match &arguments.command {
         Command::Run(run) => run::run(run, signals, log),
-        Command::Validate { config, no_secrets } => run::validate(config, *no_secrets),
+        Command::Validate {
+            config,
+            no_secrets,
+            strict,
+        } => run::validate(config, *no_secrets, *strict),
         Command::Diff(diff) => return diff::diff(&node()?, diff),
         Command::Import { from, files } => run::import(*from, files),
         Command::Check(check) => return check::check(check),
         Command::Status(status) => return status::status(&node()?, status),
         Command::Uptime(uptime) => uptime::uptime(&node()?, uptime),
         Command::Owners(owners) => owners::owners(owners),
+        Command::Health => {
+            (arguments.node.api.iter()).try_for_each(|api| liveness::check(&client::base(api)?))
+        }
         Command::Members { json } => members::members(&node()?, *json),
         Command::Events(events) => events::events(node()?, events),
         Command::Explain { target, json } => explain::explain(&node()?, target, *json),

@@ -42,7 +42,7 @@ fn failure(error: RunError) -> Failure {
 }
 
 /// Validates a config file and prints its errors and warnings.
-pub(crate) fn validate(path: &Path, no_secrets: bool) -> Result<(), Failure> {
+pub(crate) fn validate(path: &Path, no_secrets: bool, is_strict: bool) -> Result<(), Failure> {
     let loaded = match no_secrets {
         true => config::load_without_secrets(path),
         false => config::load(path).map(|config| PartialConfig {
@@ -57,7 +57,9 @@ pub(crate) fn validate(path: &Path, no_secrets: bool) -> Result<(), Failure> {
         1 => "1 target".to_owned(),
         many => format!("{many} targets"),
     };
+    let mut count = 0;
     if let Some(modules) = &config.probe_modules {
+        count += modules.warnings.len();
         for warning in &modules.warnings {
             out::print_line(warning.to_string());
         }
@@ -71,6 +73,7 @@ pub(crate) fn validate(path: &Path, no_secrets: bool) -> Result<(), Failure> {
     let now = net::clock::Clock::start().wall();
     match loaded.warnings(now) {
         Some(warnings) => {
+            count += warnings.len();
             let lines = warnings.into_iter().chain(config.next_windows(now));
             lines.for_each(out::print_line);
         }
@@ -81,7 +84,12 @@ pub(crate) fn validate(path: &Path, no_secrets: bool) -> Result<(), Failure> {
     for unchecked in &loaded.unchecked {
         out::print_line(unchecked.to_string());
     }
-    Ok(())
+    match is_strict && count > 0 {
+        true => Err(Failure::Input(
+            "the config has warnings, which --strict rejects".to_owned(),
+        )),
+        false => Ok(()),
+    }
 }
 
 pub(crate) fn import(from: Origin, files: &[PathBuf]) -> Result<(), Failure> {

@@ -99,7 +99,7 @@ pub fn item(old: &Item, new: &Item) -> Vec<KeyChange> {
 
 /// The keys of a discovery source's probes and relabeling rules whose values are shown.
 const PROBE_KEYS: &str = "port scheme path method status latency cert_valid_for follow_redirects \
-    max_redirects max_body keep_alive http2 ip close verify server_name min_version starttls tls \
+    max_redirects max_body stream keep_alive http2 ip close verify server_name min_version starttls tls \
     service type transport packets max_loss matches not_matches action source_labels target_label \
     regex separator modulus";
 
@@ -118,6 +118,11 @@ pub fn status_page(current: Option<&Item>, own: &Outline, new: &Config) -> Vec<K
         let groups: Vec<Value> = groups.collect();
         let mut all = leaves(&json!({ "title": &*page.title, "groups": groups }));
         all.remove("groups");
+        all.extend(
+            page.url
+                .iter()
+                .flat_map(|url| leaves(&json!({ "url": &**url }))),
+        );
         all
     });
     let changes = differing(&before, &after).map(|key| change(key, &before, &after));

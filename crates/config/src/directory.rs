@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use config_reader::error::Errors;
 use config_reader::source::{list, read_named};
 use config_reader::yaml::{Container, Reader, SyntaxError};
-use config_reader::{ConfigError, Position, decode};
+use config_reader::{ConfigError, Position, Warnings, decode};
 
 use crate::builder::EXTENSION_PREFIX;
 
@@ -86,9 +86,73 @@ fn read_directory(path: &Path) -> Result<Vec<(String, String)>, Vec<ConfigError>
     if !errors.is_empty() {
         return Err(errors);
     }
-    let has_defaults = |text: &str| text.lines().any(|line| line.starts_with("defaults:"));
-    texts.sort_by_key(|(_, text)| !has_defaults(text));
+    // The parser reports syntax errors.
+    texts.sort_by_cached_key(|(_, text)| !has_defaults(text).unwrap_or(false));
     Ok(texts)
+}
+
+fn has_defaults(text: &str) -> Result<bool, SyntaxError> {
+    let Some(mut reader) = Reader::open(text)?.filter(|_| text.contains("defaults")) else {
+        return Ok(false);
+    };
+    let ignored = &mut Errors::default();
+    let is_map = matches!(reader.enter(ignored)?.0, Container::Map);
+    while is_map && !reader.ends()? {
+        if reader
+            .key(ignored)?
+            .is_some_and(|key| key.text == "defaults")
+        {
+            return Ok(true);
+        }
+        reader.skip()?;
+    }
+    Ok(false)
+}
+
+/// Warns about the entries of a config directory that look like config but are not read. Reading
+/// them would change a config that works, and a subdirectory often holds disabled files.
+pub(crate) fn report_skipped(path: &Path, files: &[(String, String)], warnings: &mut Warnings) {
+    // Target lists and module files are named in the config.
+    let is_named = |name: &str| files.iter().any(|(_, text)| text.contains(name));
+    for (name, entry) in entries(path) {
+        if entry.is_dir() && !is_named(&format!("{name}/")) && holds_config(&entry, 2) {
+            let message =
+                "subdirectories of a config directory are not read; move the YAML files out of";
+            warnings.add(message, &name);
+        } else if is_config_name(&name)
+            && !name.ends_with(".yaml")
+            && !name.ends_with(".yml")
+            && !is_named(&name)
+        {
+            warnings.add(
+                "config files must end in .yaml or .yml, in lower case; rename",
+                &name,
+            );
+        }
+    }
+}
+
+fn is_config_name(name: &str) -> bool {
+    let extension = name.rsplit_once('.').map_or("", |(_, extension)| extension);
+    ["yaml", "yml"]
+        .iter()
+        .any(|it| it.eq_ignore_ascii_case(extension))
+}
+
+fn holds_config(folder: &Path, depth: u8) -> bool {
+    entries(folder).iter().any(|(name, entry)| {
+        is_config_name(name) || depth > 0 && entry.is_dir() && holds_config(entry, depth - 1)
+    })
+}
+
+/// The entries that are not hidden, in name order; none if `folder` cannot be listed.
+fn entries(folder: &Path) -> Vec<(String, PathBuf)> {
+    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let entries = entries.map(|it| (it.file_name().to_string_lossy().into_owned(), it.path()));
+    let entries = entries.filter(|(name, _)| !name.starts_with('.'));
+    let mut entries = Vec::from_iter(entries.take(FILES_MAX));
+    entries.sort();
+    entries
 }
 
 /// The config files in name order, excluding hidden ones.
@@ -145,12 +209,38 @@ mod tests {
     }
 
     #[test]
-    fn defaults_that_come_too_late_for_a_source_are_an_error() {
-        let source = "discover: [{ name: web, file_sd: { files: [a.json] }, probe: tcp }]";
-        let load = |defaults| folder(&[("a.yaml", source), ("b.yaml", defaults)]);
-        load("defaults: { interval: 7s }").unwrap();
-        let errors = load(r#"{ "defaults": { "interval": "7s" } }"#).unwrap_err();
-        assert!(errors[0].message.contains("must come before"), "{errors:?}");
+    fn defaults_apply_to_earlier_files_however_they_are_written() {
+        let first = "discover: [{ name: web, file_sd: { files: [a.json] }, probe: tcp }]\n\
+                     targets: [{ name: a, tcp: 'a:1' }]";
+        for defaults in [
+            r#"{ "defaults": { "interval": "7s" } }"#,
+            "\u{feff}'defaults' :\n  interval: 7s",
+            "  node: { name: x }\n  defaults: { interval: 7s }",
+        ] {
+            let config = folder(&[("a.yaml", first), ("b.yaml", defaults)]).unwrap();
+            assert_eq!(config.targets[0].interval.as_secs(), 7, "{defaults}");
+        }
+    }
+
+    #[test]
+    fn config_files_that_are_not_read_are_reported() {
+        let folder = tempfile::tempdir().unwrap();
+        let main = "discover: [{ name: web, file_sd: { files: [lists/*.yml] }, probe: tcp }]";
+        for name in [
+            "a.yaml",
+            "B.YAML",
+            "more/eu/c.yml",
+            "lists/d.yml",
+            "..data/a.yaml",
+            "keys/k",
+        ] {
+            let path = folder.path().join(name);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, main).unwrap();
+        }
+        let warnings = load(folder.path()).unwrap().warnings(base::Wall(0));
+        let names = Vec::from_iter(warnings.iter().filter_map(|it| it.rsplit(": ").next()));
+        assert_eq!(names, ["B.YAML", "more"]);
     }
 
     #[test]

@@ -79,6 +79,8 @@ pub struct Config {
     /// An order-independent hash of the unexpanded `defaults`, `discover` and `targets`, or `None`
     /// if the file has no `targets` section.
     pub targets_written: Option<u64>,
+    /// The settings and files that were found to have no effect while the config was read.
+    pub without_effect: config_reader::Warnings,
 }
 
 /// The identity and capabilities of a node.
@@ -102,6 +104,8 @@ pub struct Node {
 pub struct Api {
     /// Default 127.0.0.1:7717.
     pub listen: SocketAddr,
+    /// The address of a second listener, which serves only the public page. Default none.
+    pub public_listen: Option<SocketAddr>,
     /// The external URL, for links in notifications. Default: the listen address.
     pub url: Option<Arc<str>>,
     /// The unnamed admin token. Without any token, every write is rejected.
@@ -188,6 +192,7 @@ impl Default for Config {
             },
             api: Api {
                 listen: Api::LISTEN,
+                public_listen: None,
                 url: None,
                 token: None,
                 tokens: Vec::new(),
@@ -205,6 +210,7 @@ impl Default for Config {
             outline: Outline::default(),
             targets: Vec::new(),
             targets_written: None,
+            without_effect: config_reader::Warnings::default(),
         }
     }
 }
@@ -225,9 +231,7 @@ impl Config {
     /// Warnings about likely errors. `validate`, `run` and `reload` all report them.
     #[must_use]
     pub fn warnings(&self, now: base::Wall) -> Vec<String> {
-        let lists = self.discover.as_deref();
-        let has_lists = lists.is_some_and(|lists| !lists.is_empty());
-        let mut warnings = lint::warnings(&self.alerting, &self.targets, has_lists, now);
+        let mut warnings = lint::warnings(self, now);
         warnings.extend(tokens::warning(&self.api));
         warnings.extend(self.api.url.as_deref().and_then(public_paths::warning));
         warnings
@@ -244,7 +248,14 @@ impl Config {
 ///
 /// An unreadable or empty file is reported as an error at 1:1.
 pub fn load(path: &Path) -> Result<Config, Vec<ConfigError>> {
-    parse_all(&borrowed(&read(path)?), &process_env, &|| {})
+    parse_files(path, &read(path)?)
+}
+
+/// Parses the files that were read from `path`.
+fn parse_files(path: &Path, files: &[(String, String)]) -> Result<Config, Vec<ConfigError>> {
+    let mut config = parse_all(&borrowed(files), &process_env, &|| {})?;
+    directory::report_skipped(path, files, &mut config.without_effect);
+    Ok(config)
 }
 
 /// Parses `text`, which errors refer to as `file`. Empty text yields the default config.

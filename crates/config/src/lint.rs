@@ -1,55 +1,53 @@
-//! The warnings for a valid config.
+//! The warnings that concern several sections of a valid config. The parser of each section reports
+//! the others.
+
+mod references;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use config_reader::warning::LISTED_MAX;
 use health::Definition;
 use health::alerting::{Graph, Kind, Matcher, Patterns};
 use notify::{Alerting, SinkConfig, pattern_matches};
-use probes::Probe;
 
-/// The maximum number of items that a warning lists.
-const LISTED_MAX: usize = 10;
+use crate::Config;
 
 /// Warnings about likely errors.
-pub(crate) fn warnings(
-    alerting: &Alerting,
-    targets: &[Arc<Definition>],
-    has_lists: bool,
-    now: base::Wall,
-) -> Vec<String> {
-    let mut warnings = cycles(targets);
-    warnings.extend(unused_keep_alive(targets));
-    let sinks = alerting
-        .sinks
-        .iter()
-        .filter(|route| route.sink.subscriptions.down);
-    let sinks: Vec<&SinkConfig> = sinks.collect();
-    if !alerting.sinks.is_empty() {
-        let is_routed = |target: &Arc<Definition>| {
-            sinks
-                .iter()
-                .any(|route| route.sink.of.iter().all(|m| covers(m, target)))
-        };
-        let unrouted = targets.iter().filter(|target| !is_routed(target));
-        let unrouted: Vec<&str> = unrouted.map(|target| &*target.name).collect();
-        if !unrouted.is_empty() {
-            let names = abbreviate(&unrouted);
-            warnings.push(format!(
-                "no sink is notified when these targets are down: {names}"
-            ));
-        }
-    }
-    // Discovered targets, which are unknown here, may match.
-    if !has_lists {
-        warnings.extend(ineffective(alerting, targets));
-    }
-    for window in &alerting.windows {
-        if window.next(now, 1).is_empty() {
-            warnings.push(format!("maintenance window '{}' never starts", window.name));
-        }
+pub(crate) fn warnings(config: &Config, now: base::Wall) -> Vec<String> {
+    let mut warnings = cycles(&config.targets);
+    warnings.extend(config.without_effect.lines());
+    warnings.extend(unrouted(&config.alerting, &config.targets));
+    let mut count = 0;
+    let mut warn = |warning| {
+        count += 1;
+        warnings.extend((count <= LISTED_MAX).then_some(warning));
+    };
+    references::check(config, &mut warn);
+    alerting(&config.alerting, now, &mut warn);
+    node(config, &mut warn);
+    if count > LISTED_MAX {
+        warnings.push(format!(
+            "and {} more settings without effect",
+            count - LISTED_MAX
+        ));
     }
     warnings
+}
+
+fn unrouted(alerting: &Alerting, targets: &[Arc<Definition>]) -> Option<String> {
+    let sinks = alerting.sinks.iter();
+    let sinks: Vec<&SinkConfig> = sinks.filter(|it| it.sink.subscriptions.down).collect();
+    let is_routed = |target: &Arc<Definition>| {
+        let mut sinks = sinks.iter();
+        sinks.any(|route| route.sink.of.iter().all(|m| covers(m, target)))
+    };
+    let unrouted = targets
+        .iter()
+        .filter(|it| !alerting.sinks.is_empty() && !is_routed(it));
+    let unrouted: Vec<&str> = unrouted.map(|target| &*target.name).collect();
+    let message = "no sink is notified when these targets are down";
+    (!unrouted.is_empty()).then(|| format!("{message}: {}", abbreviate(&unrouted)))
 }
 
 pub(crate) fn next_windows(alerting: &Alerting, now: base::Wall) -> Vec<String> {
@@ -62,65 +60,65 @@ pub(crate) fn next_windows(alerting: &Alerting, now: base::Wall) -> Vec<String> 
     lines.collect()
 }
 
-/// Released versions accept this combination, so it cannot be an error.
-fn unused_keep_alive(targets: &[Arc<Definition>]) -> Option<String> {
-    let is_unused = |target: &&Arc<Definition>| matches!(Probe::of(target), Probe::Http(http) if http.ignores_keep_alive());
-    let names = targets.iter().filter(is_unused).map(|target| &*target.name);
-    let names: Vec<&str> = names.collect();
-    (!names.is_empty()).then(|| {
-        let names = abbreviate(&names);
-        format!("'keep_alive' has no effect with 'http2' or 'proxy'; remove it from: {names}")
-    })
-}
-
-/// Warnings about settings that have no effect, which are probably typos.
-fn ineffective(alerting: &Alerting, targets: &[Arc<Definition>]) -> Vec<String> {
-    let is_for_some = |of: &[Matcher]| {
-        let mut targets = targets.iter();
-        of.is_empty() || targets.any(|target| of.iter().all(|m| covers(m, target)))
-    };
-    let mut ineffective = Vec::new();
-    for route in &alerting.sinks {
-        let (sink, wants) = (&route.sink, route.sink.subscriptions);
-        if !is_for_some(&sink.of) {
-            ineffective.push(format!(
-                "'match' of sink '{}' selects no target in this config",
-                sink.name
-            ));
-        }
+fn alerting(alerting: &Alerting, now: base::Wall, warn: &mut dyn FnMut(String)) {
+    for sink in alerting.sinks.iter().map(|it| &it.sink) {
+        let wants = sink.subscriptions;
         if wants.up && !wants.down && !wants.unknown && !wants.warning {
             let message = "receives no notifications because 'states' has only 'up'; add 'down', \
                  'warning' or 'unknown'";
-            ineffective.push(format!("sink '{}' {message}", sink.name));
+            warn(format!("sink '{}' {message}", sink.name));
         }
     }
+    let mut names = BTreeSet::new();
     for window in &alerting.windows {
-        if !is_for_some(&window.of) {
-            ineffective.push(format!(
-                "'match' of window '{}' selects no target in this config",
-                window.name
+        // More than a day of a schedule that starts every minute.
+        let (name, next) = (&window.name, window.next(now, 2_000));
+        if next.is_empty() {
+            warn(format!("maintenance window '{name}' never starts"));
+        } else if next.len() > 1 && next.windows(2).all(|pair| pair[1].0 <= pair[0].1) {
+            warn(format!(
+                "maintenance window '{name}' never ends; shorten 'for' or change 'cron'"
+            ));
+        }
+        if !names.insert(name) {
+            warn(format!(
+                "two maintenance windows are named '{name}'; rename one"
             ));
         }
     }
-    let names: BTreeSet<&str> = targets.iter().map(|target| &*target.name).collect();
-    for target in targets {
-        let parents = target
-            .alerting
-            .iter()
-            .flat_map(|alerting| &alerting.depends_on);
-        for parent in parents.filter(|parent| !names.contains(&***parent)) {
-            ineffective.push(format!(
-                "'{}' depends on '{parent}', which is not a target in this config",
-                target.name
+}
+
+fn node(config: &Config, warn: &mut dyn FnMut(String)) {
+    let (cluster, zone) = (&config.cluster, &config.node.zone);
+    if !config.metrics.per_target && !config.metrics.labels.is_empty() {
+        warn("'metrics.labels' has no effect with 'per_target: false'; remove one".to_owned());
+    }
+    if cluster.listen.is_some()
+        && cluster.forget_unlisted_after.is_some()
+        && cluster.join.is_empty()
+    {
+        warn("'cluster.forget_unlisted_after' has no effect without 'cluster.join'".to_owned());
+    }
+    // A file without a zone may be part of a config that gets its cluster settings from flags.
+    if cluster.listen.is_none() && !zone.is_empty() {
+        let is_elsewhere = |target: &&Arc<Definition>| {
+            let zones = target.from.as_ref().and_then(|from| from.named());
+            zones.is_some_and(|zones| !zones.contains(zone))
+        };
+        let names = Vec::from_iter(
+            config
+                .targets
+                .iter()
+                .filter(is_elsewhere)
+                .map(|it| &*it.name),
+        );
+        if !names.is_empty() {
+            let names = abbreviate(&names);
+            warn(format!(
+                "a standalone node in zone '{zone}' cannot check these targets; change their 'from': {names}"
             ));
         }
     }
-    let more = ineffective.len().saturating_sub(LISTED_MAX);
-    ineffective.truncate(LISTED_MAX);
-    if more > 0 {
-        ineffective.push(format!("and {more} more settings without effect"));
-    }
-    ineffective
 }
 
 /// Warnings about cycles in `depends_on`.

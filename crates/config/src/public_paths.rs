@@ -50,12 +50,20 @@ pub fn base_url(mut url: &str) -> &str {
     }
 }
 
+/// The path of the [`base_url`], such as `/checks`; empty without one.
+#[must_use]
+pub fn prefix(url: &str) -> &str {
+    let rest = base_url(url).split_once("://").map_or("", |(_, rest)| rest);
+    rest.find('/').map_or("", |at| &rest[at..])
+}
+
 pub(crate) fn warning(url: &str) -> Option<String> {
     let base = base_url(url);
     (base != url).then(|| {
         format!(
             "the path of api.url is reserved for public pages, so links start with {base} and the \
-             status page is {base}/status; set api.url to the address of the web UI"
+             status page is {base}/status; set api.url to the address of the web UI, and \
+             status_page.url to that of the page"
         )
     })
 }

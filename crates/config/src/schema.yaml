@@ -22,6 +22,7 @@ node:
 api:
   listen: text | The IP address and port. Defaults to 127.0.0.1:7717.
   url: text | The external URL, for links in notifications
+  public_listen: text | The IP address and port of a second listener, which serves only the public page
   token: text | The admin token
   token_file: text | A file that contains the admin token
   tokens: list of api_token | Named tokens with roles
@@ -53,6 +54,7 @@ metrics:
 
 status_page:
   title: text | The title of the public page
+  url: text | The address at which visitors reach the public page. Defaults to that of the web UI.
   logo_file: text | A PNG, JPEG, GIF, WebP or SVG image of up to 256 KiB
   groups: list of status_page_group | The groups of services, in display order
 status_page_group:

@@ -119,17 +119,8 @@ pub(crate) fn api(decoder: &mut Decoder<'_>, tree: Tree<'_>, api: &mut Api) {
         .iter()
         .any(|key| fields.has(key));
     api.token = crate::tokens::secret(decoder, &mut fields);
-    let url = fields.read(decoder, "url", |r, k, n| {
-        let text = r.expanded(k, n)?;
-        // The normalized form is safe to embed in links.
-        let parsed = url::Url::parse(&text).ok();
-        let parsed = parsed.filter(|url| matches!(url.scheme(), "http" | "https"));
-        let parsed = parsed.filter(|url| url.query().is_none() && url.fragment().is_none());
-        let message = "'url' must be an http:// or https:// URL without a query or fragment, such as \
-             https://status.example.org";
-        let url = parsed.map(|url| url.as_str().trim_end_matches('/').into());
-        r.value(n.at, url.ok_or_else(|| message.to_owned()))
-    });
+    let url = fields.read(decoder, "url", external_url);
+    api.public_listen = fields.read(decoder, "public_listen", Decoder::socket);
     if let Some(node) = fields.take("read") {
         api.readers = crate::api_access::read(decoder, node, has_tokens);
     }
@@ -147,6 +138,23 @@ pub(crate) fn api(decoder: &mut Decoder<'_>, tree: Tree<'_>, api: &mut Api) {
     fields.finish(decoder, &[]);
     api.listen = listen.unwrap_or(api.listen);
     api.url = url;
+}
+
+/// Reads the address at which browsers reach a node.
+pub(crate) fn external_url(
+    decoder: &mut Decoder<'_>,
+    key: &str,
+    node: &Tree<'_>,
+) -> Option<Arc<str>> {
+    let text = decoder.expanded(key, node)?;
+    // The normalized form is safe to embed in links.
+    let parsed = url::Url::parse(&text).ok();
+    let parsed = parsed.filter(|url| matches!(url.scheme(), "http" | "https"));
+    let parsed = parsed.filter(|url| url.query().is_none() && url.fragment().is_none());
+    let message = "'url' must be an http:// or https:// URL without a query or fragment, such as \
+         https://status.example.org";
+    let url = parsed.map(|url| url.as_str().trim_end_matches('/').into());
+    decoder.value(node.at, url.ok_or_else(|| message.to_owned()))
 }
 
 pub(crate) fn cluster(decoder: &mut Decoder<'_>, tree: Tree<'_>, cluster: &mut Cluster) {

@@ -5,7 +5,7 @@ use std::path::Path;
 use config_reader::{ConfigError, process_env};
 
 use crate::builder::parse_all;
-use crate::{Config, borrowed, directory, parse};
+use crate::{Config, directory, parse, parse_files};
 
 /// Files of this size or larger are loaded in two steps. For smaller ones, all errors are reported
 /// before any port is opened.
@@ -34,7 +34,7 @@ pub fn load_at_startup(
         let (file, text) = files.remove(0);
         return Ok((config, Some(DeferredTargets { file, text })));
     }
-    parse_all(&borrowed(&files), &process_env, &|| {}).map(|config| (config, None))
+    parse_files(path, &files).map(|config| (config, None))
 }
 
 impl DeferredTargets {

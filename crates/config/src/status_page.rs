@@ -3,6 +3,8 @@
 //! The section is public, so it is replicated with its variables expanded and its logo read. Other
 //! nodes need neither.
 
+mod labels;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -10,6 +12,8 @@ use base::wire::{DecodeError, Reader, Writer};
 use config_reader::secret::{SecretError, read_bounded};
 use config_reader::{Decoder, Node, quote};
 use health::section::Item;
+
+pub use labels::{GROUP_LABEL, LABEL, public_group, public_name};
 
 const NAME_MAX: usize = 200;
 const GROUPS_MAX: usize = 200;
@@ -21,6 +25,8 @@ const LOGO_MAX: u64 = 256 << 10;
 pub struct StatusPage {
     /// The heading of the page and the feed. Default "Status".
     pub title: Arc<str>,
+    /// The address at which visitors reach the page, for the links in the feed.
+    pub url: Option<Arc<str>>,
     /// The image beside the title.
     pub logo: Option<Logo>,
     /// The groups in display order, each with the public names of the services that it lists.
@@ -70,6 +76,7 @@ impl Default for StatusPage {
     fn default() -> Self {
         Self {
             title: "Status".into(),
+            url: None,
             logo: None,
             groups: Vec::new(),
         }
@@ -87,6 +94,9 @@ impl StatusPage {
         for (name, services) in &self.groups {
             let texts = [name].into_iter().chain(services);
             w.field(3, |w| texts.for_each(|text| w.bytes(text.as_bytes())));
+        }
+        if let Some(url) = &self.url {
+            w.field_bytes(4, url.as_bytes());
         }
         Item {
             name: "page".into(),
@@ -109,6 +119,7 @@ impl StatusPage {
                     }
                     page.groups.push((name, services));
                 }
+                4 => page.url = Some(field.rest_text()?.into()),
                 _ => {}
             }
         }
@@ -122,6 +133,7 @@ pub(crate) fn read(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<StatusPa
     if let Some(title) = fields.read(decoder, "title", name) {
         page.title = title;
     }
+    page.url = fields.read(decoder, "url", crate::sections::external_url);
     page.logo = fields.read(decoder, "logo_file", logo);
     if let Some(node) = fields.take("groups") {
         page.groups = groups(decoder, node);

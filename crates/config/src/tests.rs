@@ -3,6 +3,7 @@
 mod cluster;
 mod diff;
 mod discover;
+mod effects;
 mod errors;
 mod golden;
 mod hostile;

@@ -21,7 +21,10 @@ pub struct PartialConfig {
 /// Validates a file or directory. It reads no variables and, except for `probe_modules` if that
 /// file exists, no other files.
 pub fn load_without_secrets(path: &Path) -> Result<PartialConfig, Vec<ConfigError>> {
-    PartialConfig::parse(&read(path)?, &|_| None, &exists)
+    let files = read(path)?;
+    let mut loaded = PartialConfig::parse(&files, &|_| None, &exists)?;
+    crate::directory::report_skipped(path, &files, &mut loaded.config.without_effect);
+    Ok(loaded)
 }
 
 /// Like [`load_without_secrets`], for `text`, which errors refer to as `file`.
@@ -69,7 +72,10 @@ impl PartialConfig {
         let sinks = self.config.alerting.sinks.iter();
         let mut matchers = sinks.flat_map(|it| &it.sink.of);
         let is_affected = matchers.any(|it| it.value.replace('\\', "").contains(PREFIX))
-            || self.stand_ins_in(&["targets", "maintenance"]).count() > 0;
+            || self
+                .stand_ins_in(&["targets", "maintenance", "status_page", "metrics"])
+                .count()
+                > 0;
         (!is_affected).then(|| self.config.warnings(now))
     }
 }

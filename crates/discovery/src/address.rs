@@ -26,10 +26,16 @@ const PATH: &AsciiSet = &QUERY
     .remove(b'=')
     .remove(b'@');
 
-/// The path of the URL for a `__metrics_path__`, in which even `?` is part of the path.
+/// The path of the URL that Prometheus requests for a `metrics_path`. Even `?` is part of the path.
 pub fn url_path(path: &str) -> String {
     let slash = if path.starts_with('/') { "" } else { "/" };
     format!("{slash}{}", utf8_percent_encode(path, PATH))
+}
+
+/// A `__metrics_path__` with its query and its escapes as written, which released versions request.
+fn written_path(path: &str) -> String {
+    let (path, query) = path.split_at(path.find('?').unwrap_or(path.len()));
+    url_path(path).replace("%25", "%") + query
 }
 
 /// The query of a URL with its `?`, or an empty string if there are no parameters.
@@ -90,11 +96,30 @@ impl<'a> Address<'a> {
             host,
             port,
             path: match label("__metrics_path__") {
-                Some(path) => Cow::Owned(url_path(path)),
+                Some(path) => Cow::Owned(written_path(path)),
                 None => Cow::Borrowed(if path == "/" { "" } else { path }),
             },
             query: url_query(parameters),
             hostname: label(HOSTNAME),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_metrics_path_keeps_its_query_and_its_escapes() {
+        for (written, path) in [
+            ("/health?full=1&a=b", "/health?full=1&a=b"),
+            ("a b/c%2Fd", "/a%20b/c%2Fd"),
+        ] {
+            let found = ListedTarget {
+                address: "a.example:80".to_owned(),
+                labels: [("__metrics_path__".to_owned(), written.to_owned())].into(),
+            };
+            assert_eq!(Address::of(&found).path, path);
         }
     }
 }

@@ -149,7 +149,7 @@ impl Template {
                 labels: module.map(label).into_iter().collect(),
             };
             match self.tree(name, &sample, &Address::of(&sample)) {
-                Ok(tree) => drop(target::item(decoder, tree, &self.defaults)),
+                Ok(tree) => target::check_sample(decoder, tree, &self.defaults, name),
                 Err(error) => decoder.error(self.at, error),
             }
         }

@@ -95,7 +95,8 @@ fn read_yaml(text: &str, decoder: &mut Decoder<'_>) -> Result<BTreeSet<ListedTar
         at: config_reader::error::Position::START,
         message: BLANK.to_owned(),
     };
-    let mut reader = Reader::open(text)?.ok_or_else(blank)?;
+    let text = config_reader::indent::repair(text.to_owned());
+    let mut reader = Reader::open(&text)?.ok_or_else(blank)?;
     reader.allow_all();
     // An anchor or a tag on the list itself is harmless.
     let (container, at) = reader.enter(&mut Errors::default())?;

@@ -61,7 +61,6 @@ impl Driver {
             return;
         };
         let queue = self.queue.clone();
-        let shared = Arc::clone(&self.shared);
         let (loader, handle) = (Arc::clone(&self.loader), Arc::clone(&self.handle));
         let is_automatic = self.cause == Some(Cause::Changed);
         // A read that applies nothing must not hide a change.
@@ -87,7 +86,7 @@ impl Driver {
                 Some(files) => files.load(is_automatic, load),
                 None => Some(load()),
             });
-            shared.renew();
+            net::tls::trust::reload();
             // An older member could not decode some kinds of target.
             let accept = |config: Config| match too_new(&handle.view.load(), &config.targets) {
                 Some(error) if is_applied => Err(vec![file_error(&path, &error)]),

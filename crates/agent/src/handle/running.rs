@@ -45,6 +45,8 @@ pub(crate) struct RestartSettings {
     pub(crate) label: Box<str>,
     pub(crate) name: Option<Arc<str>>,
     pub(crate) api: Option<SocketAddr>,
+    /// `api.public_listen`, which has no flag.
+    pub(crate) public: Option<SocketAddr>,
 }
 
 impl RestartSettings {
@@ -58,6 +60,7 @@ impl RestartSettings {
             (node.zone != identity.zone).then_some("node.zone"),
             (node.weight != identity.weight).then_some("node.weight"),
             is_moved.then_some("api.listen"),
+            (self.public != config.api.public_listen).then_some("api.public_listen"),
         ];
         let keys = keys.into_iter().flatten();
         keys.chain(self.changed(&config.cluster)).collect()
@@ -150,6 +153,7 @@ mod tests {
             forget_unlisted_after: None,
             name: None,
             api: None,
+            public: None,
         };
         assert!(fixed.changed(&file).is_empty());
         let other = config::Cluster {

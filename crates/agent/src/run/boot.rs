@@ -48,6 +48,7 @@ impl Boot {
             self.config.alerting = whole.alerting;
             self.config.discover = whole.discover;
             self.config.shared = whole.shared;
+            self.config.without_effect = whole.without_effect;
         }
         self.handle.report_config_warnings(&self.config);
         let address = self.handle.identity.address;
@@ -224,6 +225,7 @@ impl Boot {
                 .is_none()
                 .then(|| Arc::clone(&self.config.node.name)),
             api: options.listen.is_none().then_some(self.config.api.listen),
+            public: self.config.api.public_listen,
         }
     }
 }

@@ -11,7 +11,10 @@ use thiserror::Error;
 
 const HEAD: &[u8] = b"roundsman backup ";
 /// The format of this version's backups; one with a higher number is refused.
-const FORMAT: u32 = 2;
+pub const FORMAT: u32 = 2;
+/// The number for clients of version 0.1.0, the first release of which rejects any other. The records
+/// stay the same: that release ignores those of the history, and all later ones restore them.
+pub const FIRST_FORMAT: u32 = 1;
 /// The key length that marks the trailer.
 const END: u32 = u32::MAX;
 /// A longer key indicates corruption.
@@ -64,10 +67,14 @@ pub enum InvalidBackup {
 ///
 /// # Errors
 /// If reading a record or writing fails. The output is then incomplete.
-pub fn write(records: impl Iterator<Item = io::Result<Pair>>, out: impl Write) -> io::Result<u64> {
+pub fn write(
+    format: u32,
+    records: impl Iterator<Item = io::Result<Pair>>,
+    out: impl Write,
+) -> io::Result<u64> {
     let mut out = Hashing::new(out);
     out.write_all(HEAD)?;
-    out.write_all(format!("{FORMAT}\n").as_bytes())?;
+    out.write_all(format!("{format}\n").as_bytes())?;
     let mut count = 0_u64;
     for record in records {
         let (key, value) = record?;
@@ -220,7 +227,7 @@ mod tests {
 
     fn written() -> Vec<u8> {
         let mut bytes = Vec::new();
-        write(pairs().into_iter().map(Ok), &mut bytes).unwrap();
+        write(FORMAT, pairs().into_iter().map(Ok), &mut bytes).unwrap();
         bytes
     }
 

@@ -72,13 +72,18 @@ fn required(handle: &NodeHandle, route: Route, request: &Request) -> Option<Role
     let (Route::Api(path) | Route::Page(path)) = route else {
         return Some(Role::Read);
     };
-    let is_public_badge = badge_of(request.uri().path()).is_some_and(|name| {
+    let is_open = is_public_file(handle, request.uri().path());
+    roles::required(request.method(), path).filter(|role| *role > Role::Read || !is_open)
+}
+
+/// Whether `path` is an asset or the badge of a public target.
+pub(super) fn is_public_file(handle: &NodeHandle, path: &str) -> bool {
+    let is_public_badge = badge_of(path).is_some_and(|name| {
         let view = handle.view.load();
         view.get(&name)
             .is_some_and(|row| public_name(row).is_some())
     });
-    let is_open = is_public_badge || ui::is_asset(request.uri().path());
-    roles::required(request.method(), path).filter(|role| *role > Role::Read || !is_open)
+    is_public_badge || ui::is_asset(path)
 }
 
 fn badge_of(path: &str) -> Option<String> {

@@ -1,5 +1,6 @@
 //! Accepts HTTP connections, limits their number, times out slow clients and shuts down gracefully.
 
+mod names;
 mod prefix;
 mod write_timeout;
 
@@ -8,7 +9,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::http::{Request, StatusCode};
+use axum::http::{Method, Request, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use base::Duration;
 use hyper::body::Incoming;
@@ -21,7 +22,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt as _;
 
-use super::{no_route, router_with};
+use super::{auth, no_route, router_with, ui};
 use crate::handle::NodeHandle;
 use write_timeout::WriteTimeout;
 
@@ -38,9 +39,30 @@ const TOO_MANY: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\n\
     {\"type\":\"about:blank\",\"title\":\"Service Unavailable\",\"status\":503,\
     \"detail\":\"too many connections are open; close some or try again\"}";
 
+/// Who a listener is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Audience {
+    Operators,
+    Visitors,
+}
+
 /// Serves the API and the UI until the node stops, then waits at most a second for responses in
 /// progress. Connections beyond `max_connections` get a 503 response and are counted.
 pub async fn serve(listener: TcpListener, handle: Arc<NodeHandle>, max_connections: usize) {
+    accept(listener, handle, max_connections, Audience::Operators).await;
+}
+
+/// Like [`serve`], but only for the public page, its files and the badges of public targets.
+pub async fn serve_public(listener: TcpListener, handle: Arc<NodeHandle>, max_connections: usize) {
+    accept(listener, handle, max_connections, Audience::Visitors).await;
+}
+
+async fn accept(
+    listener: TcpListener,
+    handle: Arc<NodeHandle>,
+    max_connections: usize,
+    audience: Audience,
+) {
     // Event streams stay open for hours, so they may use only half of the connections.
     let router = router_with(Arc::clone(&handle), (max_connections / 2).clamp(1, 4_096));
     let permits = Arc::new(Semaphore::new(max_connections.min(Semaphore::MAX_PERMITS)));
@@ -54,7 +76,7 @@ pub async fn serve(listener: TcpListener, handle: Arc<NodeHandle>, max_connectio
         match accepted {
             Ok((stream, _)) => match Arc::clone(&permits).try_acquire_owned() {
                 Ok(permit) => {
-                    let (router, handle) = (router.clone(), Arc::clone(&handle));
+                    let (router, handle) = ((router.clone(), audience), Arc::clone(&handle));
                     connections.spawn(handle_connection(stream, router, handle, permit));
                 }
                 Err(_) => refuse(&stream, &handle),
@@ -90,7 +112,7 @@ fn refuse(stream: &TcpStream, handle: &NodeHandle) {
 
 async fn handle_connection(
     stream: TcpStream,
-    router: Router,
+    router: (Router, Audience),
     handle: Arc<NodeHandle>,
     permit: OwnedSemaphorePermit,
 ) {
@@ -129,7 +151,7 @@ this port requires https\n";
 
 async fn serve_http<S>(
     stream: S,
-    router: Router,
+    (router, audience): (Router, Audience),
     handle: Arc<NodeHandle>,
     permit: OwnedSemaphorePermit,
 ) where
@@ -138,7 +160,7 @@ async fn serve_http<S>(
     let known = Arc::clone(&handle);
     let permit = Arc::new(permit);
     let service = service_fn(move |mut request: Request<Incoming>| -> Responding {
-        let Some(uri) = prefix::route(&known.prefix(), request.uri()) else {
+        let Some(uri) = route(&known, audience, &request) else {
             // The web UI's 404 page would reveal the node's name and the number of outages.
             let response = no_route(request.uri().path());
             return Box::pin(async { Ok(super::harden(response).await) });
@@ -166,6 +188,25 @@ async fn serve_http<S>(
     if let Err(error) = ended {
         tracing::debug!(event = "api_connection_failed", %error, "API connection failed");
     }
+}
+
+/// The URI for the router, or `None` if the request must not reach it.
+fn route(handle: &NodeHandle, audience: Audience, request: &Request<Incoming>) -> Option<Uri> {
+    let rejoin = |uri| names::rejoin(uri, &|name| handle.view.load().get(name).is_some());
+    let is_visitor = audience == Audience::Visitors;
+    let page = handle.status_page.load();
+    let page = config::public_paths::prefix(page.url.as_deref().unwrap_or_default());
+    let uri = match prefix::below_page(page, request.uri(), is_visitor) {
+        Some(uri) => rejoin(uri),
+        None => prefix::route(&handle.prefix(), request.uri(), &rejoin)?,
+    };
+    // This is judged by the final path, so no prefix can lead a visitor to another route.
+    let is_public = || {
+        matches!(*request.method(), Method::GET | Method::HEAD)
+            && (["/status", ui::FEED, ui::LOGO].contains(&uri.path())
+                || auth::is_public_file(handle, uri.path()))
+    };
+    (!is_visitor || is_public()).then_some(uri)
 }
 
 type Responding = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;

@@ -25,6 +25,7 @@ mod sinks;
 mod timeline;
 mod viewer;
 mod wall;
+mod warnings;
 
 use std::sync::Arc;
 
@@ -105,18 +106,18 @@ pub(crate) fn loading(viewer: &Viewer, progress: &str) -> Response {
 
 /// Builds an HTML response with the security headers and the external path prefix.
 fn respond(handle: &NodeHandle, markup: Markup) -> Response {
-    html_response(with_prefix(handle, markup).into())
+    html_response(with_base(&handle.prefix(), markup).into())
 }
 
-fn with_prefix(handle: &NodeHandle, markup: Markup) -> String {
+/// Puts `base` before every link that starts with a slash.
+fn with_base(base: &str, markup: Markup) -> String {
     let mut text = markup.into_string();
-    let prefix = handle.prefix();
-    if !prefix.is_empty() {
+    if !base.is_empty() {
         // User text cannot match these patterns, because its quotes are escaped.
         for attribute in ["href", "src", "action"] {
             text = text.replace(
                 &format!("{attribute}=\"/"),
-                &format!("{attribute}=\"{prefix}/"),
+                &format!("{attribute}=\"{base}/"),
             );
         }
     }

@@ -38,6 +38,7 @@ fn configure(handle: &NodeHandle, groups: &[(&str, &[&str])]) {
     };
     handle.status_page.store(Arc::new(StatusPage {
         title: "Acme & Co".into(),
+        url: None,
         logo: Logo::new(SVG.as_bytes()),
         groups: groups.iter().map(group).collect(),
     }));

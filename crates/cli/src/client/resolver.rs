@@ -9,7 +9,7 @@ use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::NextTimeout;
 
 #[derive(Debug)]
-pub(super) struct OwnResolver;
+pub(crate) struct OwnResolver;
 
 impl Resolver for OwnResolver {
     fn resolve(

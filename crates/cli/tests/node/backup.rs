@@ -202,3 +202,23 @@ fn a_restored_node_notifies_an_open_outage_again() {
     node.spawn();
     node.wait("it is notified again", || count() == 2);
 }
+
+#[test]
+fn a_client_of_the_first_release_gets_a_format_that_it_reads_with_all_data() {
+    let mut node = Node::start("");
+    node.put("kept", TARGET).expect("a response");
+    let request = ureq::get(format!("http://{}/v1/backup", node.address))
+        .header("User-Agent", "roundsman/0.1.0")
+        .header("Authorization", format!("Bearer {}", crate::support::TOKEN));
+    let bytes = request.call().unwrap().body_mut().read_to_vec().unwrap();
+    assert!(bytes.starts_with(b"roundsman backup 1\n"));
+    let file = node.directory.path().join("backup");
+    std::fs::write(&file, bytes).unwrap();
+    node.kill();
+    lose(&node);
+    assert!(restore(&node, &file, &[]).status.success());
+    assert!(node.data().join("history").exists());
+    node.spawn();
+    node.wait_ready();
+    assert_eq!(names(&node), ["kept"]);
+}

@@ -24,6 +24,7 @@ mod notices;
 mod outages;
 mod outside;
 mod pauses;
+mod proxy;
 mod push;
 mod quickstart;
 mod reads;

@@ -269,3 +269,25 @@ fn documented_and_example_configs_match_the_schema() {
         assert!(errors.is_empty(), "{}: {errors:#?}", path.display());
     }
 }
+
+/// The chart checks the sections and their types. A node reports all other errors with their causes.
+#[test]
+fn the_helm_chart_accepts_the_sections_of_the_schema() {
+    let path = "packaging/helm/roundsman/values.schema.json";
+    let chart: Value =
+        serde_json::from_slice(&fs::read(root().join(path)).expect("a file")).expect("JSON");
+    let sections = SCHEMA["properties"].as_object().expect("sections").iter();
+    let expected = Value::from_iter(sections.map(|(name, section)| {
+        let reference = section["allOf"][0]["$ref"].as_str();
+        let resolved = reference.and_then(|it| SCHEMA.pointer(&it[1..]));
+        let kind = &resolved.unwrap_or(section)["type"];
+        (
+            name,
+            json!({ "type": kind, "description": section["description"] }),
+        )
+    }));
+    assert!(
+        chart["properties"]["config"]["properties"] == expected,
+        "{path}: replace the properties of 'config' with {expected:#}"
+    );
+}

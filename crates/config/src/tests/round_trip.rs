@@ -192,6 +192,7 @@ fn http() -> impl Strategy<Value = Http> {
             resolver: keep_alive.then(|| "tcp://10.0.0.53:5353".into()),
             oauth2: None,
             traceparent: keep_alive,
+            stream: false,
         }
     })
 }

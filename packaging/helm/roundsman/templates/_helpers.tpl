@@ -34,6 +34,11 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
   {{- end -}}
 {{- end -}}
 {{- $config = mergeOverwrite $config $own -}}
+{{- if not $config.api.url -}}
+  {{- /* Links would otherwise name a pod, which does not resolve. */ -}}
+  {{- $host := printf "%s.%s.svc.%s" (include "roundsman.name" .) .Release.Namespace .Values.clusterDomain -}}
+  {{- $_ := set $config.api "url" (printf "%s://%s:%d" (include "roundsman.scheme" .) $host (int .Values.service.port)) -}}
+{{- end -}}
 {{- $pods := printf "%s-headless.%s.svc.%s:7718" (include "roundsman.name" .) .Release.Namespace .Values.clusterDomain -}}
 {{- $_ := set $config.cluster "join" (prepend ($config.cluster.join | default list) $pods) -}}
 {{- if .Values.discovery.enabled -}}

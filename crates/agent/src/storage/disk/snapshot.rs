@@ -28,6 +28,7 @@ impl Snapshot {
     /// If reading the file or writing to `out` fails.
     pub fn write(
         &self,
+        format: u32,
         history: impl Iterator<Item = io::Result<Piece>>,
         out: impl io::Write,
     ) -> io::Result<u64> {
@@ -37,7 +38,7 @@ impl Snapshot {
             Ok((key.value().to_vec(), value.value().to_vec()))
         });
         let history = history.map(|piece| piece.map(history_record));
-        backup::write(pairs.chain(history), out)
+        backup::write(format, pairs.chain(history), out)
     }
 }
 

@@ -1,10 +1,12 @@
 //! Reads and writes the history file, and migrates older formats.
+//!
+//! A file in format 1 keeps its name for a week beside its conversion, so that a rollback finds it.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Instant, UNIX_EPOCH};
 
 use base::{Duration, Wall};
 use health::history::{Broken, Format, History, Pages};
@@ -14,10 +16,14 @@ use crate::storage::backup::Piece;
 pub(crate) const FILE: &str = "history";
 /// The extension of a converted file until it is complete.
 pub(crate) const MIGRATING: &str = "new";
+/// The extension of a complete conversion while the original is kept.
+const CONVERTED: &str = "converted";
+const KEEP_ORIGINAL_FOR: Duration = Duration::from_hours(7 * 24);
 const LOG_EVERY: Duration = Duration::from_mins(10);
 
 /// Opens the history, and returns whether [`finish_migration`] is due once all of it is written.
 pub(super) fn load(path: &Path, wall: Wall, seed: u64) -> (History, bool) {
+    let path = &settle_conversion(path);
     let mut pages = HistoryFile::open(path);
     let open = |pages: HistoryFile| History::new(Box::new(pages), wall, seed);
     let beside = || HistoryFile::open(&path.with_extension(MIGRATING));
@@ -45,18 +51,48 @@ pub(super) fn load(path: &Path, wall: Wall, seed: u64) -> (History, bool) {
     (history, false)
 }
 
-/// Replaces the format 1 file with its conversion. After a failure, the next start tries again.
+/// The conversion of `path`, unless an older release or a restore has written that since.
+fn conversion_of(path: &Path) -> Option<PathBuf> {
+    let converted = path.with_extension(CONVERTED);
+    let written = |path: &Path| fs::metadata(path).and_then(|it| it.modified()).ok();
+    let is_replaced = matches!(
+        Format::of(&mut HistoryFile::open(path)),
+        Ok(Format::Current)
+    ) && path.exists();
+    (written(&converted)? >= written(path).unwrap_or(UNIX_EPOCH) && !is_replaced)
+        .then_some(converted)
+}
+
+/// Returns the file to use. A conversion replaces its original after a week, and an outdated one is
+/// deleted.
+fn settle_conversion(path: &Path) -> PathBuf {
+    let Some(converted) = conversion_of(path) else {
+        // There is usually none.
+        let _ = fs::remove_file(path.with_extension(CONVERTED));
+        return path.to_owned();
+    };
+    let age = fs::metadata(path).and_then(|it| it.modified());
+    let is_proven = age
+        .ok()
+        .is_none_or(|at| at.elapsed().is_ok_and(|age| age > KEEP_ORIGINAL_FOR));
+    match is_proven && fs::rename(&converted, path).is_ok() {
+        true => path.to_owned(),
+        false => converted,
+    }
+}
+
+/// Marks the conversion of a format 1 file as complete. After a failure, the next start tries again.
 pub(super) fn finish_migration(path: &Path) {
     let new = path.with_extension(MIGRATING);
     match File::open(&new)
         .and_then(|file| file.sync_all())
-        .and_then(|()| fs::rename(&new, path))
+        .and_then(|()| fs::rename(&new, path.with_extension(CONVERTED)))
     {
         Ok(()) => {
             tracing::info!(event = "history_migrated", path = %path.display(), "the history file was converted to format 2")
         }
         Err(error) => {
-            tracing::error!(event = "history_migration_failed", %error, path = %path.display(), "cannot replace the history file with the converted file")
+            tracing::error!(event = "history_migration_failed", %error, path = %path.display(), "cannot complete the converted history file")
         }
     }
 }
@@ -66,7 +102,8 @@ pub(super) fn finish_migration(path: &Path) {
 /// # Errors
 /// If the file exists and cannot be opened.
 pub fn at_rest(directory: &Path) -> io::Result<impl Iterator<Item = io::Result<Piece>>> {
-    let file = match File::open(directory.join(FILE)) {
+    let path = directory.join(FILE);
+    let file = match File::open(conversion_of(&path).unwrap_or(path)) {
         Err(error) if error.kind() == ErrorKind::NotFound => None,
         opened => Some(opened?),
     };
@@ -147,7 +184,10 @@ impl Pages for HistoryFile {
     }
 
     fn size(&self) -> u64 {
-        fs::metadata(&self.path).map_or(0, |metadata| metadata.len())
+        // A conversion is renamed while it is open.
+        let open = self.file.as_ref().map(File::metadata);
+        let metadata = open.unwrap_or_else(|| fs::metadata(&self.path));
+        metadata.map_or(0, |metadata| metadata.len())
     }
 }
 
@@ -185,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_format_1_file_stays_until_its_conversion_is_written() {
+    fn a_format_1_file_stays_for_a_week_beside_its_conversion() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join(FILE);
         fs::write(&path, "roundsman hist 1").unwrap();
@@ -193,6 +233,23 @@ mod tests {
         assert!(is_migrating && history.tally().unwritten == 0);
         assert_eq!(fs::read(&path).unwrap(), b"roundsman hist 1");
         finish_migration(&path);
+        let backed_up = at_rest(directory.path()).unwrap().next().unwrap().unwrap();
+        assert!(backed_up.1.starts_with(b"roundsman hist 2"));
+        assert!(!load(&path, Wall(1), 1).1, "a restart uses the conversion");
+        assert_eq!(fs::read(&path).unwrap(), b"roundsman hist 1");
+
+        let touch = |path: &Path, days: u32| {
+            let at = std::time::SystemTime::now() - Duration::from_hours(24) * days;
+            File::open(path).unwrap().set_modified(at).unwrap();
+        };
+        touch(&path.with_extension(CONVERTED), 1);
+        assert!(
+            load(&path, Wall(1), 1).1,
+            "a rollback has written the original"
+        );
+        finish_migration(&path);
+        touch(&path, 8);
+        assert!(!load(&path, Wall(1), 1).1);
         assert!(fs::read(&path).unwrap().starts_with(b"roundsman hist 2"));
     }
 }

@@ -7,7 +7,7 @@ use std::io::{self, BufWriter, Write};
 
 use axum::body::{Body, Bytes};
 use axum::extract::State;
-use axum::http::header;
+use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
@@ -15,6 +15,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::{App, Authorized, NoQuery, Problem};
 use crate::handle::NodeRequest;
+use crate::storage::backup::{FIRST_FORMAT, FORMAT};
 
 /// The chunk size, and the number of chunks buffered for a slow client.
 const PIECE: usize = 64 << 10;
@@ -25,7 +26,12 @@ pub(super) async fn backup(
     State(app): App,
     _: Authorized,
     _: NoQuery,
+    headers: HeaderMap,
 ) -> Result<Response, Problem> {
+    let format = match headers.get(header::USER_AGENT) {
+        Some(agent) if agent == "roundsman/0.1.0" => FIRST_FORMAT,
+        _ => FORMAT,
+    };
     let snapshot = app.handle.call(NodeRequest::Backup).await?;
     let (sender, receiver) = mpsc::channel(AHEAD);
     tokio::task::spawn_blocking(move || {
@@ -33,7 +39,7 @@ pub(super) async fn backup(
         let view = app.handle.view.load_full();
         let history = app.handle.history.export(&app.handle.identity.name, &view);
         // After an error the trailer is missing, so the client detects the truncation.
-        match snapshot.write(history, out) {
+        match snapshot.write(format, history, out) {
             Ok(records) => tracing::info!(event = "backup_completed", records, "backup completed"),
             Err(error) => {
                 tracing::warn!(event = "backup_interrupted", %error, "backup was interrupted")

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use base::{Duration, Version};
 use config_reader::text::rfc3339;
@@ -62,8 +62,12 @@ pub(super) async fn stream(
         drop(permit);
     });
     let chunks = ReceiverStream::new(receiver).map(Ok::<_, Infallible>);
-    let kind = [(header::CONTENT_TYPE, "text/event-stream")];
-    Ok((kind, Body::from_stream(chunks)).into_response())
+    // nginx buffers a response unless this header forbids it.
+    let headers = [
+        ("content-type", "text/event-stream"),
+        ("x-accel-buffering", "no"),
+    ];
+    Ok((headers, Body::from_stream(chunks)).into_response())
 }
 
 /// Echoes only the start of an invalid id.

@@ -8,15 +8,33 @@ use config::public_paths::{is_public, segments};
 
 use crate::web::ui;
 
-/// The URI for the router, or `None` for a public path without a public route.
-pub(super) fn route(prefix: &str, uri: &Uri) -> Option<Uri> {
+/// The URI for the router, or `None` for a public path without a public route. `rejoin` repairs
+/// names with slashes.
+pub(super) fn route(prefix: &str, uri: &Uri, rejoin: &dyn Fn(Uri) -> Uri) -> Option<Uri> {
     let short = shortened(prefix, uri);
     let path = segments(uri.path());
     let below_prefix = path.strip_prefix(&segments(prefix)[..]);
     if !is_public(&path) && !below_prefix.is_some_and(is_public) {
-        return short.or_else(|| Some(uri.clone()));
+        return Some(rejoin(short.unwrap_or_else(|| uri.clone())));
     }
-    public_route(uri).or_else(|| public_route(&short?))
+    public_route(&rejoin(uri.clone())).or_else(|| public_route(&rejoin(short?)))
+}
+
+/// The URI of a public route below the prefix of `status_page.url`. With `is_root_public`, the
+/// prefix itself is the page.
+pub(super) fn below_page(prefix: &str, uri: &Uri, is_root_public: bool) -> Option<Uri> {
+    let short = shortened(prefix, uri).or_else(|| is_root_public.then(|| uri.clone()))?;
+    match short.path() {
+        "/" if is_root_public => Some(Uri::from_static("/status")),
+        path if path.starts_with("/v1/") && !path.ends_with("/badge.svg") => None,
+        _ => public_route(&short).or_else(|| path_of_badge(&short)),
+    }
+}
+
+/// A badge whose name may still have decoded slashes.
+fn path_of_badge(uri: &Uri) -> Option<Uri> {
+    let path = uri.path();
+    (path.starts_with("/v1/targets/") && path.ends_with("/badge.svg")).then(|| uri.clone())
 }
 
 /// Unlike a proxy, the router matches the path as it is written.
@@ -25,6 +43,8 @@ fn public_route(uri: &Uri) -> Option<Uri> {
     let segments: Vec<&str> = path.split('/').skip(1).collect();
     let exists = match segments[..] {
         ["status"] | ["status", ""] => return Some(Uri::from_static("/status")),
+        // The page's links are relative, and it is also served at `/status/`.
+        ["status", "static" | "status", _] => return public_route(&shortened("/status", uri)?),
         ["status", ..] => [ui::FEED, ui::LOGO].contains(&path),
         ["static", ..] => ui::is_asset(path),
         ["v1", "push", name] | ["v1", "targets", name, "badge.svg"] => !name.is_empty(),
@@ -67,7 +87,7 @@ mod tests {
                 Some("/v1/targets/targets/badge.svg"),
             ),
         ] {
-            let uri = route(prefix, &path.parse().unwrap()).map(|uri| uri.to_string());
+            let uri = route(prefix, &path.parse().unwrap(), &|uri| uri).map(|uri| uri.to_string());
             assert_eq!(uri.as_deref(), expected, "{prefix} {path}");
         }
     }

@@ -14,6 +14,7 @@ const root = document.querySelector(".brand").getAttribute("href"); // "/", or t
 
 let skew = Date.parse(pulse.dataset.now) - Date.now();
 let fetched = Date.now();
+let hasFailed = false; // the last fetch did not return this page
 let isOpen = false;
 let source = null;
 let timer = 0;
@@ -70,6 +71,9 @@ function morphChildren(from, to) {
 
 function apply(text) {
   const fresh = new DOMParser().parseFromString(text, "text/html");
+  const stamp = fresh.getElementById("pulse");
+  // A proxy may respond with its login page.
+  if (!stamp) throw new Error("the response is another page");
   const focused = document.activeElement;
   const place = focused && focused.closest("[data-key]");
   const key = place && keyOf(place);
@@ -79,8 +83,7 @@ function apply(text) {
   }
   localize();
   document.title = fresh.title;
-  const stamp = fresh.getElementById("pulse");
-  if (stamp) skew = Date.parse(stamp.dataset.now) - Date.now();
+  skew = Date.parse(stamp.dataset.now) - Date.now();
   if (key && document.activeElement !== focused) {
     const row = document.querySelector(`[data-key="${CSS.escape(key)}"] a`);
     if (row) row.focus({ preventScroll: true });
@@ -104,11 +107,12 @@ async function refresh() {
     const answer = await fetch(url, { signal: limit, cache: "no-store" });
     // The target was deleted or the session has ended, so show the whole error page.
     if (answer.status === 404 || answer.status === 401) return location.reload();
-    if (!answer.ok) return;
+    if (!answer.ok) throw new Error(`status ${answer.status}`);
     apply(await answer.text());
-    fetched = Date.now();
+    [fetched, hasFailed] = [Date.now(), false];
   } catch {
     // The status indicator shows the failure, and the next fetch is already scheduled.
+    if (!mine.signal.aborted) hasFailed = true;
   } finally {
     if (asking === mine) asking = null;
     tick();
@@ -191,7 +195,7 @@ function tick() {
   if (now - fetched > LATE) {
     const at = new Date(fetched + skew).toISOString().slice(11, 19);
     [state, text] = ["stale", `stale since ${at} UTC`];
-  } else if (!isOpen) [state, text] = ["reconnecting", "reconnecting"];
+  } else if (!isOpen || hasFailed) [state, text] = ["reconnecting", "reconnecting"];
   if (pulse.dataset.state !== state || pulse.textContent !== text) {
     pulse.dataset.state = state;
     pulse.textContent = text;

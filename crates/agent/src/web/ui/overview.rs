@@ -31,6 +31,7 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
         (tiles(&overview, &options))
         div.floor {
             (sinks::strip(&handle.board.load()))
+            (super::warnings::strip(&handle.applied.config_warnings.load()))
             (nodes::strip(handle, &overview))
             (groups::strip(&overview, &options))
             (wall::show(view, &found, options.query.get("wall")))

@@ -22,7 +22,7 @@ use config::status_page::StatusPage;
 use health::announcement::Announcement;
 use tokio::sync::Mutex;
 
-use super::{html_response, with_prefix};
+use super::{html_response, with_base};
 use crate::handle::{NodeHandle, Settings};
 use crate::web::api::{App, Problem};
 use month::Months;
@@ -108,7 +108,8 @@ impl Cache {
             months: &self.months,
             now,
         };
-        self.html = with_prefix(handle, page.render()).into();
+        // Relative links work on every host and below every path at which a proxy publishes the page.
+        self.html = with_base(".", page.render()).into();
         let max_age = MAX_AGE_PER_TARGET * view.len() as u32;
         self.expires = handle.clock.now() + max_age.clamp(MAX_AGE_LIMITS.0, MAX_AGE_LIMITS.1);
     }

@@ -11,7 +11,7 @@ use super::notice::{self, printable};
 use crate::handle::NodeHandle;
 
 pub(super) fn render(handle: &NodeHandle, page: &StatusPage, all: &[Announcement]) -> Markup {
-    let (base, title) = (handle.page(), printable(&page.title));
+    let (base, title) = (handle.public_page(), printable(&page.title));
     let notices = notice::published(all);
     let updated = notices.iter().map(Announcement::updated).max();
     html! {

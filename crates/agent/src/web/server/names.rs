@@ -1,0 +1,76 @@
+//! Restores the slashes of a name in a path, which a proxy may have decoded.
+//!
+//! nginx does so whenever `proxy_pass` has a path, and also merges adjacent slashes. Every discovered
+//! target has a slash in its name.
+
+use std::sync::LazyLock;
+
+use axum::http::Uri;
+use percent_encoding::percent_decode_str;
+
+/// The text before and after the name in each route that has one, longest ending first.
+static ROUTES: LazyLock<Vec<(&str, &str)>> = LazyLock::new(|| {
+    let paths = crate::web::paths().into_iter();
+    let mut routes = Vec::from_iter(paths.filter_map(|path| path.split_once("{name}")));
+    routes.sort_by_key(|(_, after)| std::cmp::Reverse(after.len()));
+    routes
+});
+
+/// The URI with the name as one segment. A name can end like a route, as in `a/edit`, so the targets
+/// that exist decide.
+pub(super) fn rejoin(uri: Uri, is_target: &dyn Fn(&str) -> bool) -> Uri {
+    let path = uri.path();
+    let readings = ROUTES.iter().filter_map(|&(before, after)| {
+        Some((
+            before,
+            path.strip_prefix(before)?.strip_suffix(after)?,
+            after,
+        ))
+    });
+    // A proxy may publish every path with this ending, so it must lead to nothing else.
+    let most = if path.ends_with("/badge.svg") {
+        1
+    } else {
+        usize::MAX
+    };
+    let readings = Vec::from_iter(readings.take(most));
+    let existing = readings.iter().find_map(|&(before, name, after)| {
+        let names = [name.to_owned(), name.replace(":/", "://")];
+        let exists = |name: &String| is_target(&percent_decode_str(name).decode_utf8_lossy());
+        Some((before, names.into_iter().find(exists)?, after))
+    });
+    let first = readings.first().filter(|(_, name, _)| !name.ends_with('/'));
+    let first = first.map(|&(before, name, after)| (before, name.to_owned(), after));
+    let Some((before, name, after)) = existing.or(first).filter(|it| it.1.contains('/')) else {
+        return uri;
+    };
+    let query = uri.query().map(|query| format!("?{query}"));
+    let (name, query) = (name.replace('/', "%2F"), query.unwrap_or_default());
+    format!("{before}{name}{after}{query}")
+        .parse()
+        .unwrap_or(uri)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_decoded_name_becomes_one_segment() {
+        let targets = ["a", "b/edit", "vms/http://h/", "c/badge.svg"];
+        for (path, expected) in [
+            ("/targets/x/y?over=1d", "/targets/x%2Fy?over=1d"),
+            ("/targets/x/y/edit", "/targets/x%2Fy/edit"),
+            ("/targets/a/edit", "/targets/a/edit"),
+            ("/targets/b/edit", "/targets/b%2Fedit"),
+            ("/targets/vms/http:/h/", "/targets/vms%2Fhttp:%2F%2Fh%2F"),
+            ("/v1/targets/a/", "/v1/targets/a/"),
+            ("/v1/targets/c/badge.svg", "/v1/targets/c/badge.svg"),
+            ("/v1/push/x/y", "/v1/push/x%2Fy"),
+            ("/v1/summary", "/v1/summary"),
+        ] {
+            let uri = rejoin(path.parse().unwrap(), &|name| targets.contains(&name));
+            assert_eq!(uri, expected);
+        }
+    }
+}

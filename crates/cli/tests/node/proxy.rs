@@ -1,0 +1,204 @@
+//! A node behind real nginx, on its public listener, and under the container's health check.
+
+use std::io::{BufRead, BufReader};
+use std::net::{SocketAddr, TcpStream};
+use std::process::{Child, Command};
+use std::time::Duration;
+
+use ureq::http::Response;
+use ureq::{Agent, Body};
+
+use crate::support::{Node, TOKEN, free_address};
+
+const TARGETS: &str = "
+status_page: { url: 'https://status.example/acme/status' }
+targets:
+  - { name: 'jobs/http://a/b c', push: 1h, labels: { status_page: Backup } }
+  - { name: secret, push: 1h }
+";
+const NAME: &str = "jobs%2Fhttp%3A%2F%2Fa%2Fb%20c";
+
+fn start(api: &str) -> Node {
+    let mut node = Node::prepare(&[], &[], "");
+    let api = format!(
+        "api: {{ listen: '{}', token: {TOKEN}, {api} }}",
+        node.address
+    );
+    std::fs::write(node.config(), api + TARGETS).expect("a config");
+    node.spawn();
+    node
+}
+
+fn call(method: &str, url: &str) -> Response<Body> {
+    let config = Agent::config_builder()
+        .http_status_as_error(false)
+        .proxy(None);
+    let agent: Agent = config
+        .timeout_global(Some(Duration::from_secs(20)))
+        .build()
+        .into();
+    let request = ureq::http::Request::builder().method(method).uri(url);
+    let request = request.header("Authorization", format!("Bearer {TOKEN}"));
+    agent
+        .run(request.body("").expect("a request"))
+        .expect("a response")
+}
+
+/// The links of the page at `url`, resolved as a browser does.
+fn links(url: &str) -> Vec<String> {
+    let mut response = call("GET", url);
+    assert_eq!(response.status(), 200, "{url}");
+    let page = response.body_mut().read_to_string().expect("text");
+    let origin = &url[..url[7..].find('/').expect("a path") + 7];
+    let folder = &url[..url.rfind('/').expect("a path")];
+    let values = page
+        .split(" href=\"")
+        .skip(1)
+        .chain(page.split(" src=\"").skip(1));
+    let values = values.filter_map(|rest| Some(rest.split_once('"')?.0.replace("&amp;", "&")));
+    let resolved = values.filter_map(|link| match link.strip_prefix("./") {
+        Some(rest) => Some(format!("{folder}/{rest}")),
+        None => link.starts_with('/').then(|| format!("{origin}{link}")),
+    });
+    resolved.collect()
+}
+
+fn assert_links_open(url: &str) {
+    let links = links(url);
+    assert!(links.len() > 3, "{url}: {links:?}");
+    for link in links {
+        assert_eq!(call("GET", &link).status(), 200, "{link} on {url}");
+    }
+}
+
+struct Nginx(Child);
+
+impl Drop for Nginx {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+fn nginx(node: &Node, address: SocketAddr, location: &str) -> Option<Nginx> {
+    let program = testkit::program("ROUNDSMAN_TEST_NGINX", "nginx")?;
+    let folder = node.directory.path();
+    let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
+    let temporary = temporary.map(|it| format!("{it}_temp_path {it};")).concat();
+    let config = format!(
+        "daemon off; master_process off; pid nginx.pid; events {{}}\n\
+         http {{ access_log off; {temporary} server {{ listen {address}; {location} }} }}"
+    );
+    std::fs::write(folder.join("nginx.conf"), config).expect("a file");
+    let mut command = Command::new(program);
+    command
+        .arg("-p")
+        .arg(folder)
+        .args(["-e", "stderr", "-c", "nginx.conf"]);
+    let nginx = Nginx(command.spawn().expect("nginx starts"));
+    node.wait("nginx listens", || TcpStream::connect(address).is_ok());
+    Some(nginx)
+}
+
+#[test]
+fn everything_works_behind_nginx_whether_or_not_it_rewrites_the_path() {
+    // With a path in `proxy_pass`, nginx strips the prefix, decodes `%2F` and merges slashes.
+    for (prefix, upstream_path) in [("", ""), ("", "/"), ("/up", ""), ("/up", "/")] {
+        let address = free_address();
+        let base = format!("http://{address}{prefix}");
+        let node = start(&format!("url: '{base}'"));
+        node.wait_ready();
+        let location = format!(
+            "location {prefix}/ {{ proxy_pass http://{}{upstream_path}; }}",
+            node.address
+        );
+        let Some(_nginx) = nginx(&node, address, &location) else {
+            return;
+        };
+        for page in ["/", &format!("/targets/{NAME}"), "/status", "/status/"] {
+            assert_links_open(&format!("{base}{page}"));
+        }
+        for route in ["", "/history", "/badge.svg"] {
+            let url = format!("{base}/v1/targets/{NAME}{route}");
+            assert_eq!(call("GET", &url).status(), 200, "{url}");
+        }
+        assert!(
+            call("POST", &format!("{base}/v1/push/{NAME}"))
+                .status()
+                .is_success()
+        );
+        let events = call("GET", &format!("{base}/v1/events")).into_body();
+        let first = BufReader::new(events.into_reader()).lines().next();
+        assert!(
+            first
+                .expect("a line")
+                .expect("it is not buffered")
+                .starts_with("retry:")
+        );
+    }
+}
+
+#[test]
+fn the_public_listener_serves_only_the_public_page() {
+    for url in ["", "/up", "/status", "/v1"] {
+        let public = free_address();
+        let node = start(&format!(
+            "public_listen: '{public}', url: 'http://ops.example{url}'"
+        ));
+        node.wait_ready();
+        for page in ["/", "/status", "/acme/status", "/acme/status/"] {
+            assert_links_open(&format!("http://{public}{page}"));
+        }
+        let mut feed = call("GET", &format!("http://{public}/status/feed.atom"));
+        let feed = feed.body_mut().read_to_string().expect("text");
+        assert!(feed.contains("\"https://status.example/acme/status\"") && !feed.contains("ops."));
+        let badge = format!("http://{public}/v1/targets/{NAME}/badge.svg");
+        assert_eq!(call("GET", &badge).status(), 200);
+
+        let is_public = |path: &&str| path.starts_with("/status") || *path == "/";
+        for path in agent::web::paths().into_iter().filter(|it| !is_public(it)) {
+            let path = path.replace("{name}", "secret").replace("{file}", "secret");
+            for prefix in ["", "/acme", "/status", "/status/..", url] {
+                for method in ["GET", "POST"] {
+                    let status = call(method, &format!("http://{public}{prefix}{path}")).status();
+                    assert_eq!(status, 404, "{method} {prefix}{path}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn the_health_check_needs_neither_a_token_nor_a_trusted_certificate() {
+    let made = rcgen::generate_simple_self_signed(["a.example".to_owned()]).expect("a certificate");
+    let pem = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&pem, made.cert.pem() + &made.signing_key.serialize_pem()).expect("a file");
+    let path = pem.path().display();
+    let mut node = start(&format!(
+        "read: tokens, tls: {{ cert_file: '{path}', key_file: '{path}' }}"
+    ));
+    let api = node.address.to_string();
+    let health = || {
+        let mut command = Command::new(testkit::roundsman!());
+        let output = command.args(["health", "--api", &api]).output();
+        output.expect("the binary runs").status.code()
+    };
+    node.wait("the node is healthy", || health() == Some(0));
+    node.kill();
+    assert_eq!(health(), Some(1));
+}
+
+#[test]
+fn a_config_warning_is_logged_and_shown_and_fails_strict_validation() {
+    let node = Node::start("targets: [{ name: a, push: 1h, warn: { latency: 1s } }]");
+    let (_, page) = node.try_get("/").expect("a page");
+    assert!(page.contains("has no latency") && node.log().contains("has no latency"));
+    let path = node.config();
+    let status = |flags: &[&str]| {
+        let arguments = [&["validate", path.to_str().expect("text")], flags].concat();
+        node.ask(&arguments).status.code()
+    };
+    assert_eq!([status(&[]), status(&["--strict"])], [Some(0), Some(2)]);
+    node.write_config("targets: [{ name: a, push: 1h }]");
+    assert_eq!(status(&["--strict"]), Some(0));
+}

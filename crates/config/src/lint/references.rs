@@ -1,0 +1,182 @@
+//! Resolves the names that one part of a config uses for another.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use health::alerting::{Kind, Matcher, Patterns, label_name};
+use notify::config::listed_values;
+
+use super::covers;
+use crate::Config;
+use crate::status_page::{GROUP_LABEL, LABEL, public_name};
+
+/// The alerts that are no warnings.
+const OUTAGES: [&str; 3] = ["TargetDown", "NodeDown", "ZoneUnreachable"];
+
+/// Calls `warn` for each name that refers to nothing.
+pub(super) fn check(config: &Config, warn: &mut dyn FnMut(String)) {
+    let known = Known::of(config);
+    for sink in config.alerting.sinks.iter().map(|it| &it.sink) {
+        let subject = format!("sink '{}'", sink.name);
+        known.matchers(&sink.of, &subject, warn);
+        let names = sink.of.iter().filter(|it| &*it.name == "alertname");
+        let wants = sink.subscriptions;
+        for name in names.flat_map(listed_values).filter(|it| is_alert_name(it)) {
+            let is_wanted = match &*name {
+                "TargetDown" => wants.down || wants.unknown,
+                name if OUTAGES.contains(&name) => wants.unknown,
+                _ => wants.warning,
+            };
+            if !is_wanted {
+                warn(format!(
+                    "'states' of {subject} excludes {name}, which 'match' lists"
+                ));
+            }
+        }
+    }
+    for window in &config.alerting.windows {
+        known.matchers(&window.of, &format!("window '{}'", window.name), warn);
+    }
+    for target in &config.targets {
+        let parents = target.alerting.iter().flat_map(|it| &it.depends_on);
+        for parent in parents.filter(|parent| !known.may_be_target(parent)) {
+            let name = &target.name;
+            warn(format!(
+                "'{name}' depends on '{parent}', which is not a target in this config"
+            ));
+        }
+    }
+    known.status_page(warn);
+    for label in config.metrics.labels.iter().filter(|_| known.is_complete) {
+        if !known.labels.contains_key(&**label) && &**label != "group" {
+            warn(format!(
+                "'metrics.labels' lists '{label}', which no target in this config has"
+            ));
+        }
+    }
+}
+
+fn is_alert_name(name: &str) -> bool {
+    let selects =
+        |kind| Matcher::equal("alertname", name).holds(&example(), kind, Patterns::default());
+    OUTAGES.contains(&name) || Kind::ALL.into_iter().any(selects)
+}
+
+fn example() -> health::alerting::Subject {
+    health::alerting::Subject::example("", health::State::Down, "")
+}
+
+/// The names that the targets of a config have.
+struct Known<'a> {
+    config: &'a Config,
+    names: BTreeSet<&'a str>,
+    /// The values of each label, also under its name in Prometheus.
+    labels: BTreeMap<String, BTreeSet<&'a str>>,
+    /// False if further targets are discovered.
+    is_complete: bool,
+}
+
+impl<'a> Known<'a> {
+    fn of(config: &'a Config) -> Self {
+        let mut by_key: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+        for target in &config.targets {
+            let group = target.group.as_deref().map(|group| ("group", group));
+            let own = target.labels.iter().map(|(key, value)| (&**key, &**value));
+            for (key, value) in own.chain(group) {
+                by_key.entry(key).or_default().insert(value);
+            }
+        }
+        let mut labels: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
+        for (key, values) in by_key {
+            for name in BTreeSet::from([key.to_owned(), label_name(key)]) {
+                labels.entry(name).or_default().extend(&values);
+            }
+        }
+        Self {
+            config,
+            names: config.targets.iter().map(|it| &*it.name).collect(),
+            labels,
+            is_complete: config.discover.as_deref().unwrap_or_default().is_empty(),
+        }
+    }
+
+    /// The name of a discovered target starts with that of its source.
+    fn may_be_target(&self, name: &str) -> bool {
+        let source = name.split_once('/').map(|(source, _)| source);
+        let mut sources = self.config.discover.iter().flat_map(|it| it.iter());
+        self.names.contains(name) || sources.any(|it| Some(&*it.name) == source)
+    }
+
+    fn may_match(&self, label: &str, value: &str) -> bool {
+        self.labels.get(label).is_some_and(|it| it.contains(value))
+            || match label {
+                "alertname" => is_alert_name(value),
+                "target" => self.may_be_target(value),
+                "instance" | "name" => self.may_be_target(value) || !self.is_complete,
+                _ => value.is_empty() || !self.is_complete || self.is_about_nodes(label),
+            }
+    }
+
+    /// The names of other nodes and their zones are unknown here.
+    fn is_about_nodes(&self, label: &str) -> bool {
+        matches!(label, "node" | "zone") && !self.labels.contains_key(label)
+    }
+
+    fn matchers(&self, matchers: &[Matcher], subject: &str, warn: &mut dyn FnMut(String)) {
+        let mut is_checkable = self.is_complete && !matchers.is_empty();
+        for matcher in matchers {
+            let label = &*matcher.name;
+            for value in listed_values(matcher) {
+                let is_for_nodes = label == "alertname" && OUTAGES[1..].contains(&&*value);
+                is_checkable &= !is_for_nodes && !self.is_about_nodes(label);
+                if !self.may_match(label, &value) {
+                    is_checkable = false;
+                    warn(format!(
+                        "'match' of {subject} selects no target in this config with {label} '{value}'"
+                    ));
+                }
+            }
+        }
+        let mut targets = self.config.targets.iter();
+        if is_checkable && !targets.any(|target| matchers.iter().all(|it| covers(it, target))) {
+            warn(format!(
+                "'match' of {subject} selects no target in this config"
+            ));
+        }
+    }
+
+    fn status_page(&self, warn: &mut dyn FnMut(String)) {
+        let mut public = BTreeSet::new();
+        for target in &self.config.targets {
+            let label = |name: &str| target.labels.iter().find(|(key, _)| **key == *name);
+            match (label(LABEL), label(GROUP_LABEL)) {
+                (Some((_, value)), _) => public.extend(public_name(&target.name, value)),
+                (None, Some(_)) => warn(format!(
+                    "'{}' has the label '{GROUP_LABEL}', but is not public without the label '{LABEL}'",
+                    target.name
+                )),
+                (None, None) => {}
+            }
+        }
+        let is_misspelled = |key: &&String| {
+            let letters = key.replace(['-', '_', '.', ' '], "").to_ascii_lowercase();
+            letters == "statuspage" && !self.labels.contains_key(LABEL)
+        };
+        for key in self.labels.keys().filter(is_misspelled) {
+            warn(format!(
+                "the label '{key}' does not publish a target; rename it to '{LABEL}'"
+            ));
+        }
+        let groups = self.config.status_page.iter().flat_map(|it| &it.groups);
+        for service in groups
+            .flat_map(|(_, services)| services)
+            .filter(|_| self.is_complete)
+        {
+            if !public.contains(&**service) {
+                warn(format!(
+                    "'status_page.groups' lists '{service}', but no target in this config has that \
+                     public name; set the label '{LABEL}' of its targets"
+                ));
+            }
+        }
+    }
+}

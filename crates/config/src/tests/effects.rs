@@ -1,0 +1,129 @@
+//! No setting is accepted and ignored: each key of the schema has a rule or an exemption.
+
+use std::collections::BTreeSet;
+
+use base::Wall;
+
+use crate::{parse, schema};
+
+/// The keys that a rule is about, and a config in which `<A~B>` is a right and a wrong part. A config
+/// that starts with `{` is one target.
+#[rustfmt::skip]
+const RULES: &[(&str, &str)] = &[
+    ("latency timeout", "{ http: { url: 'http://a', expect: { latency: 5s } }, timeout: <6s~5s> }"),
+    ("warn", "{ tcp: 'a:1', warn: { latency: <1s~3s> } }"),
+    ("warn", "{ http: { url: 'http://a', expect: { latency: 1s } }, warn: { latency: <500ms~1s> } }"),
+    ("push", "{ push: 1h, <group: a~warn: { latency: 1s }> }"),
+    ("push", "{ push: 1h, <group: a~timeout: 5s> }"),
+    ("cert_valid_for tcp", "{ tcp: { address: 'a:1', tls: <true~false> }, warn: { cert_valid_for: 9d } }"),
+    ("cert_valid_for tls", "{ tls: { address: a, cert_valid_for: <7d~30d> }, warn: { cert_valid_for: 9d } }"),
+    ("grpc", "{ grpc: { address: 'a:1', tls: <true~false> }, warn: { cert_valid_for: 9d } }"),
+    ("websocket", "{ websocket: '<wss~ws>://a', warn: { cert_valid_for: 9d } }"),
+    ("postgres sslmode", "{ postgres: 'postgres://u@a?sslmode=<require~disable>', warn: { cert_valid_for: 9d } }"),
+    ("dns transport", "{ dns: { name: a.example, server: b, transport: <tls~tcp> }, warn: { cert_valid_for: 9d } }"),
+    ("method body", "{ http: { url: 'http://a', method: <GET~HEAD>, expect: { body: { matches: ok } } } }"),
+    ("status", "{ http: { url: 'http://a', expect: { status: <200~204>, body: { not_matches: error } } } }"),
+    ("matches", "{ http: { url: 'http://a', expect: { body: { matches: '<ok~.*>' } } } }"),
+    ("max_body", "{ http: { url: 'http://a', max_body: 1KiB, expect: { <body: { matches: a }~status: 200> } } }"),
+    ("http2 url", "{ http: { url: '<https~http>://a', http2: true } }"),
+    ("keep_alive", "{ http: { url: 'http://a', keep_alive: true, method: <GET~POST> } }"),
+    ("resolver", "{ http: { url: 'http://<a~10.0.0.1>', resolver: 10.0.0.53 } }"),
+    ("follow_redirects max_redirects", "{ http: { url: 'http://a', follow_redirects: <true~false>, max_redirects: 3 } }"),
+    ("stream", "{ http: { url: 'http://a', stream: true, expect: { <status: 200~body: { matches: a }> } } }"),
+    ("http_steps capture", "{ http_steps: [{ name: a, url: 'http://a', method: <GET~HEAD>, capture: { v: { regex: a } } }] }"),
+    ("icmp max_loss packets", "{ icmp: { address: a, packets: <5~3>, max_loss: 20 } }"),
+    ("each down_if", "{ tcp: 'a:1', from: { each: [<eu, us~eu>], down_if: any } }"),
+    ("depends_on", "targets: [{ name: a, tcp: 'a:1' }, { name: b, tcp: 'a:1', depends_on: <a~c> }]"),
+    ("depends_on", "discover: [{ name: vms, file_sd: { files: a }, probe: tcp }]\ntargets: [{ name: b, tcp: 'a:1', depends_on: <vms~vm>/a }]"),
+    ("probe", "discover: [{ name: vms, file_sd: { files: a }, probe: { http: { expect: { latency: <1s~9s> } } } }]"),
+    ("relabel_configs action target_label modulus source_labels", "discover: [{ name: vms, file_sd: { files: a }, probe: tcp, relabel_configs: [{ action: <replace~keep>, source_labels: [a], target_label: b }] }]"),
+    ("type port", "discover: [{ name: vms, dns_sd: { names: a.example, type: <A~SRV>, port: 80 }, probe: tcp }]"),
+    ("match", "alerts: [{ name: s, slack: 'http://a', match: { target: [a, <b~c>] } }, { name: t, slack: 'http://a' }]\ntargets: [{ name: a, tcp: 'a:1' }, { name: b, tcp: 'a:1' }]"),
+    ("match group", "alerts: [{ name: s, slack: 'http://a', match: { group: [a.b, <a.b~a-b>] } }]\ntargets: [{ name: a, tcp: 'a:1', group: a.b }]"),
+    ("match", "alerts: [{ name: s, slack: 'http://a', match: { alertname: <NodeDown~NodeDead> } }]"),
+    ("states", "alerts: [{ name: s, slack: 'http://a', states: [<warning~down>], match: { alertname: [NodeOverloaded] } }, { name: t, slack: 'http://a' }]\ntargets: [{ name: a, tcp: 'a:1' }]"),
+    ("states", "alerts: [{ name: s, slack: 'http://a', states: [<down~up>] }]"),
+    ("alive after", "alerts: [{ name: s, <slack~alive>: 'http://a', after: 1m }]"),
+    ("alertmanager remind", "alerts: [{ name: s, <slack~alertmanager>: 'http://a', remind: 1h }]"),
+    ("tls verify", "alerts: [{ name: s, webhook: '<https~http>://a', tls: { verify: false } }]"),
+    ("mail", "alerts: [{ name: s, mail: { server: a, from: a@a.example, to: a@a.example, tls: <tls~none> }, tls: { verify: false } }]"),
+    ("for cron", "maintenance: [{ name: w, cron: '<0~*> 3 * * *', for: <1h~1d> }]"),
+    ("name", "maintenance: [{ name: a, cron: '0 3 * * *', for: 1h }, { name: <b~a>, cron: '0 5 * * *', for: 1h }]"),
+    ("services groups", "status_page: { groups: [{ name: g, services: <Shop~a> }] }\ntargets: [{ name: a, tcp: 'a:1', labels: { status_page: Shop } }]"),
+    ("labels", "{ tcp: 'a:1', labels: { <status_page~statusPage>: true } }"),
+    ("labels", "{ tcp: 'a:1', labels: { <status_page~team>: a, status_page_group: b } }"),
+    ("labels", "metrics: { labels: <team~teams> }\ntargets: [{ name: a, tcp: 'a:1', labels: { team: a } }]"),
+    ("per_target", "metrics: { labels: group, per_target: <true~false> }"),
+    ("from zone", "node: { zone: eu }\ntargets: [{ name: a, tcp: 'a:1', from: <eu~us> }]"),
+    ("forget_unlisted_after join", "cluster: { listen: '127.0.0.1:1', forget_unlisted_after: 1m, join: [<'a:1'~>] }"),
+    ("role read", "api: { tokens: [{ name: a, token: '0123456789abcdefghij', role: <admin~read> }] }"),
+];
+
+/// Keys without a rule, by the reason why they need none.
+#[rustfmt::skip]
+const EXEMPT: &[(&str, &str)] = &[
+    ("It selects or contains other keys.",
+     "alerts api auth authorization basic basic_auth bearer cluster defaults dialogue discord discover dns_sd exec expect \
+      file_sd gotify http http_sd kubernetes_sd maintenance metrics namespaces node ntfy oauth2 pagerduty probes pushover \
+      selectors slack status_page steps targets teams telegram tls_config tokens udp webhook"),
+    ("It is always sent or used to connect, so a wrong value makes a check, a list or a delivery fail.",
+     "address advertise api_server bearer_token bearer_token_file ca_file cert_file chat client_id client_secret \
+      client_secret_file close command credentials credentials_file database endpoint_params field file files headers \
+      insecure_skip_verify ip key key_file label listen min_version names own_namespace password password_file path proxy \
+      proxy_url public_listen query scheme scopes send send_hex server server_name service starttls to token token_file \
+      token_url topic traceparent uplink user user_file username"),
+    ("It is a condition that every result must satisfy. The parser rejects contradictions.",
+     "absent any at_least at_most code equals exists expect_hex fail_on_warning greater header json less min_rows \
+      not_equals not_matches present records rows value"),
+    ("It applies to every target, list or node that has it.",
+     "allow_targets every fall grace interval logo_file paused probe_modules refresh rise title"),
+    ("Its effect depends on other nodes or on the entries of a list, which a config does not show.",
+     "confirm name_from regex replacement separator weight"),
+];
+
+/// The errors or warnings for one side of a rule.
+fn findings(rule: &str, side: usize) -> Vec<String> {
+    let mut parts = rule.split(['<', '>']);
+    let mut yaml = String::new();
+    while let Some(fixed) = parts.next() {
+        yaml += fixed;
+        yaml.extend(parts.next().and_then(|both| both.split('~').nth(side)));
+    }
+    if let Some(keys) = yaml.strip_prefix('{') {
+        yaml = format!("targets: [{{ name: t, {keys}]");
+    }
+    match parse("c", &yaml, &|_| None) {
+        Ok(config) => config.warnings(Wall(0)),
+        Err(errors) => errors.iter().map(ToString::to_string).collect(),
+    }
+}
+
+#[test]
+fn each_rule_reports_the_mistake_and_not_its_correction() {
+    let wrong = RULES.iter().filter_map(|(_, rule)| {
+        let [right, wrong] = [0, 1].map(|side| findings(rule, side));
+        (!right.is_empty() || wrong.is_empty())
+            .then(|| format!("{rule}\n  {right:?}\n  {wrong:?}\n"))
+    });
+    assert_eq!(wrong.collect::<String>(), "");
+}
+
+#[test]
+fn each_key_of_the_schema_has_a_rule_or_an_exemption() {
+    let schema = schema();
+    let definitions = schema["definitions"].as_object().unwrap().values();
+    let mappings = definitions
+        .chain([&schema])
+        .filter_map(|it| it["properties"].as_object());
+    let keys: BTreeSet<&str> = mappings
+        .flat_map(|it| it.keys())
+        .map(String::as_str)
+        .collect();
+    let listed = (RULES.iter().map(|it| it.0)).chain(EXEMPT.iter().map(|it| it.1));
+    let listed: BTreeSet<&str> = listed.flat_map(str::split_whitespace).collect();
+    let (missing, obsolete) = (&keys - &listed, &listed - &keys);
+    assert!(
+        missing.is_empty() && obsolete.is_empty(),
+        "add a rule or an exemption for {missing:?}; remove {obsolete:?}"
+    );
+}
