@@ -64,6 +64,8 @@ const CONFIRMED_MAX: usize = 1_000;
 const WALL_CLOCK_EVERY: Duration = Duration::from_secs(1);
 /// A disk that confirms no write for this long is treated as failing.
 const DISK_TIMEOUT: Duration = Duration::from_secs(2);
+/// A joining node commits the whole store at once, which takes longer on a healthy disk.
+const DISK_TIMEOUT_PER_WRITE: Duration = Duration::from_micros(50);
 
 #[derive(Debug)]
 pub(crate) enum Message {
@@ -453,10 +455,13 @@ impl Driver {
     /// Treats the writes of a hanging disk as done, so that it cannot hide outages from readers.
     fn check_disk(&mut self) {
         let now = self.handle.clock.now();
-        if self
-            .unsynced_since
-            .is_some_and(|since| now.since(since) > DISK_TIMEOUT)
-        {
+        let Some(waited) = self.unsynced_since.map(|since| now.since(since)) else {
+            return;
+        };
+        let largest = || self.unconfirmed.iter().map(|(_, writes)| *writes).max();
+        let extra =
+            || DISK_TIMEOUT_PER_WRITE * u32::try_from(largest().unwrap_or(0)).unwrap_or(u32::MAX);
+        if waited > DISK_TIMEOUT && waited > DISK_TIMEOUT + extra() {
             self.disk.mark_hung();
             self.persisted(self.last_batch);
         }

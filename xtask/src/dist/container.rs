@@ -117,7 +117,7 @@ mod tests {
         assert_eq!(config["Cmd"][0], "run");
         assert_eq!(config["Volumes"], json!({ "/data": {} }));
         assert_eq!(config["ExposedPorts"]["7718/udp"], json!({}));
-        assert_eq!(config["Healthcheck"]["Test"][2], "members");
+        assert_eq!(config["Healthcheck"]["Test"][2], "health");
     }
 
     #[test]

@@ -15,7 +15,9 @@ use rustls::crypto::{
     WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
     verify_tls13_signature_with_raw_key,
 };
-use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
+use rustls::pki_types::{
+    CertificateDer, ServerName, SubjectPublicKeyInfoDer, TrustAnchor, UnixTime,
+};
 use rustls::{
     CertificateError, DigitallySignedStruct, Error as TlsError, OtherError, RootCertStore,
     SignatureScheme,
@@ -69,12 +71,23 @@ impl Roots {
 
     /// Whether a root has this subject, regardless of its key.
     pub(crate) fn know(&self, name: &X509Name<'_>) -> bool {
+        self.named(name).next().is_some()
+    }
+
+    fn named(&self, name: &X509Name<'_>) -> impl Iterator<Item = &TrustAnchor<'static>> {
         let name = name.as_raw();
-        let mut anchors = self.store.roots.iter();
         // An anchor's name lacks the tag and length before it.
-        anchors.any(|anchor| {
+        self.store.roots.iter().filter(move |anchor| {
             let header = name.len().wrapping_sub(anchor.subject.len());
             (2..=4).contains(&header) && name.ends_with(&anchor.subject)
+        })
+    }
+
+    /// Whether this certificate or its root restricts the names that may be issued.
+    fn constrain_names(&self, der: &CertificateDer<'_>) -> bool {
+        X509Certificate::from_der(der).is_ok_and(|(_, cert)| {
+            !matches!(cert.name_constraints(), Ok(None))
+                || (self.named(cert.issuer())).any(|root| root.name_constraints.is_some())
         })
     }
 
@@ -106,7 +119,19 @@ impl Verifier {
         };
         let roots = roots.load();
         let path = self.path(&roots, leaf, rest, now);
-        let path = path.and_then(|end| self.names.verify(leaf, name).map(|()| end));
+        let names = match self.names {
+            // webpki applies constraints only to the names that the web's rule accepts.
+            NameRule::Libpq
+                if rest
+                    .iter()
+                    .chain([leaf])
+                    .any(|it| roots.constrain_names(it)) =>
+            {
+                NameRule::Web
+            }
+            names => names,
+        };
+        let path = path.and_then(|end| names.verify(leaf, name).map(|()| end));
         path.map_err(|error| {
             let fault = explain(&error, leaf, rest, &roots, now);
             let other = OtherError(Arc::new(fault));
@@ -181,12 +206,23 @@ impl Verifier {
     ) -> Option<Option<Wall>> {
         let (_, cert) = X509Certificate::from_der(below).ok()?;
         check_validity(&cert, now).ok()?;
+        let usage = cert.extended_key_usage().ok()?;
+        if usage.is_some_and(|it| !it.value.server_auth && !it.value.any) {
+            return None;
+        }
+        let intermediates_below = u32::try_from(DEPTH - depth).ok()?;
         let signs = |issuer: &CertificateDer<'_>| {
             let parsed = X509Certificate::from_der(issuer);
             // Only webpki evaluates name constraints, so a CA that has any is rejected here.
             let may = parsed.is_ok_and(|(_, by)| {
                 by.subject() == cert.issuer()
-                    && by.is_ca()
+                    && by.basic_constraints().ok().flatten().is_some_and(|it| {
+                        it.value.ca
+                            && it
+                                .value
+                                .path_len_constraint
+                                .is_none_or(|max| intermediates_below <= max)
+                    })
                     && check_validity(&by, now).is_ok()
                     && by.name_constraints().is_ok_and(|limits| limits.is_none())
             });

@@ -33,8 +33,13 @@ pub(super) fn decoded(before: &[u8], value: Vec<u8>, is_markup: bool) -> Vec<u8>
     if !is_parameter && !url.ends_with(b"/") {
         return value.into_bytes();
     }
-    // An encoder that writes `+` for a space also escapes the other characters of Base64.
-    let spaced = match is_parameter && !value.contains(['/', '=']) {
+    // Some servers put Base64 into a query without escaping it.
+    let is_base64 = value.contains(['/', '='])
+        || value.len() >= 16
+            && value
+                .bytes()
+                .all(|it| it.is_ascii_alphanumeric() || it == b'+');
+    let spaced = match is_parameter && !is_base64 {
         true => value.replace('+', " "),
         false => value.clone(),
     };

@@ -8,9 +8,9 @@ use std::collections::VecDeque;
 
 use base::{Duration, NodeId, Origin, Time, Way};
 
-use super::{CONFIRM_EVERY, EXPIRY, PROBE, UNKNOWN};
+use super::{CONFIRM_EVERY, EXPIRY, PROBE, Peer, UNKNOWN};
 use crate::message::{Live, Marker, Message, Sent};
-use crate::{Output, Store};
+use crate::{FlushId, Output, Store};
 
 /// The bounds of the request timeout.
 const TIMEOUT_MIN: Duration = Duration::from_millis(20);
@@ -38,6 +38,8 @@ pub(super) struct Requests {
     /// About twice the time until the first part of an exchange arrives.
     timeout: Duration,
     running: Option<Running>,
+    /// The flush that holds the last large reset.
+    reset_in: Option<FlushId>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -179,7 +181,10 @@ impl Requests {
 impl Store {
     /// Requests an exchange by sending this node's vector, unless one is in progress.
     pub(crate) fn request_exchange(&mut self, to: NodeId, answer: bool) {
-        if self.has_reset_beyond(to, 0) {
+        // Until a reset is on disk, the claims are those from before it, and would cause another.
+        let unwritten = self.at_disk.front().map(|(flush, _)| *flush);
+        let is_writing = |it: &Peer| unwritten.is_some() && it.requests.reset_in >= unwritten;
+        if self.has_reset_beyond(to, 0) || self.peers.values().any(is_writing) {
             return;
         }
         // An id is never reused: parts of two runs under one id would make the marker unsafe.
@@ -253,6 +258,9 @@ impl Store {
                 *last = running.live;
             }
             requests.finish(exchange);
+            if whole && number > LARGE_RESET {
+                requests.reset_in = Some(FlushId(self.flush + 1));
+            }
             entries.append(&mut running.buffered);
             self.merge_part(from, &entries, number > 0);
             self.complete(from, marker);

@@ -6,7 +6,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::Instant;
 
 use base::{Duration, Wall};
 use health::history::{Broken, Format, History, Pages};
@@ -18,6 +18,8 @@ pub(crate) const FILE: &str = "history";
 pub(crate) const MIGRATING: &str = "new";
 /// The extension of a complete conversion while the original is kept.
 const CONVERTED: &str = "converted";
+/// The extension of the file with the checksum that the original had when it was converted.
+const ORIGINAL_SUM: &str = "original-sum";
 const KEEP_ORIGINAL_FOR: Duration = Duration::from_hours(7 * 24);
 const LOG_EVERY: Duration = Duration::from_mins(10);
 
@@ -51,41 +53,64 @@ pub(super) fn load(path: &Path, wall: Wall, seed: u64) -> (History, bool) {
     (history, false)
 }
 
+fn checksum(path: &Path) -> io::Result<Vec<u8>> {
+    let (mut file, mut sum) = (
+        File::open(path)?,
+        ring::digest::Context::new(&ring::digest::SHA256),
+    );
+    let mut buffer = vec![0; 64 << 10];
+    loop {
+        match file.read(&mut buffer)? {
+            0 => return Ok(sum.finish().as_ref().to_vec()),
+            count => sum.update(&buffer[..count]),
+        }
+    }
+}
+
 /// The conversion of `path`, unless an older release or a restore has written that since.
 fn conversion_of(path: &Path) -> Option<PathBuf> {
-    let converted = path.with_extension(CONVERTED);
-    let written = |path: &Path| fs::metadata(path).and_then(|it| it.modified()).ok();
-    let is_replaced = matches!(
-        Format::of(&mut HistoryFile::open(path)),
-        Ok(Format::Current)
-    ) && path.exists();
-    (written(&converted)? >= written(path).unwrap_or(UNIX_EPOCH) && !is_replaced)
-        .then_some(converted)
+    let converted = Some(path.with_extension(CONVERTED)).filter(|it| it.exists())?;
+    let (before, now) = (fs::read(path.with_extension(ORIGINAL_SUM)), checksum(path));
+    let is_outdated = matches!((before, now), (Ok(before), Ok(now)) if before != now);
+    (!is_outdated).then_some(converted)
 }
 
 /// Returns the file to use. A conversion replaces its original after a week, and an outdated one is
 /// deleted.
 fn settle_conversion(path: &Path) -> PathBuf {
-    let Some(converted) = conversion_of(path) else {
-        // There is usually none.
-        let _ = fs::remove_file(path.with_extension(CONVERTED));
-        return path.to_owned();
-    };
-    let age = fs::metadata(path).and_then(|it| it.modified());
-    let is_proven = age
-        .ok()
-        .is_none_or(|at| at.elapsed().is_ok_and(|age| age > KEEP_ORIGINAL_FOR));
-    match is_proven && fs::rename(&converted, path).is_ok() {
-        true => path.to_owned(),
-        false => converted,
+    let sum = path.with_extension(ORIGINAL_SUM);
+    if let Some(converted) = conversion_of(path) {
+        let made = fs::metadata(&sum).and_then(|it| it.modified());
+        let is_proven = made.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > KEEP_ORIGINAL_FOR));
+        if !is_proven || fs::rename(&converted, path).is_err() {
+            return converted;
+        }
     }
+    // Neither usually exists.
+    let _ = (
+        fs::remove_file(path.with_extension(CONVERTED)),
+        fs::remove_file(sum),
+    );
+    path.to_owned()
+}
+
+/// The file that a node writes once it has loaded `path`.
+pub(super) fn in_use(path: &Path) -> PathBuf {
+    let converted = Some(path.with_extension(CONVERTED)).filter(|it| it.exists());
+    converted.unwrap_or_else(|| path.to_owned())
 }
 
 /// Marks the conversion of a format 1 file as complete. After a failure, the next start tries again.
 pub(super) fn finish_migration(path: &Path) {
     let new = path.with_extension(MIGRATING);
-    match File::open(&new)
-        .and_then(|file| file.sync_all())
+    let sum = path.with_extension(ORIGINAL_SUM);
+    match checksum(path)
+        .and_then(|bytes| fs::write(&sum, bytes))
+        .and_then(|()| {
+            [&sum, &new]
+                .into_iter()
+                .try_for_each(|it| File::open(it)?.sync_all())
+        })
         .and_then(|()| fs::rename(&new, path.with_extension(CONVERTED)))
     {
         Ok(()) => {
@@ -238,17 +263,14 @@ mod tests {
         assert!(!load(&path, Wall(1), 1).1, "a restart uses the conversion");
         assert_eq!(fs::read(&path).unwrap(), b"roundsman hist 1");
 
-        let touch = |path: &Path, days: u32| {
-            let at = std::time::SystemTime::now() - Duration::from_hours(24) * days;
-            File::open(path).unwrap().set_modified(at).unwrap();
-        };
-        touch(&path.with_extension(CONVERTED), 1);
-        assert!(
-            load(&path, Wall(1), 1).1,
-            "a rollback has written the original"
-        );
+        fs::write(&path, "roundsman hist 1").unwrap();
+        assert!(!load(&path, Wall(1), 1).1, "a copy is no change");
+        fs::write(&path, "roundsman hist 1\0").unwrap();
+        assert!(load(&path, Wall(1), 1).1, "a rollback has written it");
         finish_migration(&path);
-        touch(&path, 8);
+        let long_ago = std::time::SystemTime::now() - Duration::from_hours(8 * 24);
+        let sum = File::open(path.with_extension(ORIGINAL_SUM)).unwrap();
+        sum.set_modified(long_ago).unwrap();
         assert!(!load(&path, Wall(1), 1).1);
         assert!(fs::read(&path).unwrap().starts_with(b"roundsman hist 2"));
     }

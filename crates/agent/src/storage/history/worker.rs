@@ -143,7 +143,7 @@ impl Worker {
                         "recent history could not be written before the shutdown"
                     );
                 }
-                sync(&self.path);
+                sync(&file::in_use(&self.path));
                 let _ = done.send(());
             }
         }
@@ -209,7 +209,7 @@ impl Worker {
             // On another thread, because a slow disk may take longer than readers wait.
             let (thread, path) = (
                 std::thread::Builder::new().name("history-sync".into()),
-                self.path.clone(),
+                file::in_use(&self.path),
             );
             self.syncing = thread.spawn(move || sync(&path)).ok();
         }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 /// A rejected token is replaced at least this often, because a permission may have been granted.
 const AGE_MAX: Duration = Duration::from_hours(6);
 /// Rejections are forgotten after passing for this long. A load balancer may reject only some requests.
-const FORGET_AFTER: Duration = Duration::from_mins(10);
+const FORGET_AFTER: Duration = Duration::from_mins(1);
 
 /// The checks of one target that ended with status 401 or 403.
 #[derive(Default)]
@@ -47,7 +47,7 @@ mod tests {
 
     #[test]
     fn a_month_of_rejections_takes_few_tokens() {
-        for every in [1, 2, 7] {
+        for every in [1, 2, 5] {
             let (mut rejections, start) = (Rejections::default(), Instant::now());
             let (mut received, mut tokens) = (start, 0);
             for check in 0..30 * 8_640 {

@@ -159,6 +159,42 @@ fn a_version_1_certificate_needs_the_signature_of_the_root() {
 }
 
 #[test]
+fn the_common_name_does_not_escape_the_name_constraints_of_a_ca() {
+    use rcgen::{
+        CertificateParams, DnType, GeneralSubtree, IsCa, Issuer, KeyPair, NameConstraints,
+    };
+
+    let load = |certificate: rcgen::Certificate, key: &KeyPair| {
+        let file = NamedTempFile::new().unwrap();
+        std::fs::write(&file, certificate.pem()).unwrap();
+        Identity {
+            certificate: X509::from_der(certificate.der()).unwrap(),
+            key: PKey::private_key_from_der(&key.serialize_der()).unwrap(),
+            file,
+        }
+    };
+    for (is_constrained, is_accepted) in [(false, true), (true, false)] {
+        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        params.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        params.name_constraints = is_constrained.then(|| NameConstraints {
+            permitted_subtrees: vec![GeneralSubtree::DnsName("dev.test".to_owned())],
+            excluded_subtrees: Vec::new(),
+        });
+        let root = load(params.self_signed(&key).unwrap(), &key);
+        let issuer = Issuer::new(params, key);
+        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        params.is_ca = IsCa::ExplicitNoCa;
+        params
+            .distinguished_name
+            .push(DnType::CommonName, "db.prod.test");
+        let leaf = load(params.signed_by(&key, &issuer).unwrap(), &key);
+        let address = server(&leaf, SslVersion::TLS1_3, None);
+        let found = result(address, "verify-full", &root, "server_name: db.prod.test");
+        assert_eq!(found == ACCEPTED, is_accepted, "{found:?}");
+    }
+}
+
+#[test]
 fn a_version_1_client_certificate_is_sent() {
     let root = identity("root", None, None);
     let [own, client] = ["127.0.0.1", "monitor"].map(|name| identity(name, None, Some(&root)));
