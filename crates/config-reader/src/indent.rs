@@ -35,6 +35,10 @@ fn indented(text: &str) -> Option<String> {
                 out.push_str(&text[copied..start]);
                 out.extend(std::iter::repeat_n(' ', *needed - indent));
                 copied = start;
+                // Real files grow little, but one deep key could indent each of many short lines.
+                if out.len() > 8 * text.len() {
+                    return None;
+                }
             }
             if flow.scan(line).is_some() {
                 open = None;

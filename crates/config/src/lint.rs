@@ -71,13 +71,12 @@ fn alerting(alerting: &Alerting, now: base::Wall, warn: &mut dyn FnMut(String)) 
     }
     let mut names = BTreeSet::new();
     for window in &alerting.windows {
-        // More than a day of a schedule that starts every minute.
-        let (name, next) = (&window.name, window.next(now, 2_000));
+        let (name, next) = (&window.name, window.next(now, 50));
         if next.is_empty() {
             warn(format!("maintenance window '{name}' never starts"));
-        } else if next.len() > 1 && next.windows(2).all(|pair| pair[1].0 <= pair[0].1) {
+        } else if next.windows(2).any(|pair| pair[1].0 < pair[0].1) {
             warn(format!(
-                "maintenance window '{name}' never ends; shorten 'for' or change 'cron'"
+                "maintenance window '{name}' starts again before it ends; shorten 'for' or change 'cron'"
             ));
         }
         if !names.insert(name) {

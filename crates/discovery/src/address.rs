@@ -32,10 +32,21 @@ pub fn url_path(path: &str) -> String {
     format!("{slash}{}", utf8_percent_encode(path, PATH))
 }
 
-/// A `__metrics_path__` with its query and its escapes as written, which released versions request.
+/// A `__metrics_path__` with its query and its escapes as written, as the first release requests it.
 fn written_path(path: &str) -> String {
     let (path, query) = path.split_at(path.find('?').unwrap_or(path.len()));
-    url_path(path).replace("%25", "%") + query
+    let escaped = url_path(path);
+    let mut parts = escaped.split("%25");
+    let mut path = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let is_escape = part
+            .as_bytes()
+            .get(..2)
+            .is_some_and(|it| it.iter().all(u8::is_ascii_hexdigit));
+        path += if is_escape { "%" } else { "%25" };
+        path += part;
+    }
+    path + &query.replace(' ', "%20").replace('#', "%23")
 }
 
 /// The query of a URL with its `?`, or an empty string if there are no parameters.
@@ -113,7 +124,7 @@ mod tests {
     fn a_metrics_path_keeps_its_query_and_its_escapes() {
         for (written, path) in [
             ("/health?full=1&a=b", "/health?full=1&a=b"),
-            ("a b/c%2Fd", "/a%20b/c%2Fd"),
+            ("a b/c%2Fd%?#", "/a%20b/c%2Fd%25?%23"),
         ] {
             let found = ListedTarget {
                 address: "a.example:80".to_owned(),

@@ -257,7 +257,7 @@ fn definition_from(
     let mut warn = |message| decoder.warnings.add(message, subject);
     lint::check((&definition, &probe), source.is_none(), &mut warn);
     // An exported definition lists the default timeout.
-    let sets_timeout = timing.timeout.is_some() && timeout != Defaults::TIMEOUT.min(interval);
+    let sets_timeout = timing.timeout.is_some() && timeout > Defaults::TIMEOUT;
     if is_push && sets_timeout {
         warn("'timeout' does not delay the deadline of a heartbeat; use 'push.grace' instead in");
     }

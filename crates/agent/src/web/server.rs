@@ -198,6 +198,9 @@ fn route(handle: &NodeHandle, audience: Audience, request: &Request<Incoming>) -
     let page = config::public_paths::prefix(page.url.as_deref().unwrap_or_default());
     let uri = match prefix::below_page(page, request.uri(), is_visitor) {
         Some(uri) => rejoin(uri),
+        None if prefix::is_public_below(page, request.uri()) && *page != handle.prefix() => {
+            return None;
+        }
         None => prefix::route(&handle.prefix(), request.uri(), &rejoin)?,
     };
     // This is judged by the final path, so no prefix can lead a visitor to another route.

@@ -252,8 +252,8 @@ async fn the_feed_and_the_logo_need_no_credentials() {
     }));
     let router = web::router(handle);
     let links = [
-        "href=\"/up/status/feed.atom\"",
-        "src=\"/up/status/logo?v=",
+        "href=\"./status/feed.atom\"",
+        "src=\"./status/logo?v=",
         "Acme &amp; Co",
     ];
     assert_in_order(&visit(&router, "/status").await.text, &links);

@@ -237,7 +237,7 @@ async fn anonymous_clients_see_only_public_targets() {
         // The sign-in form returns to the requested path.
         assert!(!text.replace(place, "").contains("eu-0"), "{text}");
     }
-    let links = page.split("=\"/static/").skip(1);
+    let links = page.split("=\"./static/").skip(1);
     for link in links.map(|rest| &rest[..rest.find('"').unwrap()]) {
         assert_eq!(
             stranger(&router, &format!("/static/{link}")).await.0,

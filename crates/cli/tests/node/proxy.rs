@@ -155,6 +155,22 @@ fn the_public_listener_serves_only_the_public_page() {
         let badge = format!("http://{public}/v1/targets/{NAME}/badge.svg");
         assert_eq!(call("GET", &badge).status(), 200);
 
+        let unknown = format!("http://{}/acme/status/x", node.address);
+        let refusal = ureq::get(unknown)
+            .header("Accept", "text/html")
+            .config()
+            .http_status_as_error(false);
+        let refusal = refusal
+            .build()
+            .call()
+            .expect("a response")
+            .body_mut()
+            .read_to_string();
+        assert!(
+            !refusal.expect("text").contains("<html"),
+            "the web UI responds"
+        );
+
         let is_public = |path: &&str| path.starts_with("/status") || *path == "/";
         for path in agent::web::paths().into_iter().filter(|it| !is_public(it)) {
             let path = path.replace("{name}", "secret").replace("{file}", "secret");

@@ -71,7 +71,7 @@ struct Known<'a> {
     names: BTreeSet<&'a str>,
     /// The values of each label, also under its name in Prometheus.
     labels: BTreeMap<String, BTreeSet<&'a str>>,
-    /// False if further targets are discovered.
+    /// False if further targets are discovered, or if the file leaves the targets to other nodes' files.
     is_complete: bool,
 }
 
@@ -95,7 +95,8 @@ impl<'a> Known<'a> {
             config,
             names: config.targets.iter().map(|it| &*it.name).collect(),
             labels,
-            is_complete: config.discover.as_deref().unwrap_or_default().is_empty(),
+            is_complete: config.targets_written.is_some()
+                && config.discover.as_deref().unwrap_or_default().is_empty(),
         }
     }
 
@@ -103,7 +104,9 @@ impl<'a> Known<'a> {
     fn may_be_target(&self, name: &str) -> bool {
         let source = name.split_once('/').map(|(source, _)| source);
         let mut sources = self.config.discover.iter().flat_map(|it| it.iter());
-        self.names.contains(name) || sources.any(|it| Some(&*it.name) == source)
+        self.config.targets_written.is_none()
+            || self.names.contains(name)
+            || sources.any(|it| Some(&*it.name) == source)
     }
 
     fn may_match(&self, label: &str, value: &str) -> bool {
@@ -123,12 +126,17 @@ impl<'a> Known<'a> {
 
     fn matchers(&self, matchers: &[Matcher], subject: &str, warn: &mut dyn FnMut(String)) {
         let mut is_checkable = self.is_complete && !matchers.is_empty();
+        let names = matchers.iter().filter(|it| &*it.name == "alertname");
+        let is_for_nodes = names.flat_map(listed_values).any(|it| {
+            is_alert_name(&it) && !it.starts_with("Target") && !it.starts_with("Certificate")
+        });
         for matcher in matchers {
             let label = &*matcher.name;
             for value in listed_values(matcher) {
-                let is_for_nodes = label == "alertname" && OUTAGES[1..].contains(&&*value);
                 is_checkable &= !is_for_nodes && !self.is_about_nodes(label);
-                if !self.may_match(label, &value) {
+                // In such an alert, `target` is the name of a node or a zone.
+                let is_unknown_here = is_for_nodes && label != "alertname";
+                if !is_unknown_here && !self.may_match(label, &value) {
                     is_checkable = false;
                     warn(format!(
                         "'match' of {subject} selects no target in this config with {label} '{value}'"

@@ -32,6 +32,10 @@ const RULES: &[(&str, &str)] = &[
     ("stream", "{ http: { url: 'http://a', stream: true, expect: { <status: 200~body: { matches: a }> } } }"),
     ("http_steps capture", "{ http_steps: [{ name: a, url: 'http://a', method: <GET~HEAD>, capture: { v: { regex: a } } }] }"),
     ("icmp max_loss packets", "{ icmp: { address: a, packets: <5~3>, max_loss: 20 } }"),
+    ("send", r#"{ tcp: { address: 'a:1', dialogue: [{ send: <"PING\r\n"~'PING\r\n'> }] } }"#),
+    ("records", "{ dns: { name: a.example, type: <MX~A>, expect: { records: '10 mx.a.example.' } } }"),
+    ("command", "{ exec: <'a | b'~[a, '|', b]> }"),
+    ("interval grace", "{ push: { every: 1d, grace: 10m }, interval: <1m~24h> }"),
     ("each down_if", "{ tcp: 'a:1', from: { each: [<eu, us~eu>], down_if: any } }"),
     ("depends_on", "targets: [{ name: a, tcp: 'a:1' }, { name: b, tcp: 'a:1', depends_on: <a~c> }]"),
     ("depends_on", "discover: [{ name: vms, file_sd: { files: a }, probe: tcp }]\ntargets: [{ name: b, tcp: 'a:1', depends_on: <vms~vm>/a }]"),
@@ -47,7 +51,7 @@ const RULES: &[(&str, &str)] = &[
     ("alertmanager remind", "alerts: [{ name: s, <slack~alertmanager>: 'http://a', remind: 1h }]"),
     ("tls verify", "alerts: [{ name: s, webhook: '<https~http>://a', tls: { verify: false } }]"),
     ("mail", "alerts: [{ name: s, mail: { server: a, from: a@a.example, to: a@a.example, tls: <tls~none> }, tls: { verify: false } }]"),
-    ("for cron", "maintenance: [{ name: w, cron: '<0~*> 3 * * *', for: <1h~1d> }]"),
+    ("for cron", "maintenance: [{ name: w, cron: '<0~*> 3 * * *', for: 1h }]"),
     ("name", "maintenance: [{ name: a, cron: '0 3 * * *', for: 1h }, { name: <b~a>, cron: '0 5 * * *', for: 1h }]"),
     ("services groups", "status_page: { groups: [{ name: g, services: <Shop~a> }] }\ntargets: [{ name: a, tcp: 'a:1', labels: { status_page: Shop } }]"),
     ("labels", "{ tcp: 'a:1', labels: { <status_page~statusPage>: true } }"),
@@ -68,15 +72,15 @@ const EXEMPT: &[(&str, &str)] = &[
       selectors slack status_page steps targets teams telegram tls_config tokens udp webhook"),
     ("It is always sent or used to connect, so a wrong value makes a check, a list or a delivery fail.",
      "address advertise api_server bearer_token bearer_token_file ca_file cert_file chat client_id client_secret \
-      client_secret_file close command credentials credentials_file database endpoint_params field file files headers \
+      client_secret_file close credentials credentials_file database endpoint_params field file files headers \
       insecure_skip_verify ip key key_file label listen min_version names own_namespace password password_file path proxy \
-      proxy_url public_listen query scheme scopes send send_hex server server_name service starttls to token token_file \
+      proxy_url public_listen query scheme scopes send_hex server server_name service starttls to token token_file \
       token_url topic traceparent uplink user user_file username"),
     ("It is a condition that every result must satisfy. The parser rejects contradictions.",
      "absent any at_least at_most code equals exists expect_hex fail_on_warning greater header json less min_rows \
-      not_equals not_matches present records rows value"),
+      not_equals not_matches present rows value"),
     ("It applies to every target, list or node that has it.",
-     "allow_targets every fall grace interval logo_file paused probe_modules refresh rise title"),
+     "allow_targets every fall logo_file paused probe_modules refresh rise title"),
     ("Its effect depends on other nodes or on the entries of a list, which a config does not show.",
      "confirm name_from regex replacement separator weight"),
 ];

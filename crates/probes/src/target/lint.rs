@@ -1,10 +1,13 @@
 //! Finds the settings of a target that contradict its probe or its limits.
 
+use std::net::IpAddr;
+
 use base::Duration;
 use health::{Definition, DownIf, Locations};
 use net::{Host, endpoint_of};
 
 use crate::Probe;
+use crate::dialogue::Step;
 use crate::http::keep::is_repeatable;
 use crate::http::{BodyRule, Http};
 
@@ -34,6 +37,22 @@ pub(super) fn check(
             icmp.max_loss > 0 && u32::from(icmp.packets) * u32::from(icmp.max_loss) < 100,
             "'max_loss' is less than one packet; raise 'packets' of",
         ),
+        Probe::Tcp(tcp) => lint.dialogue(&tcp.dialogue),
+        Probe::Udp(udp) => lint.dialogue(&udp.dialogue),
+        Probe::Dns(dns) => lint.rule(
+            ["A", "AAAA"].contains(&&*dns.kind)
+                && (dns.records.iter())
+                    .any(|it| !it.contains('$') && it.parse::<IpAddr>().is_err()),
+            "'expect.records' lists a record that is no address; set 'type' of",
+        ),
+        Probe::Exec(exec) => lint.rule(
+            (exec.command.iter()).any(|it| ["|", "&&", "||"].contains(&&**it)),
+            "a command that is a list runs without a shell; write it as one string in",
+        ),
+        Probe::Push(push) => lint.rule(
+            definition.interval > push.grace.max(Duration::from_hours(1)),
+            "a late heartbeat is noticed only once per 'interval'; shorten it in",
+        ),
         _ => {}
     }
     lint.thresholds(probe);
@@ -55,6 +74,15 @@ impl Lint<'_> {
         if is_violated {
             (self.warn)(message);
         }
+    }
+
+    fn dialogue(&mut self, steps: &[Step]) {
+        self.rule(
+            steps
+                .iter()
+                .any(|it| matches!(it, Step::Send(text) if text.ends_with(r"\n"))),
+            r"'send' ends in the two characters \n; for a line break, use double quotes in",
+        );
     }
 
     fn is_plain(&self, url: &str) -> bool {
@@ -105,7 +133,11 @@ impl Lint<'_> {
             "'keep_alive' has no effect with a method that cannot be retried; remove it from",
         );
         self.rule(
-            http.http2 && self.is_plain(&http.url),
+            // Only a target with TLS options offers HTTP/2 after a redirect.
+            http.http2
+                && self.is_plain(&http.url)
+                && http.tls == net::Tls::default()
+                && expect.cert_valid_for.is_none(),
             "'http2' has no effect without TLS; use https:// or remove it from",
         );
         if http.resolver.is_some() && http.oauth2.is_none() && http.proxy.is_none() {
@@ -138,7 +170,8 @@ impl Lint<'_> {
         if let Some(valid_for) = warn.cert_valid_for {
             let (uses_tls, required) = self.certificate(probe);
             self.rule(
-                !uses_tls,
+                // One of a source's probes may use TLS.
+                !uses_tls && self.has_address,
                 "'warn.cert_valid_for' has no effect without TLS; enable TLS or remove it from",
             );
             self.rule(

@@ -35,12 +35,12 @@ pub(super) fn rejoin(uri: Uri, is_target: &dyn Fn(&str) -> bool) -> Uri {
     };
     let readings = Vec::from_iter(readings.take(most));
     let existing = readings.iter().find_map(|&(before, name, after)| {
-        let names = [name.to_owned(), name.replace(":/", "://")];
+        let names = [name.to_owned(), with_scheme(name)];
         let exists = |name: &String| is_target(&percent_decode_str(name).decode_utf8_lossy());
         Some((before, names.into_iter().find(exists)?, after))
     });
     let first = readings.first().filter(|(_, name, _)| !name.ends_with('/'));
-    let first = first.map(|&(before, name, after)| (before, name.to_owned(), after));
+    let first = first.map(|&(before, name, after)| (before, with_scheme(name), after));
     let Some((before, name, after)) = existing.or(first).filter(|it| it.1.contains('/')) else {
         return uri;
     };
@@ -49,6 +49,17 @@ pub(super) fn rejoin(uri: Uri, is_target: &dyn Fn(&str) -> bool) -> Uri {
     format!("{before}{name}{after}{query}")
         .parse()
         .unwrap_or(uri)
+}
+
+/// Restores the second slash after `http:` and `https:`.
+fn with_scheme(name: &str) -> String {
+    let restore = |name: String, merged| {
+        name.replace(&format!("{merged}/"), merged)
+            .replace(merged, &format!("{merged}/"))
+    };
+    ["http:/", "https:/"]
+        .into_iter()
+        .fold(name.to_owned(), restore)
 }
 
 #[cfg(test)]
@@ -67,6 +78,7 @@ mod tests {
             ("/v1/targets/a/", "/v1/targets/a/"),
             ("/v1/targets/c/badge.svg", "/v1/targets/c/badge.svg"),
             ("/v1/push/x/y", "/v1/push/x%2Fy"),
+            ("/v1/targets/https:/new", "/v1/targets/https:%2F%2Fnew"),
             ("/v1/summary", "/v1/summary"),
         ] {
             let uri = rejoin(path.parse().unwrap(), &|name| targets.contains(&name));

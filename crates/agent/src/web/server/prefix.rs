@@ -12,12 +12,19 @@ use crate::web::ui;
 /// names with slashes.
 pub(super) fn route(prefix: &str, uri: &Uri, rejoin: &dyn Fn(Uri) -> Uri) -> Option<Uri> {
     let short = shortened(prefix, uri);
-    let path = segments(uri.path());
-    let below_prefix = path.strip_prefix(&segments(prefix)[..]);
-    if !is_public(&path) && !below_prefix.is_some_and(is_public) {
+    if !is_public(&segments(uri.path())) && !is_public_below(prefix, uri) {
         return Some(rejoin(short.unwrap_or_else(|| uri.clone())));
     }
     public_route(&rejoin(uri.clone())).or_else(|| public_route(&rejoin(short?)))
+}
+
+/// Whether a proxy for the public paths below a prefix forwards this URI.
+pub(super) fn is_public_below(prefix: &str, uri: &Uri) -> bool {
+    let path = segments(uri.path());
+    !prefix.is_empty()
+        && path
+            .strip_prefix(&segments(prefix)[..])
+            .is_some_and(is_public)
 }
 
 /// The URI of a public route below the prefix of `status_page.url`. With `is_root_public`, the
@@ -25,7 +32,8 @@ pub(super) fn route(prefix: &str, uri: &Uri, rejoin: &dyn Fn(Uri) -> Uri) -> Opt
 pub(super) fn below_page(prefix: &str, uri: &Uri, is_root_public: bool) -> Option<Uri> {
     let short = shortened(prefix, uri).or_else(|| is_root_public.then(|| uri.clone()))?;
     match short.path() {
-        "/" if is_root_public => Some(Uri::from_static("/status")),
+        // Without the slash, the page's relative links would lead out of the prefix.
+        "/" if is_root_public && uri.path().ends_with('/') => Some(Uri::from_static("/status")),
         path if path.starts_with("/v1/") && !path.ends_with("/badge.svg") => None,
         _ => public_route(&short).or_else(|| path_of_badge(&short)),
     }

@@ -47,10 +47,7 @@ fn group(random: &mut Random) -> Value {
         ("b", &values),
         ("__meta_tag_c", &values),
         ("__param_q", &["", "1 2", "a&b=c", "é*~"]),
-        (
-            "__metrics_path__",
-            &["", "/", "/a", "b", "/a b?c#d%20", "/é:@"],
-        ),
+        ("__metrics_path__", &["", "/", "/a", "b", "/a b#d%", "/é:@"]),
         ("__scheme__", &["", "http", "https"]),
         ("__address__", &["ignored:1"]),
         ("job", &["", "other"]),
