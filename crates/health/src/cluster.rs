@@ -288,13 +288,7 @@ impl Cluster {
         self.drain();
         self.call_the_silent();
         if self.watermarks.has_news() && now >= self.pass_at {
-            let is_small = self.membership.living() <= DIRECT_MAX + 1;
-            self.pass_at = now
-                + if is_small {
-                    HOUSEKEEPING_EVERY
-                } else {
-                    PASS_EVERY
-                };
+            self.pass_at = now + PASS_EVERY;
             self.pass_watermarks_on();
         }
         if now >= self.housekeeping_at {
@@ -763,7 +757,7 @@ const ROOM_KEPT: usize = 64;
 
 /// Up to this many peers, an owner sends its watermarks to each directly.
 const DIRECT_MAX: usize = 12;
-/// The relay interval in larger clusters, short because a watermark may need a dozen hops.
+/// The least time between two batches of watermarks. It is short because each hop adds it to their age.
 const PASS_EVERY: Duration = Duration::from_millis(250);
 
 /// A member's state as logs and the API spell it.

@@ -56,6 +56,19 @@ fn an_overloaded_node_checks_all_targets_equally_often_and_warns_once() {
     assert_eq!(ends, [None, Some("recovered")]);
 }
 
+#[test]
+fn the_nodes_of_a_new_cluster_share_the_first_checks() {
+    let text = "end 40s\nnode n1\nnode n2 slowness=4\nnode n3 slowness=4\n\
+         target web count=20000 interval=20s";
+    let run = sim::run(&parse(text), None);
+    let mut first_checks = [0; 3];
+    for probes in &run.record.probes {
+        first_checks[usize::from(probes[0].node)] += 1;
+    }
+    let is_fair = |count: &i32| (6_300..7_000).contains(count);
+    assert!(first_checks.iter().all(is_fair), "{first_checks:?}");
+}
+
 /// One node needs this many seconds to load a file that is reloaded at 20 s.
 fn slow_reload(seconds: u32) -> Run {
     let slowness = seconds * 1_000 / 15;
