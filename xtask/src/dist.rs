@@ -1,7 +1,7 @@
 //! Builds the release artifacts: static binaries, Debian packages and container images.
 //!
-//! They are written to `target/dist` with checksums. Each binary is tested in an empty root
-//! directory before it is packaged. The other packaged files come from `packaging/`.
+//! They are written to `target/dist` with checksums. Each image is then unpacked and
+//! run. The other packaged files come from `packaging/`.
 
 mod container;
 mod debian;
@@ -57,6 +57,7 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
         }
     }
     let version = Version::current()?;
+    tools::install(tools::TOOLS.iter().filter(|tool| tool.name == "ip"));
     let trials = [trial::roundsman, trial::rebalanser];
     let mut results = Vec::new();
     for ((product, given), trial) in PRODUCTS.iter().zip(given).zip(trials) {
@@ -65,9 +66,9 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
             put(given, &program, 0o755)?;
         }
         if program.exists() {
-            results.push(trial(&program)?);
             debian::pack(product, &program, &version, &dist)?;
-            container::pack(product, &program, &dist)?;
+            let archive = container::pack(product, &program, &dist)?;
+            results.push(trial(&program, &archive)?);
         }
     }
     write_checksums(&dist)?;

@@ -1,4 +1,4 @@
-//! Tests the real binary's web UI in Chromium.
+//! Tests the real binary's web UI in Chromium, directly and through nginx.
 
 #[path = "page/devtools.rs"]
 mod devtools;
@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use devtools::{Browser, artifacts};
 use tempfile::TempDir;
+use testkit::Nginx;
 
 /// A server that can be switched to close every connection that requests `/shop`.
 fn patient(answers: Arc<AtomicBool>) -> SocketAddr {
@@ -31,25 +32,52 @@ fn patient(answers: Arc<AtomicBool>) -> SocketAddr {
     address
 }
 
+/// How the browser reaches the node.
+#[derive(Clone, Copy)]
+enum Access {
+    Direct,
+    /// Through nginx under `/up`, with this path in `proxy_pass`. With `/`, nginx strips the prefix.
+    Proxied(&'static str),
+}
+
 /// The binary with a config of its own; killed when dropped.
 struct Node {
     child: Child,
-    address: SocketAddr,
+    /// The URL of the web UI, without the final slash.
+    url: String,
+    /// The path of that URL.
+    prefix: &'static str,
+    _nginx: Option<Nginx>,
     directory: TempDir,
 }
 
 impl Node {
-    fn start(text: &str) -> Self {
+    /// `None` if nginx is needed but not installed.
+    fn start(access: Access, text: &str) -> Option<Self> {
         let directory = tempfile::tempdir().expect("a directory");
-        let config = directory.path().join("page.yaml");
-        let address = testkit::free_address();
-        std::fs::write(&config, text).expect("a config");
-        let log = std::fs::File::create(directory.path().join("log")).expect("a log");
+        let (folder, address) = (directory.path(), testkit::free_address());
+        let (front, prefix, nginx) = match access {
+            Access::Direct => (address, "", None),
+            Access::Proxied(path) => {
+                // While this file exists, the proxy responds with its own login page.
+                let expired = folder.join("expired");
+                let location = format!(
+                    "location /up/ {{ default_type text/html; \
+                     if (-f {}) {{ return 200 '<h1>Log in</h1>'; }} proxy_pass http://{address}{path}; }}",
+                    expired.display()
+                );
+                let front = testkit::free_address();
+                (front, "/up", Some(Nginx::start(folder, front, &location)?))
+            }
+        };
+        let (url, config) = (format!("http://{front}{prefix}"), folder.join("page.yaml"));
+        std::fs::write(&config, text.replace("$URL", &url)).expect("a config");
+        let log = std::fs::File::create(folder.join("log")).expect("a log");
         let child = Command::new(testkit::roundsman!())
             .arg("run")
             .arg(&config)
             .arg("--data-dir")
-            .arg(directory.path().join("data"))
+            .arg(folder.join("data"))
             .args(["--listen", &address.to_string()])
             .stdout(Stdio::null())
             .stderr(log)
@@ -57,19 +85,22 @@ impl Node {
             .expect("the node starts");
         let node = Self {
             child,
-            address,
+            url,
+            prefix,
+            _nginx: nginx,
             directory,
         };
         let end = Instant::now() + Duration::from_secs(30);
-        while std::net::TcpStream::connect(node.address).is_err() {
+        while std::net::TcpStream::connect(address).is_err() {
             assert!(Instant::now() < end, "the node does not listen");
             std::thread::sleep(Duration::from_millis(20));
         }
-        node
+        Some(node)
     }
 
     /// Replaces the config and sends SIGHUP.
     fn reload(&self, text: &str) {
+        let text = text.replace("$URL", &self.url);
         std::fs::write(self.directory.path().join("page.yaml"), text).expect("a config");
         let pid = rustix::process::Pid::from_child(&self.child);
         rustix::process::kill_process(pid, rustix::process::Signal::HUP).expect("a signal");
@@ -83,12 +114,35 @@ impl Drop for Node {
     }
 }
 
+fn contains(url: &str, text: &str) -> String {
+    format!("fetch('{url}').then(it => it.text()).then(it => it.includes('{text}'))")
+}
+
 fn class_of(name: &str, class: &str) -> String {
     format!("document.querySelector('[data-key=\"{name}\"]')?.className === '{class}'")
 }
 
 #[test]
 fn a_target_that_goes_down_is_seen_found_and_opened_without_a_reload() {
+    watch_an_outage(Access::Direct);
+}
+
+#[test]
+fn an_outage_is_seen_behind_nginx_and_a_login_page_is_not_live() {
+    watch_an_outage(Access::Proxied(""));
+}
+
+#[test]
+fn a_new_user_gets_from_an_empty_node_to_a_published_notice() {
+    act_as_a_new_user(Access::Direct);
+}
+
+#[test]
+fn a_new_user_does_the_same_behind_nginx() {
+    act_as_a_new_user(Access::Proxied("/"));
+}
+
+fn watch_an_outage(access: Access) {
     let Some(chromium) = testkit::program("ROUNDSMAN_TEST_CHROMIUM", "chromium") else {
         return;
     };
@@ -104,10 +158,14 @@ fn a_target_that_goes_down_is_seen_found_and_opened_without_a_reload() {
     targets += &format!("  - {{ name: shop, http: \"http://{server}/shop\", group: web }}\n");
     let defaults =
         "node: { name: night }\ndefaults: { interval: 200ms, timeout: 100ms, fall: 2, rise: 2 }\n";
-    let node = Node::start(&format!("{defaults}targets:\n{targets}"));
+    let config = format!("{defaults}api: {{ url: '$URL' }}\ntargets:\n{targets}");
+    let Some(node) = Node::start(access, &config) else {
+        return;
+    };
+    let Node { url, prefix, .. } = &node;
     let mut browser = Browser::start(&chromium);
     browser.appear(1400, 900, "light");
-    browser.open(&format!("http://{}/", node.address));
+    browser.open(&format!("{url}/"));
     browser.until("document.querySelector('#pulse').dataset.state === 'live'");
     browser.until(&class_of("shop", "up"));
     browser.until("document.querySelectorAll('tbody tr.up').length === 13");
@@ -126,39 +184,53 @@ fn a_target_that_goes_down_is_seen_found_and_opened_without_a_reload() {
     browser.press("ArrowDown");
     assert_eq!(browser.eval("document.activeElement.textContent"), "shop");
     browser.press("Enter");
-    browser.until("location.pathname === '/targets/shop'");
+    browser.until(&format!("location.pathname === '{prefix}/targets/shop'"));
     browser.until("document.querySelector('.why')?.textContent.startsWith('down since ')");
     browser.picture(&artifacts().join("page-target.png"));
 
     answers.store(true, Relaxed);
     browser.until("document.querySelector('.why.up')");
     browser.press("Escape");
-    browser.until("location.pathname === '/'");
+    browser.until(&format!("location.pathname === '{prefix}/'"));
     browser.until("document.querySelectorAll('tbody tr').length > 0");
     assert_eq!(browser.complaints(), [""; 0]);
+
+    if matches!(access, Access::Proxied(_)) {
+        let pulse = "document.querySelector('#pulse').dataset.state";
+        browser.until(&format!("{pulse} === 'live'"));
+        // The event stream stays open, so only the refresh can reveal the login page.
+        let expired = node.directory.path().join("expired");
+        std::fs::write(&expired, "").expect("a file");
+        browser.until(&format!("{pulse} !== 'live'"));
+        std::fs::remove_file(&expired).expect("the file exists");
+        browser.until(&format!("{pulse} === 'live'"));
+    }
 }
 
-#[test]
-fn a_new_user_gets_from_an_empty_node_to_a_published_notice() {
+fn act_as_a_new_user(access: Access) {
     let Some(chromium) = testkit::program("ROUNDSMAN_TEST_CHROMIUM", "chromium") else {
         return;
     };
     let answers = Arc::new(AtomicBool::new(true));
     let site = format!("http://{}/shop", patient(Arc::clone(&answers)));
-    let node = Node::start("node: { name: night }\ntargets: []\n");
+    let config = "node: { name: night }\ntargets: []\napi:\n  url: $URL\n";
+    let Some(node) = Node::start(access, config) else {
+        return;
+    };
+    let Node { url, .. } = &node;
     let mut browser = Browser::start(&chromium);
     browser.appear(1100, 900, "light");
-    browser.open(&format!("http://{}/", node.address));
+    browser.open(&format!("{url}/"));
     browser.until_text("main", "No targets yet");
     browser.follow("main a.primary");
     browser.until_text("main", "roundsman keygen > token");
     browser.picture(&artifacts().join("new-user-token.png"));
 
-    node.reload(
-        "node: { name: night }\ntargets: []\napi:\n  allow_targets: [127.0.0.1/32]\n  \
-         tokens: [{ name: ann, role: admin, token: correct-horse }]\n",
-    );
-    browser.until("fetch('/sign-in').then(it => it.text()).then(it => it.includes('<form'))");
+    node.reload(&format!(
+        "{config}  allow_targets: [127.0.0.1/32]\n  \
+         tokens: [{{ name: ann, role: admin, token: correct-horse }}]\n",
+    ));
+    browser.until(&contains(&format!("{url}/sign-in"), "<form"));
     browser.follow("main a");
     browser.fill("#token", "correct-horse");
     browser.follow("main button");
@@ -198,19 +270,19 @@ fn a_new_user_gets_from_an_empty_node_to_a_published_notice() {
     browser.until_text(".notes", "Silenced by ann until ");
     browser.picture(&artifacts().join("new-user-silence.png"));
 
-    browser.follow("header a[href='/notices']");
+    browser.follow("header a[href$='/notices']");
     browser.fill("#title", "Checkout is <b>unavailable");
     browser.fill("#text", "We are replacing a disk.");
     browser.click("input[name='service:Web shop']");
     browser.follow("main button.primary");
-    browser.follow("main a[href^='/status']");
+    browser.follow("main a[href*='/status']");
     // The public page is cached for a moment.
-    browser.until("fetch('/status').then(it => it.text()).then(it => it.includes('a disk'))");
-    browser.open(&format!("http://{}/status?again", node.address));
+    browser.until(&contains(&format!("{url}/status"), "a disk"));
+    browser.open(&format!("{url}/status?again"));
     browser.until_text("main", "Checkout is <b>unavailable");
     browser.picture(&artifacts().join("new-user-notice.png"));
 
-    browser.open(&format!("http://{}/targets/shop", node.address));
+    browser.open(&format!("{url}/targets/shop"));
     browser.click("#pause summary");
     browser.follow("#pause button");
     browser.until_text(".why.paused", "by ann");

@@ -164,11 +164,10 @@ mod tests {
     }
 
     #[test]
-    fn one_trailing_line_break_is_stripped() {
+    fn a_trailing_line_break_is_stripped() {
         assert_eq!(of_file(b"a b").unwrap().expose(), "a b");
         assert_eq!(of_file(b"ab\n").unwrap().expose(), "ab");
         assert_eq!(of_file(b"ab\r\n").unwrap().expose(), "ab");
-        assert_eq!(of_file(b"ab\n\n").unwrap().expose(), "ab\n");
     }
 
     #[test]

@@ -54,6 +54,7 @@ pub(crate) fn parse_with<'a>(
         builder.parse_file(file);
     }
     builder.check_cluster_names();
+    builder.check_defaults();
     let has_targets = builder.seen.iter().any(|(name, ..)| *name == "targets");
     builder.config.targets_written = has_targets.then_some(builder.written);
     builder.config.without_effect = builder.decoder.warnings;
@@ -148,6 +149,19 @@ impl<'a> Builder<'a> {
         if let Err(message) = check_cluster_node(&config.node) {
             self.errors
                 .push(ConfigError::new(self.files[file].0, at, message));
+        }
+    }
+
+    fn check_defaults(&mut self) {
+        let Config {
+            targets, discover, ..
+        } = &self.config;
+        let is_complete = !targets.is_empty() && discover.as_deref().unwrap_or_default().is_empty();
+        for defaults in self.defaults.iter().filter(|_| is_complete) {
+            for key in defaults.unused(targets) {
+                let message = "no target inherits these keys of 'defaults'";
+                self.decoder.warnings.add(message, key);
+            }
         }
     }
 

@@ -3,12 +3,12 @@
 
 mod references;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use config_reader::warning::LISTED_MAX;
 use health::Definition;
-use health::alerting::{Graph, Kind, Matcher, Patterns};
+use health::alerting::{Graph, Kind, Matcher, Patterns, Sink};
 use notify::{Alerting, SinkConfig, pattern_matches};
 
 use crate::Config;
@@ -24,6 +24,7 @@ pub(crate) fn warnings(config: &Config, now: base::Wall) -> Vec<String> {
         warnings.extend((count <= LISTED_MAX).then_some(warning));
     };
     references::check(config, &mut warn);
+    dependencies(config, &mut warn);
     alerting(&config.alerting, now, &mut warn);
     node(config, &mut warn);
     if count > LISTED_MAX {
@@ -48,6 +49,37 @@ fn unrouted(alerting: &Alerting, targets: &[Arc<Definition>]) -> Option<String> 
     let unrouted: Vec<&str> = unrouted.map(|target| &*target.name).collect();
     let message = "no sink is notified when these targets are down";
     (!unrouted.is_empty()).then(|| format!("{message}: {}", abbreviate(&unrouted)))
+}
+
+/// A dependency suppresses alerts only for a sink that is notified about both targets.
+fn dependencies(config: &Config, warn: &mut dyn FnMut(String)) {
+    let pairs = config.targets.iter().flat_map(|target| {
+        let parents = target.alerting.iter().flat_map(|it| &it.depends_on);
+        parents.map(move |parent| (target, &**parent))
+    });
+    let mut parents = BTreeMap::from_iter(pairs.clone().map(|(_, name)| (name, None)));
+    for target in &config.targets {
+        if let Some(parent) = parents.get_mut(&*target.name) {
+            *parent = Some(target);
+        }
+    }
+    let receives = |sink: &Sink, target| {
+        sink.subscriptions.down && sink.of.iter().all(|it| covers(it, target))
+    };
+    for (target, name) in pairs {
+        let sinks = config.alerting.sinks.iter().map(|it| &it.sink);
+        let mut sinks = sinks.filter(|sink| receives(sink, target)).peekable();
+        if let (Some(parent), Some(_)) = (parents[name], sinks.peek())
+            // The alert of the parent's own dependency also suppresses.
+            && parent.alerting.iter().all(|it| it.depends_on.is_empty())
+            && !sinks.any(|sink| receives(sink, parent))
+        {
+            warn(format!(
+                "'{}' depends on '{name}', but no sink is notified about both, so nothing is suppressed",
+                target.name
+            ));
+        }
+    }
 }
 
 pub(crate) fn next_windows(alerting: &Alerting, now: base::Wall) -> Vec<String> {
@@ -88,7 +120,7 @@ fn alerting(alerting: &Alerting, now: base::Wall, warn: &mut dyn FnMut(String)) 
 }
 
 fn node(config: &Config, warn: &mut dyn FnMut(String)) {
-    let (cluster, zone) = (&config.cluster, &config.node.zone);
+    let cluster = &config.cluster;
     if !config.metrics.per_target && !config.metrics.labels.is_empty() {
         warn("'metrics.labels' has no effect with 'per_target: false'; remove one".to_owned());
     }
@@ -98,26 +130,45 @@ fn node(config: &Config, warn: &mut dyn FnMut(String)) {
     {
         warn("'cluster.forget_unlisted_after' has no effect without 'cluster.join'".to_owned());
     }
-    // A file without a zone may be part of a config that gets its cluster settings from flags.
-    if cluster.listen.is_none() && !zone.is_empty() {
-        let is_elsewhere = |target: &&Arc<Definition>| {
-            let zones = target.from.as_ref().and_then(|from| from.named());
-            zones.is_some_and(|zones| !zones.contains(zone))
-        };
-        let names = Vec::from_iter(
-            config
-                .targets
-                .iter()
-                .filter(is_elsewhere)
-                .map(|it| &*it.name),
-        );
-        if !names.is_empty() {
-            let names = abbreviate(&names);
-            warn(format!(
-                "a standalone node in zone '{zone}' cannot check these targets; change their 'from': {names}"
-            ));
-        }
+    if cluster.listen.is_none() && cluster.join.is_empty() {
+        standalone(config, warn);
     }
+}
+
+/// Settings that need other nodes. A node applies its flags first, so only `validate` can be wrong.
+fn standalone(config: &Config, warn: &mut dyn FnMut(String)) {
+    let Config { cluster, node, .. } = config;
+    if !cluster.label.is_empty() || !cluster.keyring.is_plain() || node.weight != 1 {
+        let keys = "'cluster.label', 'cluster.key_file' and 'node.weight'";
+        warn(format!("{keys} have no effect without 'cluster.listen'"));
+    }
+    let mut report = |message: &str, applies: &dyn Fn(&Definition) -> bool| {
+        let targets = config.targets.iter().filter(|it| applies(it));
+        let names = Vec::from_iter(targets.map(|it| &*it.name));
+        if !names.is_empty() {
+            warn(format!("{message}: {}", abbreviate(&names)));
+        }
+    };
+    // An exported definition lists the default, which is 0 or 2.
+    report(
+        "'confirm' has no effect without 'cluster.listen'; remove it from",
+        &|it| !matches!(it.confirm, 0 | 2),
+    );
+    report(
+        "a standalone node runs no commands without 'node.exec: true'; set it for",
+        &|it| !node.exec && probes::kind_of(it.probe.tag()) == "exec",
+    );
+    // A file without a zone may be shared by nodes that get their cluster settings from flags.
+    let zone = &node.zone;
+    report(
+        &format!(
+            "a standalone node in zone '{zone}' cannot check these targets; change their 'from'"
+        ),
+        &|it| {
+            let zones = it.from.as_ref().and_then(|from| from.named());
+            !zone.is_empty() && zones.is_some_and(|zones| !zones.contains(zone))
+        },
+    );
 }
 
 /// Warnings about cycles in `depends_on`.

@@ -190,9 +190,7 @@ fn item(decoder: &mut Decoder<'_>, node: Node<'_>, mut defaults: Defaults) -> Op
         return None;
     }
     template.check(decoder, &name);
-    if template.rules.iter().any(has_unused_key) {
-        let message = "a relabeling rule has keys that its 'action' does not use; check \
-             'relabel_configs' of";
+    for message in crate::lint::warnings(&source, &template) {
         decoder.warnings.add(message, &name);
     }
     Some(Discovery {
@@ -243,24 +241,6 @@ fn rules(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<Value> {
         rules.push(rule);
     }
     rules
-}
-
-fn has_unused_key(rule: &Value) -> bool {
-    let action = rule["action"].as_str().unwrap_or("replace");
-    let unused: &[&str] = match &*action.to_ascii_lowercase() {
-        "keep" | "drop" => &["target_label", "modulus"],
-        "labeldrop" | "labelkeep" | "labelmap" => &["source_labels", "target_label", "modulus"],
-        "hashmod" => &[],
-        _ => &["modulus"],
-    };
-    // Prometheus prints unused keys with empty values.
-    let is_empty = |value: &Value| {
-        value.is_null()
-            || value == ""
-            || value == "0"
-            || value.as_array().is_some_and(Vec::is_empty)
-    };
-    unused.iter().any(|key| !is_empty(&rule[*key]))
 }
 
 /// Keeps scalars as text, so that `1.10` does not become `1.1`.

@@ -6,6 +6,7 @@ pub mod config;
 mod credentials;
 mod define;
 pub mod groups;
+mod lint;
 pub mod relabel;
 mod source;
 

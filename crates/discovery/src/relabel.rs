@@ -93,6 +93,23 @@ impl Rule {
         }
     }
 
+    /// The rule's `source_labels`.
+    pub(crate) fn sources(&self) -> &[String] {
+        &self.sources
+    }
+
+    /// The `target_label`, if the rule sets it.
+    pub(crate) fn target(&self) -> Option<&str> {
+        (!self.is_filter()).then_some(&self.target)
+    }
+
+    /// Whether the rule can set `label`, even under a name that it computes.
+    pub(crate) fn may_write(&self, label: &str) -> bool {
+        let is_labelmap = self.action == Action::LabelMap;
+        let name = [&self.target, &self.replacement][usize::from(is_labelmap)];
+        name.starts_with('$') && !label.starts_with("__") || self.writes(label).is_some()
+    }
+
     /// The `replacement`, if the rule can set `label`.
     pub fn writes(&self, label: &str) -> Option<&str> {
         let name = match self.action {

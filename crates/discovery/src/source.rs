@@ -33,6 +33,11 @@ pub(crate) trait SourceKind: Sized {
     /// because the caller reports the remaining ones as unknown.
     fn parse(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Self>;
 
+    /// Whether an entry of the list can have this label.
+    fn may_set(&self, _label: &str) -> bool {
+        true
+    }
+
     /// Fetches the list.
     async fn fetch(&self, state: &mut Self::State, poll: Poll) -> Update;
 }
@@ -57,6 +62,13 @@ macro_rules! sources {
             has_secrets: <$kind>::HAS_SECRETS,
             parse: |decoder, fields| Some(Source::$variant(<$kind>::parse(decoder, fields)?.into())),
         },)*];
+
+        impl Source {
+            /// See [`SourceKind::may_set`].
+            pub(crate) fn may_set(&self, label: &str) -> bool {
+                match self { $(Self::$variant(it) => it.may_set(label),)* }
+            }
+        }
 
         impl Running {
             fn new(source: &Source) -> Self {

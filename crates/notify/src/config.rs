@@ -133,7 +133,7 @@ fn states(decoder: &mut Decoder<'_>, node: Node<'_>) -> Subscriptions {
     states
 }
 
-/// The values that a matcher of [`matchers`] lists.
+/// The values that a matcher lists.
 pub fn listed_values(matcher: &Matcher) -> Vec<String> {
     if !matcher.is_regex {
         return vec![matcher.value.clone().into()];

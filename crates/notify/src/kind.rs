@@ -27,6 +27,11 @@ pub(crate) trait SinkKind: Sized {
     /// Reads the value of the key [`Self::NAME`]. Errors go to `parser.decoder`.
     fn parse(parser: &mut Parser<'_, '_>, node: Node<'_>) -> Option<Self>;
 
+    /// See [`Channel::labels`].
+    fn labels(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     async fn send(&self, delivery: Delivery<'_>) -> Answer;
 }
 
@@ -100,6 +105,11 @@ macro_rules! sink_kinds {
             ) -> health::alerting::Answer {
                 let delivery = crate::kind::Delivery { message, origin, client };
                 match &self.0 { $(AnyKind::$variant(it) => it.send(delivery).await,)* }
+            }
+
+            /// The labels that the sink's template refers to as `labels.NAME`.
+            pub fn labels(&self) -> Vec<String> {
+                match &self.0 { $(AnyKind::$variant(it) => it.labels(),)* }
             }
 
             /// Whether the receiver keeps an incident open until it receives the recovery.

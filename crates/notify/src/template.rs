@@ -47,6 +47,21 @@ impl Template {
         }
     }
 
+    /// The names that follow `labels.` in expressions.
+    pub(crate) fn labels(&self) -> Vec<String> {
+        let text = match self {
+            Self::Default => return Vec::new(),
+            Self::Tree(tree) => &tree.to_string(),
+            Self::Json(text) | Self::Text(text) => text,
+        };
+        let expressions = text.split("{{").skip(1);
+        let expressions = expressions.filter_map(|rest| Some(rest.split_once("}}")?.0));
+        let uses = expressions.flat_map(|it| it.split("labels.").skip(1));
+        let names =
+            uses.filter_map(|it| it.split(|c: char| !c.is_alphanumeric() && c != '_').next());
+        names.map(str::to_owned).collect()
+    }
+
     /// Adds the literal text, which may contain an API key.
     pub(crate) fn add_secrets(&self, secrets: &mut Redactor) {
         fn add(tree: &Value, secrets: &mut Redactor) {

@@ -4,6 +4,7 @@
 //! pass. Such a test must call [`skip`]: `cargo xtask test` counts these calls, and CI fails on them.
 
 mod name_service;
+mod nginx;
 mod releases;
 
 use std::env;
@@ -14,6 +15,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 pub use name_service::enter_foreign_name_service;
+pub use nginx::Nginx;
 pub use releases::released;
 
 /// Set for the process that [`enter_network`] starts.

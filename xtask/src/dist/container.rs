@@ -1,7 +1,7 @@
 //! Creates a minimal container image, both as a build context and as an archive.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -14,8 +14,8 @@ use crate::process::{read, run};
 const NOBODY: &str = "65534:65534";
 
 /// Lays out the build context, and packs the same image as an archive for `docker load` and
-/// `podman load`.
-pub(super) fn pack(product: &Product, program: &Path, dist: &Path) -> Result<()> {
+/// `podman load`. Returns the archive.
+pub(super) fn pack(product: &Product, program: &Path, dist: &Path) -> Result<PathBuf> {
     let (name, place) = (product.name, dist.join(product.image_context));
     put(program, &place.join("root").join(name), 0o755)?;
     put_all(product, product.image_files, &place.join("root"))?;
@@ -36,7 +36,8 @@ pub(super) fn pack(product: &Product, program: &Path, dist: &Path) -> Result<()>
     write(&image.join("manifest.json"), manifest.to_string())?;
     let whole = dist.join(format!("{name}-container.tar"));
     archive(&whole, &image, ".", "0:0", "--create")?;
-    remove(&image)
+    remove(&image)?;
+    Ok(whole)
 }
 
 /// Adds `entry` from `folder` to a tar archive, with the given owner and no modification times.

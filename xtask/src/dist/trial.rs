@@ -1,63 +1,60 @@
-//! Smoke tests that run each binary in an empty root directory, as in a `FROM scratch` container.
+//! Smoke tests that run the root file system of each container image, without a container runtime.
 
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use serde_json::Value;
 use tempfile::TempDir;
 
-use super::put;
-use crate::process::{read, works};
+use crate::process::{read, run, works};
 
 /// The time that Docker allows between SIGTERM and SIGKILL.
 const GRACE: Duration = Duration::from_secs(10);
 /// The time limit for a program to become ready.
 const START: Duration = Duration::from_secs(20);
+const UNTESTED: &str = "its image was not tested, which needs root and unshare (util-linux)";
 
-/// Starts and stops a node as PID 1 of an empty root, as `nobody`. Returns a summary.
-pub(super) fn roundsman(program: &Path) -> Result<String> {
+/// Runs the image's command and health check, as `nobody`: with its own config, and as a cluster
+/// member with TLS and tokens. Returns a summary.
+pub(super) fn roundsman(program: &Path, archive: &Path) -> Result<String> {
     let version = read(Command::new(program).arg("--version"))?;
     let version = version.trim();
     if !works(&mut isolated(Path::new("/"), "/bin/true")) {
-        return Ok(format!(
-            "{version} runs; it was not tested in an empty root, which needs root and \
-                 unshare (util-linux)"
-        ));
+        return Ok(format!("{version} runs; {UNTESTED}"));
     }
-    let place = empty_root(program)?;
-    let [address, cluster] = [free_address()?, free_address()?];
-    let mut node = isolated(place.path(), "/roundsman");
-    node.args(["run", "--data-dir", "/data", "--log", "warn"])
-        .args(["--listen", &address.to_string()])
-        // Cluster mode also exercises the random number source.
-        .args(["--cluster-listen", &cluster.to_string()]);
-    let mut node = Container(node.spawn()?);
-    wait_until_ready(address)?;
-    let took = node.stop()?.as_millis();
+    let image = Image::unpack(archive)?;
+    image.run_until_healthy()?;
+    let mut openssl = Command::new("openssl");
+    openssl.args("req -x509 -newkey ed25519 -nodes -subj /CN=trial -keyout -".split(' '));
+    super::write(&image.root().join("etc/api.pem"), read(&mut openssl)?)?;
+    // Cluster mode also exercises the random number source.
+    let config = "cluster: { listen: '127.0.0.1:7718' }\napi: { token: 0123456789abcdefghij, \
+        read: tokens, tls: { cert_file: /etc/api.pem, key_file: /etc/api.pem } }\n";
+    super::write(&image.root().join("etc/roundsman/roundsman.yaml"), config)?;
+    let took = image.run_until_healthy()?.as_millis();
     Ok(format!(
-        "{version}: as nobody and process 1 of an empty root, it serves the API and stops \
+        "{version}: its image passes the health check, also with TLS and tokens, and stops \
              within {took} ms"
     ))
 }
 
 /// Runs a log server and a member, each as process 1 of an empty root, and stops them.
-pub(super) fn rebalanser(program: &Path) -> Result<String> {
+pub(super) fn rebalanser(program: &Path, archive: &Path) -> Result<String> {
     has_every_registry(program)?;
     let version = read(Command::new(program).arg("--version"))?;
     let version = version.trim();
     if !works(&mut isolated(Path::new("/"), "/bin/true")) {
-        return Ok(format!(
-            "{version} runs; it was not tested in an empty root, which needs root and unshare (util-linux)"
-        ));
+        return Ok(format!("{version} runs; {UNTESTED}"));
     }
-    let place = empty_root(program)?;
+    let image = Image::unpack(archive)?;
     let start = |arguments: String| -> Result<Container> {
-        let mut command = isolated(place.path(), "/rebalanser");
+        let mut command = isolated(&image.root(), "/rebalanser");
         command.args(["--log", "warn"]).args(arguments.split(' '));
         Ok(Container(command.spawn()?))
     };
@@ -76,7 +73,7 @@ pub(super) fn rebalanser(program: &Path) -> Result<String> {
     wait_until_ready(inner_http)?;
     let took = (member.stop()? + server.stop()?).as_millis();
     Ok(format!(
-        "{version}: as nobody and process 1 of an empty root, it serves a log, runs a command, and stops within {took} ms"
+        "{version}: its image serves a log, runs a command, and stops within {took} ms"
     ))
 }
 
@@ -95,22 +92,82 @@ fn has_every_registry(program: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Creates a directory that contains only the program, a data directory, /dev/null and /proc.
-fn empty_root(program: &Path) -> Result<TempDir> {
-    let place = tempfile::tempdir()?;
-    let data = place.path().join("data");
-    let name = program.file_name().context("path has no file name")?;
-    put(program, &place.path().join(name), 0o755)?;
-    // Every container runtime provides these two. An empty file serves as the null device.
-    let null = place.path().join("dev/null");
-    super::write(&null, "")?;
-    fs::create_dir(place.path().join("proc"))?;
-    fs::create_dir(&data)?;
-    // The directory belongs to the current user, but the program runs as `nobody`.
-    for path in [place.path(), &data, &null] {
-        fs::set_permissions(path, fs::Permissions::from_mode(0o777))?;
+/// An unpacked image.
+struct Image {
+    folder: TempDir,
+    config: Value,
+}
+
+impl Image {
+    fn unpack(archive: &Path) -> Result<Self> {
+        let folder = tempfile::tempdir()?;
+        let extract = |tar: &Path, to: &Path| {
+            fs::create_dir_all(to)?;
+            run(Command::new("tar").arg("-xf").arg(tar).arg("-C").arg(to))
+        };
+        extract(archive, folder.path())?;
+        let config = serde_json::from_slice(&fs::read(folder.path().join("config.json"))?)?;
+        let image = Self { folder, config };
+        extract(&image.folder.path().join("layer.tar"), &image.root())?;
+        // Every container runtime provides these two. An empty file serves as the null device.
+        let null = image.root().join("dev/null");
+        super::write(&null, "")?;
+        fs::set_permissions(null, fs::Permissions::from_mode(0o666))?;
+        fs::create_dir(image.root().join("proc"))?;
+        Ok(image)
     }
-    Ok(place)
+
+    fn root(&self) -> PathBuf {
+        self.folder.path().join("root")
+    }
+
+    /// The words of a command in the image's configuration.
+    fn words(&self, pointer: &str) -> Result<Vec<String>> {
+        let words = self.config["config"].pointer(pointer).cloned();
+        Ok(serde_json::from_value(words.unwrap_or_default())?)
+    }
+
+    /// Runs the default command in a network of its own until the health check passes. Returns how
+    /// long it then took to stop.
+    fn run_until_healthy(&self) -> Result<Duration> {
+        let inside = |mut outer: Command, words: &[String]| {
+            let inner = isolated(&self.root(), &words[0]);
+            outer.arg(inner.get_program()).args(inner.get_args());
+            outer.args(&words[1..]).stdin(Stdio::null());
+            outer
+                .env_clear()
+                .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
+            outer
+        };
+        let mut network = Command::new("unshare");
+        network.args([
+            "--net",
+            "sh",
+            "-c",
+            "ip link set lo up && echo && exec \"$@\"",
+            "sh",
+        ]);
+        let words = [self.words("/Entrypoint")?, self.words("/Cmd")?].concat();
+        let mut node = Container(inside(network, &words).stdout(Stdio::piped()).spawn()?);
+        // Until the shell has printed its line, the process may still be in this network.
+        let output = node.0.stdout.as_mut().context("the output is not a pipe")?;
+        output
+            .read_exact(&mut [0])
+            .context("cannot create a network namespace; install iproute2")?;
+        let (check, until) = (self.words("/Healthcheck/Test")?, Instant::now() + START);
+        loop {
+            let mut network = Command::new("nsenter");
+            network.arg(format!("--net=/proc/{}/ns/net", node.0.id()));
+            if works(&mut inside(network, &check[1..])) {
+                return node.stop();
+            }
+            ensure!(
+                Instant::now() < until,
+                "{check:?} did not pass within {START:?}"
+            );
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
 }
 
 fn free_address() -> Result<SocketAddr> {
@@ -135,7 +192,7 @@ fn wait_until_ready(address: SocketAddr) -> Result<()> {
         }
         std::thread::sleep(Duration::from_millis(50));
     }
-    bail!("http://{address}/readyz did not return 200 within {START:?} in an empty root")
+    bail!("http://{address}/readyz did not return 200 within {START:?}")
 }
 
 fn is_ready(address: SocketAddr) -> Result<bool> {

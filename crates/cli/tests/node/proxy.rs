@@ -1,10 +1,10 @@
 //! A node behind real nginx, on its public listener, and under the container's health check.
 
 use std::io::{BufRead, BufReader};
-use std::net::{SocketAddr, TcpStream};
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::Duration;
 
+use testkit::Nginx;
 use ureq::http::Response;
 use ureq::{Agent, Body};
 
@@ -71,35 +71,6 @@ fn assert_links_open(url: &str) {
     }
 }
 
-struct Nginx(Child);
-
-impl Drop for Nginx {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-fn nginx(node: &Node, address: SocketAddr, location: &str) -> Option<Nginx> {
-    let program = testkit::program("ROUNDSMAN_TEST_NGINX", "nginx")?;
-    let folder = node.directory.path();
-    let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
-    let temporary = temporary.map(|it| format!("{it}_temp_path {it};")).concat();
-    let config = format!(
-        "daemon off; master_process off; pid nginx.pid; events {{}}\n\
-         http {{ access_log off; {temporary} server {{ listen {address}; {location} }} }}"
-    );
-    std::fs::write(folder.join("nginx.conf"), config).expect("a file");
-    let mut command = Command::new(program);
-    command
-        .arg("-p")
-        .arg(folder)
-        .args(["-e", "stderr", "-c", "nginx.conf"]);
-    let nginx = Nginx(command.spawn().expect("nginx starts"));
-    node.wait("nginx listens", || TcpStream::connect(address).is_ok());
-    Some(nginx)
-}
-
 #[test]
 fn everything_works_behind_nginx_whether_or_not_it_rewrites_the_path() {
     // With a path in `proxy_pass`, nginx strips the prefix, decodes `%2F` and merges slashes.
@@ -112,7 +83,7 @@ fn everything_works_behind_nginx_whether_or_not_it_rewrites_the_path() {
             "location {prefix}/ {{ proxy_pass http://{}{upstream_path}; }}",
             node.address
         );
-        let Some(_nginx) = nginx(&node, address, &location) else {
+        let Some(_nginx) = Nginx::start(node.directory.path(), address, &location) else {
             return;
         };
         for page in ["/", &format!("/targets/{NAME}"), "/status", "/status/"] {

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use health::Locations;
 use health::alerting::{Kind, Matcher, Patterns, label_name};
+use notify::SinkConfig;
 use notify::config::listed_values;
 
 use super::covers;
@@ -15,8 +17,15 @@ const OUTAGES: [&str; 3] = ["TargetDown", "NodeDown", "ZoneUnreachable"];
 /// Calls `warn` for each name that refers to nothing.
 pub(super) fn check(config: &Config, warn: &mut dyn FnMut(String)) {
     let known = Known::of(config);
-    for sink in config.alerting.sinks.iter().map(|it| &it.sink) {
+    for SinkConfig { sink, channel, .. } in &config.alerting.sinks {
         let subject = format!("sink '{}'", sink.name);
+        for label in channel.labels().into_iter().filter(|_| known.is_complete) {
+            if !known.labels.contains_key(&label) {
+                warn(format!(
+                    "the template of {subject} uses the label '{label}', which no target in this config has"
+                ));
+            }
+        }
         known.matchers(&sink.of, &subject, warn);
         let names = sink.of.iter().filter(|it| &*it.name == "alertname");
         let wants = sink.subscriptions;
@@ -26,6 +35,11 @@ pub(super) fn check(config: &Config, warn: &mut dyn FnMut(String)) {
                 name if OUTAGES.contains(&name) => wants.unknown,
                 _ => wants.warning,
             };
+            if let Some(key) = known.missing_key(&name) {
+                warn(format!(
+                    "'match' of {subject} lists {name}, but no target in this config has '{key}'"
+                ));
+            }
             if !is_wanted {
                 warn(format!(
                     "'states' of {subject} excludes {name}, which 'match' lists"
@@ -100,6 +114,23 @@ impl<'a> Known<'a> {
         }
     }
 
+    /// The key without which no target raises this alert, if all lack it.
+    fn missing_key(&self, alert: &str) -> Option<&'static str> {
+        let mut targets = self.config.targets.iter();
+        let (key, is_present) = match alert {
+            "TargetSlow" => (
+                "warn.latency",
+                targets.any(|it| it.alerting.as_ref().is_some_and(|it| it.latency.is_some())),
+            ),
+            "TargetDownFromSomeZones" => (
+                "from.each",
+                targets.any(|it| matches!(it.from, Some(Locations::Each(..)))),
+            ),
+            _ => return None,
+        };
+        (self.is_complete && !is_present).then_some(key)
+    }
+
     /// The name of a discovered target starts with that of its source.
     fn may_be_target(&self, name: &str) -> bool {
         let source = name.split_once('/').map(|(source, _)| source);
@@ -130,8 +161,16 @@ impl<'a> Known<'a> {
         let is_for_nodes = names.flat_map(listed_values).any(|it| {
             is_alert_name(&it) && !it.starts_with("Target") && !it.starts_with("Certificate")
         });
+        let has_alertname = matchers.iter().any(|it| &*it.name == "alertname");
         for matcher in matchers {
             let label = &*matcher.name;
+            let is_listed = listed_values(matcher).into_iter().any(|it| !it.is_empty());
+            if self.is_complete && is_listed && self.is_about_nodes(label) && !has_alertname {
+                warn(format!(
+                    "'match' of {subject} selects only alerts about a {label}, not about its \
+                     targets; add the label '{label}' to the targets, or 'alertname' to 'match'"
+                ));
+            }
             for value in listed_values(matcher) {
                 is_checkable &= !is_for_nodes && !self.is_about_nodes(label);
                 // In such an alert, `target` is the name of a node or a zone.

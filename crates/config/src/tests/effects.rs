@@ -34,13 +34,27 @@ const RULES: &[(&str, &str)] = &[
     ("icmp max_loss packets", "{ icmp: { address: a, packets: <5~3>, max_loss: 20 } }"),
     ("send", r#"{ tcp: { address: 'a:1', dialogue: [{ send: <"PING\r\n"~'PING\r\n'> }] } }"#),
     ("records", "{ dns: { name: a.example, type: <MX~A>, expect: { records: '10 mx.a.example.' } } }"),
-    ("command", "{ exec: <'a | b'~[a, '|', b]> }"),
+    ("command", "node: { exec: true }\ntargets: [{ name: a, exec: <'a | b'~[a, '|', b]> }]"),
+    ("exec", "node: { exec: <true~false> }\ntargets: [{ name: a, exec: a }]"),
+    ("confirm", "{ tcp: 'a:1', <fall~confirm>: 1 }"),
+    ("weight", "node: { weight: <1~2> }"),
     ("interval grace", "{ push: { every: 1d, grace: 10m }, interval: <1m~24h> }"),
     ("each down_if", "{ tcp: 'a:1', from: { each: [<eu, us~eu>], down_if: any } }"),
     ("depends_on", "targets: [{ name: a, tcp: 'a:1' }, { name: b, tcp: 'a:1', depends_on: <a~c> }]"),
-    ("depends_on", "discover: [{ name: vms, file_sd: { files: a }, probe: tcp }]\ntargets: [{ name: b, tcp: 'a:1', depends_on: <vms~vm>/a }]"),
-    ("probe", "discover: [{ name: vms, file_sd: { files: a }, probe: { http: { expect: { latency: <1s~9s> } } } }]"),
-    ("relabel_configs action target_label modulus source_labels", "discover: [{ name: vms, file_sd: { files: a }, probe: tcp, relabel_configs: [{ action: <replace~keep>, source_labels: [a], target_label: b }] }]"),
+    ("depends_on", "discover: [{ name: vms, file_sd: { files: a.yml }, probe: tcp }]\ntargets: [{ name: b, tcp: 'a:1', depends_on: <vms~vm>/a }]"),
+    ("probe", "discover: [{ name: vms, file_sd: { files: a.yml }, probe: { http: { expect: { latency: <1s~9s> } } } }]"),
+    ("relabel_configs action target_label modulus source_labels", "discover: [{ name: vms, file_sd: { files: a.yml }, probe: tcp, relabel_configs: [{ action: <replace~keep>, source_labels: [a], target_label: b }] }]"),
+    ("name_from", "discover: [{ name: vms, dns_sd: { names: a.example }, probe: tcp, relabel_configs: [{ source_labels: [__meta_dns_name], target_label: a }], name_from: <a~b> }]"),
+    ("source_labels", "discover: [{ name: k, kubernetes_sd: { role: pod, api_server: 'http://a' }, probe: tcp, relabel_configs: [{ source_labels: [__meta_kubernetes_<pod~service>_name], target_label: a }] }]"),
+    ("webhook", "alerts: [{ name: s, webhook: { url: 'http://a', body: { to: '{{ items[0].labels.<team~owner> }}' } } }]\ntargets: [{ name: a, tcp: 'a:1', labels: { team: a } }]"),
+    ("match", "alerts: [{ name: s, slack: 'http://a', match: { zone: eu<, alertname: ZoneUnreachable~> } }, { name: t, slack: 'http://a' }]\ntargets: [{ name: a, tcp: 'a:1' }]"),
+    ("source_labels", "discover: [{ name: k, kubernetes_sd: { role: pod, api_server: 'http://a' }, probe: tcp, relabel_configs: [{ source_labels: [__meta_kubernetes_<~pod_>namespace], target_label: a }] }]"),
+    ("target_label", "discover: [{ name: vms, file_sd: { files: a.yml }, probe: tcp, relabel_configs: [{ source_labels: [a], target_label: <~__>b }] }]"),
+    ("max_redirects", "{ http: { url: 'http://a', max_redirects: 3, expect: { status: <2xx~3xx> } } }"),
+    ("defaults", "defaults: { interval: 1m }\ntargets: [{ name: a, tcp: 'a:1', <fall: 1~interval: 5s> }]"),
+    ("depends_on", "alerts: [{ name: s, slack: 'http://a', match: { target: [a<, b~>] } }, { name: t, slack: 'http://a', match: { target: b } }]\ntargets: [{ name: a, tcp: 'a:1', depends_on: b }, { name: b, tcp: 'a:1' }]"),
+    ("match", "alerts: [{ name: s, slack: 'http://a', match: { alertname: TargetSlow } }, { name: t, slack: 'http://a' }]\ntargets: [{ name: a, tcp: 'a:1', <warn: { latency: 1s }~fall: 1> }]"),
+    ("label", "cluster: { label: a<, listen: '127.0.0.1:1'~> }"),
     ("type port", "discover: [{ name: vms, dns_sd: { names: a.example, type: <A~SRV>, port: 80 }, probe: tcp }]"),
     ("match", "alerts: [{ name: s, slack: 'http://a', match: { target: [a, <b~c>] } }, { name: t, slack: 'http://a' }]\ntargets: [{ name: a, tcp: 'a:1' }, { name: b, tcp: 'a:1' }]"),
     ("match group", "alerts: [{ name: s, slack: 'http://a', match: { group: [a.b, <a.b~a-b>] } }]\ntargets: [{ name: a, tcp: 'a:1', group: a.b }]"),
@@ -67,13 +81,13 @@ const RULES: &[(&str, &str)] = &[
 #[rustfmt::skip]
 const EXEMPT: &[(&str, &str)] = &[
     ("It selects or contains other keys.",
-     "alerts api auth authorization basic basic_auth bearer cluster defaults dialogue discord discover dns_sd exec expect \
+     "alerts api auth authorization basic basic_auth bearer cluster dialogue discord discover dns_sd expect \
       file_sd gotify http http_sd kubernetes_sd maintenance metrics namespaces node ntfy oauth2 pagerduty probes pushover \
-      selectors slack status_page steps targets teams telegram tls_config tokens udp webhook"),
+      selectors slack status_page steps targets teams telegram tls_config tokens udp"),
     ("It is always sent or used to connect, so a wrong value makes a check, a list or a delivery fail.",
      "address advertise api_server bearer_token bearer_token_file ca_file cert_file chat client_id client_secret \
       client_secret_file close credentials credentials_file database endpoint_params field file files headers \
-      insecure_skip_verify ip key key_file label listen min_version names own_namespace password password_file path proxy \
+      insecure_skip_verify ip key key_file listen min_version names own_namespace password password_file path proxy \
       proxy_url public_listen query scheme scopes send_hex server server_name service starttls to token token_file \
       token_url topic traceparent uplink user user_file username"),
     ("It is a condition that every result must satisfy. The parser rejects contradictions.",
@@ -81,8 +95,8 @@ const EXEMPT: &[(&str, &str)] = &[
       not_equals not_matches present rows value"),
     ("It applies to every target, list or node that has it.",
      "allow_targets every fall logo_file paused probe_modules refresh rise title"),
-    ("Its effect depends on other nodes or on the entries of a list, which a config does not show.",
-     "confirm name_from regex replacement separator weight"),
+    ("Its effect depends on the entries of a list, which a config does not show.",
+     "regex replacement separator"),
 ];
 
 /// The errors or warnings for one side of a rule.

@@ -30,6 +30,10 @@ impl SourceKind for DnsSd {
 
     type State = RecordResolver;
 
+    fn may_set(&self, label: &str) -> bool {
+        label.starts_with("__meta_dns_")
+    }
+
     fn parse(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Self> {
         let names = fields.require(decoder, "names").take("names");
         let types = RECORD_TYPES.map(|it| (it, it));

@@ -109,6 +109,17 @@ impl SourceKind for KubernetesSd {
 
     type State = Option<Watching>;
 
+    fn may_set(&self, label: &str) -> bool {
+        let Some(name) = label.strip_prefix("__meta_kubernetes_") else {
+            return false;
+        };
+        let object = name.split('_').next().unwrap_or(name);
+        let has_object = name == "namespace"
+            || object == self.role.name()
+            || self.role == Role::EndpointSlice && matches!(object, "service" | "pod");
+        has_object && targets::is_label(name)
+    }
+
     fn parse(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Self> {
         let role = Role::read(decoder, fields, &Role::ALL);
         let server = Server::parse(decoder, fields);

@@ -35,6 +35,10 @@ impl SinkKind for Webhook {
         Some(Self(endpoint, body))
     }
 
+    fn labels(&self) -> Vec<String> {
+        self.1.labels()
+    }
+
     async fn send(&self, delivery: Delivery<'_>) -> Answer {
         let Self(endpoint, template) = self;
         let mut context = context(delivery.message, delivery.origin);

@@ -1,5 +1,7 @@
 //! The `defaults` section and the keys that it shares with a target.
 
+use std::sync::Arc;
+
 use base::Duration;
 use config_reader::{Decoder, Fields, Node, Position, narrow, quantity, quote};
 use health::{Definition, Locations, Rule, Zones};
@@ -37,6 +39,41 @@ impl Defaults {
         if let Some((from, _)) = locations::read(decoder, fields) {
             self.from = from;
         }
+    }
+
+    /// The keys whose value differs from the built-in one, and which no target has.
+    pub fn unused(&self, targets: &[Arc<Definition>]) -> Vec<&'static str> {
+        let base = Self::built_in();
+        let none = |has: &dyn Fn(&Definition) -> bool| !targets.iter().any(|it| has(it));
+        let (rule, fall) = (self.rule, |rule: Rule| (rule.fall, rule.of));
+        let keys = [
+            (
+                "interval",
+                self.interval != base.interval && none(&|it| it.interval == self.interval),
+            ),
+            (
+                "timeout",
+                self.timeout.is_some() && none(&|it| Some(it.timeout) == self.timeout),
+            ),
+            (
+                "fall",
+                fall(rule) != fall(base.rule) && none(&|it| fall(it.rule) == fall(rule)),
+            ),
+            (
+                "rise",
+                rule.rise != base.rule.rise && none(&|it| it.rule.rise == rule.rise),
+            ),
+            (
+                "confirm",
+                self.confirm != base.confirm && none(&|it| it.confirm == self.confirm),
+            ),
+            (
+                "from",
+                self.from.is_some() && none(&|it| it.from == self.from),
+            ),
+        ];
+        let unused = keys.into_iter().filter(|(_, is_unused)| *is_unused);
+        unused.map(|(key, _)| key).collect()
     }
 
     /// The zones that `from` names.

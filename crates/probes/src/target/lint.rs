@@ -116,6 +116,13 @@ impl Lint<'_> {
                 .any(|it| matches!(it, BodyRule::Matches(it) if ["", ".*"].contains(&&**it))),
             "every body matches an empty regex or '.*'; change 'expect.body.matches' of",
         );
+        let is_redirect = |range: &(u16, u16)| range.0 >= 300 && range.1 <= 399;
+        self.rule(
+            ![0, Http::REDIRECTS].contains(&http.redirects)
+                && !expect.status.is_empty()
+                && expect.status.iter().all(is_redirect),
+            "an expected redirect is not followed; remove 'max_redirects' or 'expect.status' from",
+        );
         self.rule(
             !reads_body && http.max_body != Http::MAX_BODY,
             "'max_body' has no effect without 'expect.body'; remove it from",

@@ -10,6 +10,42 @@ use crate::relabel::Labels;
 /// Receives a target's address and labels. An error ends the conversion.
 type Add<'a> = &'a mut dyn FnMut(String, Labels) -> Result<(), String>;
 
+/// The names that follow `pod_`, `service_`, `ingress_` or `endpointslice_`. One that ends in `_` is a
+/// prefix.
+const NAMES: [(&str, &str); 5] = [
+    (
+        "",
+        "name label_ labelpresent_ annotation_ annotationpresent_",
+    ),
+    (
+        "pod",
+        "ip ready phase node_name host_ip uid controller_kind controller_name container_name \
+         container_image container_init container_id container_port_name container_port_number \
+         container_port_protocol",
+    ),
+    (
+        "service",
+        "port_name port_number port_protocol type external_name cluster_ip loadbalancer_ip",
+    ),
+    ("ingress", "class_name scheme host path"),
+    (
+        "endpointslice",
+        "address_type port port_name port_protocol port_app_protocol endpoint_conditions_ready \
+         endpoint_conditions_serving endpoint_conditions_terminating endpoint_hostname \
+         endpoint_node_name endpoint_zone endpoint_topology_ address_target_kind address_target_name",
+    ),
+];
+
+/// Whether any target can have this label, given without `__meta_kubernetes_`.
+pub(super) fn is_label(label: &str) -> bool {
+    let Some((object, name)) = label.split_once('_') else {
+        return label == "namespace";
+    };
+    let lists = NAMES.iter().filter(|it| ["", object].contains(&it.0));
+    let mut names = lists.flat_map(|it| it.1.split(' '));
+    names.any(|it| it == name || it.ends_with('_') && name.starts_with(it))
+}
+
 /// Labels with the prefix `__meta_kubernetes_`.
 #[derive(Clone, Default)]
 pub(super) struct Meta(pub(super) Labels);
@@ -17,6 +53,7 @@ pub(super) struct Meta(pub(super) Labels);
 impl Meta {
     /// As in Prometheus, an empty label is the same as none.
     fn with(mut self, name: &str, value: &str) -> Self {
+        debug_assert!(is_label(name), "add {name} to NAMES");
         if !value.is_empty() {
             let name = format!("__meta_kubernetes_{name}");
             self.0.insert(name, value.to_owned());
