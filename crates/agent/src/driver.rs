@@ -164,6 +164,8 @@ pub(crate) struct Driver {
     synced: Batch,
     /// The batches that the node does not know to be on disk, with their numbers of writes.
     unconfirmed: VecDeque<(Batch, usize)>,
+    /// The largest batch that is not on disk yet, and its number of writes.
+    largest_unsynced: (Batch, u32),
     /// When the oldest unconfirmed write was queued.
     unsynced_since: Option<Time>,
     dropped: Dropped,
@@ -259,6 +261,7 @@ impl Driver {
             loaded: Batch(0),
             synced: Batch(0),
             unconfirmed: VecDeque::new(),
+            largest_unsynced: (Batch::default(), 0),
             unsynced_since: None,
             dropped: Dropped::default(),
             api_refused: 0,
@@ -436,6 +439,9 @@ impl Driver {
 
     fn persisted(&mut self, batch: Batch) {
         self.synced = self.synced.max(batch);
+        if self.largest_unsynced.0 <= self.synced {
+            self.largest_unsynced.1 = 0;
+        }
         let waits = self.synced < self.last_batch;
         self.unsynced_since = waits.then(|| self.handle.clock.now());
     }
@@ -458,10 +464,7 @@ impl Driver {
         let Some(waited) = self.unsynced_since.map(|since| now.since(since)) else {
             return;
         };
-        let largest = || self.unconfirmed.iter().map(|(_, writes)| *writes).max();
-        let extra =
-            || DISK_TIMEOUT_PER_WRITE * u32::try_from(largest().unwrap_or(0)).unwrap_or(u32::MAX);
-        if waited > DISK_TIMEOUT && waited > DISK_TIMEOUT + extra() {
+        if waited > DISK_TIMEOUT + DISK_TIMEOUT_PER_WRITE * self.largest_unsynced.1 {
             self.disk.mark_hung();
             self.persisted(self.last_batch);
         }

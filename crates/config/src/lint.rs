@@ -106,9 +106,11 @@ fn alerting(alerting: &Alerting, now: base::Wall, warn: &mut dyn FnMut(String)) 
         let (name, next) = (&window.name, window.next(now, 50));
         if next.is_empty() {
             warn(format!("maintenance window '{name}' never starts"));
-        } else if next.windows(2).any(|pair| pair[1].0 < pair[0].1) {
+        } else if next.windows(2).any(|pair| pair[1].0 < pair[0].1)
+            || next.len() > 1 && next.windows(2).all(|pair| pair[1].0 == pair[0].1)
+        {
             warn(format!(
-                "maintenance window '{name}' starts again before it ends; shorten 'for' or change 'cron'"
+                "maintenance window '{name}' does not end before its next start; shorten 'for' or change 'cron'"
             ));
         }
         if !names.insert(name) {
@@ -138,9 +140,15 @@ fn node(config: &Config, warn: &mut dyn FnMut(String)) {
 /// Settings that need other nodes. A node applies its flags first, so only `validate` can be wrong.
 fn standalone(config: &Config, warn: &mut dyn FnMut(String)) {
     let Config { cluster, node, .. } = config;
-    if !cluster.label.is_empty() || !cluster.keyring.is_plain() || node.weight != 1 {
-        let keys = "'cluster.label', 'cluster.key_file' and 'node.weight'";
-        warn(format!("{keys} have no effect without 'cluster.listen'"));
+    let keys = [
+        ("cluster.label", !cluster.label.is_empty()),
+        ("cluster.key_file", !cluster.keyring.is_plain()),
+        ("node.weight", node.weight != 1),
+    ];
+    for (key, _) in keys.into_iter().filter(|(_, is_set)| *is_set) {
+        warn(format!(
+            "'{key}' has no effect without 'cluster.listen' or --cluster-listen"
+        ));
     }
     let mut report = |message: &str, applies: &dyn Fn(&Definition) -> bool| {
         let targets = config.targets.iter().filter(|it| applies(it));
@@ -151,11 +159,11 @@ fn standalone(config: &Config, warn: &mut dyn FnMut(String)) {
     };
     // An exported definition lists the default, which is 0 or 2.
     report(
-        "'confirm' has no effect without 'cluster.listen'; remove it from",
+        "'confirm' has no effect without 'cluster.listen' or --cluster-listen; remove it from",
         &|it| !matches!(it.confirm, 0 | 2),
     );
     report(
-        "a standalone node runs no commands without 'node.exec: true'; set it for",
+        "a standalone node runs no commands without 'node.exec: true', so it does not check",
         &|it| !node.exec && probes::kind_of(it.probe.tag()) == "exec",
     );
     // A file without a zone may be shared by nodes that get their cluster settings from flags.

@@ -48,7 +48,7 @@ pub(crate) fn warnings(source: &Source, template: &Template) -> Vec<&'static str
         ),
         (
             rules.iter().enumerate().any(reads_missing),
-            "a relabeling rule reads a label that this source and role never set; check \
+            "a relabeling rule reads a label that this source never sets; check \
              'source_labels' of",
         ),
         (

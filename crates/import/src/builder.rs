@@ -260,6 +260,7 @@ impl Builder {
         if !config.is_empty() {
             config.push('\n');
         }
+        self.remove_unused_defaults();
         for (name, value) in &self.sections.0 {
             pair(&mut config, 0, name, value);
         }
@@ -308,6 +309,21 @@ impl Builder {
             left_out: self.left_out,
             counts: self.counts,
         }
+    }
+
+    /// Removes the defaults that every target overrides, because `validate` reports them.
+    fn remove_unused_defaults(&mut self) {
+        let targets = Vec::from_iter(self.targets.iter().filter(|it| !it.keys.is_empty()));
+        if targets.is_empty() || !self.discover.is_empty() {
+            return;
+        }
+        self.sections.0.retain_mut(|(name, section)| match section {
+            Node::Map(keys) if name == "defaults" => {
+                keys.retain(|(key, _)| targets.iter().any(|it| !it.keys.has(key)));
+                !keys.is_empty()
+            }
+            _ => true,
+        });
     }
 
     /// Restricts each sink to the targets that use it. An unused sink becomes a warning.

@@ -47,7 +47,7 @@ impl Template {
         }
     }
 
-    /// The names that follow `labels.` in expressions.
+    /// The names that follow `labels.` in expressions without a fallback.
     pub(crate) fn labels(&self) -> Vec<String> {
         let text = match self {
             Self::Default => return Vec::new(),
@@ -56,6 +56,12 @@ impl Template {
         };
         let expressions = text.split("{{").skip(1);
         let expressions = expressions.filter_map(|rest| Some(rest.split_once("}}")?.0));
+        let has_fallback = |it: &&str| {
+            ["default", " or ", " if "]
+                .iter()
+                .any(|word| it.contains(word))
+        };
+        let expressions = expressions.filter(|it| !has_fallback(it));
         let uses = expressions.flat_map(|it| it.split("labels.").skip(1));
         let names =
             uses.filter_map(|it| it.split(|c: char| !c.is_alphanumeric() && c != '_').next());

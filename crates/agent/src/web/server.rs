@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::http::{Method, Request, StatusCode, Uri};
-use axum::response::{IntoResponse, Response};
+use axum::response::{IntoResponse, Redirect, Response};
 use base::Duration;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -162,7 +162,11 @@ async fn serve_http<S>(
     let service = service_fn(move |mut request: Request<Incoming>| -> Responding {
         let Some(uri) = route(&known, audience, &request) else {
             // The web UI's 404 page would reveal the node's name and the number of outages.
-            let response = no_route(request.uri().path());
+            let path = request.uri().path();
+            let response = match is_page_prefix(&known, path) && audience == Audience::Visitors {
+                true => Redirect::temporary(&format!("{path}/")).into_response(),
+                false => no_route(path),
+            };
             return Box::pin(async { Ok(super::harden(response).await) });
         };
         *request.uri_mut() = uri;
@@ -188,6 +192,12 @@ async fn serve_http<S>(
     if let Err(error) = ended {
         tracing::debug!(event = "api_connection_failed", %error, "API connection failed");
     }
+}
+
+/// Whether this is the path of `status_page.url` without the slash that the page's links need.
+fn is_page_prefix(handle: &NodeHandle, path: &str) -> bool {
+    let page = handle.status_page.load();
+    path == config::public_paths::prefix(page.url.as_deref().unwrap_or_default())
 }
 
 /// The URI for the router, or `None` if the request must not reach it.

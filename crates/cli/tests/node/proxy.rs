@@ -120,6 +120,7 @@ fn the_public_listener_serves_only_the_public_page() {
         for page in ["/", "/status", "/acme/status", "/acme/status/"] {
             assert_links_open(&format!("http://{public}{page}"));
         }
+        assert_eq!(call("GET", &format!("http://{public}/acme")).status(), 200);
         let mut feed = call("GET", &format!("http://{public}/status/feed.atom"));
         let feed = feed.body_mut().read_to_string().expect("text");
         assert!(feed.contains("\"https://status.example/acme/status\"") && !feed.contains("ops."));

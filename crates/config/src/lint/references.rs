@@ -85,7 +85,7 @@ struct Known<'a> {
     names: BTreeSet<&'a str>,
     /// The values of each label, also under its name in Prometheus.
     labels: BTreeMap<String, BTreeSet<&'a str>>,
-    /// False if further targets are discovered, or if the file leaves the targets to other nodes' files.
+    /// False if further targets are discovered, or if the file leaves all targets to the API or to other files.
     is_complete: bool,
 }
 
@@ -109,7 +109,7 @@ impl<'a> Known<'a> {
             config,
             names: config.targets.iter().map(|it| &*it.name).collect(),
             labels,
-            is_complete: config.targets_written.is_some()
+            is_complete: !config.targets.is_empty()
                 && config.discover.as_deref().unwrap_or_default().is_empty(),
         }
     }
@@ -165,16 +165,19 @@ impl<'a> Known<'a> {
         for matcher in matchers {
             let label = &*matcher.name;
             let is_listed = listed_values(matcher).into_iter().any(|it| !it.is_empty());
-            if self.is_complete && is_listed && self.is_about_nodes(label) && !has_alertname {
+            // Unlike a node's name, a zone is easily taken for a property of its targets.
+            let is_zone = label == "zone" && self.is_about_nodes(label);
+            if self.is_complete && is_listed && is_zone && !has_alertname {
                 warn(format!(
-                    "'match' of {subject} selects only alerts about a {label}, not about its \
-                     targets; add the label '{label}' to the targets, or 'alertname' to 'match'"
+                    "'match' of {subject} selects only alerts about a zone, not about its \
+                     targets; add the label 'zone' to the targets, or 'alertname' to 'match'"
                 ));
             }
             for value in listed_values(matcher) {
                 is_checkable &= !is_for_nodes && !self.is_about_nodes(label);
                 // In such an alert, `target` is the name of a node or a zone.
-                let is_unknown_here = is_for_nodes && label != "alertname";
+                let is_unknown_here =
+                    is_for_nodes && matches!(label, "target" | "name" | "instance");
                 if !is_unknown_here && !self.may_match(label, &value) {
                     is_checkable = false;
                     warn(format!(

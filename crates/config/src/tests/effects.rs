@@ -66,6 +66,8 @@ const RULES: &[(&str, &str)] = &[
     ("tls verify", "alerts: [{ name: s, webhook: '<https~http>://a', tls: { verify: false } }]"),
     ("mail", "alerts: [{ name: s, mail: { server: a, from: a@a.example, to: a@a.example, tls: <tls~none> }, tls: { verify: false } }]"),
     ("for cron", "maintenance: [{ name: w, cron: '<0~*> 3 * * *', for: 1h }]"),
+    ("for cron", "maintenance: [{ name: w, cron: '0 0 * * *', for: <23h~24h> }]"),
+    ("match", "alerts: [{ name: s, slack: 'http://a', match: { alertname: [TargetDown, NodeDown], team: <a~b> } }, { name: t, slack: 'http://a' }]\ntargets: [{ name: a, tcp: 'a:1', labels: { team: a } }]"),
     ("name", "maintenance: [{ name: a, cron: '0 3 * * *', for: 1h }, { name: <b~a>, cron: '0 5 * * *', for: 1h }]"),
     ("services groups", "status_page: { groups: [{ name: g, services: <Shop~a> }] }\ntargets: [{ name: a, tcp: 'a:1', labels: { status_page: Shop } }]"),
     ("labels", "{ tcp: 'a:1', labels: { <status_page~statusPage>: true } }"),

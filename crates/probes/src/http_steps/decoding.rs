@@ -34,11 +34,13 @@ pub(super) fn decoded(before: &[u8], value: Vec<u8>, is_markup: bool) -> Vec<u8>
         return value.into_bytes();
     }
     // Some servers put Base64 into a query without escaping it.
+    let has = |class: fn(&u8) -> bool| value.as_bytes().iter().any(class);
     let is_base64 = value.contains(['/', '='])
         || value.len() >= 16
-            && value
-                .bytes()
-                .all(|it| it.is_ascii_alphanumeric() || it == b'+');
+            && value.len().is_multiple_of(4)
+            && !has(|it| !it.is_ascii_alphanumeric() && *it != b'+')
+            && has(u8::is_ascii_uppercase)
+            && has(u8::is_ascii_digit);
     let spaced = match is_parameter && !is_base64 {
         true => value.replace('+', " "),
         false => value.clone(),

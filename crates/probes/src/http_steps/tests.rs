@@ -374,6 +374,18 @@ fn a_value_is_decoded_for_the_place_where_it_was_found() {
         ),
         ("Link: </x?v=a%3D%3D&b>\r\n", "", LINK, "a%3D%3D"),
         ("Link: </x?v=a+b/c=>\r\n", "", LINK, "a%2Bb%2Fc%3D"),
+        (
+            "Link: </x?v=Zm9v+mFyYmF6cXV4>\r\n",
+            "",
+            LINK,
+            "Zm9v%2BmFyYmF6cXV4",
+        ),
+        (
+            "Link: </x?v=openid+profile+email>\r\n",
+            "",
+            LINK,
+            "openid%20profile%20email",
+        ),
     ] {
         let site = Recorder::start(move |_, _| response(200, headers, body));
         let steps = format!(

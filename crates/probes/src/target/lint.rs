@@ -43,10 +43,13 @@ pub(super) fn check(
             ["A", "AAAA"].contains(&&*dns.kind)
                 && (dns.records.iter())
                     .any(|it| !it.contains('$') && it.parse::<IpAddr>().is_err()),
-            "'expect.records' lists a record that is no address; set 'type' of",
+            "'expect.records' lists a record that is not an IP address; set 'type' of",
         ),
         Probe::Exec(exec) => lint.rule(
-            (exec.command.iter()).any(|it| ["|", "&&", "||"].contains(&&**it)),
+            // An option may take such a value, and ssh passes it to a remote shell.
+            (exec.command.windows(2))
+                .any(|it| ["|", "&&", "||"].contains(&&*it[1]) && !it[0].starts_with('-'))
+                && !exec.command[0].ends_with("ssh"),
             "a command that is a list runs without a shell; write it as one string in",
         ),
         Probe::Push(push) => lint.rule(

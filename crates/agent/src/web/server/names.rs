@@ -35,7 +35,11 @@ pub(super) fn rejoin(uri: Uri, is_target: &dyn Fn(&str) -> bool) -> Uri {
     };
     let readings = Vec::from_iter(readings.take(most));
     let existing = readings.iter().find_map(|&(before, name, after)| {
-        let names = [name.to_owned(), with_scheme(name)];
+        let names = [
+            name.to_owned(),
+            with_scheme(name),
+            name.replace(":/", "://"),
+        ];
         let exists = |name: &String| is_target(&percent_decode_str(name).decode_utf8_lossy());
         Some((before, names.into_iter().find(exists)?, after))
     });
@@ -68,13 +72,14 @@ mod tests {
 
     #[test]
     fn a_decoded_name_becomes_one_segment() {
-        let targets = ["a", "b/edit", "vms/http://h/", "c/badge.svg"];
+        let targets = ["a", "b/edit", "vms/http://h/", "c/badge.svg", "tcp://db"];
         for (path, expected) in [
             ("/targets/x/y?over=1d", "/targets/x%2Fy?over=1d"),
             ("/targets/x/y/edit", "/targets/x%2Fy/edit"),
             ("/targets/a/edit", "/targets/a/edit"),
             ("/targets/b/edit", "/targets/b%2Fedit"),
             ("/targets/vms/http:/h/", "/targets/vms%2Fhttp:%2F%2Fh%2F"),
+            ("/targets/tcp:/db", "/targets/tcp:%2F%2Fdb"),
             ("/v1/targets/a/", "/v1/targets/a/"),
             ("/v1/targets/c/badge.svg", "/v1/targets/c/badge.svg"),
             ("/v1/push/x/y", "/v1/push/x%2Fy"),

@@ -89,6 +89,8 @@ fn a_newcomer_that_finds_nobody_where_others_should_be_confirms_nothing() {
     let mut scene = Scene::new(3, 3);
     scene.run(5);
     cut(&mut scene, &[0], &[1, 2]);
+    // A packet that is still in flight would count as contact with a peer.
+    scene.run(1);
     begin_anew(&mut scene, 0);
     scene.sees(0, "t1", REFUSED);
     scene.run(20);

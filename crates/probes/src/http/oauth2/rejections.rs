@@ -6,29 +6,36 @@ use std::time::{Duration, Instant};
 
 /// A rejected token is replaced at least this often, because a permission may have been granted.
 const AGE_MAX: Duration = Duration::from_hours(6);
-/// Rejections are forgotten after passing for this long. A load balancer may reject only some requests.
-const FORGET_AFTER: Duration = Duration::from_mins(1);
+/// Rejections are forgotten after passing for this long and this often in a row. A load balancer may
+/// reject only some requests.
+const FORGET_AFTER: (Duration, u8) = (Duration::from_mins(1), 10);
 
 /// The checks of one target that ended with status 401 or 403.
 #[derive(Default)]
 pub(crate) struct Rejections {
     /// The first and the last one.
     span: Option<(Instant, Instant)>,
-    is_latest: bool,
+    /// The checks that have passed since the last one.
+    passes: u8,
 }
 
 impl Rejections {
     pub(crate) fn record(&mut self, now: Instant, is_rejected: bool) {
-        self.is_latest = is_rejected;
+        self.passes = if is_rejected {
+            0
+        } else {
+            self.passes.saturating_add(1)
+        };
+        let (time, passes) = FORGET_AFTER;
         self.span = match self.span {
             span if is_rejected => Some((span.map_or(now, |(first, _)| first), now)),
-            span => span.filter(|(_, last)| now < *last + FORGET_AFTER),
+            span => span.filter(|(_, last)| now < *last + time || self.passes < passes),
         };
     }
 
     /// Whether the previous check was rejected.
     pub(crate) const fn is_latest(&self) -> bool {
-        self.is_latest
+        self.span.is_some() && self.passes == 0
     }
 
     /// Whether to replace a rejected token. The longer new tokens have not helped, the older it must
@@ -47,18 +54,20 @@ mod tests {
 
     #[test]
     fn a_month_of_rejections_takes_few_tokens() {
-        for every in [1, 2, 5] {
+        for (every, interval) in [(1, 10), (2, 10), (7, 10), (2, 60), (7, 300)] {
             let (mut rejections, start) = (Rejections::default(), Instant::now());
             let (mut received, mut tokens) = (start, 0);
-            for check in 0..30 * 8_640 {
-                let (now, is_rejected) =
-                    (start + Duration::from_secs(10) * check, check % every == 0);
+            for check in 0..30 * 86_400 / interval {
+                let (now, is_rejected) = (
+                    start + Duration::from_secs(1) * interval * check,
+                    check % every == 0,
+                );
                 if is_rejected && rejections.allow_renewal(now, received) {
                     (received, tokens) = (now, tokens + 1);
                 }
                 rejections.record(now, is_rejected);
             }
-            assert!((120..140).contains(&tokens), "{tokens} for 1 in {every}");
+            assert!((110..140).contains(&tokens), "{tokens} for 1 in {every}");
         }
     }
 }
