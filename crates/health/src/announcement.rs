@@ -3,6 +3,7 @@
 //! docs/internals/notices.md specifies them. Start reading at [`Ledger::apply`].
 
 mod ledger;
+mod replication;
 
 use std::sync::Arc;
 

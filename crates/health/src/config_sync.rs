@@ -22,9 +22,10 @@ use std::sync::Arc;
 use base::{Duration, Slot, Time, Version};
 
 use crate::cluster::{Manifest, Notice};
+use crate::commits::Reply;
 use crate::context::Context;
 use crate::definition::{Definition, ProbeKinds, Source};
-use crate::input::{Answer, Diff, Output, Request};
+use crate::input::{Diff, Output, Request};
 use crate::row::Row;
 use file::OwnFile;
 use loads::Load;
@@ -48,9 +49,7 @@ pub(crate) enum Effect {
     /// The stored definition of this name is invalid in this release.
     Unreadable(Arc<str>),
     /// Respond to a request.
-    Answer(Request, Answer),
-    /// Respond to a request once this write is durable.
-    AnswerWhenSafe(Version, Request, Answer),
+    Reply(Request, Reply),
     /// The set of members whose file is in effect may have changed.
     FilesChanged,
     /// An operator has reloaded the file of a cluster member.
@@ -127,6 +126,6 @@ fn is_durable(cx: &Context<'_>, write: Version) -> bool {
 
 /// The row with this index, if the file defines it and it is not a per-zone check.
 fn file_row<'a>(cx: &Context<'a>, index: usize) -> Option<&'a Row> {
-    let row = cx.targets.rows.get(Slot(u32::try_from(index).ok()?))?;
+    let row = cx.targets.rows().get(Slot(u32::try_from(index).ok()?))?;
     (row.source == Source::File && row.zone().is_none()).then_some(row)
 }

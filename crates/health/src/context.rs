@@ -1,45 +1,82 @@
-//! What the components of a node borrow while they handle one input.
+//! The state that the components of a node share, and how they borrow it for one call.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
 use base::{Slot, Time, Wall};
 
 use crate::active_checks::{ActiveChecks, Role};
-use crate::catalogue::{Catalogue, Entry};
+use crate::catalogue::Entry;
 use crate::clock::NodeClock;
 use crate::cluster::{Cluster, Quorum};
 use crate::defect::Defect;
 use crate::definition::Zones;
 use crate::fleet::Owned;
 use crate::row::Row;
-use crate::rows::Rows;
 use crate::staging::Staging;
+use crate::targets::Targets;
 use crate::view::View;
 
-/// The targets, which components only read.
-#[derive(Clone, Copy)]
-pub(crate) struct Targets<'a> {
-    pub(crate) rows: &'a Rows,
-    pub(crate) catalogue: &'a Catalogue,
-    pub(crate) staging: &'a Staging,
-    /// The real rows of the targets whose zones have no live node.
-    pub(crate) masked: &'a BTreeMap<Slot, Row>,
-    /// Some target has `from`.
-    pub(crate) has_zones: bool,
+/// The owner of what a [`Context`] borrows. Only the node has access to it.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) now: Time,
+    pub(crate) last_turn: Time,
+    pub(crate) clock: NodeClock,
+    pub(crate) cluster: Cluster,
+    pub(crate) active: ActiveChecks,
+    pub(crate) targets: Targets,
+    pub(crate) staging: Staging,
+    pub(crate) is_alone: bool,
+    pub(crate) is_booting: bool,
+    pub(crate) defect: Option<Defect>,
+}
+
+impl Shared {
+    pub(crate) fn new(cluster: Cluster, is_alone: bool, defect: Option<Defect>) -> Self {
+        Self {
+            now: Time::ZERO,
+            last_turn: Time::ZERO,
+            clock: NodeClock::default(),
+            cluster,
+            active: ActiveChecks::default(),
+            targets: Targets::default(),
+            staging: Staging::new(),
+            is_alone,
+            is_booting: false,
+            defect,
+        }
+    }
+
+    pub(crate) const fn context(&mut self) -> Context<'_> {
+        Context {
+            now: self.now,
+            last_turn: self.last_turn,
+            clock: &self.clock,
+            cluster: &mut self.cluster,
+            active: &mut self.active,
+            targets: &self.targets,
+            staging: &self.staging,
+            is_alone: self.is_alone,
+            is_booting: self.is_booting,
+            defect: self.defect,
+        }
+    }
 }
 
 /// A component may write to the cluster and to the counters of checks. It returns every other change
 /// as an effect.
 pub(crate) struct Context<'a> {
     pub(crate) now: Time,
+    /// When the latest turn began. A long time before `now` means that the process was stalled.
+    pub(crate) last_turn: Time,
     pub(crate) clock: &'a NodeClock,
     pub(crate) cluster: &'a mut Cluster,
     pub(crate) active: &'a mut ActiveChecks,
-    pub(crate) targets: Targets<'a>,
+    pub(crate) targets: &'a Targets,
+    pub(crate) staging: &'a Staging,
     /// The node is configured to run without peers.
     pub(crate) is_alone: bool,
-    /// The config file has not been loaded yet.
+    /// The config file, which may shadow API definitions, has not been loaded yet.
     pub(crate) is_booting: bool,
     pub(crate) defect: Option<Defect>,
 }
@@ -50,27 +87,27 @@ impl<'a> Context<'a> {
     }
 
     pub(crate) fn row(&self, slot: Slot) -> &'a Row {
-        self.targets.rows.get(slot).expect("a live slot has a row")
+        self.targets.row(slot)
     }
 
     pub(crate) fn is_live(&self, slot: Slot) -> bool {
-        self.targets.rows.get(slot).is_some()
+        self.targets.is_live(slot)
     }
 
     pub(crate) fn known(&self, name: &str) -> Option<Entry> {
-        self.targets.catalogue.get(name, self.targets.rows)
+        self.targets.get(name)
     }
 
     pub(crate) fn masked(&self, slot: Slot) -> Option<&'a Row> {
-        self.targets.masked.get(&slot)
+        self.targets.masked().get(&slot)
     }
 
     pub(crate) fn view(&self) -> &'a View {
-        self.targets.staging.view()
+        self.staging.view()
     }
 
     pub(crate) fn owned(&self, slot: Slot) -> Owned {
-        self.targets.staging.owned(slot)
+        self.staging.owned(slot)
     }
 
     pub(crate) fn owns(&self, slot: Slot) -> bool {

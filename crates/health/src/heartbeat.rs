@@ -1,7 +1,7 @@
 //! Heartbeats of `push` targets, and when the next one is due.
 //!
 //! `record.rs` is the replicated state of a job, `job.rs` decides whether it is late, and
-//! `node/heartbeats.rs` connects both to the node. The rules are in docs/guides/heartbeats.md. Does not
+//! `push_targets.rs` connects both to the node. The rules are in docs/guides/heartbeats.md. Does not
 //! know HTTP, cron syntax or time zones.
 
 mod job;

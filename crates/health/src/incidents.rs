@@ -24,21 +24,20 @@ use crate::definition::ProbeKinds;
 use crate::gaps::{Gaps, SERVERS_RESPONDED};
 use crate::input::Output;
 use crate::pause::Pauses;
+use crate::pending::PendingWrites;
 use crate::status::State;
 use crate::verdicts::Verdicts;
 pub(crate) use nodes::Presence;
 use warnings::Thresholds;
 
 /// A gap this long between two inputs means that the process was stalled.
-const STOOD_STILL: Duration = Duration::from_millis(2_500);
+const STALL: Duration = Duration::from_millis(2_500);
 
 /// What the rest of the node must do.
 #[derive(Debug)]
 pub(crate) enum Effect {
     /// Pass this to the agent.
     Output(Output),
-    /// The live values of a job's record have changed.
-    Heartbeat(Arc<str>, Vec<Vec<u8>>),
     /// A notification about this subject has been recorded.
     Notified(Arc<str>),
     /// The warnings of this target, which may be gone, have changed.
@@ -68,11 +67,9 @@ pub(crate) struct Incidents {
     steady: BTreeMap<Slot, Time>,
     warnings: Warnings,
     thresholds: Thresholds,
-    /// This node's latest write per key, until it is on disk. Until then the store returns an older
-    /// value.
-    ahead: BTreeMap<Vec<u8>, Version>,
+    pending_writes: PendingWrites<Vec<u8>>,
     /// Writes that are not yet on a second disk.
-    unsafe_yet: BTreeMap<Version, u64>,
+    unconfirmed: BTreeMap<Version, u64>,
     absences: Absences,
     /// The end of the latest stall, after which the members' states are outdated.
     woke_at: Option<Time>,
@@ -84,7 +81,7 @@ pub(crate) struct Incidents {
     passed_over: Vec<Arc<str>>,
     /// Members that report being isolated.
     isolated: BTreeSet<Arc<str>>,
-    /// Which sinks each node knows, as it says.
+    /// Which sinks each node knows, as it has published.
     able: BTreeMap<Arc<str>, Able>,
     are_members_old: bool,
     faults: Faults,
@@ -115,8 +112,8 @@ impl Incidents {
             pending: BTreeMap::new(),
             steady: BTreeMap::new(),
             warnings: BTreeMap::new(),
-            ahead: BTreeMap::new(),
-            unsafe_yet: BTreeMap::new(),
+            pending_writes: PendingWrites::default(),
+            unconfirmed: BTreeMap::new(),
             absences: Absences::default(),
             woke_at: None,
             dropped: BTreeSet::new(),
@@ -174,16 +171,11 @@ impl Incidents {
 
     /// Whether a peer could take over as sender without repeating or inventing a notification.
     pub(crate) fn is_settled(&self) -> bool {
-        !self.is_sending() && self.unsafe_yet.is_empty()
+        !self.is_sending() && self.unconfirmed.is_empty()
     }
 
     pub(crate) const fn warnings(&self) -> &Warnings {
         &self.warnings
-    }
-
-    /// Whether this node's latest write of a key is not on disk yet.
-    pub(crate) fn is_writing(&self, key: &[u8]) -> bool {
-        self.ahead.contains_key(key)
     }
 
     pub(crate) fn poll(&mut self) -> Option<Effect> {
@@ -198,8 +190,8 @@ impl Incidents {
         if let Some(at) = self.backlog_at {
             return at <= now;
         }
-        let has_news = self.are_members_old || !self.touched.is_empty() || !self.gone.is_empty();
-        has_news || self.core.deadline().is_some_and(|due| due <= now)
+        let has_changes = self.are_members_old || !self.touched.is_empty() || !self.gone.is_empty();
+        has_changes || self.core.deadline().is_some_and(|due| due <= now)
     }
 }
 
@@ -222,13 +214,13 @@ impl Incidents {
             // Rows were not tracked while there was no sink, so catch up on those that matter.
             // A target that is up may be flapping if it changed recently.
             let wall = cx.wall();
-            let unwell = cx.targets.rows.iter().filter(|(slot, row)| {
+            let affected = cx.targets.rows().iter().filter(|(slot, row)| {
                 row.state() != State::Up
                     || cx.owned(*slot).is_fallback
                     || verdicts.yields().cause(*slot).is_some()
                     || row.transition() > 1 && alerts::after(row.since(), alerts::FLAPS_FOR) > wall
             });
-            self.touched.extend(unwell.map(|(slot, _)| slot));
+            self.touched.extend(affected.map(|(slot, _)| slot));
             let warned = self.warnings.keys();
             let ids: Vec<Arc<str>> = warned.chain(self.core.ids()).cloned().collect();
             for id in ids {
@@ -249,12 +241,12 @@ impl Incidents {
         self.core.handle(cx.now, wall, input);
     }
 
-    /// Pauses sending if the process was stalled; `away` is the time since the previous input.
-    pub(crate) fn note_stall(&mut self, cx: &mut Context<'_>, away: Duration) {
-        if away > STOOD_STILL && self.is_watching {
+    /// Pauses sending if the process was stalled; `idle` is the time since the previous input.
+    pub(crate) fn note_stall(&mut self, cx: &mut Context<'_>, idle: Duration) {
+        if idle > STALL && self.is_watching {
             self.handle(cx, alerts::Input::StoodStill);
             self.woke_at = Some(cx.now);
-            self.doubt_outages(cx, away);
+            self.doubt_outages(cx, idle);
         }
     }
 
@@ -274,7 +266,7 @@ impl Incidents {
         }
         let wall = cx.wall();
         self.core.await_targets(cx.cluster.revisions.is_pending());
-        self.core.needs_zones = cx.targets.has_zones;
+        self.core.needs_zones = cx.targets.has_zones();
         self.core.turn(cx.now, wall, &|| fails(cx));
         while let Some(output) = self.core.poll() {
             match output {
@@ -284,9 +276,9 @@ impl Incidents {
                 alerts::Output::Send(message) => self
                     .effects
                     .push_back(Effect::Output(Output::Alert(message))),
-                alerts::Output::AlertStatus(board) => self
+                alerts::Output::AlertStatus(status) => self
                     .effects
-                    .push_back(Effect::Output(Output::AlertStatus(board))),
+                    .push_back(Effect::Output(Output::AlertStatus(status))),
             }
         }
     }
@@ -296,13 +288,13 @@ impl Incidents {
         std::mem::take(&mut self.are_members_old)
     }
 
-    /// Lets the senders of all sinks be chosen anew.
+    /// Lets the senders of all sinks be chosen again.
     pub(crate) fn update_senders(&mut self, cx: &mut Context<'_>) {
         let cluster = &*cx.cluster;
         let is_here =
             |state| matches!(state, membership::State::Alive | membership::State::Suspect);
         let all = cluster.membership.members();
-        let lives: BTreeMap<&str, u64> = all
+        let incarnations: BTreeMap<&str, u64> = all
             .filter(|member| is_here(member.state) && !self.passed_over.contains(&member.name))
             .map(|member| (&*member.name, member.incarnation.0))
             .collect();
@@ -310,7 +302,7 @@ impl Incidents {
             let able = self.able.get(&member.name)?;
             // An entry left by the member's previous process may list sinks that it no longer
             // knows.
-            let is_now = able.is_of(*lives.get(&*member.name)?);
+            let is_now = able.is_of(*incarnations.get(&*member.name)?);
             is_now.then(|| (member.clone(), able.clone()))
         });
         let members = members.collect();
@@ -330,7 +322,7 @@ impl Incidents {
         let store = &cx.cluster.store;
         let is_unseen = |held: &&store::Held<'_>| {
             Some(held.version.origin) != store.origin()
-                && (self.ahead.contains_key(&key) || !store.claims(held.version))
+                && (self.pending_writes.contains(&key) || !store.claims(held.version))
         };
         let held = store.entries(&key);
         let unseen = held.iter().filter(is_unseen).filter_map(|held| held.value);
@@ -339,13 +331,13 @@ impl Incidents {
             false => value,
         };
         let version = cx.cluster.write(cx.now, key.clone(), value);
-        self.ahead.insert(key, version);
-        self.unsafe_yet.insert(version, write);
+        self.pending_writes.insert(key, version);
+        self.unconfirmed.insert(version, write);
     }
 
     /// A write is on two disks, or on the only one.
     pub(crate) fn write_confirmed(&mut self, cx: &mut Context<'_>, version: Version) {
-        if let Some(write) = self.unsafe_yet.remove(&version) {
+        if let Some(write) = self.unconfirmed.remove(&version) {
             self.handle(cx, alerts::Input::Safe(write));
         }
     }
@@ -354,12 +346,8 @@ impl Incidents {
     pub(crate) fn entry_stored(&mut self, cx: &mut Context<'_>, key: Key) {
         let bytes = key.to_bytes();
         let held = cx.cluster.store.entries(&bytes);
-        if let Some(ahead) = self.ahead.get(&bytes) {
-            if !held.iter().any(|held| held.version == *ahead) {
-                // A newer write of this node is still on its way to the disk.
-                return;
-            }
-            self.ahead.remove(&bytes);
+        if !self.pending_writes.settle(&bytes, &held) {
+            return;
         }
         let live = held.iter().filter_map(|held| held.value);
         let live = live.map(<[u8]>::to_vec).collect();
@@ -374,11 +362,6 @@ impl Incidents {
                 .push_back(Effect::Notified(Arc::clone(subject)));
         }
         match &key {
-            Key::Heartbeat(target) => {
-                return self
-                    .effects
-                    .push_back(Effect::Heartbeat(Arc::clone(target), live));
-            }
             Key::Warnings(target) => {
                 let read = Warning::merge(&live);
                 let now = read.clone().unwrap_or_default();
@@ -413,7 +396,11 @@ impl Incidents {
             Key::Delivery(_, subject) if !self.core.is_out(subject) => {
                 self.touch_named(cx, subject);
             }
-            Key::Delivery(..) | Key::Failure(..) | Key::Silence(_) | Key::Gaps(_) => {}
+            Key::Delivery(..)
+            | Key::Heartbeat(_)
+            | Key::Failure(..)
+            | Key::Silence(_)
+            | Key::Gaps(_) => {}
         }
         self.handle(cx, alerts::Input::Stored(key, live));
     }
@@ -433,7 +420,7 @@ impl Incidents {
     ) -> Version {
         let bytes = key.to_bytes();
         let version = cx.cluster.write(cx.now, bytes.clone(), value.clone());
-        self.ahead.insert(bytes, version);
+        self.pending_writes.insert(bytes, version);
         self.apply_entry(cx, key, value.into_iter().collect());
         version
     }

@@ -1,8 +1,8 @@
-//! What a node takes in and gives out: two closed enums of plain, comparable data.
+//! The inputs and outputs of a node: two closed enums of plain, comparable data.
 //!
 //! A recorded list of `(Time, Input)` is the replay. Outputs that must follow a disk write are
-//! emitted only once [`Input::Persisted`] has said that the write is down: views, events and
-//! answers never run ahead of the disk.
+//! emitted only once [`Input::Persisted`] has confirmed the write: views, events and
+//! responses never run ahead of the disk.
 
 mod disk;
 
@@ -29,13 +29,13 @@ pub use crate::status::Event;
 use crate::uplink::Connection;
 use crate::view::View;
 
-/// What happens to a node.
+/// An event that a node handles.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// What the disk held at boot; given once, before anything else. Empty on a new disk.
+    /// The records on the disk at boot; sent once, before anything else. Empty on a new disk.
     /// The wall clock and the load of the config file follow at once, even if there is no file.
     Restored(Vec<Record>),
-    /// What the machine's wall clock says now. Given at boot and then every second.
+    /// The machine's wall clock. Sent at boot and then every second.
     WallClock(Wall),
     /// The config file was read.
     Load(File),
@@ -43,13 +43,13 @@ pub enum Input {
     Unusable(BTreeSet<u64>),
     /// Define a target through the API.
     Put(Request, Arc<Definition>),
-    /// Take a target made through the API away.
+    /// Delete a target that was created through the API.
     Delete(Request, Arc<str>),
     /// Pause the selected targets.
     Pause(Request, Vec<Selector>, Box<Pause>),
     /// End the pauses of the selected targets.
     Resume(Request, Vec<Selector>),
-    /// A probe came back.
+    /// A probe has finished.
     Probed(Probed),
     /// A decrypted packet from another node. For a stream, the address is the peer's cluster
     /// address, not the connection's source port.
@@ -65,20 +65,20 @@ pub enum Input {
     Drain(Request),
     /// Drain, then leave the cluster; [`Output::Left`] follows within this time.
     Leave(Duration),
-    /// An operator takes a dead member out for good.
+    /// An operator removes a dead member permanently.
     Forget(Request, Arc<str>),
-    /// A reader wants the owner's account of this target: [`Output::Told`] follows within half a
+    /// Request the owner's statistics of this target: [`Output::Told`] follows within half a
     /// second.
     Inquire(Request, Arc<str>),
-    /// The recent outcomes requested by [`Output::Inquired`]; given at once.
+    /// The recent outcomes requested by [`Output::Inquired`]; sent at once.
     Tell(Inquiry, Box<Findings>),
     /// Send a history message to the node with this name.
     Post(Arc<str>, Vec<u8>),
     /// Post or delete an incident notice.
     Announce(Request, crate::announcement::Change),
-    /// What the config says of alerts; given after the first load, and when it changes.
+    /// The alerting config; sent after the first load, and when it changes.
     Alerting(Arc<Plan>),
-    /// What became of the message with this number.
+    /// The result of delivering the message with this number.
     Alerted(u64, alerts::Answer),
     /// The servers of `node.uplink`, as `HOST:PORT`.
     Uplink(Vec<Arc<str>>),
@@ -97,58 +97,78 @@ pub enum Input {
     Persisted(Batch),
     /// The deadline has come.
     Tick,
-    /// The process is about to end: start nothing more, and write what still waits.
+    /// The process is about to end: start no more checks, and flush pending writes.
     Stop,
 }
 
-/// What a node wants done.
+impl Input {
+    /// Whether an operator or a client waits for a response.
+    pub(crate) const fn is_request(&self) -> bool {
+        matches!(
+            self,
+            Self::Load(..)
+                | Self::Put(..)
+                | Self::Delete(..)
+                | Self::Pause(..)
+                | Self::Resume(..)
+                | Self::Drain(..)
+                | Self::Forget(..)
+                | Self::Inquire(..)
+                | Self::Announce(..)
+                | Self::Silence(..)
+                | Self::Heartbeat(..)
+        )
+    }
+}
+
+/// An action that the node's driver must take.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// Start this probe now.
     Probe(Check),
-    /// What the disk still knows of the past, oldest first; complete after this version. Given
-    /// once, in answer to [`Input::Restored`].
+    /// The stored events, oldest first; complete after this version. Emitted
+    /// once, in response to [`Input::Restored`].
     Past(Version, Vec<Event>),
-    /// How the outcome that was just given was counted.
+    /// How the latest outcome was counted.
     Judged(Slot, Finding),
-    /// From now on this slot means this target.
+    /// Prepare the probe of this slot's target.
     Define(Slot, Arc<Definition>, Source),
-    /// This slot means nothing any more.
+    /// Drop this slot's probe.
     Undefine(Slot),
-    /// Write this down at once, then say [`Input::Persisted`].
+    /// Commit these writes, and then send [`Input::Persisted`].
     Persist {
-        /// Counts the batches.
+        /// The batch's number.
         batch: Batch,
-        /// In this order.
+        /// The writes, in order.
         writes: Vec<Write>,
     },
     /// A request through the API is done, and on disk where it changed anything.
     Answer(Request, Answer),
     /// Supply the recent outcomes of this slot's target with [`Input::Tell`].
     Inquired(Inquiry, Slot),
-    /// What the owner of a target knows of it, or why that can't be said.
+    /// The owner's statistics of a target, or why they are unavailable.
     Told(Request, Result<Box<Account>, Missing>),
     /// A history message arrived from the node with this name.
     Posted(Arc<str>, Vec<u8>),
     /// A load is in effect, and what it changed. Each [`Input::Load`] gets one, in order.
     Loaded(Box<Diff>),
-    /// Read the config file once more: what it says is to take effect.
+    /// Read the config file again, and load it.
     ReadFile,
     /// A cluster-wide section has changed; `None` if the cluster has it no longer.
     Section(Arc<str>, Option<Arc<Section>>),
-    /// A target changed its state, and the disk knows.
+    /// A target changed its state, and the change is on disk.
     Event(Event),
     /// A per-zone check changed its state. It belongs in the history, but not in the event log.
     ZoneEvent(Event),
     /// This node has evaluated the overall state of a target with `each`, in place of a check.
     Overall(Slot, Finding),
-    /// What readers see from now on.
+    /// Publish this view to readers.
     View(Arc<View>),
     /// Send this to another node. A stream that can't be opened is no error.
     Send(SocketAddr, Way, Vec<u8>),
     /// Log this.
     Notice(Box<Notice>),
-    /// Tell a sink this, and say what became of it: [`Input::Alerted`].
+    /// Notify a sink, and return the result with [`Input::Alerted`].
     Alert(Box<Message>),
     /// Test the connection to this `HOST:PORT`, and always return [`Input::Connected`].
     Connect(Arc<str>),
@@ -157,7 +177,7 @@ pub enum Output {
     Heartbeat(Check, Box<Outcome>),
     /// A target's current warnings, whichever node found them; empty if there are none.
     Warned(Arc<str>, Arc<[Warning]>),
-    /// What holds alerts back, and how it stands with each sink.
+    /// The silences, maintenance windows and delivery status of the sinks.
     AlertStatus(Arc<AlertStatus>),
     /// Another live node has this node's name; this process must end.
     Refused {
@@ -170,44 +190,44 @@ pub enum Output {
     Left,
 }
 
-/// Names a request through the API until it is answered.
+/// Identifies an API request until its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Request(pub u64);
 
-/// A question about a target: who wants to know.
+/// A request for a target's statistics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Inquiry {
     pub(crate) slot: Slot,
     pub(crate) asker: Asker,
 }
 
-/// Who wants to know.
+/// The source of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Asker {
     /// A reader of this node.
     Here(Request),
-    /// Another node, by a number of its own.
+    /// Another node, with its request number.
     There(NodeId, u64),
 }
 
-/// What became of a request.
+/// The result of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// The target is new.
     Created(Version),
-    /// The target was there, and is now as asked.
+    /// The target existed, and was replaced.
     Replaced(Version),
     /// The target is gone.
     Deleted(Version),
     /// There is no target of this name.
     NotFound,
-    /// The target comes from the config file, which wins: the API can neither change it nor take it away.
+    /// The target comes from the config file, which wins: the API can neither change nor delete it.
     FromFile,
     /// A limit on targets or announcements is reached.
     Full,
-    /// It will be done.
+    /// The request was accepted.
     Accepted,
-    /// The node is alone: there is nobody to give anything to, and nobody to forget.
+    /// The node is standalone, so it cannot drain or forget a member.
     NoCluster,
 }
 
@@ -222,11 +242,11 @@ pub struct Check {
     pub due: Time,
 }
 
-/// Counts batches of writes.
+/// The number of a batch of writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Batch(pub u64);
 
-/// What a reload changed; names in the order of the file.
+/// The changes of a reload; names in the order of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Diff {
     /// New targets.

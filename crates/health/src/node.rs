@@ -1,222 +1,91 @@
-//! One whole node: the only place where scheduling, verdicts, the cluster and the view meet.
+//! One whole node, which routes inputs and effects between its components.
 //!
-//! Drive it with [`Node::handle`] and [`Node::poll`]; start reading at [`Node::handle`], where each
-//! input is one line. A lone node is a cluster of one; it only keeps its streaks on disk, for lack
-//! of standbys, and applies its file without a revision.
-//!
-//! Targets live in dense
-//! arrays indexed by slot, so the work per check does not grow
-//! with their number. Does not know sockets, disks, YAML or HTTP.
+//! Start reading at [`Node::handle`], where each input is one match arm. `turn.rs` has the step that
+//! follows every input, and `effects.rs` routes what the components return. A standalone node is a
+//! cluster of one. Targets live in arrays indexed by slot, so the work per check does not grow with
+//! their number. Does not know sockets, disks, YAML or HTTP.
 
-mod announcements;
-mod components;
+mod boot;
 mod config;
 mod effects;
-mod heartbeats;
-mod inquire;
-mod leaving;
-mod leftovers;
-mod notices;
-mod older;
-mod origins;
-mod pauses;
-mod readers;
-mod restore;
-mod scheduling;
-mod statuses;
 mod targets;
-mod told;
-mod zones;
+mod turn;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use base::{Duration, Origin, Slot, Time, Version};
-use thiserror::Error;
+use base::{Slot, Time};
 
 use crate::account::Explanation;
-use crate::active_checks::{ActiveChecks, Role};
-use crate::alerts::Patterns;
+use crate::active_checks::Role;
+use crate::alerts::{self, Key};
 use crate::announcement::Ledger;
-use crate::catalogue::Catalogue;
-use crate::clock::NodeClock;
-use crate::cluster::{Cluster, ClusterConfig, ClusterError, Dropped, Known, Responder};
+use crate::cluster::{Cluster, Dropped, Known, Responder, Section, status_key};
+use crate::commits::{Commits, Reply};
 use crate::config_sync::ConfigSync;
-use crate::defect::Defect;
-use crate::definition::ProbeKinds;
-use crate::heartbeat::Calendar;
+use crate::context::Shared;
+use crate::event_log::EventLog;
 use crate::incidents::Incidents;
-use crate::input::{Answer, Input, Output, Request};
+use crate::input::{Answer, Input, Output, Probed, Request};
+use crate::lifecycle::Lifecycle;
+use crate::log_limiter::LogLimiter;
+use crate::origins::{self, Origins};
+use crate::orphans::Orphans;
+use crate::pause_store::PauseStore;
+use crate::push_targets::PushTargets;
 use crate::row::Row;
-use crate::rows::Rows;
 use crate::scheduler::{self, Scheduler};
-use crate::staging::Staging;
-use crate::status::State;
+use crate::snapshot::Snapshot;
+use crate::stats_requests::{self, StatsRequests};
 use crate::uplink::{self, Witness};
 use crate::verdicts::Verdicts;
-use crate::view::{Counts, View};
-use effects::Flushes;
-use heartbeats::Heartbeats;
-use inquire::Inquiries;
-use leftovers::Leftovers;
-use notices::Untold;
-use origins::Origins;
-use pauses::Pausing;
-use readers::Readers;
-use statuses::Orphans;
-use zones::Zoning;
-
-/// Settings that are fixed for the lifetime of a node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Config {
-    /// The most checks under way at once. At least 1; the agent derives it from the limit on
-    /// file descriptors.
-    pub in_flight_max: u32,
-    /// The most targets, from all sources together. Default 1,000,000.
-    pub targets_max: u32,
-    /// The origin to take if the disk holds none; random.
-    pub fresh_origin: Origin,
-    /// How often readers may see a new view while nobody waits for one. Default 50 ms.
-    pub view_every: Duration,
-    /// The most targets that one input's share of a revision or a change of members handles. At
-    /// least 1. Default 1,000.
-    pub slice: usize,
-    /// Name, address and peers. Default: a lone node.
-    pub cluster: ClusterConfig,
-    /// How silences match regular expressions. Default: not at all.
-    pub patterns: Patterns,
-    /// Evaluates the cron schedules of `push` targets. Default: no schedule has any run.
-    pub calendar: Calendar,
-    /// Validates and describes probes. Default: every probe is valid.
-    pub probes: ProbeKinds,
-    /// A planted defect, to prove that the tests catch it.
-    #[doc(hidden)]
-    pub defect: Option<Defect>,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Self {
-            in_flight_max: 4_096,
-            targets_max: 1_000_000,
-            fresh_origin: Origin(1),
-            view_every: Duration::from_millis(50),
-            slice: 1_000,
-            cluster: ClusterConfig::alone(1),
-            patterns: Patterns::default(),
-            calendar: Calendar::default(),
-            probes: ProbeKinds::default(),
-            defect: None,
-        }
-    }
-}
-
-/// A config that no node can work with. Nothing was made.
-#[derive(Clone, Debug, Error, PartialEq, Eq)]
-pub enum ConfigError {
-    /// No check could ever start.
-    #[error("in_flight_max is 0; raise the process's file descriptor limit")]
-    NoRoom,
-    /// The cluster settings are invalid.
-    #[error("{0}")]
-    Cluster(#[from] ClusterError),
-}
-
-/// What a node counts of its own work.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
-    /// Checks started.
-    pub started: u64,
-    /// Checks skipped: missed in a stall, or the target's last check was still queued or running.
-    pub skipped: u64,
-    /// Checks under way.
-    pub in_flight: u32,
-    /// Checks that are due but held back by the rate or concurrency limit.
-    pub waiting: usize,
-    /// Outcomes of checks whose target is gone or was defined anew meanwhile.
-    pub dropped: u64,
-    /// Records at boot that could not be read; their targets start anew.
-    pub unreadable: u64,
-    /// Probes made because another node asked.
-    pub opinions: u64,
-}
+use crate::view::View;
+pub use config::{Config, ConfigError, Tally};
 
 /// Capacity that the output queue keeps once it is drained.
 const OUTPUTS_KEPT: usize = 64;
-/// A view copies a pointer per chunk of rows, so very large ones are made less often.
-const VIEW_PER_ROW: Duration = Duration::from_nanos(200);
 
 /// One node.
 #[derive(Debug)]
 pub struct Node {
     config: Config,
-    now: Time,
-    clock: NodeClock,
-    version: Version,
-    written: Version,
+    shared: Shared,
 
-    // Targets and their statuses.
-    catalogue: Catalogue,
-    rows: Rows,
-    counts: Counts,
-    staging: Staging,
-    view_at: Time,
-
-    // The checks made here.
-    scheduler: Scheduler,
-    active: ActiveChecks,
-
-    // Cluster state; a lone node has it too.
-    cluster: Cluster,
-    verdicts: Verdicts,
-    orphans: Orphans,
-    /// How far the targets were searched for those that older members cannot probe.
-    spoken_for: usize,
-    zoning: Zoning,
-    pausing: Pausing,
     config_sync: ConfigSync,
-    /// The store origins that this node has published as its own.
-    origins: Origins,
-    /// Pending requests to other owners for a target's recent outcomes.
-    inquiries: Inquiries,
+    scheduler: Scheduler,
+    verdicts: Verdicts,
     incidents: Box<Incidents>,
+    push_targets: PushTargets,
+    pauses: PauseStore,
     announcements: Ledger,
-    heartbeats: Heartbeats,
-    leftovers: Leftovers,
-    flushes: Flushes,
-    readers: Readers,
-    /// Rate limiting and batching of notices.
-    untold: Untold,
-    /// Start and deadline of a graceful leave.
-    leaving: Option<(Time, Time)>,
-    /// When the once-a-second housekeeping runs next.
-    housekeeping_at: Time,
-    last_turn: Time,
+    events: EventLog,
+    stats: StatsRequests,
+    origins: Origins,
+    orphans: Orphans,
+    commits: Commits,
+    snapshot: Snapshot,
+    log_limiter: LogLimiter,
+    lifecycle: Lifecycle,
 
     /// [`Input::Restored`] has arrived. Until then the node is idle.
     is_restored: bool,
-    /// True between the restore and the first load of the config file, which may still shadow API
-    /// definitions.
-    is_booting: bool,
-    is_stopping: bool,
-    /// Records at boot that could not be read.
+    /// Stored records that could not be read.
     unreadable: u64,
     outputs: VecDeque<Output>,
 }
 
 impl Node {
-    /// A node that knows nothing yet; give it [`Input::Restored`] first, then the wall clock.
+    /// Creates a node without any state. Its first inputs are [`Input::Restored`] and the wall clock.
     pub fn new(config: Config) -> Result<Self, ConfigError> {
         if config.in_flight_max == 0 {
             return Err(ConfigError::NoRoom);
         }
         // A placeholder: `restore` replaces this cluster once the disk has been read.
-        let nobody = Known::nobody(config.cluster.fresh_id);
-        let cluster = Cluster::new(&config.cluster, nobody, Vec::new())?;
-        let version = Version {
-            origin: config.fresh_origin,
-            seq: 0,
-        };
+        let cluster = Cluster::new(
+            &config.cluster,
+            Known::nobody(config.cluster.fresh_id),
+            Vec::new(),
+        )?;
         let me = Arc::clone(&config.cluster.name);
         let incidents = Incidents::new(
             me,
@@ -226,76 +95,59 @@ impl Node {
             config.defect,
         );
         Ok(Self {
-            now: Time::ZERO,
-            clock: NodeClock::default(),
-            version,
-            written: Version::default(),
-            catalogue: Catalogue::default(),
-            rows: Rows::default(),
-            counts: Counts::default(),
-            staging: Staging::new(),
-            view_at: Time::ZERO,
-            scheduler: Scheduler::new(config.in_flight_max, config.slice),
-            active: ActiveChecks::default(),
-            cluster,
-            verdicts: Verdicts::default(),
-            orphans: Orphans::default(),
-            spoken_for: 0,
-            zoning: Zoning::default(),
-            pausing: Pausing::default(),
+            shared: Shared::new(cluster, config.cluster.is_alone, config.defect),
             config_sync: ConfigSync::new(config.probes, config.targets_max),
-            origins: Origins::default(),
-            inquiries: Inquiries::default(),
+            scheduler: Scheduler::new(config.in_flight_max, config.slice),
+            verdicts: Verdicts::default(),
             incidents: Box::new(incidents),
+            push_targets: PushTargets::new(config.calendar),
+            pauses: PauseStore::default(),
             announcements: Ledger::default(),
-            heartbeats: Heartbeats::default(),
-            leftovers: Leftovers::default(),
-            flushes: Flushes::default(),
-            readers: Readers::default(),
-            untold: Untold::default(),
-            leaving: None,
-            housekeeping_at: Time::ZERO,
-            last_turn: Time::ZERO,
+            events: EventLog::new(config.fresh_origin),
+            stats: StatsRequests::default(),
+            origins: Origins::default(),
+            orphans: Orphans::default(),
+            commits: Commits::default(),
+            snapshot: Snapshot::new(config.view_every),
+            log_limiter: LogLimiter::default(),
+            lifecycle: Lifecycle::default(),
             is_restored: false,
-            is_booting: false,
-            is_stopping: false,
             unreadable: 0,
             outputs: VecDeque::new(),
             config,
         })
     }
 
-    /// Takes in what happened; never fails, never waits. `now` never goes back.
+    /// Handles an input; never fails and never blocks. An earlier `now` than before is ignored.
     pub fn handle(&mut self, now: Time, input: Input) {
-        self.now = self.now.max(now);
+        self.shared.now = self.shared.now.max(now);
         let size = match input {
             // No check runs yet, and the end of the boot needs all targets.
-            _ if self.is_booting => usize::MAX,
+            _ if self.shared.is_booting => usize::MAX,
             // Ticks alone continue bulk work, or a batch of results would do a slice for each.
             Input::Tick => self.config.slice.max(1),
             _ if self.has_bulk_work() => 0,
             _ => self.config.slice.max(1),
         };
-        self.cluster.slice.renew(size);
+        self.shared.cluster.slice.renew(size);
+        // Requests get no response during a shutdown, because their writes would not reach the disk.
+        if !(self.scheduler.is_stopping() && input.is_request()) {
+            self.route(input);
+        }
+        if self.is_restored {
+            self.turn();
+        }
+    }
+
+    fn route(&mut self, input: Input) {
+        let cx = &mut self.shared.context();
+        let now = cx.now;
         match input {
-            // Requests get no answer during shutdown: their writes would not reach the disk.
-            Input::Load(..)
-            | Input::Put(..)
-            | Input::Delete(..)
-            | Input::Pause(..)
-            | Input::Resume(..)
-            | Input::Drain(..)
-            | Input::Forget(..)
-            | Input::Inquire(..)
-            | Input::Announce(..)
-            | Input::Silence(..)
-            | Input::Heartbeat(..)
-                if self.is_stopping => {}
             Input::Restored(records) => self.restore(records),
             Input::WallClock(wall) => {
-                if self.clock.hear(self.now, wall) {
-                    self.scheduler.clock_jumped(self.now, &self.clock);
-                    self.redate_jobs();
+                if self.shared.clock.hear(now, wall) {
+                    self.scheduler.clock_jumped(now, &self.shared.clock);
+                    self.push_targets.clock_jumped(&self.shared.context());
                 }
             }
             Input::Load(file) => self.load(file),
@@ -306,59 +158,154 @@ impl Node {
             Input::Delete(request, name) => {
                 self.config_sync(|it, cx| it.delete(cx, request, &name))
             }
-            Input::Pause(request, selectors, pause) => self.pause(request, selectors, &pause),
-            Input::Resume(request, selectors) => self.resume(request, &selectors),
+            Input::Pause(request, selectors, pause) => {
+                let reply = self.pauses.pause(cx, selectors, &pause);
+                self.reply(request, reply);
+            }
+            Input::Resume(request, selectors) => {
+                let reply = self.pauses.resume(cx, &selectors);
+                self.reply(request, reply);
+            }
             Input::Probed(probed) => self.probed(probed),
-            Input::Persisted(batch) => self.persisted(batch),
-            Input::Received(from, way, bytes) => self.received(from, way, &bytes),
-            Input::Join(addresses) => self.join(addresses),
-            Input::Listed(addresses) => self.cluster.listed(self.now, addresses),
-            Input::Moved(address) => self.cluster.move_to(self.now, address),
-            Input::Drain(request) => self.drain_away(request),
-            Input::Leave(within) => self.leave(within),
+            Input::Persisted(batch) => {
+                self.shared.staging.persisted(batch);
+                if let Some(flush) = self.commits.persisted(batch) {
+                    self.shared.cluster.persisted(now, flush);
+                }
+            }
+            Input::Received(from, way, bytes) => {
+                cx.cluster.received(now, from, way, &bytes);
+                self.verdicts(Verdicts::packet_received);
+            }
+            Input::Join(addresses) => cx.cluster.join(now, addresses),
+            Input::Listed(addresses) => cx.cluster.listed(now, addresses),
+            Input::Moved(address) => cx.cluster.move_to(now, address),
+            Input::Drain(request) | Input::Forget(request, _) if cx.is_alone => {
+                self.reply(request, Reply::Now(Answer::NoCluster))
+            }
+            Input::Drain(request) => {
+                cx.cluster.drain_away(now);
+                self.reply(request, Reply::Now(Answer::Accepted));
+            }
             Input::Forget(request, name) => self.forget(request, &name),
-            Input::Inquire(request, name) => self.inquire(request, &name),
-            Input::Tell(inquiry, findings) => self.tell(inquiry, *findings),
-            Input::Post(to, bytes) => self.post(&to, bytes),
-            Input::Announce(request, change) => self.announce(request, change),
-            Input::Alerting(plan) => self.plan_alerts(plan),
-            Input::Alerted(id, answer) => self.alerted(id, answer),
-            Input::Uplink(servers) => self
-                .verdicts
-                .update_uplink(self.now, uplink::Input::Configured(servers)),
-            Input::Connected(server, connection) => {
-                let input = uplink::Input::Tested(Witness::Server(server), connection);
-                self.verdicts.update_uplink(self.now, input);
+            Input::Leave(_) if cx.is_alone => self.outputs.push_back(Output::Left),
+            Input::Leave(within) => {
+                self.lifecycle.leave(cx, within);
+                self.alert(alerts::Input::Stopping);
             }
-            Input::Silence(request, silence) => self.silence(request, &silence),
+            Input::Inquire(request, name) => {
+                self.outputs.extend(self.stats.request(cx, request, name))
+            }
+            Input::Tell(inquiry, findings) => {
+                let stats = (*findings, self.explain(inquiry.slot));
+                let cx = &mut self.shared.context();
+                self.outputs
+                    .extend(stats_requests::complete(cx, &self.verdicts, inquiry, stats));
+            }
+            Input::Post(to, bytes) => {
+                if let Some(peer) = cx.cluster.living(&to) {
+                    cx.cluster.say_at_length(peer, &Section::History(bytes));
+                }
+            }
+            Input::Announce(request, change) => {
+                let reply = self.announcements.write(cx, change);
+                self.reply(request, reply);
+            }
+            Input::Alerting(plan) => {
+                let servers = plan.sinks.iter().flat_map(|sink| sink.servers.clone());
+                self.verdicts
+                    .update_uplink(now, uplink::Input::Sinks(servers.collect()));
+                self.incidents.configure(cx, &self.verdicts, plan);
+                self.apply_effects();
+            }
+            Input::Alerted(id, answer) => {
+                if let alerts::Answer::Refused(_) = answer {
+                    self.uplink(uplink::Input::Suspicion);
+                }
+                self.alert(alerts::Input::Answered(id, answer));
+            }
+            Input::Uplink(servers) => self.uplink(uplink::Input::Configured(servers)),
+            Input::Connected(server, result) => {
+                self.uplink(uplink::Input::Tested(Witness::Server(server), result))
+            }
+            Input::Silence(request, silence) => {
+                let write = self.write_entry(
+                    Key::Silence(Arc::clone(&silence.id)),
+                    Some(silence.encode()),
+                );
+                self.reply(request, Reply::WhenDurable(write, Answer::Accepted));
+            }
             Input::Heartbeat(request, target, heartbeat) => {
-                self.take_heartbeat(request, target, *heartbeat);
+                let reply = self.push_targets(|it, cx| it.receive(cx, target, *heartbeat));
+                self.reply(request, reply);
             }
-            Input::RequestsRefused => self.heartbeats_refused(),
+            Input::RequestsRefused => self.push_targets(PushTargets::requests_refused),
             Input::Fault(fault, text) => {
                 self.incidents(|it, cx| it.report_fault(cx, fault, text.as_deref()))
             }
-            Input::Tick => self.tick_scheduler(),
-            Input::Stop => self.stop(),
+            Input::Tick => {
+                self.scheduler.tick(cx, &self.verdicts);
+                self.apply_scheduler_effects();
+            }
+            Input::Stop => {
+                self.scheduler.stop(now);
+                self.alert(alerts::Input::Stopping);
+            }
         }
-        if !self.is_restored {
-            return;
-        }
-        self.turn();
-        // Last, because `turn` may have changed ownership.
-        self.start_checks();
     }
 
-    /// What shall be done next; drain until `None` after every [`Node::handle`].
+    fn probed(&mut self, probed: Probed) {
+        let (slot, cx) = (probed.slot, &mut self.shared.context());
+        self.scheduler.probe_ended();
+        let is_check = !self.verdicts.take_confirmation(cx, &probed);
+        if is_check && self.scheduler.accept(cx.active, &probed) {
+            self.incidents.update_warnings(cx, &probed);
+            cx.active[slot.index()].was_heard = true;
+            self.verdicts.count(cx, probed);
+        }
+        self.apply_effects();
+        let cx = &mut self.shared.context();
+        if is_check
+            && cx.active[slot.index()].owed
+            && let Some(start) = self.scheduler.owed_check(cx, &self.verdicts, slot)
+        {
+            self.start(start);
+        }
+    }
+
+    fn forget(&mut self, request: Request, name: &str) {
+        let ids = self.shared.cluster.forget(self.shared.now, name);
+        let is_known = self.incidents(|it, cx| it.end_absence(cx, name)) || !ids.is_empty();
+        for id in ids {
+            origins::request_retirement(&mut self.shared.context(), id);
+        }
+        self.delete_entries_of(name);
+        let answer = if is_known {
+            Answer::Accepted
+        } else {
+            Answer::NotFound
+        };
+        self.reply(request, Reply::Now(answer));
+    }
+
+    /// The next output. Drain until `None` after every [`Node::handle`].
     pub fn poll(&mut self) -> Option<Output> {
         if self.outputs.is_empty() && self.is_restored {
-            self.flush_streaks();
+            if self.scheduler.is_flush_due(self.shared.now) {
+                self.scheduler
+                    .flush_streaks(&mut self.shared.context(), &self.verdicts);
+                self.apply_scheduler_effects();
+                self.send_packets();
+            }
             self.seal();
-            // Views are rate-limited, except when an answer waits for one.
-            if self.staging.is_ready() && (self.now >= self.view_at || self.staging.is_awaited()) {
-                self.staging.show(&self.rows, &mut self.outputs);
-                let rows = u32::try_from(self.rows.room()).unwrap_or(u32::MAX);
-                self.view_at = self.now + self.config.view_every.max(VIEW_PER_ROW * rows);
+            let Shared {
+                staging,
+                targets,
+                now,
+                ..
+            } = &mut self.shared;
+            if self.snapshot.start_view(*now, staging, targets.rows()) {
+                staging.show(targets.rows(), &mut self.outputs);
             }
         }
         let first = self.outputs.pop_front();
@@ -369,40 +316,71 @@ impl Node {
         first
     }
 
-    /// When to give [`Input::Tick`], if nothing happens before.
+    /// Closes the open batch, and passes its writes to the disk.
+    fn seal(&mut self) {
+        let cx = &mut self.shared.context();
+        let cluster_view = self
+            .snapshot
+            .update(cx, &self.config_sync, self.events.version());
+        let open = &mut self.shared.staging.open;
+        if !open.writes.is_empty() {
+            open.writes.extend(self.events.take_counter());
+        }
+        open.announcements = self.announcements.take_changed();
+        open.fleet = cluster_view;
+        let version = self.shared.cluster.store.version().unwrap_or_default();
+        if let Some(persist) = self.shared.staging.seal(version) {
+            if let Output::Persist { batch, .. } = persist {
+                self.commits.sealed(batch);
+            }
+            self.outputs.push_back(persist);
+        }
+    }
+
+    /// When [`Input::Tick`] is due, unless another input comes first.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
         if !self.is_restored {
             return None;
         }
-        let mut first = None;
+        let Shared {
+            now,
+            clock,
+            cluster,
+            staging,
+            ..
+        } = &self.shared;
+        let mut first = self.lifecycle.deadline().min(cluster.deadline());
         // No iterator chain: this runs after every input.
-        let mut or = |due: Option<Time>| {
-            if let Some(due) = due {
-                first = Some(first.map_or(due, |first: Time| first.min(due)));
-            }
-        };
-        or(self.scheduler.deadline(self.now, &self.clock));
-        or(self.staging.is_ready().then_some(self.view_at));
-        or(Some(self.cluster.deadline()));
-        or(Some(self.housekeeping_at));
-        or(self.readers.deadline());
-        or(self.verdicts.deadline(self.now));
-        or(self.cluster.revisions.deadline());
+        let mut or = |due: Option<Time>| first = due.map_or(first, |due| first.min(due));
+        or(self.scheduler.deadline(*now, clock));
+        or(self.snapshot.deadline());
+        or(self.snapshot.view_deadline(staging));
+        or(self.verdicts.deadline(*now));
+        or(cluster.revisions.deadline());
         or(self.config_sync.deadline());
-        or(self.inquiries.deadline());
+        or(self.stats.deadline());
         or(self.incidents.deadline());
-        or((self.pausing.is_due() || self.has_bulk_work()).then_some(self.now));
-        first
+        or((self.pauses.is_due() || self.has_bulk_work()).then_some(*now));
+        Some(first)
     }
 
-    /// What readers see.
+    /// Whether work is left that did not fit a slice.
+    fn has_bulk_work(&self) -> bool {
+        self.shared.cluster.ownership.has_moves()
+            || self.shared.cluster.revisions.is_applying()
+            || self.config_sync.has_bulk_work()
+            || self.scheduler.is_reviewing()
+            || self.scheduler.is_handover_due(self.shared.last_turn)
+    }
+
+    /// The current view.
     #[must_use]
     pub const fn view(&self) -> &Arc<View> {
-        self.staging.view()
+        self.shared.staging.view()
     }
 
-    /// What the node counts of its own work.
+    /// Counters of the node's own work.
     #[must_use]
     pub fn tally(&self) -> Tally {
         Tally {
@@ -415,7 +393,7 @@ impl Node {
     /// a running member.
     #[must_use]
     pub fn responder(&self) -> Option<Responder> {
-        self.cluster.responder()
+        self.shared.cluster.responder()
     }
 
     /// Whether an [`Input::Alerted`] is outstanding. An exit before it arrives can repeat the
@@ -425,10 +403,10 @@ impl Node {
         self.incidents.is_sending()
     }
 
-    /// What was dropped of what other nodes sent.
+    /// Counters of the messages from other nodes that were dropped.
     #[must_use]
     pub const fn dropped(&self) -> Dropped {
-        self.cluster.dropped()
+        self.shared.cluster.dropped()
     }
 
     /// Targets with concurrent status writes that their owner has not yet collapsed into one. A
@@ -436,62 +414,63 @@ impl Node {
     /// cannot supersede one that it has collected.
     #[must_use]
     pub fn siblings(&self) -> Vec<Arc<str>> {
-        let key = |row: &Row| crate::cluster::status_key(row.name());
-        let store = &self.cluster.store;
-        let rows = self.rows.iter().map(|(_, row)| row);
-        let split = rows.filter(|row| {
-            let is_owner = self.active[row.slot.index()].role == Role::Owner;
-            let held = store.entries(&key(row)).into_iter();
-            held.filter(|it| is_owner || it.value.is_some()).count() > 1
+        let split = self.shared.targets.rows().iter().filter(|(slot, row)| {
+            let held = self.shared.cluster.store.entries(&status_key(row.name()));
+            held.iter()
+                .filter(|it| self.owns(*slot) || it.value.is_some())
+                .count()
+                > 1
         });
-        split.map(Row::title).collect()
+        split.map(|(_, row)| row.title()).collect()
     }
 
     /// A target's counters and next due time; `None` if the slot is empty.
     #[must_use]
     pub fn explain(&self, slot: Slot) -> Option<Explanation> {
-        let row = self.rows.get(slot)?;
-        let active = &self.active[slot.index()];
-        if !active.is_live {
-            return Some(Explanation {
-                state: row.state(),
-                ..Explanation::default()
-            });
-        }
-        let phase = scheduler::phase(row.name(), active.interval);
-        let next = scheduler::next_due(self.clock.node(self.now), active.interval, phase);
-        Some(Explanation {
-            state: active.counters.state,
-            failures: active.counters.failures,
-            successes: active.counters.successes,
-            window: active.counters.window,
-            in_flight: active.in_flight,
-            next_due: (active.counters.state != State::Paused && active.role != Role::None)
-                .then(|| self.clock.time(next)),
-        })
+        let Shared {
+            now, clock, active, ..
+        } = &self.shared;
+        Some(scheduler::explain(
+            *now,
+            clock,
+            self.latest_row(slot)?,
+            &active[slot.index()],
+        ))
     }
 
-    /// Whether work is left that did not fit a slice.
-    fn has_bulk_work(&self) -> bool {
-        self.cluster.ownership.has_moves()
-            || self.cluster.revisions.is_applying()
-            || self.config_sync.has_bulk_work()
-            || self.scheduler.is_reviewing()
-            || self.scheduler.is_handover_due(self.last_turn)
+    /// Whether this node owns the slot's target.
+    #[must_use]
+    pub fn owns(&self, slot: Slot) -> bool {
+        self.shared.active[slot.index()].role == Role::Owner
     }
 
-    fn stop(&mut self) {
-        self.is_stopping = true;
-        self.scheduler.stop(self.now);
-        self.alert(crate::alerts::Input::Stopping);
+    /// The hash of the text from which the cluster's targets were read; see
+    /// [`crate::Targets::written`].
+    #[must_use]
+    pub fn targets_written(&self) -> Option<u64> {
+        let manifest = self.shared.cluster.revisions.manifest();
+        (!self.shared.cluster.is_sole && manifest.revision > 0).then_some(manifest.written)
     }
 
-    fn row(&self, slot: Slot) -> &Row {
-        self.rows.get(slot).expect("a live slot has a row")
+    /// How many targets are not checked, because a standalone node has started with a file that has
+    /// no `targets` key. Their history is kept until a file has that key.
+    #[must_use]
+    pub const fn targets_missing(&self) -> usize {
+        self.orphans.missing()
     }
 
-    fn answer(&mut self, request: Request, answer: Answer) {
-        self.staging.open.answers.push((request, answer));
+    /// A target's row, including changes that the view does not show yet.
+    pub(crate) fn latest_row(&self, slot: Slot) -> Option<&Row> {
+        self.shared.targets.rows().get(slot)
+    }
+
+    /// Whether some node has yielded a target, and no watermark has covered it for too long.
+    pub(crate) fn is_passed_around(&self, row: &Row) -> bool {
+        let is_stale = || {
+            let covered = self.shared.staging.owned(row.slot).carried.get();
+            covered.is_some_and(|at| self.view().is_stale(row, Some(at.age(self.shared.now))))
+        };
+        self.verdicts.yields().nodes(row.name()).next().is_some() && is_stale()
     }
 }
 

@@ -6,6 +6,7 @@
 //! [`Scheduler::next_check`], and drain [`Scheduler::poll`] after every call that takes a
 //! [`Context`]. Does not know what a result means.
 
+mod changes;
 mod checks;
 mod deadlines;
 mod lapse;
@@ -24,13 +25,15 @@ use std::sync::Arc;
 use base::{Duration, Slot, Time};
 
 use crate::Tally;
-use crate::active_checks::Role;
+use crate::account::Explanation;
+use crate::active_checks::{ActiveCheck, Role};
 use crate::clock::{NodeClock, NodeTime};
 use crate::context::Context;
 use crate::fleet::Owned;
 use crate::input::{Output, Write};
 use crate::row::Row;
 use crate::slice::Slice;
+use crate::status::State;
 use crate::verdicts::Verdicts;
 pub(crate) use checks::Start;
 use deadlines::Deadlines;
@@ -189,6 +192,10 @@ impl Scheduler {
         self.streaks.flush_at = now;
     }
 
+    pub(crate) const fn is_stopping(&self) -> bool {
+        self.is_stopping
+    }
+
     pub(crate) fn tally(&self) -> Tally {
         Tally {
             in_flight: self.pace.in_flight,
@@ -199,5 +206,34 @@ impl Scheduler {
 
     pub(crate) const fn suspects(&self) -> &BTreeSet<Arc<str>> {
         &self.suspects
+    }
+}
+
+/// A target's counters and next due time.
+pub(crate) fn explain(
+    now: Time,
+    clock: &NodeClock,
+    row: &Row,
+    active: &ActiveCheck,
+) -> Explanation {
+    if !active.is_live {
+        return Explanation {
+            state: row.state(),
+            ..Explanation::default()
+        };
+    }
+    let next = next_due(
+        clock.node(now),
+        active.interval,
+        phase(row.name(), active.interval),
+    );
+    let is_scheduled = active.counters.state != State::Paused && active.role != Role::None;
+    Explanation {
+        state: active.counters.state,
+        failures: active.counters.failures,
+        successes: active.counters.successes,
+        window: active.counters.window,
+        in_flight: active.in_flight,
+        next_due: is_scheduled.then(|| clock.time(next)),
     }
 }

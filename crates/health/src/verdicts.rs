@@ -9,6 +9,8 @@
 mod amend;
 mod coverage;
 mod evidence;
+mod lateness;
+mod older;
 mod overall;
 mod reasons;
 mod results;
@@ -20,7 +22,7 @@ mod yields;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use base::{Slot, Time};
+use base::{Duration, NodeId, Slot, Time};
 
 use crate::alerts::Warning;
 use crate::cluster::Notice;
@@ -48,7 +50,7 @@ pub(crate) enum Effect {
     RareEvent(Notice),
     /// Start this confirmation probe.
     Probe(Check),
-    /// A confirmation probe has waited too long for room.
+    /// A confirmation probe has waited too long for capacity.
     ProbeDelayed,
     /// Check the target ahead of its schedule.
     CheckSoon(Slot),
@@ -74,12 +76,16 @@ pub(crate) struct Verdicts {
     uplink: Uplink,
     /// Timeouts and refusals that would make a verdict, and wait for a witness.
     unproven: BTreeMap<Slot, (Attempt, Probed)>,
-    /// Peers count as alive, but none has been heard for a while.
+    /// Peers count as alive, but none has sent a packet for a while.
     is_cut_off: bool,
     /// The peers whose watermarks are overdue, and when their targets were last examined.
     late: (Vec<Arc<str>>, Time),
     /// Since when each peer's watermarks have been overdue, however briefly.
     late_since: BTreeMap<Arc<str>, Time>,
+    /// The owners and intervals whose watermark is late.
+    late_watermarks: BTreeSet<(NodeId, Duration)>,
+    /// How far the targets were searched for those that older members cannot probe.
+    older_cursor: usize,
     /// Statuses written by this node that are not on disk yet.
     ahead: BTreeMap<Slot, Status>,
     /// Targets whose new status another node has already written, but which is not yet on this disk

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{ConfigSync, Effect};
 use crate::cluster::{definition_key, status_key};
+use crate::commits::Reply;
 use crate::context::Context;
 use crate::definition::{self, Definition, Source};
 use crate::input::{Answer, Request};
@@ -17,7 +18,7 @@ impl ConfigSync {
             return self.answer(request, Answer::FromFile);
         }
         let is_new = entry.is_none_or(|entry| !entry.in_api);
-        if is_new && cx.targets.catalogue.len() >= self.targets_max as usize {
+        if is_new && cx.targets.catalogue().len() >= self.targets_max as usize {
             return self.answer(request, Answer::Full);
         }
         let key = definition_key(Source::Api, &definition.name);
@@ -29,7 +30,7 @@ impl ConfigSync {
             Answer::Replaced(version)
         };
         self.effects
-            .push(Effect::AnswerWhenSafe(version, request, answer));
+            .push(Effect::Reply(request, Reply::WhenDurable(version, answer)));
     }
 
     pub(crate) fn delete(&mut self, cx: &mut Context<'_>, request: Request, name: &Arc<str>) {
@@ -46,16 +47,16 @@ impl ConfigSync {
                 if has_status {
                     cx.cluster.write(now, status_key(name), None);
                 }
-                self.effects.push(Effect::AnswerWhenSafe(
-                    version,
+                self.effects.push(Effect::Reply(
                     request,
-                    Answer::Deleted(version),
+                    Reply::WhenDurable(version, Answer::Deleted(version)),
                 ));
             }
         }
     }
 
     fn answer(&mut self, request: Request, answer: Answer) {
-        self.effects.push(Effect::Answer(request, answer));
+        self.effects
+            .push(Effect::Reply(request, Reply::Now(answer)));
     }
 }

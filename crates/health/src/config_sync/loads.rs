@@ -72,7 +72,7 @@ struct Comparison {
 impl Comparison {
     /// Returns `false` if no row is left.
     fn visit_row(&mut self, cx: &Context<'_>) -> bool {
-        if self.next_slot >= cx.targets.rows.room() {
+        if self.next_slot >= cx.targets.rows().room() {
             return false;
         }
         let row = file_row(cx, self.next_slot);
@@ -125,7 +125,7 @@ impl ConfigSync {
         };
         while let Some(load) = self.loads.pop_front_if(is_done) {
             let diff = load.diff.unwrap_or_else(|| Diff {
-                unchanged: cx.targets.catalogue.in_file(),
+                unchanged: cx.targets.catalogue().in_file(),
                 ..Diff::default()
             });
             self.effects.push(Effect::Loaded(diff));

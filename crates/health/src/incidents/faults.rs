@@ -26,7 +26,11 @@ impl Incidents {
             self.faults.disconnected(now);
         }
         if self.is_watching && self.long_pauses.refresh(pauses, wall) {
-            let paused = cx.targets.rows.iter().filter(|(_, row)| row.is_suspended());
+            let paused = cx
+                .targets
+                .rows()
+                .iter()
+                .filter(|(_, row)| row.is_suspended());
             self.touched.extend(paused.map(|(slot, _)| slot));
         }
         // Peers may hold an entry that the previous process could not write to its disk.

@@ -136,7 +136,7 @@ impl Incidents {
         for (zone, why) in zones {
             add(&alerts::zone_as_node(zone), why, None);
         }
-        let has_gaps = || verdicts.yields().lack_uplink() || !cx.targets.masked.is_empty();
+        let has_gaps = || verdicts.yields().lack_uplink() || !cx.targets.masked().is_empty();
         if verdicts.uplink().is_disconnected() && has_gaps() {
             // The gaps report this node's own disconnection, which the others are not to blame for.
             absent.values_mut().for_each(|why| why.text = None);

@@ -47,7 +47,7 @@ impl Incidents {
         let pending = std::mem::take(&mut self.pending);
         for (&slot, &until) in pending
             .iter()
-            .filter(|(slot, _)| cx.targets.rows.get(**slot).is_some())
+            .filter(|(slot, _)| cx.targets.rows().get(**slot).is_some())
         {
             if until.is_some_and(|until| until <= cx.now)
                 || verdicts.has_result(cx, slot, until.map(|it| it - CONFIRM_MAX))
@@ -88,7 +88,7 @@ impl Incidents {
         };
         // A per-zone check has no alerts of its own, but its gap may be the last of its target.
         touched = Vec::from_iter(touched.into_iter().filter_map(|slot| {
-            match split_zone(cx.targets.rows.get(slot)?.name()) {
+            match split_zone(cx.targets.rows().get(slot)?.name()) {
                 (_, None) => Some(slot),
                 (target, Some(_)) => Some(cx.known(target)?.slot),
             }

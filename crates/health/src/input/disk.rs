@@ -1,24 +1,24 @@
-//! What a node keeps on disk, as keys and values. Does not know what a value means.
+//! The records on a node's disk, as keys and opaque values.
 
 use std::sync::Arc;
 
-/// Where on disk a record lies.
+/// The key of a record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Key {
     /// The node's origin and last sequence number.
     Origin,
-    /// A verdict in the making: a target's counters with its status, on a node alone. In releases before
-    /// this one all statuses of such a node lay here.
+    /// A target's counters with its status, on a standalone node. Older releases kept all statuses of
+    /// such a node here.
     Status(Arc<str>),
-    /// A definition made through the API, as a lone node of an older release kept it.
+    /// A definition made through the API, as a standalone node of an older release kept it.
     Definition(Arc<str>),
     /// The node's id, and the members that it knew.
     Members,
     /// A record of the replicated store.
     Store(Vec<u8>),
-    /// An event that readers were told, by its place in a ring.
+    /// A published event, by its position in the ring.
     Event(u64),
-    /// What a node alone kept of alerts in releases before this one, or [`Self::RESTORED`].
+    /// An alert record of an older release's standalone node, or [`Self::RESTORED`].
     Alert(Vec<u8>),
 }
 
@@ -66,14 +66,14 @@ impl Key {
 /// One record on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Where.
+    /// The key.
     pub key: Key,
-    /// What.
+    /// The encoded value.
     pub value: Vec<u8>,
 }
 
 impl Record {
-    /// The record that lies under these bytes; `None` for a kind of a newer version.
+    /// Decodes a record; `None` for a kind of a newer version.
     #[must_use]
     pub fn from_bytes((key, value): (Vec<u8>, Vec<u8>)) -> Option<Self> {
         Key::from_bytes(&key).map(|key| Self { key, value })
@@ -83,14 +83,14 @@ impl Record {
 /// One change on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
-    /// Put, over what is there.
+    /// Insert or replace a record.
     Set(Key, Vec<u8>),
-    /// Take away, if it is there.
+    /// Delete a record, if it exists.
     Remove(Key),
 }
 
 impl Write {
-    /// The key's bytes, and the new value unless the record goes.
+    /// The key's bytes, and the new value unless the record is deleted.
     #[must_use]
     pub fn into_bytes(self) -> (Vec<u8>, Option<Vec<u8>>) {
         match self {

@@ -1,90 +1,85 @@
-//! Calls the `config_sync` component, and applies its effects.
+//! The settings and counters of a node.
 
-use super::Node;
-use crate::cluster::Notice;
-use crate::config_sync::{ConfigSync, Effect};
-use crate::context::Context;
-use crate::file::File;
+use base::{Duration, Origin};
+use thiserror::Error;
 
-impl Node {
-    /// The hash of the text from which the cluster's targets were read; see
-    /// [`crate::Targets::written`].
-    #[must_use]
-    pub fn targets_written(&self) -> Option<u64> {
-        let manifest = self.cluster.revisions.manifest();
-        (!self.cluster.is_sole && manifest.revision > 0).then_some(manifest.written)
-    }
+use crate::alerts::Patterns;
+use crate::cluster::{ClusterConfig, ClusterError};
+use crate::defect::Defect;
+use crate::definition::ProbeKinds;
+use crate::heartbeat::Calendar;
 
-    pub(super) fn config_sync<T>(
-        &mut self,
-        call: impl FnOnce(&mut ConfigSync, &mut Context<'_>) -> T,
-    ) -> T {
-        // `with` must not apply these effects: defining a target calls it again.
-        let result = self.with(|it| call(it.config_sync, &mut it.cx));
-        for effect in self.config_sync.take_effects() {
-            self.apply_config_effect(effect);
-        }
-        result
-    }
+/// Settings that are fixed for the lifetime of a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Config {
+    /// The most checks in flight at once. At least 1; the agent derives it from the limit on
+    /// file descriptors.
+    pub in_flight_max: u32,
+    /// The most targets, from all sources together. Default 1,000,000.
+    pub targets_max: u32,
+    /// The origin to take if the disk holds none; random.
+    pub fresh_origin: Origin,
+    /// How often readers may see a new view while no request waits for one. Default 50 ms.
+    pub view_every: Duration,
+    /// The most targets that one input's share of a revision or a change of members handles. At
+    /// least 1. Default 1,000.
+    pub slice: usize,
+    /// Name, address and peers. Default: a standalone node.
+    pub cluster: ClusterConfig,
+    /// How silences match regular expressions. Default: not at all.
+    pub patterns: Patterns,
+    /// Evaluates the cron schedules of `push` targets. Default: no schedule has any run.
+    pub calendar: Calendar,
+    /// Validates and describes probes. Default: every probe is valid.
+    pub probes: ProbeKinds,
+    /// A planted defect, to prove that the tests catch it.
+    #[doc(hidden)]
+    pub defect: Option<Defect>,
+}
 
-    fn apply_config_effect(&mut self, effect: Effect) {
-        match effect {
-            Effect::Output(output) => self.outputs.push_back(output),
-            Effect::Event(notice) => self.say(notice),
-            Effect::Define(name, source, definition) => {
-                self.set(&name, source, definition);
-                self.unmark_orphan(&name);
-            }
-            Effect::Unreadable(name) => {
-                self.unreadable += 1;
-                self.notify(Notice::Unread(name));
-            }
-            Effect::Answer(request, answer) => self.answer(request, answer),
-            Effect::AnswerWhenSafe(version, request, answer) => {
-                self.answer_when_safe(version, request, answer);
-            }
-            Effect::FilesChanged => self.readers.are_seats_old = true,
-            Effect::Reloaded => self.verdicts(|it, cx| it.try_all_again(cx)),
-            Effect::Applied { has_targets } => {
-                self.drop_undefined_statuses(has_targets);
-                self.end_boot();
-            }
-            Effect::Loaded(diff) => self.staging.open.loaded.push(diff),
-        }
-    }
-
-    pub(super) fn load(&mut self, file: File) {
-        self.config_sync(|it, cx| it.load(cx, file));
-        if self.cluster.is_sole {
-            // The boot ends here, because its slice is unlimited.
-            self.continue_loads();
-        } else if self.is_booting {
-            self.end_boot();
-            self.cluster.slice.renew(self.config.slice.max(1));
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            in_flight_max: 4_096,
+            targets_max: 1_000_000,
+            fresh_origin: Origin(1),
+            view_every: Duration::from_millis(50),
+            slice: 1_000,
+            cluster: ClusterConfig::alone(1),
+            patterns: Patterns::default(),
+            calendar: Calendar::default(),
+            probes: ProbeKinds::default(),
+            defect: None,
         }
     }
+}
 
-    /// Does a slice of the work that loads and repairs have left.
-    pub(super) fn continue_loads(&mut self) {
-        if self.config_sync.is_busy() {
-            self.config_sync(ConfigSync::advance);
-            self.carry_all();
-        }
-    }
+/// An invalid [`Config`].
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+pub enum ConfigError {
+    /// No check could ever start.
+    #[error("in_flight_max is 0; raise the process's file descriptor limit")]
+    NoRoom,
+    /// The cluster settings are invalid.
+    #[error("{0}")]
+    Cluster(#[from] ClusterError),
+}
 
-    pub(super) fn report_loads(&mut self) {
-        if self.config_sync.is_busy() {
-            self.config_sync(ConfigSync::report_loads);
-        }
-    }
-
-    /// Applies a slice of the newest revision, if that is complete.
-    pub(super) fn apply_revision(&mut self) {
-        self.config_sync(ConfigSync::apply_revision);
-        self.config_sync(ConfigSync::finish_slice);
-    }
-
-    pub(super) fn files_changed(&mut self) {
-        self.config_sync(ConfigSync::files_changed);
-    }
+/// Counters of a node's own work.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Tally {
+    /// Checks started.
+    pub started: u64,
+    /// Checks skipped: missed in a stall, or the target's last check was still queued or running.
+    pub skipped: u64,
+    /// Checks in flight.
+    pub in_flight: u32,
+    /// Checks that are due but held back by the rate or concurrency limit.
+    pub waiting: usize,
+    /// Outcomes of checks whose target is gone or was redefined meanwhile.
+    pub dropped: u64,
+    /// Records at boot that could not be read; their targets start without a status.
+    pub unreadable: u64,
+    /// Confirmation probes that other nodes requested.
+    pub opinions: u64,
 }

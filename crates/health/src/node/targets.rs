@@ -1,55 +1,41 @@
-//! How targets come, change and go: their definitions and rows.
+//! Passes each change of a target's definition, status, pause or zones to the components.
 
 use std::sync::Arc;
 
-use base::Slot;
+use base::{Slot, Version};
 
 use super::Node;
 use crate::active_checks::Role;
-use crate::catalogue::{Entry, Winner};
+use crate::catalogue::Winner;
 use crate::cluster::{definition_key, status_key};
-use crate::definition::Source;
-use crate::definition::{self, Definition};
+use crate::defect::Defect;
+use crate::definition::{Definition, Locations, Source, Zones};
 use crate::input::Output;
 use crate::outcome::Reason;
 use crate::row::Row;
-use crate::scheduler::phase;
 use crate::status::{State, Status};
+use crate::status_entry::StatusEntry;
 use crate::verdict::Counters;
+use crate::{orphans, scheduler, targets};
 
 impl Node {
-    /// Sets many definitions. Slots are assigned in schedule order, so that consecutive checks
-    /// touch adjacent memory.
-    pub(super) fn set_all(&mut self, source: Source, mut definitions: Vec<Arc<Definition>>) {
-        definitions.sort_by_cached_key(|it| (it.interval, phase(&it.name, it.interval)));
-        for definition in definitions {
-            self.set(&Arc::clone(&definition.name), source, Some(definition));
-        }
-    }
-
-    /// The slot of a name, and which sources define it.
-    pub(super) fn known(&self, name: &str) -> Option<Entry> {
-        self.catalogue.get(name, &self.rows)
-    }
-
-    /// Sets or takes away what one source says of one name.
-    pub(super) fn set(
+    /// Sets or removes one source's definition of a name.
+    pub(super) fn define(
         &mut self,
         name: &Arc<str>,
         source: Source,
         definition: Option<Arc<Definition>>,
     ) {
-        let catalogue = &mut self.catalogue;
-        let (slot, before, after) = catalogue.set(name, source, definition, &self.rows);
+        let (slot, before, after) = self.shared.targets.define(name, source, definition);
         let winner = after.as_ref().map(|winner| &*winner.definition);
         if before.is_none() && winner.is_none() {
             return;
         }
         // A new job of this name must inherit nothing, even if the owner has just died.
-        let cleans_up = self.heartbeats.is_push(slot) && self.is_first_standby(slot);
-        self.heartbeats.define(slot, winner);
+        let cleans_up = self.push_targets.is_push(slot) && self.is_first_standby(slot);
+        let deletes_orphans = cleans_up || self.owns(slot);
+        self.push_targets.define(slot, winner);
         self.incidents.define(slot, winner);
-        let was_owner = self.active[slot.index()].role == Role::Owner;
         let was_from = before.as_ref().and_then(|old| old.definition.from.clone());
         let from = winner.and_then(|new| new.from.clone());
         if before.is_some() && winner.is_some() && was_from != from {
@@ -57,87 +43,112 @@ impl Node {
         }
         self.unmask(slot);
         if from != was_from {
-            let zones = self.count_zones(slot, was_from.as_ref(), from.as_ref());
+            let (targets, cluster) = (&mut self.shared.targets, &self.shared.cluster);
+            let zones = targets.relocate(cluster, slot, was_from.as_ref(), from.as_ref());
             if after.is_some() {
                 self.restrict(slot, zones);
             }
         }
-        let is_removed = after.is_none();
-        self.settle(slot, before, after);
-        if cleans_up && is_removed {
-            self.unwrite_status(name);
+        match (before, after) {
+            (None, Some(winner)) => self.add(slot, &winner),
+            (Some(before), Some(after)) if before.definition == after.definition => {
+                self.rebind(slot, &before, after)
+            }
+            (Some(before), Some(after)) => self.redefine(slot, &before, after),
+            (_, None) => self.remove(slot, cleans_up),
         }
-        self.find_leftovers(name, was_owner || cleans_up);
+        // During the boot, an API definition that the file will shadow may be in effect.
+        if deletes_orphans && !self.shared.is_booting {
+            self.delete_orphans(name);
+        }
+        self.track_orphans(name);
         if from.is_some() || was_from.is_some() {
             self.define_zone_checks(slot);
         }
     }
 
     fn is_first_standby(&self, slot: Slot) -> bool {
-        let standby = self.cluster.ownership.owners(slot).nth(1);
-        standby.is_some_and(|it| it.name == self.cluster.name)
+        let cluster = &self.shared.cluster;
+        cluster
+            .ownership
+            .owners(slot)
+            .nth(1)
+            .is_some_and(|it| it.name == cluster.name)
     }
 
-    /// Makes the slot what the catalogue says.
-    fn settle(&mut self, slot: Slot, before: Option<Winner>, after: Option<Winner>) {
-        match (before, after) {
-            (None, None) => {}
-            (None, Some(winner)) => self.begin(slot, winner),
-            (Some(_), None) => self.end(slot),
-            (Some(before), Some(after)) if before == after => self.count_again(slot, &after),
-            (Some(before), Some(after)) if before.definition == after.definition => {
-                self.relabel(slot, after);
-            }
-            (Some(before), Some(after)) => self.redefine(slot, &before, after),
-        }
+    /// Whether the agent holds a prepared probe for this slot.
+    fn is_prepared(&self, slot: Slot) -> bool {
+        self.shared.active[slot.index()].role != Role::None
+            || self.verdicts.is_probed_for_others(slot)
     }
 
-    fn begin(&mut self, slot: Slot, winner: Winner) {
-        let kept = self.kept(&winner);
-        let definition = winner.definition;
-        let name = Arc::clone(&definition.name);
-        let earlier = self.orphans.earlier.remove(&name);
-        let status = earlier.unwrap_or_else(|| Status::new(self.clock.wall(self.now)));
-        let origin = (winner.source, winner.shadowed);
-        let fresh = Row::new(slot, kept, origin, &status, &None);
+    fn row(&self, slot: Slot) -> &Row {
+        self.shared.targets.row(slot)
+    }
+
+    fn put(&mut self, row: Row) {
+        let slot = row.slot;
+        self.shared.targets.put(&mut self.shared.staging, row);
+        self.incidents.touch(slot);
+        self.verdicts(|it, cx| it.touch_overall_of(cx, slot));
+    }
+
+    fn add(&mut self, slot: Slot, winner: &Winner) {
+        let name = &winner.definition.name;
+        let bytes = targets::encode(&mut self.shared.cluster, winner);
+        let status = self.orphans.take_migrated(name);
+        let status = status.unwrap_or_else(|| Status::new(self.shared.context().wall()));
+        let row = Row::new(
+            slot,
+            bytes,
+            (winner.source, winner.shadowed),
+            &status,
+            &None,
+        );
+        let mut row = self.pauses.apply(row);
         // The store may already hold a status, from a peer or from before a restart.
-        let row = self.as_stored(&name, self.with_pauses(fresh));
-        self.emit_early_transitions(&name, &row);
-        self.counts.add(row.state());
-        self.place(row);
-        let defined = ownership::Input::Defined(slot, ownership::KeyHash::of(&name));
-        self.cluster.own_target(self.now, defined);
-        for node in self.verdicts.yields().nodes(&name) {
-            let unable = ownership::Input::Unable(slot, Arc::clone(node), true);
-            self.cluster.own_target(self.now, unable);
+        if let Some((entry, version)) = self.shared.cluster.held_write(name).0 {
+            row = row.with_entry(self.share_status(name, &entry, version), entry.status.state);
+            self.verdicts.status_stored(slot, &entry);
+        }
+        self.events(|it, cx| it.emit_early_transitions(cx, name, &row));
+        self.put(row);
+        let (now, cluster) = (self.shared.now, &mut self.shared.cluster);
+        cluster.own_target(
+            now,
+            ownership::Input::Defined(slot, ownership::KeyHash::of(name)),
+        );
+        for node in self.verdicts.yields().nodes(name) {
+            cluster.own_target(now, ownership::Input::Unable(slot, Arc::clone(node), true));
         }
     }
 
-    fn with_pauses(&self, row: Row) -> Row {
-        let is_suspended = self.pausing.covers(&row);
-        row.with_suspended(is_suspended)
-    }
-
-    /// The same is checked, but its source or shadow changed.
-    fn relabel(&mut self, slot: Slot, winner: Winner) {
-        let is_elsewhere = self.row(slot).source != winner.source;
-        let kept = self.kept(&winner);
-        let (definition, source) = (winner.definition, winner.source);
-        if is_elsewhere && self.is_defined(slot) {
-            // Trust depends on the source: the agent prepares the probe anew.
+    /// The definition is unchanged, but its source, its shadow or its bytes in the store may be new.
+    fn rebind(&mut self, slot: Slot, before: &Winner, after: Winner) {
+        let key = definition_key(after.source, &after.definition.name);
+        if *before == after && self.shared.cluster.store.get(&key).is_none() {
+            return;
+        }
+        let bytes = targets::encode(&mut self.shared.cluster, &after);
+        // After a rewrite, as when an origin is retired, the row must release the old bytes.
+        if *before == after && self.row(slot).keeps(&bytes) {
+            return;
+        }
+        if self.row(slot).source != after.source && self.is_prepared(slot) {
+            // Trust depends on the source, so the agent prepares the probe again.
             self.outputs
-                .push_back(Output::Define(slot, definition, source));
+                .push_back(Output::Define(slot, after.definition, after.source));
         }
-        let row = self.row(slot);
-        let row = row.with_definition(kept, (source, winner.shadowed));
-        self.place(row);
+        self.put(
+            self.row(slot)
+                .with_definition(bytes, (after.source, after.shadowed)),
+        );
     }
 
-    /// Another definition under the same name: the status stays, and the counters too unless
-    /// the target is asked in another way.
-    pub(super) fn redefine(&mut self, slot: Slot, before: &Winner, after: Winner) {
+    /// Replaces a target's definition. Its status stays.
+    fn redefine(&mut self, slot: Slot, before: &Winner, after: Winner) {
         self.scheduler(|it, cx| it.carry_freshness(cx, slot));
-        let role = self.active[slot.index()].role;
+        let role = self.shared.active[slot.index()].role;
         if role != Role::None {
             self.scheduler.unschedule(slot, &self.row(slot).scheduled());
         }
@@ -147,151 +158,321 @@ impl Node {
             // A vote round may still be open for the old definition.
             self.verdicts(|it, cx| it.drop_vote_round(cx, slot));
         }
-        let kept = self.kept(&after);
-        let origin = (after.source, after.shadowed);
-        let row = self.with_pauses(self.row(slot).with_definition(kept, origin));
-        let is_resumed = self.row(slot).is_suspended() && !row.is_paused();
-        let definition = after.definition;
-        let active = &mut self.active[slot.index()];
-        active.interval = definition.interval;
-        active.rule = definition.rule;
-        active.owed = false;
-        // A resumed target is `unknown` until its first check, which must not wait for a long interval.
-        active.was_checked &= !is_resumed;
-        let asked_otherwise = !self
-            .config
-            .probes
-            .are_equal(&before.definition.probe, &definition.probe)
-            || before.definition.rule != definition.rule
-            || before.definition.from != definition.from;
-        if asked_otherwise && !self.is_booting {
-            active.counters = Counters::new(active.counters.state);
-            // A new ticket discards the outcome of a probe that is still running.
-            active.ticket.0 = active.ticket.0.wrapping_add(1);
-            active.in_flight = false;
-            // Check early, so that the operator sees soon whether the change works.
-            active.was_checked = false;
-            // The old counters must not come back after a crash.
-            self.scheduler(|it, cx| it.streak_changed(cx, slot));
-        }
+        let bytes = targets::encode(&mut self.shared.cluster, &after);
+        let row = self.pauses.apply(
+            self.row(slot)
+                .with_definition(bytes, (after.source, after.shadowed)),
+        );
+        let (old, new) = (&before.definition, after.definition);
+        let is_check_changed = !self.config.probes.are_equal(&old.probe, &new.probe)
+            || old.rule != new.rule
+            || old.from != new.from;
+        self.scheduler.redefine(
+            &mut self.shared.context(),
+            &self.verdicts,
+            (&row, &new),
+            is_check_changed,
+        );
         if row.is_paused() {
-            // Discard the running probe, which belongs to no watermark round any more. Setting the
-            // state also stops a queued check from starting.
-            let active = &mut self.active[slot.index()];
-            active.ticket.0 = active.ticket.0.wrapping_add(1);
-            active.in_flight = false;
-            active.counters = Counters::new(State::Paused);
             self.verdicts.stop_checking(slot);
-        } else if self.row(slot).is_paused() && !self.verdicts.is_writing(slot) {
-            // If the pause has ended before its status was written, no status will reset them.
-            self.active[slot.index()].counters = Counters::new(row.state());
         }
-        if role != Role::None {
-            self.scheduler.schedule(slot, &row.scheduled());
-        }
-        if self.is_defined(slot) {
+        if self.is_prepared(slot) {
             self.outputs
-                .push_back(Output::Define(slot, Arc::clone(&definition), after.source));
+                .push_back(Output::Define(slot, Arc::clone(&new), after.source));
         }
-        self.place(row);
+        self.put(row);
         self.scheduler(|it, cx| it.count_assignment(cx, slot));
         if role == Role::Owner {
             self.scheduler(|it, cx| it.join_round(cx, slot));
         }
-        if asked_otherwise {
-            self.verdicts(|it, cx| it.take_back_target(cx, &definition.name));
+        if is_check_changed {
+            self.verdicts(|it, cx| it.take_back_target(cx, &new.name));
         }
         self.pause_or_resume(slot);
     }
 
-    fn end(&mut self, slot: Slot) {
-        let is_defined = self.is_defined(slot);
-        let role = self.active[slot.index()].role;
-        let row = self.rows.set(slot, None).expect("a live slot has a row");
-        self.close_outage(&row);
-        if self.cluster.store.get(&status_key(row.name())).is_some() {
-            self.mark_emitted(row.title(), &row.status());
+    /// Removes a target. Its owner deletes the status, and so does a node that `cleans_up`.
+    fn remove(&mut self, slot: Slot, cleans_up: bool) {
+        let (is_prepared, role) = (
+            self.is_prepared(slot),
+            self.shared.active[slot.index()].role,
+        );
+        let row = self.shared.targets.remove(&mut self.shared.staging, slot);
+        let (name, status) = (row.title(), row.status());
+        self.events(|it, cx| it.close_outage(cx, &name, &status));
+        if self.shared.cluster.store.get(&status_key(&name)).is_some() {
+            self.events.mark_emitted(Arc::clone(&name), &status);
         }
         self.scheduler(|it, cx| it.remove(cx, &row));
-        self.staging.change(slot, None);
-        self.incidents.remove(slot, row.name());
-        self.verdicts(|it, cx| it.take_back_target(cx, row.name()));
-        if matches!(role, Role::Owner | Role::HandingOver) {
-            self.unwrite_status(row.name());
+        self.incidents.remove(slot, &name);
+        self.verdicts(|it, cx| it.take_back_target(cx, &name));
+        if cleans_up || matches!(role, Role::Owner | Role::HandingOver) {
+            orphans::delete_status(&mut self.shared.context(), &name);
         }
-        self.counts.remove(row.state());
-        if is_defined {
+        if is_prepared {
             self.outputs.push_back(Output::Undefine(slot));
         }
-        let now = self.now;
         // A node that is handing over may have a vote round open too.
         self.verdicts(|it, cx| it.remove(cx, slot));
-        let gone = ownership::Input::Undefined(slot);
-        self.cluster.own_target(now, gone);
+        self.shared
+            .cluster
+            .own_target(self.shared.now, ownership::Input::Undefined(slot));
     }
 
-    pub(super) fn live_slots(&self) -> Vec<Slot> {
-        self.rows.iter().map(|(slot, _)| slot).collect()
+    pub(super) fn track_orphans(&mut self, name: &Arc<str>) {
+        let cx = &self.shared.context();
+        let keys = orphans::unneeded(cx, &self.push_targets, &self.incidents, name);
+        self.orphans.track_entries(cx.now, name, !keys.is_empty());
     }
 
-    /// Whether there is a target in a slot.
-    pub(super) fn is_live(&self, slot: Slot) -> bool {
-        self.rows.get(slot).is_some()
+    pub(super) fn delete_orphans(&mut self, name: &Arc<str>) {
+        let cx = &self.shared.context();
+        let keys = orphans::unneeded(cx, &self.push_targets, &self.incidents, name);
+        if !keys.is_empty()
+            && (cx.known(name).is_some() || !orphans::has_stored_definition(cx, name))
+        {
+            for key in keys {
+                self.write_entry(key, None);
+            }
+        }
     }
 
-    /// Whether the agent holds a prepared probe for this slot.
-    fn is_defined(&self, slot: Slot) -> bool {
-        self.active[slot.index()].role != Role::None || self.verdicts.is_probed_for_others(slot)
+    /// A status has changed in the store.
+    pub(super) fn status_stored(&mut self, name: &Arc<str>) {
+        let Some(slot) = self.shared.targets.get(name).map(|entry| entry.slot) else {
+            // A status can arrive before its definition, or after the definition's deletion.
+            if !self.orphans.status_stored(&self.shared.context(), name) {
+                self.events.remove(name);
+            }
+            return;
+        };
+        self.unmask(slot);
+        match self.shared.cluster.held_write(name).0 {
+            Some((entry, version)) => self.adopt_status(slot, name, &entry, version),
+            None => self.reset_status(slot, name),
+        }
+        self.mask(slot);
     }
 
-    /// The encoded definition for a row. It shares the store's bytes if they are equal, and is a
-    /// separate copy if the store has none or already a newer one.
-    fn kept(&mut self, winner: &Winner) -> Arc<[u8]> {
-        let key = definition_key(winner.source, &winner.definition.name);
-        let content = definition::encode(&winner.definition);
-        let store = &mut self.cluster.store;
-        let is_held = store.get(&key) == Some(&content);
-        let shared = is_held.then(|| store.share(&key)).flatten();
-        // The value starts at offset 0, because the store omits a key that the value repeats.
-        let shared = shared.filter(|(_, from)| *from == 0);
-        shared.map_or_else(|| content.into(), |(bytes, _)| bytes)
+    /// The store's bytes of a status, which the row shares.
+    fn share_status(
+        &mut self,
+        name: &str,
+        entry: &StatusEntry,
+        version: Version,
+    ) -> (Arc<[u8]>, usize) {
+        let cluster = &mut self.shared.cluster;
+        self.origins.status_stored(cluster, &entry.by, version);
+        cluster
+            .store
+            .share_write(&status_key(name), version)
+            .expect("it was just read")
     }
 
-    /// Points the row at the store's new bytes after the same content was rewritten, as when an
-    /// origin is retired, so that the old bytes are freed.
-    fn count_again(&mut self, slot: Slot, winner: &Winner) {
-        let key = definition_key(winner.source, &winner.definition.name);
-        if self.cluster.store.get(&key).is_none() {
+    fn adopt_status(&mut self, slot: Slot, name: &Arc<str>, entry: &StatusEntry, version: Version) {
+        let bytes = self.share_status(name, entry, version);
+        let is_behind = self.verdicts.status_stored(slot, entry);
+        let row = self.row(slot).clone();
+        let (shown, seen, state) = (row.entry(), row.transition(), entry.status.state);
+        let is_changed = shown.status != entry.status || shown.votes != entry.votes;
+        if is_changed {
+            self.events(|it, _| it.emit_transitions(name, entry, |it| it.number > seen));
+        }
+        // After a rewrite, as when an origin is retired, the row must release the old bytes.
+        if is_changed || !row.keeps_entry(&bytes.0) {
+            self.put(row.with_entry(bytes, state));
+        }
+        if shown.status == entry.status {
+            self.recount(slot);
+        } else if self.scheduler(|it, cx| it.uncover(cx, slot, entry, version.origin)) {
+            self.scheduler(|it, cx| it.unsettle(cx, slot));
+        }
+        self.scheduler(|it, cx| {
+            it.status_stored(cx, slot, (!is_behind).then_some(state), seen == 0)
+        });
+        if self.owns(slot) {
+            self.scheduler.update_failing(&self.shared.active, slot);
+            self.verdicts(|it, cx| it.collapse(cx, slot));
+            self.pause_or_resume(slot);
+        }
+    }
+
+    /// Resets a target whose status was deleted while its name is defined again.
+    fn reset_status(&mut self, slot: Slot, name: &Arc<str>) {
+        let row = self.row(slot).clone();
+        if row.transition() == 0 || self.verdicts.is_writing(slot) {
             return;
         }
-        let kept = self.kept(winner);
-        let row = self.row(slot);
-        if !row.keeps(&kept) {
-            let row = row.with_definition(kept, (winner.source, winner.shadowed));
-            self.place(row);
+        self.events(|it, cx| it.close_outage(cx, name, &row.status()));
+        let status = Status::new(self.shared.context().wall());
+        self.shared.active[slot.index()].counters = Counters::new(State::Unknown);
+        self.put(row.with_status(&status, &None));
+        self.recount(slot);
+        if self.owns(slot) {
+            self.verdicts(|it, cx| it.drop_vote_round(cx, slot));
+            self.pause_or_resume(slot);
         }
     }
 
-    pub(super) fn place(&mut self, row: Row) {
-        let slot = row.slot;
-        self.rows.set(slot, Some(row.clone()));
-        self.staging.change(slot, Some(row));
-        self.incidents.touch(slot);
-        self.verdicts(|it, cx| it.touch_overall_of(cx, slot));
+    fn recount(&mut self, slot: Slot) {
+        let owned = self.shared.staging.owned(slot);
+        scheduler::recount(&mut self.shared.context(), slot, owned);
     }
 
+    /// Updates the rows after pauses have changed.
+    pub(super) fn apply_pauses(&mut self) {
+        if !self.pauses.is_due() {
+            return;
+        }
+        for slot in self
+            .pauses
+            .take_affected(&self.shared.context(), &self.verdicts)
+        {
+            if self.pauses.is_applied(self.row(slot)) {
+                continue;
+            }
+            self.unmask(slot);
+            let row = self.row(slot);
+            let winner = Winner {
+                definition: row.definition(),
+                source: row.source,
+                shadowed: row.shadowed(),
+            };
+            self.redefine(slot, &winner.clone(), winner);
+            self.mask(slot);
+        }
+        self.shared.staging.open.pauses = Some(Arc::clone(self.pauses.pauses()));
+    }
+
+    /// Makes a target's status agree with whether it is paused.
     pub(super) fn pause_or_resume(&mut self, slot: Slot) {
         let row = self.row(slot);
         // A changed pause is applied later in this turn, and may explain the status.
-        if self.is_booting || row.is_suspended() != self.pausing.covers(row) {
+        if self.shared.is_booting || !self.pauses.is_applied(row) {
             return;
         }
-        match (row.is_paused(), row.state()) {
-            (true, State::Up | State::Down | State::Unknown) => {
-                self.declare(slot, State::Paused, Reason::None, None)
-            }
-            (false, State::Paused) => self.declare(slot, State::Unknown, Reason::None, None),
-            (true, State::Paused) | (false, State::Up | State::Down | State::Unknown) => {}
+        match (row.is_paused(), row.state() == State::Paused) {
+            (true, false) => self.declare(slot, State::Paused, Reason::None, None),
+            (false, true) => self.declare(slot, State::Unknown, Reason::None, None),
+            (true, true) | (false, false) => {}
         }
+    }
+
+    /// Changes a target's zones. Call it before the row changes.
+    fn restrict(&mut self, slot: Slot, zones: Option<Zones>) {
+        let zones = zones.filter(|_| !Defect::OtherZonesCheck.is_in(self.shared.defect));
+        if !self.shared.cluster.is_eligible(zones.as_ref()) && self.shared.targets.is_live(slot) {
+            self.scheduler(|it, cx| it.stop_checking(cx, slot));
+        }
+        self.verdicts(|it, cx| it.drop_vote_round(cx, slot));
+        self.shared
+            .cluster
+            .own_target(self.shared.now, ownership::Input::Restricted(slot, zones));
+    }
+
+    /// Makes the per-zone checks of a slot match its definition, after that has changed.
+    fn define_zone_checks(&mut self, slot: Slot) {
+        let row = self
+            .shared
+            .targets
+            .rows()
+            .get(slot)
+            .filter(|row| row.is_overall());
+        let mut obsolete = self.verdicts.overalls().zone_checks(slot).to_vec();
+        let overall = row
+            .map(|row| (row.definition(), row.source))
+            .map(|(definition, source)| {
+                let named = definition.from.as_ref().and_then(Locations::named).cloned();
+                let zones =
+                    named.unwrap_or_else(|| self.shared.targets.all_zones(&self.shared.cluster));
+                let checks = zones
+                    .iter()
+                    .map(|zone| targets::zone_check(&definition, zone));
+                let checks: Box<[Slot]> = checks
+                    .map(|it| self.define_zone_check(it, source))
+                    .collect();
+                obsolete.retain(|check| !checks.contains(check));
+                (definition, checks)
+            });
+        self.verdicts.define_overall(slot, overall);
+        for check in obsolete {
+            self.define(&self.row(check).title(), self.row(check).source, None);
+        }
+        if self.shared.targets.is_live(slot) {
+            self.mask(slot);
+        }
+    }
+
+    /// The source decides how far the probe is trusted, so it follows the target's.
+    fn define_zone_check(&mut self, definition: Definition, source: Source) -> Slot {
+        let name = Arc::clone(&definition.name);
+        self.define(&name, source, Some(Arc::new(definition)));
+        let entry = self.shared.targets.get(&name).expect("it was just defined");
+        if entry.in_file && entry.in_api {
+            let other = match source {
+                Source::File => Source::Api,
+                Source::Api => Source::File,
+            };
+            self.define(&name, other, None);
+        }
+        entry.slot
+    }
+
+    /// Follows changes of membership, and then evaluates the overall states that may have changed.
+    pub(super) fn update_zones(&mut self) {
+        if self.shared.targets.are_zones_old() {
+            // Ownership and the table of zones must have seen the change.
+            self.apply_cluster_effects();
+            self.verdicts(|it, cx| it.update_witnesses(cx));
+            for slot in self.shared.targets.update_all_zones(&self.shared.cluster) {
+                let all = self.shared.targets.all_zones(&self.shared.cluster);
+                self.restrict(slot, Some(all));
+                self.define_zone_checks(slot);
+            }
+            for slot in self.shared.targets.update_live_zones(&self.shared.cluster) {
+                self.mask(slot);
+            }
+            self.apply_cluster_effects();
+        }
+        while self.verdicts.overalls().is_due() {
+            self.verdicts
+                .evaluate_next(&mut self.shared.context(), self.incidents.warnings());
+            self.apply_effects();
+        }
+    }
+
+    /// Masks a target if none of its zones has a live node, and otherwise unmasks it.
+    pub(super) fn mask(&mut self, slot: Slot) {
+        let (wall, defect) = (self.shared.context().wall(), self.shared.defect);
+        let lost = self
+            .shared
+            .targets
+            .lost_zones_of(&self.shared.cluster, slot);
+        let Some(zones) = lost.filter(|_| !Defect::UncheckedKeepsState.is_in(defect)) else {
+            return self.unmask(slot);
+        };
+        let Some(shown) = self.shared.targets.mask(slot, &zones, wall) else {
+            return;
+        };
+        if Defect::MaskIsStored.is_in(defect) && shown.transition() < 8 {
+            let next = |it: Status, _| it.changed(State::Up, it.since, Reason::None, None, 0);
+            let status = (0..8).fold(self.row(slot).status(), next);
+            self.verdicts(|it, cx| it.write_entry(cx, slot, status, None));
+        }
+        self.replace_row(shown);
+    }
+
+    /// Restores a masked target's real row. Call it before changing that row.
+    fn unmask(&mut self, slot: Slot) {
+        if let Some(row) = self.shared.targets.unmask(slot) {
+            self.replace_row(row);
+        }
+    }
+
+    fn replace_row(&mut self, row: Row) {
+        let slot = row.slot;
+        self.put(row);
+        // The owner's checksum depends on who wrote the status, which a mask hides.
+        self.scheduler(|it, cx| it.count_assignment(cx, slot));
     }
 }

@@ -237,7 +237,7 @@ impl Scheduler {
         if !std::mem::take(&mut active.owed) || active.in_flight || self.is_stopping {
             return None;
         }
-        let (name, interval) = (cx.targets.rows.get(slot)?.name(), active.interval);
+        let (name, interval) = (cx.targets.rows().get(slot)?.name(), active.interval);
         let next = next_due(cx.clock.node(now), interval, phase(name, interval));
         let due = cx.clock.time(next) - interval;
         if now.since(due) > TOO_LATE {

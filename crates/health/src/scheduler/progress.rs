@@ -65,7 +65,7 @@ impl Progress {
                 // A target may have been removed during the pass.
                 let rows = oldest[..late]
                     .iter()
-                    .filter_map(|it| cx.targets.rows.get(it.1));
+                    .filter_map(|it| cx.targets.rows().get(it.1));
                 Some(OwnWatermark {
                     interval,
                     basis: Basis::Progress,

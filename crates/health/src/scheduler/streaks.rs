@@ -166,7 +166,7 @@ impl Scheduler {
     /// Whether a target that this node owns or is a standby of is up or new, but has begun to fail.
     pub(crate) fn is_any_failing(&self, cx: &Context<'_>) -> bool {
         let is_up = |name: &str| {
-            let row = cx.known(name).and_then(|it| cx.targets.rows.get(it.slot));
+            let row = cx.known(name).and_then(|it| cx.targets.rows().get(it.slot));
             row.is_some_and(|row| !row.is_outage() && row.state() != State::Paused)
         };
         let mut current = (self.streaks.received.values())

@@ -69,7 +69,7 @@ fn is_watermarked(row: &Row, owned: Owned) -> bool {
 /// A target's ownership, with the evidence of its watermark carried over.
 fn with_freshness(cx: &Context<'_>, slot: Slot) -> Owned {
     let mut owned = cx.owned(slot);
-    let Some(row) = cx.targets.rows.get(slot) else {
+    let Some(row) = cx.targets.rows().get(slot) else {
         return owned;
     };
     // A settled watermark lags the last check by an interval, and by more while a verdict is pending.
@@ -95,7 +95,7 @@ fn covered(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> Option<Da
 
 /// Updates a target's term in its owner's assignment checksum; returns the new epoch if it changed.
 pub(crate) fn recount(cx: &mut Context<'_>, slot: Slot, owned: Owned) -> Option<u32> {
-    let (row, place) = (cx.targets.rows.get(slot)?, owned.three[0]);
+    let (row, place) = (cx.targets.rows().get(slot)?, owned.three[0]);
     let of = is_watermarked(row, owned).then_some((place, row.pace().0));
     let assignments = &mut cx.cluster.assignments;
     let owner = assignments.names().get(usize::from(place));

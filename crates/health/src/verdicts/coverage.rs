@@ -35,7 +35,7 @@ impl Verdicts {
             .filter(|it| cx.now.since(*it.1) >= LATE_MIN);
         let owners = Vec::from_iter(lasting.map(|it| Arc::clone(it.0)));
         let (late, reviewed) = &mut self.late;
-        let targets = u32::try_from(cx.targets.rows.room()).unwrap_or(u32::MAX);
+        let targets = u32::try_from(cx.targets.rows().room()).unwrap_or(u32::MAX);
         let pause = match *late == owners {
             true if owners.is_empty() => return,
             true => REVIEW_LATE_EVERY,

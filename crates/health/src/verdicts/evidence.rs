@@ -114,12 +114,12 @@ impl Verdicts {
         let is_in_zone = || {
             let row = cx
                 .zones_of(probed.slot)
-                .and(cx.targets.rows.get(probed.slot));
+                .and(cx.targets.rows().get(probed.slot));
             row.is_some_and(|row| row.zone().is_none())
         };
         match probed.address.map(Scope::of) {
             Some(Scope::Public) | None => Location::Public,
-            Some(_) if cx.targets.has_zones && is_in_zone() => Location::Site,
+            Some(_) if cx.targets.has_zones() && is_in_zone() => Location::Site,
             Some(Scope::Private) if probed.is_routed => Location::Routed,
             Some(Scope::Private | Scope::Local) => Location::Private,
         }
@@ -200,7 +200,7 @@ impl Verdicts {
                     let notice = Box::new(Notice::Uplink { is_lost });
                     self.effects
                         .push_back(Effect::Output(Output::Notice(notice)));
-                    let masked = cx.targets.masked.keys();
+                    let masked = cx.targets.masked().keys();
                     self.effects
                         .extend(masked.map(|slot| Effect::GapChanged(*slot)));
                     if !is_lost {

@@ -237,7 +237,7 @@ impl Verdicts {
     ) {
         self.send_vote(cx, from, vote_round, Some(slot), finding);
         let to = cx.cluster.name_of(from);
-        if let Some(row) = cx.targets.rows.get(slot) {
+        if let Some(row) = cx.targets.rows().get(slot) {
             let target = row.title();
             self.effects.push_back(Effect::Event(Notice::Opinion {
                 target,

@@ -1,0 +1,61 @@
+//! The component that times the housekeeping and a graceful leave.
+
+use base::{Duration, Time};
+
+use crate::active_checks::Role;
+use crate::context::Context;
+
+const HOUSEKEEPING_EVERY: Duration = Duration::from_secs(1);
+/// How often a leaving node checks whether the handover is complete.
+const LEAVING_EVERY: Duration = Duration::from_millis(100);
+/// How long a leaving node waits for a member that could take its targets.
+const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// See the module documentation.
+#[derive(Debug, Default)]
+pub(crate) struct Lifecycle {
+    housekeeping_at: Time,
+    /// The start and the deadline of a graceful leave.
+    leaving: Option<(Time, Time)>,
+}
+
+impl Lifecycle {
+    /// When the housekeeping is due.
+    pub(crate) const fn deadline(&self) -> Time {
+        self.housekeeping_at
+    }
+
+    /// Whether the housekeeping is due. If so, the next one is scheduled.
+    pub(crate) fn start_housekeeping(&mut self, now: Time) -> bool {
+        let is_due = now >= self.housekeeping_at;
+        if is_due {
+            self.housekeeping_at = now + HOUSEKEEPING_EVERY;
+        }
+        is_due
+    }
+
+    /// Starts to hand all targets over.
+    pub(crate) fn leave(&mut self, cx: &mut Context<'_>, within: Duration) {
+        self.leaving.get_or_insert((cx.now, cx.now + within));
+        cx.cluster.drain_away(cx.now);
+        self.housekeeping_at = cx.now + LEAVING_EVERY;
+    }
+
+    /// Announces the leave once the handover is complete, impossible or out of time.
+    pub(crate) fn finish_leave(&mut self, cx: &mut Context<'_>, are_alerts_settled: bool) {
+        let Some((since, until)) = self.leaving else {
+            return;
+        };
+        self.housekeeping_at = cx.now + LEAVING_EVERY;
+        let is_alone = cx.cluster.membership.living() <= 1;
+        // If all nodes stop together, none takes over. Wait briefly for one that is just starting.
+        let is_last = cx.now >= since + SUCCESSOR_TIMEOUT && !cx.cluster.is_anybody_usable();
+        let mut roles = cx.active.iter().map(|(_, it)| it.role);
+        let is_handed_over =
+            is_last || !roles.any(|it| matches!(it, Role::Owner | Role::HandingOver));
+        if is_alone || cx.now >= until || is_handed_over && are_alerts_settled {
+            self.leaving = None;
+            cx.cluster.leave(cx.now);
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Passes the records of the disk to the components, and migrates those of older releases.
+
+use std::sync::Arc;
+
+use super::Node;
+use crate::alerts;
+use crate::cluster::{Kind, definition_key, kind_of, status_key};
+use crate::definition::{self, Definition, Source};
+use crate::file::File;
+use crate::input::{Key, Record, Write};
+use crate::saved::Saved;
+use crate::scheduler::phase;
+use crate::status::Status;
+use crate::status_entry::StatusEntry;
+use crate::verdict::Counters;
+
+impl Node {
+    /// Begins the boot. The API's targets are back at once, and in a cluster those of the file too.
+    pub(super) fn restore(&mut self, records: Vec<Record>) {
+        let mut saved = Saved::decode(records, &self.config_sync);
+        let is_first_boot = saved.members.is_none();
+        (self.is_restored, self.shared.is_booting) = (true, true);
+        self.unreadable += saved.unreadable;
+        let (mut cluster, event) = saved.take_cluster(self.config.cluster.clone());
+        cluster.slice.renew(usize::MAX);
+        cluster.defect = self.shared.defect;
+        let oldest = is_first_boot
+            .then(|| saved.oldest_status(&cluster))
+            .flatten();
+        self.shared.cluster = cluster;
+        event.into_iter().for_each(|event| self.log(event));
+        let events = self.events(|it, cx| it.restore(cx, &mut saved, is_first_boot));
+        for (name, (status, counters)) in saved.statuses {
+            self.restore_status(name, status, counters);
+        }
+        self.events(|it, cx| it.replay(cx, events));
+        self.restore_store(saved.definitions);
+        self.config_sync(|it, cx| it.restore_checksums(cx, oldest));
+        self.apply_revision();
+        self.restore_alerts(saved.alerts);
+    }
+
+    fn remove_record(&mut self, key: Key) {
+        self.shared.staging.open.writes.push(Write::Remove(key));
+    }
+
+    /// Restores a target's counters, and migrates the status that an older release kept with them.
+    fn restore_status(&mut self, name: Arc<str>, status: Status, counters: Counters) {
+        if !self.scheduler(|it, cx| it.restore_streak(cx, &name, status.transition, counters)) {
+            self.remove_record(Key::Status(Arc::clone(&name)));
+        }
+        let cluster = &mut self.shared.cluster;
+        if status.transition == 0 || cluster.held_status(&name).0.is_some() {
+            return;
+        }
+        let entry = StatusEntry {
+            status: status.clone(),
+            by: Arc::clone(&cluster.name),
+            votes: None,
+            is_chosen: false,
+        };
+        cluster.write(self.shared.now, status_key(&name), Some(entry.encode()));
+        self.orphans.keep_migrated(name, status);
+    }
+
+    /// Reads the store, and migrates the definitions that an older release kept beside it.
+    fn restore_store(&mut self, older: Vec<Arc<Definition>>) {
+        let keys = Vec::from_iter(
+            self.shared
+                .cluster
+                .store
+                .iter()
+                .map(|(key, _)| key.into_owned()),
+        );
+        let mut api = Vec::new();
+        for key in keys {
+            match kind_of(&key) {
+                Some(Kind::Definition(Source::Api, name)) => api.extend(self.api_definition(&name)),
+                Some(Kind::Unable(_, target)) => {
+                    self.stored(&key);
+                    // The restart may have fixed the cause.
+                    self.verdicts(|it, cx| it.take_back_target(cx, &target));
+                }
+                // A status is read when its target is defined.
+                Some(Kind::Status(_)) => {}
+                _ => self.stored(&key),
+            }
+        }
+        for definition in older {
+            let name = &definition.name;
+            self.remove_record(Key::Definition(Arc::clone(name)));
+            if self.api_definition(name).is_none() {
+                let (key, content) = (
+                    definition_key(Source::Api, name),
+                    definition::encode(&definition),
+                );
+                self.shared
+                    .cluster
+                    .write(self.shared.now, key, Some(content));
+                api.push(definition);
+            }
+        }
+        // Slots are assigned in schedule order, so that consecutive checks touch adjacent memory.
+        api.sort_by_cached_key(|it| (it.interval, phase(&it.name, it.interval)));
+        for definition in api {
+            self.define(&Arc::clone(&definition.name), Source::Api, Some(definition));
+        }
+    }
+
+    fn api_definition(&mut self, name: &Arc<str>) -> Option<Arc<Definition>> {
+        self.config_sync(|it, cx| it.stored_definition(cx, Source::Api, name))
+    }
+
+    /// Migrates the alert records of an older standalone node, and looks for [`Key::RESTORED`].
+    fn restore_alerts(&mut self, records: Vec<(Vec<u8>, Vec<u8>)>) {
+        let is_from_backup = records.iter().any(|(bytes, _)| bytes.is_empty());
+        for (bytes, value) in records {
+            if let Some(key) = alerts::Key::of(&bytes)
+                && self.shared.cluster.store.get(&bytes).is_none()
+            {
+                self.write_entry(key, Some(value));
+            }
+            self.remove_record(Key::Alert(bytes));
+        }
+        if is_from_backup {
+            self.alert(alerts::Input::Restored);
+        }
+    }
+
+    /// Loads the config file. The first load ends the boot.
+    pub(super) fn load(&mut self, file: File) {
+        self.config_sync(|it, cx| it.load(cx, file));
+        if self.shared.cluster.is_sole {
+            // The boot ends here, because its slice is unlimited.
+            self.continue_loads();
+        } else if self.shared.is_booting {
+            self.end_boot();
+            self.shared.cluster.slice.renew(self.config.slice.max(1));
+        }
+    }
+
+    /// Applies `paused` once all definitions are known. Any earlier, an API definition that the
+    /// file shadows could change the status.
+    pub(super) fn end_boot(&mut self) {
+        if std::mem::take(&mut self.shared.is_booting) {
+            for slot in self.shared.targets.slots() {
+                self.pause_or_resume(slot);
+            }
+            self.scheduler(|it, cx| it.delete_undefined_streaks(cx));
+            for (name, status) in self.orphans.end_boot(&self.shared.context()) {
+                self.events.mark_emitted(name, &status);
+            }
+        }
+    }
+}

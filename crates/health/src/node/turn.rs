@@ -1,0 +1,413 @@
+//! The step after every input: calls the components whose work is due, and routes the cluster's effects.
+//!
+//! The order of the calls matters, because each may write to the store or change a row that a later one
+//! reads. Start reading at `Node::turn`.
+
+use std::sync::Arc;
+
+use base::{Duration, Slot, Version};
+use ownership::Change;
+
+use super::Node;
+use crate::alerts::{self, Fault, Key};
+use crate::cluster::{Effect, Kind, kind_of};
+use crate::commits::Reply;
+use crate::config_sync::ConfigSync;
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::incidents::{Incidents, Presence};
+use crate::input::Output;
+use crate::origins;
+use crate::push_targets::PushTargets;
+use crate::scheduler::{Lapse, Scheduler, Start};
+use crate::verdicts::Verdicts;
+
+impl Node {
+    pub(super) fn turn(&mut self) {
+        let now = self.shared.now;
+        let idle = now.since(std::mem::replace(&mut self.shared.last_turn, now));
+        self.push_targets(|it, cx| it.note_stall(cx, idle));
+        if self.shared.cluster.deadline() <= now {
+            self.shared.cluster.tick(now);
+        }
+        self.apply_cluster_effects();
+        self.review_roles();
+        if Defect::BurstAfterPause.is_in(self.shared.defect) && idle >= Duration::from_secs(2) {
+            self.check_all_owned();
+        }
+        self.incidents(|it, cx| it.note_stall(cx, idle));
+        self.push_targets(PushTargets::allow_for_restart);
+        self.verdicts(Verdicts::turn_uplink);
+        self.verdicts(Verdicts::decide_votes);
+        if !self.scheduler.is_stopping() {
+            let (rate, spare) = self.scheduler.capacity();
+            self.verdicts(|it, cx| it.make_confirmation_probes(cx, rate, spare));
+        }
+        if self.stats.deadline().is_some_and(|due| due <= now) {
+            self.outputs
+                .extend(self.stats.retry(&mut self.shared.context()));
+        }
+        self.end_handovers();
+        let is_housekeeping_due = self.lifecycle.start_housekeeping(now);
+        if !self.shared.cluster.is_sole {
+            self.apply_revision();
+            if is_housekeeping_due {
+                self.shared.cluster.advance_first_sync();
+                self.apply_cluster_effects();
+            }
+            self.config_sync(ConfigSync::choose_files);
+        }
+        self.continue_loads();
+        self.config_sync(ConfigSync::update_sections);
+        if is_housekeeping_due {
+            self.housekeeping();
+        }
+        self.apply_pauses();
+        self.update_zones();
+        // The steps above may have requested tests of the uplink.
+        self.verdicts(Verdicts::turn_uplink);
+        self.update_incidents();
+        // The steps above write to the store, which produces further effects.
+        self.apply_cluster_effects();
+        while self.commits.has_open_flush() && self.shared.staging.open.writes.is_empty() {
+            if let Some(flush) = self.commits.seal_empty() {
+                self.shared.cluster.persisted(now, flush);
+            }
+            self.apply_cluster_effects();
+        }
+        if self.config_sync.is_busy() {
+            self.config_sync(ConfigSync::report_loads);
+        }
+        self.send_packets();
+        // Last, because the steps above may have changed ownership.
+        self.start_checks();
+    }
+
+    /// Runs once a second.
+    fn housekeeping(&mut self) {
+        let now = self.shared.now;
+        if !self.shared.cluster.is_sole {
+            self.cluster_housekeeping();
+        }
+        self.verdicts(Verdicts::retry);
+        self.update_absences();
+        self.incidents
+            .review(&mut self.shared.context(), &self.verdicts);
+        self.apply_effects();
+        self.scheduler(Scheduler::except_hanging);
+        self.origins.retire_earlier(&mut self.shared.context());
+        self.scheduler(Scheduler::expire_streaks);
+        self.scheduler.forget_stopped(now);
+        self.announcements
+            .delete_expired(&mut self.shared.context());
+        self.orphans.sweep_statuses(&mut self.shared.context());
+        for name in self.orphans.take_expired(&self.shared.context()) {
+            self.delete_orphans(&name);
+        }
+        self.push_targets
+            .track_contact(&self.shared.context(), self.scheduler.suspects());
+        self.push_targets(PushTargets::add_timestamps);
+        self.pauses.expire(&mut self.shared.context());
+        if let Some(warning) = self.scheduler.review_overload(now) {
+            self.incidents(|it, cx| it.report_fault(cx, Fault::Overload, warning.as_deref()));
+        }
+        let cx = &mut self.shared.context();
+        self.incidents
+            .update_own_warnings(cx, self.verdicts.uplink(), self.pauses.pauses());
+        self.apply_effects();
+        for write in self.commits.timed_out(now) {
+            self.confirmed(write);
+        }
+        self.lifecycle
+            .finish_leave(&mut self.shared.context(), self.incidents.is_settled());
+    }
+
+    /// The housekeeping that only a node with present or past peers needs.
+    fn cluster_housekeeping(&mut self) {
+        self.verdicts(Verdicts::decide_alone);
+        // Must precede the watermarks, which make receivers wait for this write.
+        self.origins.publish(&mut self.shared.context());
+        self.incidents
+            .publish_sinks(&mut self.shared.context(), self.verdicts.uplink());
+        self.apply_effects();
+        self.scheduler(Scheduler::publish_watermarks);
+        let is_out = |node: &str| self.incidents.is_node_out(node);
+        let late = self
+            .verdicts
+            .review_watermarks(&self.shared.context(), is_out);
+        let events = self.log_limiter.flush().chain(late);
+        self.outputs
+            .extend(events.map(|it| Output::Notice(Box::new(it))));
+        self.verdicts(Verdicts::expire_yields);
+        self.verdicts(Verdicts::yield_for_older);
+        self.origins.finish_retirements(&mut self.shared.context());
+        origins::delete_former_identities(&mut self.shared.context());
+        self.config_sync(ConfigSync::update_cluster_identity);
+        self.save_members();
+    }
+
+    fn save_members(&mut self) {
+        let write = self.commits.take_members(&self.shared.cluster);
+        self.shared.staging.open.writes.extend(write);
+    }
+
+    pub(super) fn send_packets(&mut self) {
+        while let Some((to, way, bytes)) = self.shared.cluster.send() {
+            self.outputs.push_back(Output::Send(to, way, bytes));
+        }
+    }
+
+    pub(super) fn apply_cluster_effects(&mut self) {
+        while let Some(effect) = self.shared.cluster.poll() {
+            self.apply_cluster_effect(effect);
+        }
+    }
+
+    fn apply_cluster_effect(&mut self, effect: Effect) {
+        let cx = &mut self.shared.context();
+        match effect {
+            Effect::Persist(flush, records) => {
+                let writes = self.commits.flush(flush, records);
+                self.shared.staging.open.writes.extend(writes);
+            }
+            Effect::Owners(change) => self.owners_changed(&change),
+            Effect::Stored(key) => self.stored(&key),
+            Effect::Confirmed(version) => self.confirmed(version),
+            Effect::Ask(from, request) => {
+                self.verdicts(|it, cx| it.vote_requested(cx, from, request))
+            }
+            Effect::Streak(streak) => self.scheduler.receive_streak(cx.now, streak),
+            Effect::Inquire(from, request) => {
+                self.outputs.extend(self.stats.serve(cx, from, &request))
+            }
+            Effect::Tell(from, response) => {
+                self.outputs.extend(self.stats.receive(cx, from, &response))
+            }
+            Effect::History(from, bytes) => self
+                .outputs
+                .push_back(Output::Posted(cx.cluster.name_of(from), bytes)),
+            Effect::Seated(name) => self.verdicts(|it, cx| it.member_returned(cx, &name)),
+            Effect::Suspect(name, is_suspect) => {
+                if self.scheduler.set_suspect(&name, is_suspect) {
+                    self.review_roles();
+                }
+            }
+            Effect::Members => {
+                self.incidents.members_are_old();
+                self.shared.targets.members_changed();
+                self.snapshot.invalidate_members();
+                self.snapshot.invalidate();
+                self.commits.members_changed();
+                self.config_sync(ConfigSync::files_changed);
+            }
+            Effect::FirstSync => {
+                // Committed no later than the peer's first entries, so a restart resumes waiting.
+                self.commits.members_changed();
+                self.save_members();
+                self.config_sync(ConfigSync::files_changed);
+            }
+            Effect::Watermarks => self.snapshot.invalidate(),
+            Effect::Ready => {
+                self.shared.targets.members_changed();
+                self.snapshot.invalidate();
+                self.scheduler.begin_review(None);
+                self.review_roles();
+                self.config_sync(ConfigSync::files_changed);
+                self.alert(alerts::Input::Complete);
+            }
+            // Whether an operator or a timeout removed the member, the first node by name cleans up.
+            Effect::Forgotten(id, name) if cx.cluster.is_first() => {
+                origins::request_retirement(cx, id);
+                self.delete_entries_of(&name);
+            }
+            Effect::Forgotten(..) => {}
+            Effect::Dropped(name) => self.incidents(|it, cx| it.keep_absence(cx, &name)),
+            Effect::Refused(name, at) => self.outputs.push_back(Output::Refused { name, at }),
+            Effect::Left => self.outputs.push_back(Output::Left),
+            Effect::Notice(event) => self.log(event),
+        }
+    }
+
+    /// Passes a changed key of the store to the component that owns it.
+    pub(super) fn stored(&mut self, key: &[u8]) {
+        self.snapshot.invalidate();
+        let Some(kind) = kind_of(key) else {
+            return;
+        };
+        let cx = &mut self.shared.context();
+        match kind {
+            Kind::Definition(source, name) => {
+                self.config_sync(|it, cx| it.definition_stored(cx, source, &name, key))
+            }
+            Kind::Status(name) => self.status_stored(&name),
+            Kind::Manifest(part) => self.config_sync(|it, cx| it.manifest_stored(cx, &part, key)),
+            Kind::Chunk(sum, index) => self.config_sync(|it, cx| it.chunk_stored(cx, sum, index)),
+            Kind::Update(id, update) => self.announcements.update_stored(cx, &id, update, key),
+            Kind::Reading(node) => self.config_sync(|it, cx| it.checksums_stored(cx, node, key)),
+            Kind::Unable(node, target) => {
+                self.verdicts(|it, cx| it.yield_stored(cx, &node, &target, key))
+            }
+            Kind::Pause(selector) => self.pauses.pause_stored(cx, selector),
+            Kind::Origins(node) => self.origins.list_stored(cx, node, key),
+            Kind::Gone(node) => self.origins.retirement_stored(cx, node, key),
+            Kind::Alerts(Key::Heartbeat(target)) => {
+                self.push_targets(|it, cx| it.record_stored(cx, &target))
+            }
+            Kind::Alerts(key) => self.incidents(|it, cx| it.entry_stored(cx, key)),
+        }
+    }
+
+    fn confirmed(&mut self, write: Version) {
+        self.incidents(|it, cx| it.write_confirmed(cx, write));
+        if let Some((request, answer)) = self.commits.confirmed(write) {
+            self.reply(request, Reply::Now(answer));
+        }
+    }
+
+    /// Deletes the entries with which a forgotten node yielded targets or reported faults, unless
+    /// another member has its name.
+    pub(super) fn delete_entries_of(&mut self, node: &str) {
+        if !self.shared.cluster.knows(node) {
+            self.incidents(|it, cx| it.delete_faults_of(cx, node));
+            self.verdicts
+                .delete_yields_of(&mut self.shared.context(), node);
+        }
+    }
+
+    /// Does a slice of the work that loads and repairs have left.
+    pub(super) fn continue_loads(&mut self) {
+        if self.config_sync.is_busy() {
+            self.config_sync(ConfigSync::advance);
+            self.apply_cluster_effects();
+        }
+    }
+
+    /// Applies a slice of the newest revision, if that is complete.
+    pub(super) fn apply_revision(&mut self) {
+        self.config_sync(ConfigSync::apply_revision);
+        self.config_sync(ConfigSync::finish_slice);
+    }
+
+    fn owners_changed(&mut self, change: &Change) {
+        self.snapshot.invalidate_members();
+        let slot = change.slot;
+        let was_fallback = self.shared.staging.owned(slot).is_fallback;
+        self.scheduler(|it, cx| it.assign(cx, change));
+        if !self.shared.targets.is_live(slot) {
+            return;
+        }
+        if was_fallback || change.is_fallback || self.verdicts.yields().cause(slot).is_some() {
+            self.incidents.touch(slot);
+        }
+        self.mask(slot);
+        let cx = &mut self.shared.context();
+        self.log_limiter.owners_changed(cx, &self.verdicts, change);
+        if let Some(lapse) = self.scheduler.lapse_after(cx, &self.verdicts, change) {
+            self.update_role(slot, Some(lapse));
+        }
+    }
+
+    pub(super) fn update_role(&mut self, slot: Slot, lapse: Option<Lapse>) {
+        if self.shared.cluster.is_ready() {
+            self.mask(slot);
+            self.scheduler
+                .update_role(&mut self.shared.context(), &self.verdicts, slot, lapse);
+            self.apply_scheduler_effects();
+        }
+    }
+
+    fn review_roles(&mut self) {
+        while self.scheduler.is_reviewing()
+            && let Some((slot, lapse)) = self.scheduler(Scheduler::next_review)
+        {
+            self.update_role(slot, Some(lapse));
+        }
+    }
+
+    fn end_handovers(&mut self) {
+        while self.scheduler.is_handover_due(self.shared.now) && self.shared.cluster.slice.take() {
+            if let Some(slot) = self.scheduler(Scheduler::end_handover) {
+                // This node may now be the first standby of a suspected owner.
+                self.update_role(slot, None);
+            }
+        }
+    }
+
+    /// Starts the checks that are due or queued, up to the limits of rate and concurrency.
+    fn start_checks(&mut self) {
+        let cx = self.shared.context();
+        self.scheduler.prepare(cx.now, cx.clock, cx.active);
+        while let cx = self.shared.context()
+            && let Some(start) =
+                self.scheduler
+                    .next_check(cx.now, cx.clock, cx.active, &self.verdicts)
+        {
+            self.start(start);
+        }
+    }
+
+    pub(super) fn start(&mut self, start: Start) {
+        match start {
+            Start::Probe(check) => self.probe(check),
+            Start::Overall(slot) => {
+                self.verdicts.check_overall(
+                    &mut self.shared.context(),
+                    slot,
+                    self.incidents.warnings(),
+                );
+                self.apply_effects();
+            }
+        }
+    }
+
+    /// A planted defect: makes up for the checks that a stall has skipped.
+    fn check_all_owned(&mut self) {
+        for slot in self.shared.targets.slots() {
+            let (now, is_owner) = (self.shared.now, self.owns(slot));
+            let active = &mut self.shared.active[slot.index()];
+            if is_owner && !active.in_flight {
+                let start = self.scheduler.start(now, active, &self.verdicts, slot, now);
+                self.start(start);
+            }
+        }
+    }
+
+    /// Passes the changes of the current input to the incidents.
+    fn update_incidents(&mut self) {
+        if !self.incidents.is_due(self.shared.now) {
+            return;
+        }
+        if self.incidents.take_member_change() && !self.shared.cluster.is_sole {
+            self.update_absences();
+            self.incidents(Incidents::update_senders);
+        }
+        let fails = |cx: &Context<'_>| self.scheduler.is_any_failing(cx);
+        self.incidents.turn(
+            &mut self.shared.context(),
+            (&self.verdicts, self.pauses.pauses()),
+            &fails,
+        );
+        self.apply_effects();
+    }
+
+    fn update_absences(&mut self) {
+        let (cluster, targets) = (&self.shared.cluster, &self.shared.targets);
+        let mut presence = Presence {
+            suspects: self.scheduler.suspects().iter().map(Arc::clone).collect(),
+            late: self
+                .verdicts
+                .late_owners()
+                .map(|id| cluster.name_of(id))
+                .collect(),
+            live_zones: targets.live_zones(),
+            lost_zones: targets.lost_zones(cluster).into_iter().collect(),
+        };
+        if Defect::LostZoneIsSilent.is_in(self.shared.defect) {
+            presence.lost_zones.clear();
+        }
+        self.verdicts(|it, cx| it.set_late(cx, &presence.late));
+        self.incidents
+            .update_absences(&mut self.shared.context(), &self.verdicts, &presence);
+        self.apply_effects();
+    }
+}

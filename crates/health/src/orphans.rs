@@ -1,0 +1,181 @@
+//! The component that deletes the statuses, heartbeats and warnings of removed targets, so that a later
+//! target of the same name does not inherit them.
+//!
+//! The owner deletes them with the target. This covers the rest, for example a target that was removed
+//! while its owner was stopped.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::{Duration, Time};
+
+use crate::alerts::Key;
+use crate::cluster::{definition_key, status_key};
+use crate::context::Context;
+use crate::definition::Source;
+use crate::incidents::Incidents;
+use crate::push_targets::PushTargets;
+use crate::status::Status;
+
+/// How long an entry may exist without a definition; the two replicate independently.
+const ORPHAN_TTL: Duration = Duration::from_secs(60);
+
+/// See the module documentation.
+#[derive(Debug, Default)]
+pub(crate) struct Orphans {
+    /// Since when each status has had no definition.
+    statuses: BTreeMap<Arc<str>, Time>,
+    /// Since when each name has had entries that its definition, if any, does not need.
+    entries: BTreeMap<Arc<str>, Time>,
+    /// Statuses in an older release's format, kept during the boot until their targets are defined.
+    migrated: BTreeMap<Arc<str>, Status>,
+    /// How many statuses of a sole node wait for a file with targets to define them.
+    missing: usize,
+}
+
+impl Orphans {
+    pub(crate) const fn missing(&self) -> usize {
+        self.missing
+    }
+
+    pub(crate) fn keep_migrated(&mut self, name: Arc<str>, status: Status) {
+        self.migrated.insert(name, status);
+    }
+
+    pub(crate) fn take_migrated(&mut self, name: &str) -> Option<Status> {
+        self.migrated.remove(name)
+    }
+
+    /// Ends the boot, and returns the stored statuses that have no definition.
+    pub(crate) fn end_boot(&mut self, cx: &Context<'_>) -> Vec<(Arc<str>, Status)> {
+        self.migrated.clear();
+        let stored =
+            |name: Arc<str>| Some((Arc::clone(&name), cx.cluster.held_status(&name).0?.status));
+        self.undefined(cx).into_iter().filter_map(stored).collect()
+    }
+
+    fn undefined(&self, cx: &Context<'_>) -> BTreeSet<Arc<str>> {
+        let names = cx
+            .cluster
+            .names_with_status()
+            .chain(self.migrated.keys().cloned());
+        names.filter(|name| cx.known(name).is_none()).collect()
+    }
+
+    /// The status of a name without a definition has changed. Returns whether it still exists.
+    pub(crate) fn status_stored(&mut self, cx: &Context<'_>, name: &Arc<str>) -> bool {
+        let exists = cx.cluster.held_status(name).0.is_some();
+        track(&mut self.statuses, cx.now, name, exists);
+        exists
+    }
+
+    /// Cancels the expiry of a status whose definition has now arrived.
+    pub(crate) fn defined(&mut self, cx: &Context<'_>, name: &str) {
+        if self.statuses.contains_key(name) && cx.known(name).is_some() {
+            self.statuses.remove(name);
+        }
+    }
+
+    /// Deletes the statuses that a sole node's first list of targets does not define, and returns them.
+    /// A sole node need not wait for a definition to arrive.
+    pub(crate) fn file_applied(
+        &mut self,
+        cx: &mut Context<'_>,
+        has_targets: bool,
+    ) -> Vec<(Arc<str>, Status)> {
+        let mut deleted = Vec::new();
+        if cx.is_booting || self.missing > 0 {
+            let names = self.undefined(cx);
+            // The file may be truncated, so only a list of targets deletes any history.
+            self.missing = if has_targets { 0 } else { names.len() };
+            for name in names.into_iter().filter(|_| has_targets) {
+                let stored = cx.cluster.held_status(&name).0.map(|entry| entry.status);
+                let status = stored.or_else(|| self.migrated.remove(&name));
+                cx.cluster.write(cx.now, status_key(&name), None);
+                deleted.extend(status.map(|it| (name, it)));
+            }
+        }
+        deleted
+    }
+
+    /// Deletes the statuses that have expired, if this node is responsible for that.
+    pub(crate) fn sweep_statuses(&mut self, cx: &mut Context<'_>) {
+        let now = cx.now;
+        if self.statuses.is_empty() || !cx.cluster.may_sweep() {
+            return;
+        }
+        for (name, _) in self
+            .statuses
+            .extract_if(.., |_, since| now.since(*since) > ORPHAN_TTL)
+        {
+            if cx.known(&name).is_none() {
+                cx.cluster.write(now, status_key(&name), None);
+            }
+        }
+    }
+
+    /// Records whether a name has [`unneeded`] entries.
+    pub(crate) fn track_entries(&mut self, now: Time, name: &Arc<str>, has_any: bool) {
+        track(&mut self.entries, now, name, has_any);
+    }
+
+    /// The names whose [`unneeded`] entries this node must now delete.
+    pub(crate) fn take_expired(&mut self, cx: &Context<'_>) -> Vec<Arc<str>> {
+        let awaits_file = cx.is_booting || self.missing > 0;
+        if self.entries.is_empty() || awaits_file || !cx.cluster.may_sweep() {
+            return Vec::new();
+        }
+        let is_due = |_: &Arc<str>, since: &mut Time| {
+            cx.cluster.is_sole || cx.now.since(*since) > ORPHAN_TTL
+        };
+        self.entries
+            .extract_if(.., is_due)
+            .map(|(name, _)| name)
+            .collect()
+    }
+}
+
+fn track(names: &mut BTreeMap<Arc<str>, Time>, now: Time, name: &Arc<str>, is_orphan: bool) {
+    if is_orphan {
+        names.entry(Arc::clone(name)).or_insert(now);
+    } else {
+        names.remove(name);
+    }
+}
+
+/// The keys stored for a name that its definition does not need.
+pub(crate) fn unneeded(
+    cx: &Context<'_>,
+    push: &PushTargets,
+    incidents: &Incidents,
+    name: &Arc<str>,
+) -> Vec<Key> {
+    let slot = || cx.known(name).map(|entry| entry.slot);
+    let mut keys = Vec::new();
+    if push.has_record(name) && !slot().is_some_and(|slot| push.is_push(slot)) {
+        keys.push(Key::Heartbeat(Arc::clone(name)));
+    }
+    if incidents.warnings().contains_key(name) && slot().is_none() {
+        keys.push(Key::Warnings(Arc::clone(name)));
+    }
+    keys
+}
+
+/// Whether the store has a definition, which may not be in effect here yet, or be readable only by a
+/// newer release.
+pub(crate) fn has_stored_definition(cx: &Context<'_>, name: &str) -> bool {
+    let is_stored = |source| {
+        cx.cluster
+            .store
+            .get(&definition_key(source, name))
+            .is_some()
+    };
+    is_stored(Source::File) || is_stored(Source::Api)
+}
+
+/// Deletes the status of a removed target. The owner may have written it concurrently with the removal.
+pub(crate) fn delete_status(cx: &mut Context<'_>, name: &str) {
+    if !has_stored_definition(cx, name) && cx.cluster.store.get(&status_key(name)).is_some() {
+        cx.cluster.write(cx.now, status_key(name), None);
+    }
+}

@@ -1,0 +1,124 @@
+//! The component that stores the heartbeats of `push` targets and evaluates their checks.
+//!
+//! Any node may receive a heartbeat (`records.rs`). Owners and voters evaluate the same replicated
+//! record (`check.rs`), so a deadline does not depend on which process checks it, or since when. A
+//! deadline is extended if the heartbeat may have been lost (`contact.rs`). Start reading at
+//! [`PushTargets::check`], and drain [`PushTargets::poll`] after every call.
+
+mod check;
+mod contact;
+mod records;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use base::{Duration, Slot, Time};
+
+use crate::context::Context;
+use crate::definition::{Definition, Push};
+use crate::heartbeat::{Calendar, Job, Now};
+use crate::pending::PendingWrites;
+use crate::status::Status;
+use contact::Missing;
+
+/// How long a peer that was unreachable may still deliver old heartbeats.
+const REJOIN: Duration = Duration::from_secs(10);
+
+/// What the rest of the node must do.
+#[derive(Debug)]
+pub(crate) enum Effect {
+    /// Check the target at once, if this node owns it.
+    CheckNow(Slot),
+    /// Check the target again within a second.
+    Retry(Slot),
+    /// Test the uplink.
+    TestUplink,
+    /// Set the target to `unknown`, with this detail.
+    Unknown(Slot, Option<Arc<str>>),
+    /// Write this status, which has only a new detail.
+    Amend(Slot, Status),
+    /// The record of this target, which may be gone, has changed.
+    RecordChanged(Arc<str>),
+}
+
+/// See the module documentation.
+#[derive(Debug, Default)]
+pub(crate) struct PushTargets {
+    calendar: Calendar,
+    jobs: BTreeMap<Arc<str>, Job>,
+    /// The slots of `push` targets, so that other checks need not decode their definitions.
+    slots: BTreeSet<Slot>,
+    /// Jobs whose timestamps have not been compared with this node's clock yet.
+    unstamped: BTreeSet<Arc<str>>,
+    /// Jobs that were read at the start, until the node is ready.
+    restored: Vec<Arc<str>>,
+    /// Since when each living member has been reachable, by the hash of its name.
+    reachable: BTreeMap<u64, Time>,
+    /// Until this time, a record that arrives may be old.
+    catching_up_until: Time,
+    /// Until this time, a heartbeat may still be waiting in a socket or on a peer.
+    draining_until: Time,
+    /// The end of the latest long stall.
+    woke_at: Time,
+    /// When a heartbeat that was due last caused a test of the uplink.
+    tested_at: Time,
+    /// The members that are or were just now unreachable, by the hash of their name.
+    missing: BTreeMap<u64, Missing>,
+    pending: PendingWrites<Arc<str>>,
+    effects: VecDeque<Effect>,
+}
+
+impl PushTargets {
+    pub(crate) fn new(calendar: Calendar) -> Self {
+        Self {
+            calendar,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn poll(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
+    }
+
+    /// Notes a slot's new definition, or its removal.
+    pub(crate) fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
+        let Some(definition) = definition.filter(|d| d.probe.is_push()) else {
+            self.slots.remove(&slot);
+            return;
+        };
+        self.slots.insert(slot);
+        if let Some(job) = self.jobs.get_mut(&definition.name) {
+            job.reschedule();
+        }
+    }
+
+    pub(crate) fn has_record(&self, target: &str) -> bool {
+        self.jobs.contains_key(target)
+    }
+
+    pub(crate) fn is_push(&self, slot: Slot) -> bool {
+        self.slots.contains(&slot)
+    }
+
+    /// Notes that a notification about a target has been recorded.
+    pub(crate) fn notified(&mut self, target: &str) {
+        if let Some(job) = self.jobs.get_mut(target) {
+            job.is_notified = true;
+        }
+    }
+
+    fn push_of(&self, cx: &Context<'_>, slot: Slot) -> Option<Push> {
+        if !self.is_push(slot) {
+            return None;
+        }
+        cx.targets.rows().get(slot)?.definition().probe.push()
+    }
+
+    fn clocks(&self, cx: &Context<'_>) -> Now {
+        Now {
+            time: cx.now,
+            wall: cx.wall(),
+            calendar: self.calendar,
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! Evaluates the check of a `push` target. `heartbeat/job.rs` decides whether a job is late.
+
+use std::sync::Arc;
+
+use base::{Duration, Slot};
+
+use super::{Effect, PushTargets, REJOIN};
+use crate::active_checks::Role;
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::definition::Push;
+use crate::heartbeat::{FIRST_HEARTBEAT, Record};
+use crate::outcome::{Doubt, Finding, Outcome, Phase, Reason};
+use crate::status::{State, Status};
+use crate::uplink::Proof;
+use crate::verdicts::Verdicts;
+
+/// The longest time between two tests of the uplink while a heartbeat is due.
+const TEST_EVERY_MAX: Duration = Duration::from_mins(1);
+/// How long a failed run keeps its target down: at least until all senders have seen it, and at
+/// most until the longest batching delay of notifications has passed.
+const HOLD_MIN: Duration = Duration::from_secs(2);
+const HOLD_MAX: Duration = Duration::from_secs(20);
+
+impl PushTargets {
+    /// The outcome of a check; `None` unless the target is a `push` target. `has_sinks` is whether
+    /// a failure will be notified.
+    pub(crate) fn check(
+        &mut self,
+        cx: &mut Context<'_>,
+        verdicts: &Verdicts,
+        has_sinks: bool,
+        slot: Slot,
+    ) -> Option<Outcome> {
+        let push = self.push_of(cx, slot)?;
+        Some(self.check_job(cx, verdicts, has_sinks, slot, &push))
+    }
+
+    fn check_job(
+        &mut self,
+        cx: &mut Context<'_>,
+        verdicts: &Verdicts,
+        has_sinks: bool,
+        slot: Slot,
+        push: &Push,
+    ) -> Outcome {
+        let (name, status, now) = (
+            cx.row(slot).title(),
+            verdicts.newest_of(cx.row(slot), cx.cluster),
+            self.clocks(cx),
+        );
+        let role = cx.active[slot.index()].role;
+        let writes = matches!(role, Role::Owner | Role::HandingOver);
+        self.refresh_job(cx, &name);
+        // A target without a status is new, so an older record is that of a deleted target of the same name.
+        let job = self.jobs.get_mut(&name).filter(|_| status.transition == 0);
+        let defined = cx.now - Duration::from_millis(now.wall.0.abs_diff(status.since.0));
+        let is_leftover = job.is_some_and(|job| {
+            job.arrived(now).is_some_and(|at| at + REJOIN < defined)
+                || !job.overdue(push, now).is_zero()
+        });
+        let record = match self.jobs.get(&name).filter(|_| writes) {
+            Some(job) => is_leftover.then(|| job.record.of_namesake(now.wall)),
+            None => writes.then(|| Record::expecting(now.wall)),
+        };
+        if let Some(record) = record {
+            self.set_job(cx, &name, record, true);
+            self.store_job(cx, &name);
+        }
+        if writes {
+            // Voters of an older release see only the success, and would never confirm the failure.
+            let is_outvoted = verdicts.times_outvoted(slot) > 1;
+            self.settle_failure(cx, &name, status.is_outage(), has_sinks, is_outvoted);
+        }
+        let proof = match writes && !status.is_outage() {
+            true => self.prove_reachable(cx, verdicts, slot, &name, push),
+            false => Proof::Given,
+        };
+        let obstacle = self.obstacle(cx, &name).filter(|_| !status.is_outage());
+        let awake = cx.now.since(self.woke_at.max(cx.cluster.began()));
+        let waited = match status.state {
+            State::Unknown => awake.min(cx.now.since(defined)),
+            State::Up | State::Down | State::Paused => Duration::ZERO,
+        };
+        let waiting = Outcome::new(Finding::Inconclusive(Doubt::Waiting));
+        let Some(job) = self.jobs.get_mut(&name) else {
+            return waiting;
+        };
+        if Defect::MissIsForgotten.is_in(cx.defect) {
+            job.record.is_missed = false;
+        }
+        let (finding, detail) = job.evaluate(push, &status, now);
+        let mut outcome = Outcome::new(finding);
+        outcome.detail = (!detail.is_empty()).then(|| detail.into());
+        if let Some(took) = job.record.last.as_ref().and_then(|last| last.took) {
+            outcome.phases.add(Phase::Processing, took);
+        }
+        if finding == Finding::Failed(Reason::Missed) && !job.record.is_missed {
+            if cx.now < self.draining_until {
+                return waiting;
+            }
+            if proof == Proof::Pending {
+                self.effects.push_back(Effect::Retry(slot));
+                return waiting;
+            }
+            if proof == Proof::Missing || obstacle.is_some() {
+                let finding = Finding::Inconclusive(Doubt::NothingAnswers);
+                (outcome.finding, outcome.detail) = (finding, obstacle);
+                return outcome;
+            }
+            if writes {
+                job.record.is_missed = true;
+                self.store_job(cx, &name);
+            }
+        } else if finding == waiting.finding
+            && proof == Proof::Missing
+            && !job.overdue(push, now).is_zero()
+        {
+            // The deadline is extended, but it is unknown whether the job still runs.
+            return Outcome::new(Finding::Inconclusive(Doubt::NothingAnswers));
+        } else if finding == waiting.finding
+            && waited > push.every + push.grace
+            && !job.record.extension.is_zero()
+        {
+            // The run that the extension waited for could not be received either.
+            outcome.finding = Finding::Inconclusive(Doubt::NothingAnswers);
+            return outcome;
+        } else if writes && job.is_awaited_run_due(push, now) {
+            job.record.is_extension_used = true;
+            self.store_job(cx, &name);
+        }
+        if writes {
+            self.show_wait(cx, slot, status, &outcome);
+        }
+        outcome
+    }
+
+    /// Whether a heartbeat that is due could get through the uplink. If not, waits for the next run.
+    fn prove_reachable(
+        &mut self,
+        cx: &mut Context<'_>,
+        verdicts: &Verdicts,
+        slot: Slot,
+        name: &Arc<str>,
+        push: &Push,
+    ) -> Proof {
+        let now = self.clocks(cx);
+        let Some(job) = self.jobs.get_mut(name) else {
+            return Proof::Given;
+        };
+        if !job.is_due(push, now) || Defect::TimeoutNeedsNoWitness.is_in(cx.defect) {
+            return Proof::Given;
+        }
+        let previous = job.arrived(now).filter(|at| *at >= cx.cluster.began());
+        let since = cx.now - cx.active[slot.index()].interval - Duration::from_secs(1);
+        let proof = verdicts.uplink().judge_heartbeat(since, previous);
+        // Many jobs spend long in their grace period, or before their first heartbeat.
+        let is_overdue = !job.overdue(push, now).is_zero();
+        let pause = (push.every / 20).min(TEST_EVERY_MAX);
+        let is_test_due = is_overdue || cx.now.since(self.tested_at) >= pause;
+        if proof == Proof::Missing && job.extend(push, now, false) {
+            self.store_job(cx, name);
+        }
+        if is_test_due {
+            self.tested_at = cx.now;
+            self.effects.push_back(Effect::TestUplink);
+        }
+        proof
+    }
+
+    /// Shows in the status whether a job has never reported, and makes the job `unknown` while its
+    /// deadline is extended.
+    fn show_wait(&mut self, cx: &Context<'_>, slot: Slot, status: Status, outcome: &Outcome) {
+        let is_first = |detail: &Option<Arc<str>>| detail.as_deref() == Some(FIRST_HEARTBEAT);
+        let detail = outcome.detail.clone();
+        // A heartbeat may still be in a socket or on a peer. The target becomes stale meanwhile.
+        let is_settled = cx.now > self.draining_until.max(self.catching_up_until);
+        match outcome.finding {
+            _ if status.state != State::Up => {}
+            Finding::Inconclusive(Doubt::Waiting) if is_settled => {
+                // With a reason, every release would take it for an outage.
+                self.effects.push_back(Effect::Unknown(slot, detail));
+            }
+            Finding::Passed if is_first(&detail) != is_first(&status.detail) => {
+                let status = Status { detail, ..status };
+                self.effects.push_back(Effect::Amend(slot, status));
+            }
+            _ => {}
+        }
+    }
+
+    /// Lets successes count again once a failed run has been shown and notified.
+    fn settle_failure(
+        &mut self,
+        cx: &mut Context<'_>,
+        name: &Arc<str>,
+        is_outage: bool,
+        has_sinks: bool,
+        is_outvoted: bool,
+    ) {
+        let Some(job) = self.jobs.get_mut(name) else {
+            return;
+        };
+        job.down_since = is_outage.then(|| job.down_since.unwrap_or(cx.now));
+        job.is_notified &= is_outage;
+        let hold = match (has_sinks, job.is_notified) {
+            (false, _) => Duration::ZERO,
+            (true, true) => HOLD_MIN,
+            (true, false) => HOLD_MAX,
+        };
+        let is_shown = job.down_since.is_some_and(|at| cx.now.since(at) >= hold);
+        if job.record.pending_failure().is_some() && (is_shown || is_outvoted) {
+            job.record.settle_failure();
+            self.store_job(cx, name);
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! Decides whether a heartbeat may have been lost or delayed because a node was down or unreachable.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::{Duration, Time, hash64};
+
+use super::{PushTargets, REJOIN};
+use crate::clock::micros;
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::status::State;
+
+/// A gap this long between two inputs means that the process was stalled. Requests that waited in
+/// a socket meanwhile get the same time to arrive.
+const STALL: Duration = Duration::from_millis(2_500);
+/// After a stall this long, clients may have given up.
+const LONG_STALL: Duration = Duration::from_secs(10);
+/// How long old writes keep arriving after this node was out of contact.
+const CATCH_UP: Duration = Duration::from_secs(4);
+/// How long a missing member may be beyond a partition, and receive the heartbeats of any job.
+const PARTITION_MAX: Duration = Duration::from_mins(10);
+
+/// A member that is or recently was unreachable.
+#[derive(Debug)]
+pub(super) struct Missing {
+    name: Arc<str>,
+    since: Time,
+    /// When it returned, if it has.
+    returned: Option<Time>,
+    /// It has left gracefully, so it receives no heartbeats.
+    has_left: bool,
+    /// It went missing again soon after a return, so its heartbeats may not have got through.
+    has_relapsed: bool,
+}
+
+impl PushTargets {
+    /// Why a job's heartbeat may have gone to a node that is unreachable.
+    pub(super) fn obstacle(&self, cx: &Context<'_>, name: &str) -> Option<Arc<str>> {
+        let missing = &self.missing;
+        let job = self.jobs.get(name)?;
+        let receiver = job.record.receiver;
+        // A job that always uses one node, and has reached it since, does not report elsewhere.
+        let arrived = job
+            .arrived(self.clocks(cx))
+            .filter(|_| job.record.has_one_receiver());
+        let is_away = |it: &&Missing| it.returned.is_none() || it.has_relapsed;
+        let is_recent = |it: &&Missing| cx.now.since(it.since) < PARTITION_MAX;
+        let receiver = receiver.and_then(|it| missing.get(&it)).filter(is_away);
+        let others = missing
+            .values()
+            .filter(|it| !it.has_left && arrived < Some(it.since));
+        let node = (receiver.filter(|it| !it.has_left || is_recent(it)))
+            .or_else(|| others.filter(is_away).find(is_recent))?;
+        let node = &node.name;
+        Some(format!("the heartbeat is late, unless it was sent to node {node}").into())
+    }
+
+    /// Whether peers' writes reach this node as they are made.
+    pub(super) fn is_in_contact(&self, cx: &Context<'_>) -> bool {
+        match Defect::of(cx.defect) {
+            Some(Defect::RestartResetsDeadline) => true,
+            Some(Defect::StampsAreTrusted) => false,
+            _ => {
+                let is_awake = cx.now.since(cx.last_turn) <= STALL;
+                is_awake && cx.cluster.is_ready() && cx.now > self.catching_up_until
+            }
+        }
+    }
+
+    /// Accounts for a stall of this process; `idle` is the time since the previous input.
+    pub(crate) fn note_stall(&mut self, cx: &mut Context<'_>, idle: Duration) {
+        if cx.is_booting {
+            return;
+        }
+        if idle > STALL {
+            self.catching_up_until = cx.now + CATCH_UP;
+            // It takes longer to notice that a peer, which may have the heartbeat, is gone.
+            let wait = if cx.is_alone { STALL } else { CATCH_UP };
+            self.draining_until = cx.now + wait;
+        }
+        if idle > LONG_STALL {
+            self.reachable.clear();
+            self.woke_at = cx.now;
+            self.requests_refused(cx);
+        }
+    }
+
+    /// Extends the deadlines that fell into this node's downtime, once it has caught up.
+    pub(crate) fn allow_for_restart(&mut self, cx: &mut Context<'_>) {
+        if cx.is_booting || !cx.cluster.is_ready() {
+            self.catching_up_until = cx.now + CATCH_UP;
+            return;
+        }
+        // The API accepts a job's heartbeats only once the view shows the job.
+        let is_hidden = |name: &Arc<str>| cx.known(name).is_some() && cx.view().get(name).is_none();
+        if self.restored.first().is_some_and(is_hidden) {
+            self.draining_until = cx.now + STALL;
+            return;
+        }
+        for name in std::mem::take(&mut self.restored) {
+            self.extend_deadline(cx, &name, true);
+        }
+    }
+
+    /// Extends the deadlines of the jobs whose requests this node may just have refused.
+    pub(crate) fn requests_refused(&mut self, cx: &mut Context<'_>) {
+        for name in self.jobs.keys().cloned().collect::<Vec<_>>() {
+            self.extend_deadline(cx, &name, false);
+        }
+    }
+
+    fn extend_deadline(&mut self, cx: &mut Context<'_>, name: &Arc<str>, is_restart: bool) {
+        let slot = cx.known(name).map(|entry| entry.slot);
+        let Some((slot, push)) = slot.and_then(|slot| Some((slot, self.push_of(cx, slot)?))) else {
+            return;
+        };
+        let (row, now, is_alone) = (cx.row(slot).clone(), self.clocks(cx), cx.is_alone);
+        let is_watched = row.state() != State::Paused && !row.is_outage();
+        // An incarnation starts as the time of the boot.
+        let booted = cx
+            .cluster
+            .membership
+            .me()
+            .incarnation
+            .0
+            .saturating_sub(micros(REJOIN) / 1_000);
+        let is_all_new = cx
+            .cluster
+            .living_members()
+            .all(|it| it.incarnation.0 >= booted);
+        self.refresh_job(cx, name);
+        let Some(job) = self.jobs.get_mut(name).filter(|_| is_watched) else {
+            return;
+        };
+        let me = hash64(cx.cluster.name.as_bytes());
+        let reports_here = is_alone || job.record.receiver.is_none_or(|node| node == me);
+        let may_be_lost = match is_restart {
+            // A running owner would have noticed the deadline by now, so all nodes were down.
+            true if job.record.last.is_some() => {
+                reports_here || job.overdue(&push, now) > row.pace().0 + CATCH_UP
+            }
+            true => is_all_new || job.overdue(&push, now) > row.pace().0 + CATCH_UP,
+            // Nothing suggests that a job which has never reported uses this node.
+            false => reports_here && (is_alone || job.record.last.is_some()),
+        };
+        let is_planted = Defect::DowntimeBlamesJobs.is_in(cx.defect);
+        if may_be_lost && !is_planted && job.extend(&push, now, is_restart) {
+            self.store_job(cx, name);
+        }
+    }
+
+    /// Tracks which peers can deliver heartbeats promptly.
+    pub(crate) fn track_contact(&mut self, cx: &Context<'_>, suspects: &BTreeSet<Arc<str>>) {
+        let (now, living) = (cx.now, cx.cluster.membership.living());
+        if living * 2 <= cx.cluster.others() + 1 {
+            self.catching_up_until = now + CATCH_UP;
+        }
+        let before = std::mem::take(&mut self.reachable);
+        if self.slots.is_empty() {
+            return;
+        }
+        let key = |name: &str| hash64(name.as_bytes());
+        let missing = cx.cluster.missing().map(|(name, _)| name);
+        let missing = missing.chain(suspects);
+        let members = cx.cluster.membership.members();
+        let left = members
+            .filter(|it| it.state == membership::State::Left)
+            .map(|it| &it.name);
+        let left = left.filter(|name| cx.cluster.living(name).is_none());
+        // The value is whether the member has left.
+        let missing = missing.map(|name| (name, false));
+        let missing: BTreeMap<_, _> = left.map(|name| (name, true)).chain(missing).collect();
+        self.missing.retain(|_, it| {
+            missing.contains_key(&it.name) || now.since(*it.returned.get_or_insert(now)) < REJOIN
+        });
+        for (name, has_left) in missing {
+            let entry = self.missing.entry(key(name)).or_insert(Missing {
+                name: Arc::clone(name),
+                since: now,
+                returned: None,
+                has_left,
+                has_relapsed: false,
+            });
+            entry.has_left = has_left;
+            if entry.returned.take().is_some() {
+                (entry.since, entry.has_relapsed) = (now, true);
+            }
+        }
+        for member in cx.cluster.living_members() {
+            let since = before.get(&key(&member.name)).copied();
+            let reachable = &mut self.reachable;
+            reachable.insert(key(&member.name), since.unwrap_or(now));
+        }
+        // Peers that have just gone silent or have just returned may hold heartbeats.
+        let is_silent = living > 1 && now.since(cx.cluster.last_packet) > STALL;
+        if is_silent || !before.is_empty() && self.reachable.len() > before.len() {
+            self.draining_until = now + CATCH_UP;
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Decodes the records of a disk, including the formats of older releases.
+//!
+//! Nearly everything is in the replicated store. Older standalone nodes kept statuses, definitions,
+//! events and alerts in separate records, which the boot migrates to the store and the event ring.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::{Version, Wall};
+
+use crate::cluster::{Cluster, ClusterConfig, Known, Notice};
+use crate::config_sync::ConfigSync;
+use crate::definition::{self, Definition};
+use crate::input::{Event, Key, Record};
+use crate::record;
+use crate::status::Status;
+use crate::verdict::Counters;
+
+/// The records of a disk, by kind.
+#[derive(Debug, Default)]
+pub(crate) struct Saved {
+    pub(crate) members: Option<Known>,
+    store: Vec<store::Record>,
+    pub(crate) event_counter: Option<Version>,
+    pub(crate) events: Vec<Event>,
+    /// Whether all events are in the ring. An older release kept some only in the statuses.
+    pub(crate) is_ring_whole: bool,
+    /// Saved counters. On an older release's disk these are also the only copy of the statuses.
+    pub(crate) statuses: BTreeMap<Arc<str>, (Status, Counters)>,
+    pub(crate) definitions: Vec<Arc<Definition>>,
+    pub(crate) alerts: Vec<(Vec<u8>, Vec<u8>)>,
+    pub(crate) unreadable: u64,
+}
+
+impl Saved {
+    pub(crate) fn decode(records: Vec<Record>, config: &ConfigSync) -> Self {
+        let mut saved = Self::default();
+        for record in records {
+            saved.unreadable += u64::from(saved.add(record, config).is_none());
+        }
+        saved
+    }
+
+    fn add(&mut self, Record { key, value }: Record, config: &ConfigSync) -> Option<()> {
+        match key {
+            Key::Members => self.members = Some(Known::decode(&value).ok()?),
+            Key::Store(key) => {
+                let content = Some(value);
+                let record = store::Record { key, content };
+                // One invalid record would make the store refuse them all.
+                record.check().ok()?;
+                self.store.push(record);
+            }
+            Key::Alert(key) => self.alerts.push((key, value)),
+            Key::Origin => {
+                let (version, is_ring_whole) = record::decode_version(&value).ok()?;
+                (self.event_counter, self.is_ring_whole) = (Some(version), is_ring_whole);
+            }
+            Key::Event(_) => self.events.push(record::decode_event(&value).ok()?),
+            Key::Status(name) => drop(
+                self.statuses
+                    .insert(name, record::decode_status(&value).ok()?),
+            ),
+            Key::Definition(name) => {
+                let definition = definition::decode(&value).ok();
+                let valid = definition.filter(|it| config.is_valid(&name, it))?;
+                self.definitions.push(Arc::new(valid));
+            }
+        }
+        Some(())
+    }
+
+    /// Builds the cluster, perhaps of one, and an event if the disk is a copy of another node's.
+    pub(crate) fn take_cluster(&mut self, mut config: ClusterConfig) -> (Cluster, Option<Notice>) {
+        let mut known = self
+            .members
+            .take()
+            .unwrap_or_else(|| Known::nobody(config.fresh_id));
+        if config.is_alone {
+            // Keep the stored address, and with it the identity, in case the node rejoins later.
+            config.address = known
+                .home
+                .as_ref()
+                .map_or(config.address, |home| home.address);
+            config.join.clear();
+            known = known.alone();
+        }
+        let (known, copied) = known.at_home(&config.name, config.address, config.fresh_id);
+        let cluster = Cluster::new(&config, known, std::mem::take(&mut self.store));
+        let copied = copied.map(|home| Notice::CopiedDisk {
+            name: home.name,
+            address: home.address,
+        });
+        (
+            cluster.expect("the config and every record were checked"),
+            copied,
+        )
+    }
+
+    /// The oldest `since` of any status: how long this node has been checking on its own.
+    pub(crate) fn oldest_status(&self, cluster: &Cluster) -> Option<Wall> {
+        let stored = cluster
+            .names_with_status()
+            .filter_map(|name| cluster.held_status(&name).0);
+        let older = self.statuses.values().map(|(status, _)| status);
+        let older = older.filter(|it| it.transition > 0).map(|it| it.since);
+        stored.map(|it| it.status.since).chain(older).min()
+    }
+}

@@ -1,0 +1,103 @@
+//! Adapts a target's counters and watermarks when its definition or its stored status changes.
+
+use base::{Origin, Slot};
+
+use super::{Effect, Scheduler, recount};
+use crate::active_checks::{ActiveCheck, Role};
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::definition::Definition;
+use crate::row::Row;
+use crate::status::State;
+use crate::status_entry::StatusEntry;
+use crate::verdict::Counters;
+use crate::verdicts::Verdicts;
+
+/// Resets the counters, and takes a new ticket, which discards the outcome of a running probe.
+fn restart(active: &mut ActiveCheck, state: State) {
+    active.counters = Counters::new(state);
+    active.ticket.0 = active.ticket.0.wrapping_add(1);
+    active.in_flight = false;
+}
+
+impl Scheduler {
+    /// Schedules a target whose row is about to become `row`. The counters stay unless the probe or
+    /// the rules have changed.
+    pub(crate) fn redefine(
+        &mut self,
+        cx: &mut Context<'_>,
+        verdicts: &Verdicts,
+        (row, definition): (&Row, &Definition),
+        is_check_changed: bool,
+    ) {
+        let (slot, old) = (row.slot, cx.row(row.slot));
+        let active = &mut cx.active[slot.index()];
+        (active.interval, active.rule, active.owed) = (definition.interval, definition.rule, false);
+        // A resumed target is `unknown` until its first check, which must not wait for a long interval.
+        active.was_checked &= !old.is_suspended() || row.is_paused();
+        if is_check_changed && !cx.is_booting {
+            restart(active, active.counters.state);
+            // Check early, so that the operator sees soon whether the change works.
+            active.was_checked = false;
+            // The old counters must not come back after a crash.
+            self.streak_changed(cx, slot);
+        }
+        let active = &mut cx.active[slot.index()];
+        if row.is_paused() {
+            // The running probe belongs to no watermark round any more. The state also stops a queued
+            // check from starting.
+            restart(active, State::Paused);
+        } else if old.is_paused() && !verdicts.is_writing(slot) {
+            // If the pause has ended before its status was written, no status will reset them.
+            active.counters = Counters::new(row.state());
+        }
+        if active.role != Role::None {
+            self.schedule(slot, &row.scheduled());
+        }
+    }
+
+    /// Aligns the counters with a stored status. `state` is `None` while they belong to a newer local
+    /// write. `is_first` is whether the target had no status before.
+    pub(crate) fn status_stored(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        state: Option<State>,
+        is_first: bool,
+    ) {
+        let active = &mut cx.active[slot.index()];
+        if let Some(state) = state.filter(|it| *it != active.counters.state) {
+            (active.counters, active.has_result) = (Counters::new(state), false);
+        }
+        if is_first && !std::mem::replace(&mut active.was_checked, true) {
+            // Another node has checked it, so cancel the early first check.
+            active.waits = false;
+        }
+    }
+
+    /// Stops older watermarks from covering a status that the owner may not know: one written by
+    /// another node, chosen among siblings, or written before the owner's restart. Returns whether
+    /// that is the case, so that the owner must check the target before its watermark covers it.
+    pub(crate) fn uncover(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        entry: &StatusEntry,
+        origin: Origin,
+    ) -> bool {
+        let mut owned = cx.owned(slot);
+        let epoch = recount(cx, slot, owned);
+        let is_this_boot = cx.cluster.writes_as(&entry.by, origin);
+        let is_owners =
+            owned.three[0] == cx.cluster.assignments.place(&entry.by) && !entry.is_chosen;
+        if is_owners && is_this_boot || Defect::WatermarkHoldsAtOnce.is_in(cx.defect) {
+            return false;
+        }
+        owned.epoch = epoch.unwrap_or(owned.epoch);
+        if is_owners {
+            owned.anew(cx.now);
+        }
+        self.effects.push_back(Effect::Owners(slot, owned));
+        true
+    }
+}

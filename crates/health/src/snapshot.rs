@@ -1,0 +1,166 @@
+//! The component that paces the views, and builds their [`Fleet`] snapshot a few times a second while
+//! the cluster changes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::{Duration, NodeId, Time, Version};
+
+use crate::cluster::Cluster;
+use crate::config_sync::ConfigSync;
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::fleet::{AcceptedWatermark, Basis, Fleet, Seat};
+use crate::rows::Rows;
+use crate::staging::Staging;
+
+/// The least time between two snapshots, unless a response waits for one.
+const EVERY: Duration = Duration::from_millis(200);
+/// A view copies a pointer per chunk of rows, so very large ones are made less often.
+const VIEW_PER_ROW: Duration = Duration::from_nanos(200);
+
+/// See the module documentation.
+#[derive(Debug)]
+pub(crate) struct Snapshot {
+    view_every: Duration,
+    view_at: Time,
+    is_old: bool,
+    are_members_old: bool,
+    /// The earliest time for the next snapshot.
+    due: Time,
+    members: Arc<[Seat]>,
+    watermarks: BTreeMap<(u16, Duration, Basis), (NodeId, AcceptedWatermark)>,
+    /// The store's change counter when it was last polled.
+    growths: u64,
+    /// The cached version vector, with the change counter that it was built at.
+    shown: (u64, Arc<store::Vector>),
+}
+
+impl Snapshot {
+    pub(crate) fn new(view_every: Duration) -> Self {
+        Self {
+            view_every,
+            view_at: Time::ZERO,
+            is_old: true,
+            are_members_old: true,
+            due: Time::ZERO,
+            members: Arc::default(),
+            watermarks: BTreeMap::new(),
+            growths: 0,
+            shown: (u64::MAX, Arc::default()),
+        }
+    }
+
+    /// When the next view is due.
+    pub(crate) fn view_deadline(&self, staging: &Staging) -> Option<Time> {
+        staging.is_ready().then_some(self.view_at)
+    }
+
+    /// Whether to publish a view now. Views are rate-limited, except when a response waits for one.
+    pub(crate) fn start_view(&mut self, now: Time, staging: &Staging, rows: &Rows) -> bool {
+        let is_due = staging.is_ready() && (now >= self.view_at || staging.is_awaited());
+        if is_due {
+            let rows = u32::try_from(rows.room()).unwrap_or(u32::MAX);
+            self.view_at = now + self.view_every.max(VIEW_PER_ROW * rows);
+        }
+        is_due
+    }
+
+    /// When the next snapshot is due.
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.is_old.then_some(self.due)
+    }
+
+    /// The writes that the next view reflects. Those not yet on disk are excluded.
+    fn seen(&mut self, store: &store::Store, defect: Option<Defect>) -> Arc<store::Vector> {
+        let vector = match defect {
+            Some(Defect::SeenBeforeShown) => store.vector(),
+            Some(Defect::TokenSkipsGaps) => {
+                let mut vector = store.claimed();
+                for (_, seen) in &mut vector.seen {
+                    *seen = store::Seen::up_to(seen.last());
+                }
+                vector
+            }
+            _ if self.shown.0 == store.growths() => return Arc::clone(&self.shown.1),
+            _ => store.claimed(),
+        };
+        self.shown = (store.growths(), Arc::new(vector));
+        Arc::clone(&self.shown.1)
+    }
+
+    /// Adds the watermarks accepted since the last call.
+    fn take_watermarks(&mut self, cluster: &mut Cluster, config: &ConfigSync) {
+        let mut updates = Vec::new();
+        if std::mem::take(&mut self.are_members_old) {
+            self.members = cluster
+                .seats(&Vec::from_iter(config.section_manifests()))
+                .into();
+            self.watermarks.clear();
+            let held = cluster.watermarks.held();
+            updates.extend(held.map(|(place, held)| (*place, held.clone())));
+        }
+        let fresh = cluster.watermarks.fresh();
+        updates.extend(fresh.map(|(place, held)| (place, held.clone())));
+        for ((owner, interval, basis), held) in updates {
+            let name = cluster.name_of(owner);
+            let place = cluster.assignments.place(&name);
+            let watermark = AcceptedWatermark {
+                at: held.at,
+                epoch: held.epoch,
+                except: held.except,
+            };
+            // Two node ids may share a name; the newer watermark wins. Those of one id are already
+            // in order, although jitter can make an update within a round look older.
+            let known = self.watermarks.get(&(place, interval, basis));
+            if known.is_none_or(|(id, known)| *id == owner || known.at <= watermark.at) {
+                self.watermarks
+                    .insert((place, interval, basis), (owner, watermark));
+            }
+        }
+    }
+
+    /// Something that the snapshot shows has changed.
+    pub(crate) const fn invalidate(&mut self) {
+        self.is_old = true;
+    }
+
+    /// The members or their target counts have changed.
+    pub(crate) const fn invalidate_members(&mut self) {
+        self.are_members_old = true;
+    }
+
+    /// A new snapshot, if one is due. `own` is the number of this node's latest event.
+    pub(crate) fn update(
+        &mut self,
+        cx: &mut Context<'_>,
+        config: &ConfigSync,
+        own: Version,
+    ) -> Option<Arc<Fleet>> {
+        let now = cx.now;
+        // A superseded write changes no row, but a reader may be waiting for its version.
+        let growths = cx.cluster.store.growths();
+        self.is_old |= std::mem::replace(&mut self.growths, growths) != growths;
+        if !self.is_old || now < self.due && !cx.staging.open.is_awaited() {
+            return None;
+        }
+        (self.is_old, self.due) = (false, now + EVERY);
+        self.take_watermarks(cx.cluster, config);
+        let accepted = self.watermarks.iter();
+        let fleet = Fleet {
+            me: Arc::clone(&cx.cluster.name),
+            is_alone: cx.is_alone,
+            members: Arc::clone(&self.members),
+            is_ready: cx.cluster.is_ready(),
+            accusations: cx.cluster.accusations.iter().cloned().collect(),
+            own_addresses: cx.cluster.own_addresses.clone(),
+            names: Arc::clone(cx.cluster.assignments.names()),
+            watermarks: accepted.map(|(of, (_, p))| (*of, p.clone())).collect(),
+            spacing: cx.cluster.spacing(),
+            seen: self.seen(&cx.cluster.store, Defect::of(cx.defect)),
+            version: cx.cluster.store.version().unwrap_or_default(),
+            own,
+        };
+        Some(Arc::new(fleet))
+    }
+}

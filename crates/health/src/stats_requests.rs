@@ -1,0 +1,224 @@
+//! The component that fetches a target's recent results and counters from its owner, for a reader on
+//! any node.
+//!
+//! Recent results live in the agent: the owner requests them with [`Output::Inquired`] and receives
+//! them as [`crate::Input::Tell`]. Requests to peers are bounded in number and retried for half a
+//! second. The owner keeps no state per request, and the statistics influence no decision.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::{Duration, NodeId, Slot, Time};
+
+use crate::account::{Account, Explanation, Findings, Missing};
+use crate::cluster::{Cluster, Inquire, Section, Tell};
+use crate::context::Context;
+use crate::input::{Asker, Inquiry, Output, Request};
+use crate::verdicts::Verdicts;
+
+/// How long the owner has to respond.
+const TIMEOUT: Duration = Duration::from_millis(500);
+/// How soon a request is repeated, because a datagram may be lost.
+const RETRY_AFTER: Duration = Duration::from_millis(120);
+/// The most requests that wait for other nodes.
+const WAITING_MAX: usize = 1_024;
+/// The most requests of other nodes that are served in a second.
+const SERVED_MAX: u32 = 2_000;
+
+/// See the module documentation. Each method returns what to pass to the agent.
+#[derive(Debug, Default)]
+pub(crate) struct StatsRequests {
+    waiting: BTreeMap<u64, Waiting>,
+    last_number: u64,
+    /// The requests of other nodes in the current one-second window, and its start.
+    served: (u32, Time),
+}
+
+#[derive(Debug)]
+struct Waiting {
+    request: Request,
+    target: Arc<str>,
+    owner: NodeId,
+    retry_at: Time,
+    until: Time,
+}
+
+impl Waiting {
+    fn send(&self, number: u64, cluster: &mut Cluster) {
+        let target = Arc::clone(&self.target);
+        cluster.say(self.owner, &Section::Inquire(Inquire { number, target }));
+    }
+}
+
+impl StatsRequests {
+    /// When a request must be repeated or times out.
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.waiting
+            .values()
+            .map(|it| it.retry_at.min(it.until))
+            .min()
+    }
+
+    /// The numbers of the requests that wait.
+    #[cfg(test)]
+    pub(crate) fn numbers(&self) -> Vec<u64> {
+        self.waiting.keys().copied().collect()
+    }
+
+    /// Handles the request of a reader on this node.
+    pub(crate) fn request(
+        &mut self,
+        cx: &mut Context<'_>,
+        request: Request,
+        target: Arc<str>,
+    ) -> Option<Output> {
+        let missing = match cx.known(&target).map(|entry| entry.slot) {
+            None => Missing::NoTarget,
+            Some(slot) if cx.owns(slot) => {
+                let asker = Asker::Here(request);
+                return Some(Output::Inquired(Inquiry { slot, asker }, slot));
+            }
+            Some(slot) => self.forward(cx, request, slot, target).err()?,
+        };
+        Some(Output::Told(request, Err(missing)))
+    }
+
+    fn forward(
+        &mut self,
+        cx: &mut Context<'_>,
+        request: Request,
+        slot: Slot,
+        target: Arc<str>,
+    ) -> Result<(), Missing> {
+        let cluster = &mut *cx.cluster;
+        let name = cluster
+            .ownership
+            .owners(slot)
+            .next()
+            .map(|it| Arc::clone(&it.name));
+        let name = name.ok_or(Missing::Unowned)?;
+        let owner = cluster.living(&name).ok_or(Missing::Unowned)?;
+        if owner == cluster.me {
+            return Err(Missing::Disowned(name));
+        }
+        if self.waiting.len() >= WAITING_MAX {
+            cluster.dropped.inquiries += 1;
+            return Err(Missing::TooMany);
+        }
+        if self.last_number == 0 {
+            // Random, so that a late response from before a restart matches no new request.
+            self.last_number = cluster.draw() >> 1;
+        }
+        self.last_number += 1;
+        let waiting = Waiting {
+            request,
+            target,
+            owner,
+            retry_at: cx.now + RETRY_AFTER,
+            until: cx.now + TIMEOUT,
+        };
+        waiting.send(self.last_number, cluster);
+        self.waiting.insert(self.last_number, waiting);
+        Ok(())
+    }
+
+    /// Repeats the requests without a response, and fails those that have timed out.
+    pub(crate) fn retry(&mut self, cx: &mut Context<'_>) -> Vec<Output> {
+        let now = cx.now;
+        let late = self.waiting.extract_if(.., |_, it| it.until <= now);
+        let silent = |it: &Waiting| Missing::Silent(cx.cluster.name_of(it.owner));
+        let failed = Vec::from_iter(late.map(|(_, it)| Output::Told(it.request, Err(silent(&it)))));
+        for (number, waiting) in self.waiting.iter_mut().filter(|(_, it)| it.retry_at <= now) {
+            waiting.retry_at = now + RETRY_AFTER;
+            waiting.send(*number, cx.cluster);
+        }
+        failed
+    }
+
+    /// Handles the request of a peer.
+    pub(crate) fn serve(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        request: &Inquire,
+    ) -> Option<Output> {
+        if cx.now.since(self.served.1) >= Duration::from_secs(1) {
+            self.served = (0, cx.now);
+        }
+        self.served.0 += 1;
+        if self.served.0 > SERVED_MAX {
+            cx.cluster.dropped.inquiries += 1;
+            return None;
+        }
+        let slot = cx.known(&request.target).map(|entry| entry.slot);
+        let Some(slot) = slot.filter(|slot| cx.owns(*slot)) else {
+            respond(cx, from, request.number, None);
+            return None;
+        };
+        let asker = Asker::There(from, request.number);
+        Some(Output::Inquired(Inquiry { slot, asker }, slot))
+    }
+
+    /// Handles a peer's response, which is empty if the peer does not own the target.
+    pub(crate) fn receive(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        response: &Tell,
+    ) -> Option<Output> {
+        let waiting = self
+            .waiting
+            .get(&response.number)
+            .filter(|it| it.owner == from);
+        let stats = response
+            .account
+            .as_deref()
+            .map(|it| Account::decode(it, cx.now));
+        let (Some(&Waiting { request, .. }), Ok(stats)) = (waiting, stats.transpose()) else {
+            cx.cluster.dropped.accounts += 1;
+            return None;
+        };
+        self.waiting.remove(&response.number);
+        let disowned = || Missing::Disowned(cx.cluster.name_of(from));
+        Some(Output::Told(
+            request,
+            stats.map(Box::new).ok_or_else(disowned),
+        ))
+    }
+}
+
+/// Responds to a request with the agent's recent results and the target's counters, which are `None`
+/// if the target is gone.
+pub(crate) fn complete(
+    cx: &mut Context<'_>,
+    verdicts: &Verdicts,
+    inquiry: Inquiry,
+    (findings, explanation): (Findings, Option<Explanation>),
+) -> Option<Output> {
+    let stats = explanation.map(|explanation| Account {
+        by: Arc::clone(&cx.cluster.name),
+        explanation,
+        findings,
+        unable: verdicts
+            .yields()
+            .nodes(cx.row(inquiry.slot).name())
+            .cloned()
+            .collect(),
+    });
+    match inquiry.asker {
+        Asker::Here(request) => Some(Output::Told(
+            request,
+            stats.map(Box::new).ok_or(Missing::NoTarget),
+        )),
+        Asker::There(from, number) => {
+            respond(cx, from, number, stats);
+            None
+        }
+    }
+}
+
+fn respond(cx: &mut Context<'_>, to: NodeId, number: u64, stats: Option<Account>) {
+    let account = stats.map(|it| it.encode(cx.now));
+    cx.cluster
+        .say_at_length(to, &Section::Tell(Tell { number, account }));
+}

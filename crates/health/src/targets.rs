@@ -1,0 +1,90 @@
+//! The component that holds every target's definition and row.
+//!
+//! The catalogue decides which definition of a name is in effect. Its row shares the store's bytes.
+//! `zones.rs` tracks the zones that targets need. Other components only read the targets, and
+//! `node/targets.rs` passes each change to them.
+
+mod zones;
+
+use std::sync::Arc;
+
+use base::Slot;
+
+use crate::catalogue::{Catalogue, Entry, Winner};
+use crate::cluster::{Cluster, definition_key};
+use crate::definition::{self, Definition, Source};
+use crate::row::Row;
+use crate::rows::Rows;
+use crate::staging::Staging;
+use zones::ZoneIndex;
+pub(crate) use zones::zone_check;
+
+/// See the module documentation.
+#[derive(Debug, Default)]
+pub(crate) struct Targets {
+    catalogue: Catalogue,
+    rows: Rows,
+    zones: ZoneIndex,
+}
+
+impl Targets {
+    pub(crate) const fn rows(&self) -> &Rows {
+        &self.rows
+    }
+
+    pub(crate) const fn catalogue(&self) -> &Catalogue {
+        &self.catalogue
+    }
+
+    pub(crate) fn row(&self, slot: Slot) -> &Row {
+        self.rows.get(slot).expect("a live slot has a row")
+    }
+
+    pub(crate) fn is_live(&self, slot: Slot) -> bool {
+        self.rows.get(slot).is_some()
+    }
+
+    pub(crate) fn slots(&self) -> Vec<Slot> {
+        self.rows.iter().map(|(slot, _)| slot).collect()
+    }
+
+    /// The slot of a name, and which sources define it.
+    pub(crate) fn get(&self, name: &str) -> Option<Entry> {
+        self.catalogue.get(name, &self.rows)
+    }
+
+    /// Sets or removes one source's definition of a name. Returns the slot, and the definitions in
+    /// effect before and after. The caller must then put or remove the row.
+    pub(crate) fn define(
+        &mut self,
+        name: &str,
+        source: Source,
+        definition: Option<Arc<Definition>>,
+    ) -> (Slot, Option<Winner>, Option<Winner>) {
+        self.catalogue.set(name, source, definition, &self.rows)
+    }
+
+    /// Sets a row, which readers see with the open batch.
+    pub(crate) fn put(&mut self, staging: &mut Staging, row: Row) {
+        self.rows.set(row.slot, Some(row.clone()));
+        staging.change(row.slot, Some(row));
+    }
+
+    /// Removes a row, and returns it.
+    pub(crate) fn remove(&mut self, staging: &mut Staging, slot: Slot) -> Row {
+        staging.change(slot, None);
+        self.rows.set(slot, None).expect("a live slot has a row")
+    }
+}
+
+/// The encoded definition for a row. It shares the store's bytes if they are equal, and is a separate
+/// copy if the store has none or already a newer one.
+pub(crate) fn encode(cluster: &mut Cluster, winner: &Winner) -> Arc<[u8]> {
+    let key = definition_key(winner.source, &winner.definition.name);
+    let content = definition::encode(&winner.definition);
+    let is_stored = cluster.store.get(&key) == Some(&content);
+    let shared = is_stored.then(|| cluster.store.share(&key)).flatten();
+    // The value starts at offset 0, because the store omits a key that the value repeats.
+    let shared = shared.filter(|(_, from)| *from == 0);
+    shared.map_or_else(|| content.into(), |(bytes, _)| bytes)
+}

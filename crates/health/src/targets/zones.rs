@@ -1,0 +1,200 @@
+//! Tracks the zones that targets need, and which of them have a live node.
+//!
+//! A target whose zones have no live node is *masked*: this node shows it as `unknown` but stores
+//! nothing. A disconnected site goes on writing the real status, which must win when it returns.
+//! See `docs/internals/zones.md`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::{Slot, Wall};
+
+use super::Targets;
+use crate::cluster::Cluster;
+use crate::definition::{Definition, Locations, Zones, zone_check_name};
+use crate::outcome::Reason;
+use crate::row::Row;
+use crate::status::{State, Status};
+
+/// The most members that an alert about a zone names.
+const NAMED_MAX: usize = 5;
+
+#[derive(Debug, Default)]
+pub(super) struct ZoneIndex {
+    /// How many targets name each list of zones. Targets share these lists.
+    named: BTreeMap<Zones, usize>,
+    /// The targets with `each: all`, and the zones that this stands for.
+    everywhere: BTreeSet<Slot>,
+    all: Option<Zones>,
+    /// The zones with a live node; `None` until this node has caught up with the cluster.
+    live: Option<BTreeSet<Arc<str>>>,
+    are_members_old: bool,
+    /// The real rows of masked targets.
+    masked: BTreeMap<Slot, Row>,
+}
+
+/// The definition of the check that a target with `each` has in one zone.
+pub(crate) fn zone_check(target: &Definition, zone: &Arc<str>) -> Definition {
+    Definition {
+        name: zone_check_name(&target.name, zone),
+        from: Some(Locations::Only([Arc::clone(zone)].into())),
+        ..target.clone()
+    }
+}
+
+impl Targets {
+    /// Whether any target has `from`.
+    pub(crate) fn has_zones(&self) -> bool {
+        !self.zones.named.is_empty()
+    }
+
+    pub(crate) fn live_zones(&self) -> BTreeSet<Arc<str>> {
+        self.zones.live.clone().unwrap_or_default()
+    }
+
+    /// The real rows of masked targets.
+    pub(crate) const fn masked(&self) -> &BTreeMap<Slot, Row> {
+        &self.zones.masked
+    }
+
+    pub(crate) const fn members_changed(&mut self) {
+        self.zones.are_members_old = true;
+    }
+
+    /// Whether the members have changed since [`Self::update_all_zones`].
+    pub(crate) const fn are_zones_old(&self) -> bool {
+        self.zones.are_members_old
+    }
+
+    /// Records a change of `from`, and returns the target's new zones.
+    pub(crate) fn relocate(
+        &mut self,
+        cluster: &Cluster,
+        slot: Slot,
+        old: Option<&Locations>,
+        new: Option<&Locations>,
+    ) -> Option<Zones> {
+        let index = &mut self.zones;
+        index.everywhere.remove(&slot);
+        if let Some(zones) = old.and_then(Locations::named) {
+            let count = index.named.get_mut(zones).expect("it was counted");
+            *count -= 1;
+            if *count == 0 {
+                index.named.remove(zones);
+            }
+        }
+        let Some(zones) = new?.named() else {
+            index.everywhere.insert(slot);
+            return Some(self.all_zones(cluster));
+        };
+        let entry = index.named.entry(Arc::clone(zones));
+        let shared = Arc::clone(entry.key());
+        *entry.or_default() += 1;
+        Some(shared)
+    }
+
+    /// The zones of `each: all`. Nodes without a zone count as one only if no node has a zone.
+    pub(crate) fn all_zones(&mut self, cluster: &Cluster) -> Zones {
+        let all = self.zones.all.get_or_insert_with(|| {
+            let counts = |zone: &&Arc<str>| !zone.is_empty() || cluster.zones.len() == 1;
+            cluster.zones.keys().filter(counts).cloned().collect()
+        });
+        Arc::clone(all)
+    }
+
+    /// Follows a change of members. Returns the targets with `each: all` if their zones have changed.
+    pub(crate) fn update_all_zones(&mut self, cluster: &Cluster) -> BTreeSet<Slot> {
+        self.zones.are_members_old = false;
+        let before = self.zones.all.take();
+        match before == Some(self.all_zones(cluster)) {
+            true => BTreeSet::new(),
+            false => self.zones.everywhere.clone(),
+        }
+    }
+
+    /// Follows a change of members. Returns the targets whose masks may have to change.
+    pub(crate) fn update_live_zones(&mut self, cluster: &Cluster) -> Vec<Slot> {
+        let eligible = cluster.ownership.members().filter(|it| it.supports_zones);
+        let live = Some(eligible.map(|it| Arc::clone(&it.zone)).collect());
+        if !cluster.is_ready() || self.zones.live == live {
+            return Vec::new();
+        }
+        self.zones.live = live;
+        cluster.ownership.restricted().collect()
+    }
+
+    /// A target's zones, if none of them has a live node.
+    pub(crate) fn lost_zones_of(&self, cluster: &Cluster, slot: Slot) -> Option<Zones> {
+        let (zones, live) = (cluster.ownership.zones_of(slot)?, self.zones.live.as_ref()?);
+        let has_owner = cluster.ownership.owners(slot).next().is_some();
+        (!has_owner && !zones.iter().any(|zone| live.contains(zone))).then(|| Arc::clone(zones))
+    }
+
+    /// Saves a target's real row, and returns the row to show instead; `None` if it is masked already.
+    pub(crate) fn mask(&mut self, slot: Slot, zones: &Zones, since: Wall) -> Option<Row> {
+        if self.zones.masked.contains_key(&slot) {
+            return None;
+        }
+        let row = self.row(slot).clone();
+        // The transitions stay, so an outage that was notified is neither ended nor repeated.
+        let mut status = Status {
+            state: State::Paused,
+            since,
+            reason: Reason::None,
+            detail: None,
+            ..row.status()
+        };
+        if !row.is_paused() {
+            (status.state, status.reason) = (State::Unknown, Reason::NoLiveNode);
+            status.detail = Some(format!("no live node in zone {}", zones.join(" or ")).into());
+        }
+        let shown = row.with_status(&status, &None);
+        self.zones.masked.insert(slot, row);
+        Some(shown)
+    }
+
+    /// Returns the real row of a target that was masked.
+    pub(crate) fn unmask(&mut self, slot: Slot) -> Option<Row> {
+        self.zones.masked.remove(&slot)
+    }
+
+    /// The zones that targets need and that have no live node, each with the cause.
+    pub(crate) fn lost_zones(&self, cluster: &Cluster) -> Vec<(Arc<str>, String)> {
+        let Some(live) = &self.zones.live else {
+            return Vec::new();
+        };
+        let named = self.zones.named.keys().flat_map(|zones| zones.iter());
+        let lost: BTreeSet<&Arc<str>> = named.filter(|zone| !live.contains(*zone)).collect();
+        let needed = lost
+            .into_iter()
+            .filter(|zone| self.is_needed(cluster, zone));
+        needed
+            .map(|zone| (Arc::clone(zone), cause(cluster, zone)))
+            .collect()
+    }
+
+    /// Whether targets depend on a zone. `each: all` does not need one whose nodes have all left.
+    fn is_needed(&self, cluster: &Cluster, zone: &str) -> bool {
+        let index = &self.zones;
+        let is_in = |zones: &Zones| zones.iter().any(|named| **named == *zone);
+        let named = index.named.iter().filter(|(zones, _)| is_in(zones));
+        let named: usize = named.map(|(_, count)| count).sum();
+        // Per-zone checks name their zone too, but must not count.
+        let derived = usize::from(index.all.as_ref().is_some_and(is_in)) * index.everywhere.len();
+        named > derived || derived > 0 && cluster.zones.get(zone).is_some_and(|it| !it.is_empty())
+    }
+}
+
+fn cause(cluster: &Cluster, zone: &str) -> String {
+    let members = cluster.zones.get(zone).into_iter().flatten();
+    let mut names: Vec<Arc<str>> = members.map(|id| cluster.name_of(*id)).collect();
+    names.sort_unstable();
+    if names.is_empty() {
+        return "all its nodes were stopped, or no node has this 'node.zone'".to_owned();
+    }
+    if names.len() > NAMED_MAX {
+        let more = names.split_off(NAMED_MAX).len();
+        names.push(format!("{more} more").into());
+    }
+    format!("no node of the zone responds ({})", names.join(", "))
+}

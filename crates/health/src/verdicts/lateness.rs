@@ -1,0 +1,83 @@
+//! Finds the owners whose watermarks are late.
+
+use base::{Duration, NodeId};
+
+use super::Verdicts;
+use crate::cluster::Notice;
+use crate::context::Context;
+use crate::fleet::{Basis, is_stale};
+
+impl Verdicts {
+    /// Owners with a late watermark.
+    pub(crate) fn late_owners(&self) -> impl Iterator<Item = NodeId> {
+        self.late_watermarks.iter().map(|(owner, _)| *owner)
+    }
+
+    /// Updates the late watermarks, and returns what to log. `is_out` returns whether a node already
+    /// has an alert.
+    pub(crate) fn review_watermarks(
+        &mut self,
+        cx: &Context<'_>,
+        is_out: impl Fn(&str) -> bool,
+    ) -> Vec<Notice> {
+        let now = cx.now;
+        let spacing = cx.cluster.spacing();
+        let mut events = Vec::new();
+        let mut late = std::mem::take(&mut self.late_watermarks);
+        let watermarks = &cx.cluster.watermarks;
+        for (&(owner, interval, basis), held) in watermarks.held() {
+            // Only the newer of an owner's two watermarks counts.
+            let other = match basis {
+                Basis::Settled => Basis::Progress,
+                Basis::Progress => Basis::Settled,
+            };
+            let other = watermarks.get((owner, interval, other));
+            if other
+                .is_some_and(|it| it.at > held.at || it.at == held.at && basis == Basis::Progress)
+            {
+                continue;
+            }
+            let place = (owner, interval);
+            let name = cx.cluster.name_of(owner);
+            let (count, _) = cx.cluster.assignments.of(&name, interval);
+            if count == 0 {
+                // The owner has no targets at this interval any more, so no watermark is expected.
+                continue;
+            }
+            let age = held.at.age(now);
+            // The time before a node's boot, at which its incarnation starts, does not count.
+            let booted = cx
+                .cluster
+                .membership
+                .member(owner)
+                .map(|it| it.incarnation.0);
+            let uptime = booted.map(|it| cx.wall().0.abs_diff(it.cast_signed()));
+            let counted = match uptime.map(Duration::from_millis) {
+                Some(uptime) if !is_out(&name) => age.min(uptime),
+                _ => age,
+            };
+            // The interval is the longest possible timeout, so late means that all are stale.
+            let is_late = is_stale(Some(counted), (interval, interval), spacing);
+            let was_late = late.remove(&place);
+            if is_late {
+                self.late_watermarks.insert(place);
+            }
+            if is_late != was_late {
+                events.push(Notice::WatermarkLate {
+                    owner: name,
+                    interval,
+                    age,
+                    is_late,
+                });
+            }
+            if owner == cx.cluster.me {
+                events.push(Notice::WatermarkAdvanced {
+                    interval,
+                    age,
+                    except: held.except.len(),
+                });
+            }
+        }
+        events
+    }
+}

@@ -1,0 +1,63 @@
+//! Keeps new kinds of probe away from members that run an older release.
+//!
+//! Such a member cannot decode the target and would never check it. The first upgraded member by
+//! name yields the target on its behalf. The member removes those entries when it restarts
+//! (`node/boot.rs`).
+
+use std::sync::Arc;
+
+use base::Slot;
+
+use super::Verdicts;
+use crate::cluster::{WIRE, unable_key};
+use crate::context::Context;
+use crate::definition::probe_wire_version;
+
+/// Targets scanned per second: a million take 20 s, at 10 ms of work a second.
+const SCAN_MAX: usize = 50_000;
+
+impl Verdicts {
+    /// Once a second: scans further targets while a member runs an older release.
+    pub(crate) fn yield_for_older(&mut self, cx: &mut Context<'_>) {
+        let now = cx.now;
+        // For each wire version, the members below it for which this node is responsible.
+        let behind = |wire| match cx.cluster.is_first_since(wire) {
+            true => cx.cluster.older_than(wire),
+            false => Vec::new(),
+        };
+        if cx.cluster.older_than(WIRE).is_empty() {
+            return;
+        }
+        let behind: Vec<_> = (0..=WIRE).map(behind).collect();
+        if behind.iter().all(Vec::is_empty) {
+            return;
+        }
+        let slots = cx.targets.rows().room();
+        let from = self.older_cursor % slots.max(1);
+        self.older_cursor = from + SCAN_MAX.min(slots);
+        for nth in from..self.older_cursor {
+            let slot = Slot(u32::try_from(nth % slots).expect("slots are numbered in 32 bits"));
+            let Some(row) = cx.targets.rows().get(slot) else {
+                continue;
+            };
+            let since = probe_wire_version(row.probe_tag());
+            let older = since.and_then(|wire| behind.get(usize::from(wire)));
+            let Some(older) = older.filter(|older| !older.is_empty()) else {
+                continue;
+            };
+            let has_yielded = |node: &Arc<str>| self.yields.has_yielded(node, row.name());
+            let missing: Vec<&Arc<str>> = older.iter().filter(|node| !has_yielded(node)).collect();
+            for node in missing {
+                let key = unable_key(node, row.name());
+                cx.cluster.write(now, key, Some(Vec::new()));
+            }
+        }
+    }
+
+    /// Deletes the entries with which a forgotten node yielded targets.
+    pub(crate) fn delete_yields_of(&self, cx: &mut Context<'_>, node: &str) {
+        for target in self.yields.targets(node) {
+            cx.cluster.write(cx.now, unable_key(node, target), None);
+        }
+    }
+}
