@@ -2,7 +2,7 @@
 //!
 //! A node shows all targets but checks only some, so an unchecked target costs one index entry.
 //! Reading such a slot yields the default and writes to it are discarded: call
-//! [`ActiveChecks::activate`] first. Does not know why a target is checked.
+//! [`ActiveChecks::activate`] first. The scheduler decides which targets are checked.
 
 use std::ops::{Index, IndexMut};
 
@@ -15,7 +15,7 @@ use crate::rows::make_room;
 use crate::uplink::Responses;
 use crate::verdict::Counters;
 
-/// What every outcome touches.
+/// The per-target state that every check reads or updates.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ActiveCheck {
     pub(crate) counters: Counters,
@@ -25,7 +25,7 @@ pub(crate) struct ActiveCheck {
     pub(crate) ticket: Ticket,
     pub(crate) is_live: bool,
     pub(crate) was_checked: bool,
-    /// A check has come back since the start of the process.
+    /// A check has completed since the process started.
     pub(crate) was_heard: bool,
     pub(crate) in_flight: bool,
     pub(crate) waits: bool,
@@ -41,7 +41,7 @@ pub(crate) struct ActiveCheck {
     pub(crate) responses: Responses,
     /// The last check went to a private address outside the node's subnet.
     pub(crate) is_routed: bool,
-    /// Why it is checked here.
+    /// Why this node checks the target.
     pub(crate) role: Role,
     /// The watermark round in which the target last had no verdict pending.
     pub(crate) stamp: Stamp,
@@ -61,12 +61,12 @@ impl ActiveCheck {
 /// Why a target is checked on this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// It is not.
+    /// This node does not check it.
     #[default]
     None,
-    /// It is this node's: its verdicts are written.
+    /// This node owns it and writes its verdicts.
     Owner,
-    /// It was this node's until a moment ago; the new owner may not know it yet.
+    /// This node owned it until recently, and the new owner may not know of the change yet.
     HandingOver,
     /// The owner is suspected and this node is next, or this node retries a target that it yielded.
     ActiveStandby,
@@ -75,14 +75,14 @@ pub(crate) enum Role {
 /// A sparse map from slot to [`ActiveCheck`].
 #[derive(Debug, Default)]
 pub(crate) struct ActiveChecks {
-    /// By slot: the index into `hots` plus one, or 0 if the target is not checked.
-    places: Vec<u32>,
-    hots: Vec<ActiveCheck>,
+    /// By slot: the index into `entries` plus one, or 0 if the target is not checked.
+    by_slot: Vec<u32>,
+    entries: Vec<ActiveCheck>,
     slots: Vec<Slot>,
     free: Vec<u32>,
-    /// For unchecked slots, reads return `nothing` and writes go to `lost`.
-    nothing: ActiveCheck,
-    lost: ActiveCheck,
+    /// For unchecked slots, reads return `empty` and writes go to `discarded`.
+    empty: ActiveCheck,
+    discarded: ActiveCheck,
     /// Higher than the ticket of any removed entry, so that a late outcome cannot match a reused
     /// slot.
     last: u32,
@@ -94,37 +94,37 @@ pub(crate) struct ActiveChecks {
 impl ActiveChecks {
     /// Adds or replaces the entry of a target that is checked from now on.
     pub(crate) fn activate(&mut self, slot: Slot, active: ActiveCheck) {
-        make_room(&mut self.places, slot);
-        if self.places.len() <= slot.index() {
-            self.places.resize(slot.index() + 1, 0);
+        make_room(&mut self.by_slot, slot);
+        if self.by_slot.len() <= slot.index() {
+            self.by_slot.resize(slot.index() + 1, 0);
         }
         let active = ActiveCheck {
             ticket: Ticket(self.last),
             ..active
         };
-        let known = self.places[slot.index()];
+        let known = self.by_slot[slot.index()];
         if known > 0 {
             self.deactivate(slot);
         }
-        let place = self.free.pop().unwrap_or_else(|| {
-            let place = u32::try_from(self.hots.len()).expect("fewer than slots");
-            make_room(&mut self.hots, Slot(place));
-            self.hots.push(ActiveCheck::default());
+        let position = self.free.pop().unwrap_or_else(|| {
+            let position = u32::try_from(self.entries.len()).expect("fewer than slots");
+            make_room(&mut self.entries, Slot(position));
+            self.entries.push(ActiveCheck::default());
             self.slots.push(slot);
-            place
+            position
         });
-        self.hots[place as usize] = active;
-        self.slots[place as usize] = slot;
-        self.places[slot.index()] = place + 1;
+        self.entries[position as usize] = active;
+        self.slots[position as usize] = slot;
+        self.by_slot[slot.index()] = position + 1;
     }
 
-    /// A target is not checked any more.
+    /// Removes the entry of a target that is no longer checked.
     pub(crate) fn deactivate(&mut self, slot: Slot) {
-        let place = self.places.get_mut(slot.index()).map(std::mem::take);
-        if let Some(place) = place.and_then(|place| place.checked_sub(1)) {
-            let active = std::mem::take(&mut self.hots[place as usize]);
+        let position = self.by_slot.get_mut(slot.index()).map(std::mem::take);
+        if let Some(position) = position.and_then(|position| position.checked_sub(1)) {
+            let active = std::mem::take(&mut self.entries[position as usize]);
             self.last = self.last.max(active.ticket.0.wrapping_add(1));
-            self.free.push(place);
+            self.free.push(position);
         }
     }
 
@@ -135,7 +135,7 @@ impl ActiveChecks {
 
     /// The number of positions. An entry keeps its position until it is deactivated.
     pub(crate) const fn positions(&self) -> usize {
-        self.hots.len()
+        self.entries.len()
     }
 
     /// The checked targets at up to `count` positions, beginning with `from`.
@@ -150,13 +150,13 @@ impl ActiveChecks {
         let all = self.slots[range.clone()]
             .iter()
             .copied()
-            .zip(&self.hots[range]);
+            .zip(&self.entries[range]);
         all.filter(|(_, active)| active.is_live)
     }
 
-    fn place(&self, slot: usize) -> Option<usize> {
-        let place = *self.places.get(slot)?;
-        place.checked_sub(1).map(|place| place as usize)
+    fn position(&self, slot: usize) -> Option<usize> {
+        let position = *self.by_slot.get(slot)?;
+        position.checked_sub(1).map(|position| position as usize)
     }
 }
 
@@ -164,18 +164,18 @@ impl Index<usize> for ActiveChecks {
     type Output = ActiveCheck;
 
     fn index(&self, slot: usize) -> &ActiveCheck {
-        self.place(slot)
-            .map_or(&self.nothing, |place| &self.hots[place])
+        self.position(slot)
+            .map_or(&self.empty, |position| &self.entries[position])
     }
 }
 
 impl IndexMut<usize> for ActiveChecks {
     fn index_mut(&mut self, slot: usize) -> &mut ActiveCheck {
-        if let Some(place) = self.place(slot) {
-            return &mut self.hots[place];
+        if let Some(position) = self.position(slot) {
+            return &mut self.entries[position];
         }
-        self.lost = ActiveCheck::default();
-        &mut self.lost
+        self.discarded = ActiveCheck::default();
+        &mut self.discarded
     }
 }
 
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_checked_keeps_nothing() {
+    fn writes_to_an_inactive_slot_are_discarded() {
         let mut active_checks = ActiveChecks::default();
         active_checks[7].in_flight = true;
         assert!(!active_checks[7].in_flight && active_checks.iter().next().is_none());
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_of_an_earlier_time_is_never_given_again() {
+    fn tickets_are_not_reused_after_a_slot_is_deactivated() {
         let mut active_checks = ActiveChecks::default();
         active_checks.activate(Slot(1), active());
         active_checks[1].ticket = Ticket(41);
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn places_are_used_again_and_belong_to_one_slot_each() {
+    fn positions_are_reused_and_each_belongs_to_one_slot() {
         let mut active_checks = ActiveChecks::default();
         (0..10).for_each(|n| active_checks.activate(Slot(n), active()));
         (0..10).for_each(|n| active_checks[n].counters.failures = n as u16);
@@ -223,7 +223,7 @@ mod tests {
             .step_by(2)
             .for_each(|n| active_checks.deactivate(Slot(n)));
         (20..25).for_each(|n| active_checks.activate(Slot(n), active()));
-        assert_eq!(active_checks.hots.len(), 10);
+        assert_eq!(active_checks.entries.len(), 10);
         let mut slots: Vec<u32> = active_checks.iter().map(|(slot, _)| slot.0).collect();
         slots.sort_unstable();
         assert_eq!(slots, [1, 3, 5, 7, 9, 20, 21, 22, 23, 24]);

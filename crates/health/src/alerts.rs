@@ -8,7 +8,7 @@
 //! An alert passes through `due.rs`, `batching.rs`, `dispatch.rs`, `outcome.rs` and `retry.rs`.
 //!
 //! A *subject* is a target or a node, and an *incident* is one thing that is wrong with it. Start
-//! reading at [`Alerts::turn`]. Does not know how a message looks or where it goes.
+//! reading at [`Alerts::turn`]. Message formats and transports are outside this module.
 
 mod able;
 pub(crate) mod absences;
@@ -72,30 +72,31 @@ const CATCH_UP: Duration = Duration::from_secs(4);
 /// After a partition, it pauses this long so that both sides know each other's nodes and messages.
 const MERGE: Duration = Duration::from_secs(2);
 /// The least time between two evaluations; it grows with the number of subjects.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
-const LOOK_PER_SUBJECT: Duration = Duration::from_micros(40);
+const EVALUATE_EVERY: Duration = Duration::from_millis(50);
+const EVALUATE_PER_SUBJECT: Duration = Duration::from_micros(40);
 /// The pause between two slices of an evaluation or of silence matching, which leaves time for checks.
 pub(crate) const SLICE_EVERY: Duration = Duration::from_millis(10);
 
 /// The stored warnings, by target.
 pub(crate) type Warnings = BTreeMap<Arc<str>, Arc<[Warning]>>;
 
-/// What concerns alerts.
+/// An event that the alerts state machine handles.
 #[derive(Clone, Debug)]
 pub(crate) enum Input {
     /// The config in effect.
     Plan(Arc<Plan>),
-    /// Who is here, each with the sinks that it knows.
+    /// The live members, each with the sinks that it can send to.
     Members(Vec<(Member, Able)>),
-    /// How a subject is now; `None` when it is gone. Only what has incidents, or had, is of interest.
+    /// A subject's current state; `None` if it was removed. Only subjects with a current or past
+    /// incident are tracked.
     Subject(Arc<str>, Option<Arc<Subject>>),
-    /// Every subject with incidents has been given.
+    /// Every subject with incidents has been reported.
     Complete,
     /// The live values under a store key; several if they were written concurrently.
     Stored(Key, Vec<Vec<u8>>),
-    /// This write is on two disks, or on the only one.
+    /// This write is durable: it is on two disks, or on the only one.
     Safe(u64),
-    /// What became of a message.
+    /// The result of an attempt to deliver a message.
     Answered(u64, Answer),
     /// The servers to avoid.
     Avoid(Avoided),
@@ -109,28 +110,28 @@ pub(crate) enum Input {
     Stopping,
 }
 
-/// What is to be done.
+/// An effect that the node must execute.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Output {
-    /// Write this down for all nodes; its number comes back with [`Input::Safe`].
+    /// Write this to the replicated store, and confirm its number with [`Input::Safe`].
     Write(u64, Key, Option<Vec<u8>>),
-    /// Send this.
+    /// Deliver this message to its sink.
     Send(Box<Message>),
     /// The state shown to readers has changed.
     AlertStatus(Arc<AlertStatus>),
 }
 
-/// The state of alerting as API and page show it.
+/// The state of alerting, as the API and the web UI show it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AlertStatus {
-    /// What holds alerts back.
+    /// The silences and maintenance windows.
     pub quiet: Arc<Quiet>,
     /// Every sink.
     pub sinks: Vec<Standing>,
 }
 
 impl AlertStatus {
-    /// Whether everything that is due has been delivered, or is about to be.
+    /// Whether no sink is failing or has rejected a pending message.
     #[must_use]
     pub fn is_delivered(&self) -> bool {
         let works = |sink: &Standing| sink.failure.is_none() && sink.rejected.is_none();
@@ -141,11 +142,11 @@ impl AlertStatus {
 /// The delivery state of a sink.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Standing {
-    /// Its name.
+    /// The sink's name.
     pub name: Arc<str>,
-    /// Which node sends to it.
+    /// The node that sends to it.
     pub sender: Option<Arc<str>>,
-    /// Why it can't be reached, by whichever node.
+    /// The error, if no node can reach it.
     pub failure: Option<Failure>,
     /// The latest error of a pending message that the sink does not accept.
     pub rejected: Option<Failure>,
@@ -157,13 +158,14 @@ pub struct Standing {
 #[derive(Debug)]
 pub(crate) struct Alerts {
     me: Arc<str>,
-    /// `None` for a node alone.
+    /// `None` on a standalone node.
     members: Option<Vec<(Member, Able)>>,
     quiet: Arc<Quiet>,
     subjects: BTreeMap<Arc<str>, Arc<Subject>>,
     /// When each flapping subject counts as stable. A wrong wall clock cannot bring this forward.
-    unsettled: BTreeMap<Arc<str>, Time>,
-    /// Until when the status may still arrive that another node's new delivery record is about.
+    stable_at: BTreeMap<Arc<str>, Time>,
+    /// When another node's delivery record arrives before its status, the record counts as open
+    /// until this time.
     awaited: BTreeMap<Arc<str>, Time>,
     silences: Silences,
     /// When this process received each silence.
@@ -178,8 +180,8 @@ pub(crate) struct Alerts {
     pub(crate) needs_zones: bool,
     hold_until: Time,
     /// An input has arrived since the last evaluation.
-    is_news: bool,
-    looked: Time,
+    is_dirty: bool,
+    evaluated_at: Time,
     wake: Option<Time>,
     /// The most subjects that one turn evaluates per sink, and when the evaluation continues.
     slice: usize,
@@ -189,7 +191,7 @@ pub(crate) struct Alerts {
     /// When one of the node's targets was last seen to be failing without a verdict.
     failing: Option<Time>,
     last: u64,
-    board: Arc<AlertStatus>,
+    status: Arc<AlertStatus>,
     outputs: VecDeque<Output>,
     defect: Option<Defect>,
 }
@@ -210,7 +212,7 @@ impl Alerts {
             me,
             quiet: Arc::new(quiet),
             subjects: BTreeMap::new(),
-            unsettled: BTreeMap::new(),
+            stable_at: BTreeMap::new(),
             awaited: BTreeMap::new(),
             silences: Silences::new(patterns),
             silences_received: BTreeMap::new(),
@@ -221,15 +223,15 @@ impl Alerts {
             is_stopping: false,
             needs_zones: false,
             hold_until: Time::ZERO,
-            is_news: false,
-            looked: Time::ZERO,
+            is_dirty: false,
+            evaluated_at: Time::ZERO,
             wake: None,
             slice,
             next_slice: None,
             next_dispatch: None,
             failing: None,
             last: 0,
-            board: Arc::default(),
+            status: Arc::default(),
             outputs: VecDeque::new(),
             defect,
         }
@@ -259,7 +261,7 @@ impl Alerts {
         self.subjects.keys().filter(|id| self.has_outage(id))
     }
 
-    /// Whether a subject is among those.
+    /// Whether this process knows of an outage of the subject.
     pub(crate) fn has_outage(&self, id: &str) -> bool {
         let subject = self.subjects.get(id);
         subject.is_some_and(|subject| subject.incident(Kind::Outage).is_some())
@@ -283,8 +285,8 @@ impl Alerts {
         outages.map(|record| record.began).max()
     }
 
-    /// The ids of the nodes and zones with an incident, or with a record of one that nobody has
-    /// ended yet.
+    /// The ids of the nodes and zones with an incident, or with a delivery record whose recovery
+    /// has not been sent.
     pub(crate) fn nodes_with_incidents(&self) -> BTreeSet<Arc<str>> {
         let nodes = (Bound::Included("\u{1}"), Bound::Excluded("\u{2}"));
         let records = self.deliveries.values();
@@ -304,14 +306,14 @@ impl Alerts {
         self.subjects.keys().chain(record)
     }
 
-    /// Takes in what happened.
+    /// Applies an input. Call [`Self::turn`] afterwards.
     pub(crate) fn handle(&mut self, now: Time, wall: Wall, input: Input) {
-        self.is_news = true;
+        self.is_dirty = true;
         match input {
             Input::Plan(plan) => self.plan(&plan, wall),
             Input::Members(members) => {
                 self.members = Some(members);
-                self.seat(wall);
+                self.order_senders(wall);
             }
             Input::Subject(id, subject) => self.subject(now, wall, id, subject),
             Input::Complete => self.is_complete = true,
@@ -319,7 +321,7 @@ impl Alerts {
             Input::Safe(write) => self.safe(now, write),
             Input::Answered(id, answer) => self.answered(now, wall, id, &answer),
             Input::Avoid(servers) => self.avoid(servers),
-            Input::Restored => self.doubt_deliveries(),
+            Input::Restored => self.mark_restored(),
             Input::Stopping => {
                 self.is_stopping = true;
                 self.withdraw(wall);
@@ -335,10 +337,10 @@ impl Alerts {
     }
 
     /// Ends flapping for subjects that have been stable long enough; no input would signal that.
-    fn calm_down(&mut self, now: Time, wall: Wall) {
-        self.unsettled.retain(|_, until| *until > now);
+    fn expire_flapping(&mut self, now: Time, wall: Wall) {
+        self.stable_at.retain(|_, until| *until > now);
         self.awaited.retain(|_, until| *until > now);
-        if let Some(until) = self.unsettled.values().chain(self.awaited.values()).min() {
+        if let Some(until) = self.stable_at.values().chain(self.awaited.values()).min() {
             self.wake(*until);
         }
         let mut next = None;
@@ -350,11 +352,11 @@ impl Alerts {
                 next = Some(next.map_or(at, |next: Wall| next.min(at)));
                 continue;
             }
-            let calm = Arc::make_mut(subject);
-            calm.look_at = None;
-            let mut incidents = std::mem::take(&mut calm.incidents).into_vec();
+            let stable = Arc::make_mut(subject);
+            stable.look_at = None;
+            let mut incidents = std::mem::take(&mut stable.incidents).into_vec();
             incidents.retain(|incident| incident.kind != Kind::Flapping);
-            calm.incidents = incidents.into();
+            stable.incidents = incidents.into();
         }
         if let Some(next) = next {
             self.wake_at(now, wall, next);
@@ -362,7 +364,7 @@ impl Alerts {
     }
 
     /// Drops subjects that have neither an incident nor a delivery record.
-    fn forget_the_well(&mut self) {
+    fn drop_healthy_subjects(&mut self) {
         let deliveries = &self.deliveries;
         self.subjects.retain(|id, subject| {
             let has_record = || {
@@ -378,7 +380,7 @@ impl Alerts {
         });
     }
 
-    fn renew_board(&mut self) {
+    fn publish_status(&mut self) {
         let all = self.deliveries.iter();
         let known = all.filter(|(_, delivery)| delivery.sink.is_some() || delivery.is_elsewhere);
         let sinks = known.map(|(name, delivery)| {
@@ -400,20 +402,20 @@ impl Alerts {
                 is_avoided: (delivery.sink.as_ref()).is_some_and(|sink| {
                     sink.error(&self.avoided).is_some()
                         || delivery.avoided_since.is_some()
-                        || delivery.settled_at > self.looked
+                        || delivery.settled_at > self.evaluated_at
                 }),
             }
         });
         let sinks: Vec<Standing> = sinks.collect();
-        if self.board.sinks != sinks || !Arc::ptr_eq(&self.board.quiet, &self.quiet) {
+        if self.status.sinks != sinks || !Arc::ptr_eq(&self.status.quiet, &self.quiet) {
             let quiet = Arc::clone(&self.quiet);
-            self.board = Arc::new(AlertStatus { quiet, sinks });
+            self.status = Arc::new(AlertStatus { quiet, sinks });
             self.outputs
-                .push_back(Output::AlertStatus(Arc::clone(&self.board)));
+                .push_back(Output::AlertStatus(Arc::clone(&self.status)));
         }
     }
 
-    /// What is to be done; drain until `None`.
+    /// The next output; drain until `None`.
     pub(crate) fn poll(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
@@ -430,19 +432,23 @@ impl Alerts {
     }
 
     fn next_evaluation(&self) -> Option<Time> {
-        let wanted = if self.is_news { Time::ZERO } else { self.wake? };
-        Some(wanted.max(self.looked + self.pause()))
+        let wanted = if self.is_dirty {
+            Time::ZERO
+        } else {
+            self.wake?
+        };
+        Some(wanted.max(self.evaluated_at + self.pause()))
     }
 
     /// The least time between evaluations, each of which visits every subject.
     fn pause(&self) -> Duration {
         let count = u32::try_from(self.subjects.len()).unwrap_or(u32::MAX);
-        LOOK_EVERY.max(LOOK_PER_SUBJECT * count)
+        EVALUATE_EVERY.max(EVALUATE_PER_SUBJECT * count)
     }
 
     fn plan(&mut self, plan: &Plan, wall: Wall) {
         for delivery in self.deliveries.values_mut() {
-            // The entry stays: its delivery records mirror the store, whatever the config says.
+            // The entry stays: its delivery records mirror the store, regardless of the config.
             (delivery.sink, delivery.is_elsewhere) = (None, false);
             delivery.queue.clear();
             delivery.evaluation = None;
@@ -462,7 +468,7 @@ impl Alerts {
         }
         let windows = plan.windows.iter().cloned().map(Arc::new).collect();
         Arc::make_mut(&mut self.quiet).windows = windows;
-        self.seat(wall);
+        self.order_senders(wall);
     }
 
     fn avoid(&mut self, servers: Avoided) {
@@ -477,7 +483,7 @@ impl Alerts {
         }
     }
 
-    fn seat(&mut self, wall: Wall) {
+    fn order_senders(&mut self, wall: Wall) {
         let mut deliveries = std::mem::take(&mut self.deliveries);
         for (name, delivery) in &mut deliveries {
             delivery.order = self.order(name, |able| able.knows(name));
@@ -517,7 +523,7 @@ impl Alerts {
 
     fn subject(&mut self, now: Time, wall: Wall, id: Arc<str>, subject: Option<Arc<Subject>>) {
         let before = self.subjects.get(&id);
-        let was_out = before.is_some_and(|before| before.incident(Kind::Outage).is_some());
+        let had_outage = before.is_some_and(|before| before.incident(Kind::Outage).is_some());
         let has_record = self
             .deliveries
             .values()
@@ -528,7 +534,7 @@ impl Alerts {
             (None, None) => None,
         };
         let is_out = |subject: &Arc<Subject>| subject.incident(Kind::Outage).is_some();
-        let has_returned = was_out && !subject.as_ref().is_some_and(is_out);
+        let has_returned = had_outage && !subject.as_ref().is_some_and(is_out);
         let mut flaps = subject
             .as_ref()
             .is_some_and(|s| s.incident(Kind::Flapping).is_some());
@@ -548,8 +554,8 @@ impl Alerts {
             .filter(|s| flaps && !s.is_gone && s.state != State::Paused)
         {
             Some(subject) if before.is_some_and(|before| before.since == subject.since) => {}
-            Some(_) => drop(self.unsettled.insert(Arc::clone(&id), now + FLAPS_FOR)),
-            None => drop(self.unsettled.remove(&id)),
+            Some(_) => drop(self.stable_at.insert(Arc::clone(&id), now + FLAPS_FOR)),
+            None => drop(self.stable_at.remove(&id)),
         }
         if before != subject.as_ref() {
             self.silences.forget(&id);
@@ -633,8 +639,8 @@ impl Alerts {
         self.silences.renew_budget();
         let is_evaluating = self.next_slice.is_some();
         if !is_evaluating && self.next_evaluation().is_some_and(|due| due <= now) {
-            (self.looked, self.is_news, self.wake) = (now, false, None);
-            self.calm_down(now, wall);
+            (self.evaluated_at, self.is_dirty, self.wake) = (now, false, None);
+            self.expire_flapping(now, wall);
             self.forget_old_silences(now, wall);
             self.refresh_silences(now, wall);
             self.each_sink(|this, sink, delivery| {
@@ -646,26 +652,26 @@ impl Alerts {
             }
         } else if self.silences.has_backlog() {
             self.silences.resume(&self.subjects);
-            self.is_news = true;
+            self.is_dirty = true;
         }
         if self.next_slice.take_if(|at| *at <= now).is_some() {
             self.each_sink(|this, sink, delivery| {
                 this.continue_evaluation(sink, delivery, (now, wall), fails)
             });
             if self.next_slice.is_none() {
-                self.forget_the_well();
+                self.drop_healthy_subjects();
             }
         }
         if self.silences.has_backlog() {
             self.dispatch_at(now + SLICE_EVERY);
         }
         self.each_sink(|this, sink, delivery| this.dispatch(sink, delivery, (now, wall)));
-        self.renew_board();
+        self.publish_status();
     }
 
     /// While `awaits` is set, the incident of an unknown target does not end.
     pub(crate) const fn await_targets(&mut self, awaits: bool) {
-        self.is_news |= self.awaits_targets && !awaits;
+        self.is_dirty |= self.awaits_targets && !awaits;
         self.awaits_targets = awaits;
     }
 

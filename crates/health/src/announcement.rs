@@ -51,7 +51,7 @@ impl Progress {
 pub struct Update {
     /// [`Self::FIRST`], or a random number.
     pub id: u64,
-    /// Sorts it after every update that its node held. Set by the node.
+    /// Sorts it after every update that its node had received. Set by the node.
     pub order: Wall,
     /// The time on its node's wall clock. Set by the node.
     pub at: Wall,
@@ -68,7 +68,7 @@ pub struct Update {
 }
 
 impl Update {
-    /// The ID of the update that creates an announcement.
+    /// The ID of the update that creates a notice.
     pub const FIRST: u64 = 0;
 
     fn encode(&self) -> Vec<u8> {

@@ -1,46 +1,48 @@
-//! Rules that tests break on purpose, to see that a promise notices.
+//! Bugs that tests inject to prove that an invariant checker detects them.
 
-/// Rules that tests break to see that somebody notices.
+/// A bug that can be injected into a node.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Defect {
-    /// Siblings of a status are never made one.
+    /// Concurrent writes of a status are never merged.
     NoCollapse,
-    /// `down` is written without asking.
+    /// `down` is written without requesting votes.
     VotesIgnored,
-    /// Who says nothing agrees.
+    /// A missing vote counts as a confirmation.
     SilenceAgrees,
-    /// A new owner takes the counters' streak for a verdict.
+    /// A new owner treats an inherited streak as a verdict.
     StreakInventsDown,
-    /// Beats that were missed in a pause are made up for.
+    /// Checks that were missed during a stall are all made afterwards.
     BurstAfterPause,
     /// A pending verdict does not hold the watermark back.
     WatermarkIgnoresPending,
-    /// A new owner starts a beat of its own.
+    /// A new owner starts its own schedule instead of continuing the previous one.
     TakeoverWithoutPhase,
-    /// A boot makes a new revision whatever the cluster has.
+    /// Every boot writes a new revision, whichever one the cluster has.
     BootOverrules,
-    /// Whoever has seen a later write of an origin is taken to have seen all before it.
+    /// A write counts as seen once a later write of its origin has arrived.
     TokenSkipsGaps,
-    /// What has come counts as seen before the disk has it and readers are shown it.
+    /// A write counts as seen before it is on disk and in the view.
     SeenBeforeShown,
-    /// Whoever could not confirm an outage does not ask again.
+    /// An owner that could not confirm an outage does not request votes again.
     AsksOnce,
-    /// Targets of the dead are left alone.
+    /// The targets of dead nodes are not taken over.
     KeepsTheDead,
-    /// What fell between a death and its takeover is not made up for.
+    /// Checks that were due between a death and the takeover are not made up for.
     MissedIsMissed,
-    /// A new owner begins the status anew.
+    /// A new owner resets the status.
     TakeoverBeginsAnew,
-    /// A watermark holds of whatever targets are believed to be the owner's.
+    /// A watermark covers all targets that the receiver assigns to its owner, whatever the
+    /// checksum.
     WatermarkOfOthers,
-    /// A watermark counts once the last write of its owner is there, without those before it.
+    /// A watermark counts once its owner's last write has arrived, even if earlier ones are
+    /// missing.
     WatermarkSkipsGaps,
-    /// A watermark counts once what its owner had written is there, on disk and shown or not.
+    /// A watermark counts once its owner's writes have arrived, before they are on disk and shown.
     WatermarkBeforeShown,
-    /// A new owner's watermark holds of a target at once, whatever others have written of it.
+    /// A new owner's watermark covers a target at once, whatever status other nodes have written.
     WatermarkHoldsAtOnce,
-    /// Whoever has moved is spoken to where it was first.
+    /// Packets for a node that has moved go to its first address.
     FormerAddress,
     /// The age of a heartbeat counts from when a process first reads it.
     RestartResetsDeadline,
@@ -56,15 +58,15 @@ pub enum Defect {
     OwnerForgetsWarnings,
     /// The last warning of a target is never deleted.
     WarningsNeverEnd,
-    /// A sink is told before it is written down that it may hear.
+    /// A message is sent before its delivery record is written.
     TellsBeforeWriting,
-    /// An end is told only where an answer came to the beginning.
+    /// A recovery is sent only if the sink has acknowledged the alert.
     OnlyTheHeardHearTheEnd,
     /// Every node sends to every sink.
     EverybodySends,
-    /// Who can't reach a sink goes on trying alone.
+    /// No other node takes over when the sender cannot reach a sink.
     NobodyStepsIn,
-    /// What is answered late changes nothing.
+    /// A response that arrives after the timeout is ignored.
     LateAnswersAreForgotten,
     /// A message that keeps failing is never split.
     FailedBatchesStayWhole,
@@ -72,7 +74,7 @@ pub enum Defect {
     GroupsShareAMessage,
     /// A sink's failure records are never deleted.
     FailureNeverClears,
-    /// Any dependency that is down suppresses, whether or not the sink is notified of it.
+    /// Any dependency that is down suppresses alerts, whether or not the sink is notified of it.
     UnnotifiedCauseSuppresses,
     /// The members of a dependency cycle suppress each other.
     CyclesSuppress,
@@ -88,7 +90,7 @@ pub enum Defect {
     UncheckedKeepsState,
     /// A zone without fresh data counts with its last state.
     StaleZonesCount,
-    /// One zone makes a target down, whatever `down_if` says.
+    /// One zone makes a target down, regardless of `down_if`.
     DownIfIgnored,
     /// A failure below `down_if` raises no warning.
     PartialIsSilent,
@@ -104,7 +106,7 @@ pub enum Defect {
     IncidentsNeedNoEvidence,
     /// The record of an alert stays although the sink has certainly not received it.
     UnsentAlertsRecover,
-    /// The other zones write statuses for a target whose zones have no live node.
+    /// The other zones store the `unknown` status of a target whose zones have no live node.
     MaskIsStored,
     /// A target that every node has yielded has no owner until a yield expires.
     EveryNodeYields,
@@ -113,17 +115,18 @@ pub enum Defect {
 }
 
 impl Defect {
-    /// Whether this is what was put in. Never in the product: only tests build with the feature `defects`.
-    pub(crate) fn is_in(self, planted: Option<Self>) -> bool {
-        cfg!(any(test, feature = "defects")) && planted == Some(self)
+    /// Whether this defect is the injected one. Always false in the product, because only tests
+    /// enable the feature `defects`.
+    pub(crate) fn is_in(self, injected: Option<Self>) -> bool {
+        cfg!(any(test, feature = "defects")) && injected == Some(self)
     }
 
-    /// What was put in, for who looks at several; nothing in the product.
-    pub(crate) fn of(planted: Option<Self>) -> Option<Self> {
-        planted.filter(|_| cfg!(any(test, feature = "defects")))
+    /// The injected defect, for matching against several; always `None` in the product.
+    pub(crate) fn of(injected: Option<Self>) -> Option<Self> {
+        injected.filter(|_| cfg!(any(test, feature = "defects")))
     }
 }
 
-/// Whether this build can break a rule on purpose.
+/// Whether this build supports injected defects.
 #[doc(hidden)]
 pub const HAS_DEFECTS: bool = cfg!(feature = "defects");

@@ -1,4 +1,4 @@
-//! The overall state of a target with `each`, as a function of its states from the zones.
+//! Combines the per-zone states of a target with `each` into its overall state.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ pub(crate) struct ZoneState<'a> {
     pub(crate) data: Data,
 }
 
-/// The trace id with which a probe ends the detail of a failure.
+/// Parses the trace id that a probe appends to the detail of a failure.
 pub(crate) fn trace_id(detail: &str) -> Option<u128> {
     let (_, id) = detail.rsplit_once("trace id ")?;
     u128::from_str_radix(id, 16).ok().filter(|_| id.len() == 32)
@@ -43,7 +43,7 @@ impl ZoneState<'_> {
     }
 }
 
-/// The overall state by the zones with fresh data; `None` if there are none.
+/// The overall state according to the zones with fresh data; `None` if there are none.
 pub(crate) fn by_fresh(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
     let count = |state| zones.iter().filter(|zone| zone.is_fresh(state)).count();
     apply(down_if, count(State::Up), count(State::Down))

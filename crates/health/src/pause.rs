@@ -89,7 +89,7 @@ pub struct Pause {
 }
 
 impl Pause {
-    /// The most exceptions; with the longest names they still fit a store entry.
+    /// The limit on exceptions; with the longest names they still fit a store entry.
     pub const EXCEPTIONS_MAX: usize = 64;
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -156,9 +156,9 @@ pub struct Pauses {
 }
 
 impl Pauses {
-    /// The most pauses.
+    /// The limit on pauses.
     pub const MAX: usize = 10_000;
-    /// The most pauses by label. Every target is compared with each of them.
+    /// The limit on pauses by label. Every target is compared with each of them.
     pub const BY_LABEL_MAX: usize = 100;
 
     /// All pauses, those by label first.

@@ -1,4 +1,4 @@
-//! Characters for the tests of this crate.
+//! Fixtures for the tests of this crate.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use base::Duration;
 
 use crate::definition::{Definition, ProbeSpec, Rule};
 
-/// A target with every default, asked every ten seconds.
+/// A target with default settings and an interval of ten seconds.
 pub(crate) fn definition(name: &str) -> Arc<Definition> {
     Arc::new(Definition {
         name: name.into(),

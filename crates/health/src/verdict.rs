@@ -1,4 +1,4 @@
-//! The step from outcomes to a status: fall, rise, k of n, inconclusive.
+//! Turns a sequence of check outcomes into a status, by the `fall`, `of` and `rise` rules.
 //!
 //! | from | outcome | to |
 //! |---|---|---|
@@ -7,13 +7,13 @@
 //! | down | `rise` passes in a row | up |
 //! | any | inconclusive | stays, and no counter moves |
 //!
-//! Does not know targets, time or disk.
+//! Targets, time and storage are outside this module.
 
 use crate::definition::Rule;
 use crate::outcome::{Doubt, Finding, Probed};
 use crate::status::State;
 
-/// What a verdict is made from; survives a restart.
+/// The state and the streak from which the next verdict is computed. They survive a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counters {
     pub(crate) state: State,
@@ -35,7 +35,7 @@ impl Counters {
         }
     }
 
-    /// Counts one outcome; the new state if it changes.
+    /// Counts one outcome, and returns the new state if it changes.
     pub(crate) fn step(&mut self, rule: Rule, passed: bool) -> Option<State> {
         let next = match self.state {
             State::Paused => None,
@@ -48,14 +48,15 @@ impl Counters {
         next
     }
 
-    /// Counts a failure that would make it down, while that waits for others to confirm it.
+    /// Counts the failure that would make the target down, but keeps the state until peers confirm
+    /// it.
     pub(crate) fn held(mut self, rule: Rule) -> Self {
         self.failures = self.failures.saturating_add(1).max(rule.fall);
         self.window = window(self.window, rule, false);
         self
     }
 
-    /// Whether no verdict is in the making.
+    /// Whether no streak is in progress, so that no verdict is pending.
     pub(crate) const fn is_at_rest(self) -> bool {
         self.failures == 0 && self.successes == 0
     }
@@ -92,10 +93,10 @@ fn window(window: u64, rule: Rule, passed: bool) -> u64 {
     }
 }
 
-/// What a probe's finding counts as, given what its own report says of the checker.
+/// A probe's result, unless the checker itself may have caused it to fail.
 ///
-/// A failure of a probe during which the checker's own loop stood still for more than half of
-/// the probe's time says more about the checker.
+/// A failure is inconclusive if the checker's event loop was stalled for more than half of the
+/// probe's timeout.
 pub(crate) fn judge(probed: &Probed) -> Finding {
     match probed.finding {
         Finding::Failed(_) if probed.late > probed.timeout / 2 => {
@@ -122,7 +123,7 @@ mod tests {
         rise: 2,
     };
 
-    /// Runs outcomes written as text (`+` passed, `-` failed) and writes the states after each.
+    /// Applies outcomes written as text (`+` passed, `-` failed) and returns the state after each.
     fn run(rule: Rule, from: State, outcomes: &str) -> String {
         let mut counters = Counters::new(from);
         outcomes
@@ -140,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn verdicts_by_table() {
+    fn outcome_sequences_produce_the_expected_states() {
         let table = [
             (RULE, State::Unknown, "+", "U"),
             (RULE, State::Unknown, "---", "??D"),
@@ -173,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn the_verdict_equals_a_plain_reading_of_the_whole_history() {
+    fn the_counters_agree_with_a_reference_model_on_random_outcomes() {
         for seed in 0..2_000 {
             let mut rng = Rng::new(seed);
             let fall = u16::try_from(1 + rng.below(4)).unwrap();
@@ -183,7 +184,7 @@ mod tests {
                 rise: u16::try_from(1 + rng.below(3)).unwrap(),
             };
             let mut counters = Counters::new(State::Unknown);
-            // The plain reading: outcomes since the last change, newest last.
+            // The reference model keeps all outcomes since the last change, newest last.
             let (mut state, mut since): (State, Vec<bool>) = (State::Unknown, Vec::new());
             for _ in 0..60 {
                 let passed = rng.chance(60);
@@ -232,7 +233,7 @@ mod tests {
     const SILENT: Finding = Finding::Failed(Reason::Timeout(Phase::Connect));
 
     #[test]
-    fn a_failure_while_the_checker_stood_still_is_inconclusive_and_a_pass_is_a_pass() {
+    fn a_stall_of_the_checker_makes_a_failure_inconclusive_but_not_a_pass() {
         assert_eq!(
             judge(&probed(SILENT, 501, true)),
             Finding::Inconclusive(Doubt::Late)

@@ -11,37 +11,39 @@ use base::wire::{DecodeError, Reader, Writer};
 
 /// Incarnations closer than this belong to one process: a refutation adds one, a restart adds the
 /// elapsed milliseconds.
-const ONE_LIFE: u64 = 1_000;
+const INCARNATIONS_PER_BOOT: u64 = 1_000;
 
 /// The sinks that a node knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Able {
     /// The node's incarnation when it wrote this.
-    life: u64,
-    /// By the hashes of their names.
+    incarnation: u64,
+    /// The hashes of the sinks' names.
     sinks: BTreeSet<u64>,
-    /// It notifies gaps. An older release would take their records for ended outages.
+    /// The node's release supports alerts for gaps. An older one would treat their records as ended
+    /// outages.
     pub(crate) knows_gaps: bool,
 }
 
 impl Able {
-    pub(crate) fn new<'a>(life: u64, sinks: impl Iterator<Item = &'a str>) -> Self {
+    pub(crate) fn new<'a>(incarnation: u64, sinks: impl Iterator<Item = &'a str>) -> Self {
         let sinks = sinks.map(|name| hash64(name.as_bytes())).collect();
         Self {
-            life,
+            incarnation,
             sinks,
             knows_gaps: true,
         }
     }
 
-    /// Whether this was said by the process that has this incarnation now.
+    /// Whether the process that now has this incarnation wrote the entry.
     pub(crate) const fn is_of(&self, incarnation: u64) -> bool {
-        self.life <= incarnation && incarnation - self.life < ONE_LIFE
+        self.incarnation <= incarnation && incarnation - self.incarnation < INCARNATIONS_PER_BOOT
     }
 
     /// Whether it lists the same sinks and is far from expiring.
     pub(crate) fn says(&self, wanted: &Self) -> bool {
-        let is_fresh = self.life <= wanted.life && wanted.life - self.life < ONE_LIFE / 2;
+        let is_fresh = self.incarnation <= wanted.incarnation
+            && wanted.incarnation - self.incarnation < INCARNATIONS_PER_BOOT / 2;
         is_fresh && self.sinks == wanted.sinks && self.knows_gaps
     }
 
@@ -51,7 +53,7 @@ impl Able {
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
-        w.field_number(1, self.life);
+        w.field_number(1, self.incarnation);
         for sink in &self.sinks {
             w.field_number(2, *sink);
         }
@@ -63,7 +65,7 @@ impl Able {
         let (mut r, mut able) = (Reader::new(bytes), Self::default());
         while let Some((tag, mut field)) = r.field()? {
             match tag {
-                1 => able.life = field.number()?,
+                1 => able.incarnation = field.number()?,
                 2 => drop(able.sinks.insert(field.number()?)),
                 3 => able.knows_gaps = field.number()? > 0,
                 _ => {}
@@ -78,14 +80,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_node_can_is_said_for_one_life() {
+    fn an_entry_is_valid_only_for_the_process_that_wrote_it() {
         let able = Able::new(5_000, ["chat", "pager"].into_iter());
         assert_eq!(Able::decode(&able.encode()), Ok(able.clone()));
         assert!(able.knows("chat") && !able.knows("mail"));
-        let lives = [4_999, 5_000, 5_999, 6_000].map(|life| able.is_of(life));
-        assert_eq!(lives, [false, true, true, false]);
-        let later = |life| Able {
-            life,
+        let matches = [4_999, 5_000, 5_999, 6_000].map(|incarnation| able.is_of(incarnation));
+        assert_eq!(matches, [false, true, true, false]);
+        let later = |incarnation| Able {
+            incarnation,
             ..able.clone()
         };
         assert!(able.says(&later(5_100)) && !able.says(&later(5_900)));

@@ -1,7 +1,7 @@
-//! Incidents of nodes and zones. Any node may report what it cannot reach.
+//! Incidents of nodes and zones. Any node may report a node or zone that it cannot reach.
 //!
-//! Only the return of a node, or its removal from the cluster, ends its incident. Does not know how
-//! an absence is detected.
+//! Only the return of a node, or its removal from the cluster, ends its incident. The caller
+//! detects the absences.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,13 +41,13 @@ impl Absences {
         self.0.contains_key(name)
     }
 
-    /// Whether any node or zone that was more than suspected is not among these any more.
+    /// Whether a node or zone whose absence was confirmed is no longer in `absent`.
     pub(crate) fn has_returned(&self, absent: &BTreeMap<Arc<str>, Why>) -> bool {
         let mut before = self.0.iter();
         before.any(|(name, it)| it.why.text.is_some() && !absent.contains_key(name))
     }
 
-    /// The subject and the start of each absence that is more than suspected.
+    /// The subject id and the start of each confirmed absence.
     pub(crate) fn starts(&self) -> impl Iterator<Item = (Arc<str>, Wall)> {
         let certain = self.0.iter().filter(|(_, it)| it.why.text.is_some());
         certain.map(|(name, it)| (node_id(name), it.since))

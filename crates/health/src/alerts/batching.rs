@@ -10,7 +10,7 @@ use std::sync::Arc;
 use base::{Duration, Time, Wall};
 
 use super::delivery::{Alert, Batch, Delivery, Priority};
-use super::due::{Due, Sight};
+use super::due::{Due, Evaluation};
 use super::faults::GATHER;
 use super::message::Act;
 use super::plan::Sink;
@@ -26,16 +26,17 @@ const BATCH_WAIT_MAX: Duration = Duration::from_secs(15);
 /// An outage that has been due for this long waits for no others.
 const OVERDUE: Duration = Duration::from_secs(20);
 /// How long to wait for peers' verdicts after the last target was seen failing.
-const ECHO: Duration = Duration::from_millis(500);
+const PEER_VERDICT_WAIT: Duration = Duration::from_millis(500);
 /// The polling interval while a message is delayed.
-const WATCH: Duration = Duration::from_millis(250);
+const POLL_EVERY: Duration = Duration::from_millis(250);
 /// How long a recovery is remembered, to suppress alerts for dependents that recover later.
-const RETURNED: Duration = Duration::from_mins(5);
+const RECOVERY_KEPT: Duration = Duration::from_mins(5);
 /// The most alerts in one message.
 const ITEMS_MAX: usize = 10_000;
 /// The time in which the alerts from a disconnection are batched and sent, by whichever node.
 const BACKLOG: Duration = Duration::from_secs(30);
-/// A shorter failure leaves no backlog. On a lossy link it recurs, and must not stop a switch.
+/// A shorter failure leaves no backlog. On a lossy link it recurs, and must not stop the calls to a
+/// dead man's switch.
 const DISCONNECTION_MIN: Duration = Duration::from_secs(20);
 
 impl Alerts {
@@ -58,11 +59,13 @@ impl Alerts {
         if delivery.settled_at > now {
             self.wake(delivery.settled_at);
         }
-        delivery.returned.retain(|_, at| now.since(*at) < RETURNED);
+        delivery
+            .returned
+            .retain(|_, at| now.since(*at) < RECOVERY_KEPT);
         delivery.held.retain(|id, _| self.subjects.contains_key(id));
         if !self.is_complete || now < self.hold_until {
             // With incomplete state, a missing subject would look like a recovery.
-            return self.wake(self.hold_until.max(now + WATCH));
+            return self.wake(self.hold_until.max(now + POLL_EVERY));
         }
         if let Some((at, node)) = delivery.failures.next_expiry() {
             self.wake(at);
@@ -70,8 +73,8 @@ impl Alerts {
                 self.set_failure(sink, delivery, now, node, None);
             }
         }
-        self.pass_over_older(sink, delivery, (now, wall));
-        self.stand_back(sink, delivery, (now, wall));
+        self.exclude_older_releases(sink, delivery, (now, wall));
+        self.defer_to_peers(sink, delivery, (now, wall));
         if !self.is_sender(delivery) {
             (delivery.begins_since, delivery.ends_since) = (None, None);
             delivery.faults_since = None;
@@ -101,10 +104,10 @@ impl Alerts {
         let Some(mut due) = delivery.evaluation.take() else {
             return;
         };
-        let sight = Sight {
+        let evaluation = Evaluation {
             sink,
             subjects: &self.subjects,
-            unsettled: &self.unsettled,
+            stable_at: &self.stable_at,
             awaited: &self.awaited,
             silences: &mut self.silences,
             now,
@@ -113,7 +116,7 @@ impl Alerts {
             defect: self.defect,
             due: &mut due,
         };
-        if !sight.compare(delivery, self.slice) {
+        if !evaluation.compare(delivery, self.slice) {
             (delivery.evaluation, self.next_slice) = (Some(due), Some(now + SLICE_EVERY));
             return;
         }
@@ -153,8 +156,9 @@ impl Alerts {
         self.enqueue(sink, delivery, due, (now, wall), fails);
     }
 
-    /// A node with a bad link may not even learn what is due, so it must not wait for a request to fail.
-    fn stand_back(&mut self, sink: &Sink, delivery: &mut Delivery, (now, wall): (Time, Wall)) {
+    /// Leaves the sink to other nodes if this node's link to it is lossy. Such a node may not even
+    /// learn which alerts are due, so it must not wait for a request to fail.
+    fn defer_to_peers(&mut self, sink: &Sink, delivery: &mut Delivery, (now, wall): (Time, Wall)) {
         let is_idle = delivery.attempts.is_empty() && delivery.failures.get(&self.me).is_none();
         if is_idle && delivery.order.len() > 1 && sink.is_lossy(&self.avoided) {
             let failure = Failure {
@@ -169,7 +173,12 @@ impl Alerts {
 
     /// An older release cannot see gaps or targets with `from`, and as a sender it would end their alerts.
     /// The first newer node records a failure in its name, which makes it leave the sink to others.
-    fn pass_over_older(&mut self, sink: &Sink, delivery: &mut Delivery, (now, wall): (Time, Wall)) {
+    fn exclude_older_releases(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        (now, wall): (Time, Wall),
+    ) {
         let members = self.members.iter().flatten();
         let older = members.filter(|(member, able)| {
             !able.knows_gaps || self.needs_zones && !member.supports_zones
@@ -208,8 +217,8 @@ impl Alerts {
             failure.is_partial = true;
         }
         for node in [&*self.me, REJECTED, THROTTLED, FAILING].map(Arc::from) {
-            let stands_back = delivery.failures.get(&node).is_some_and(|it| it.is_partial);
-            if !(node == self.me && stands_back && sink.is_lossy(&self.avoided)) {
+            let is_deferring = delivery.failures.get(&node).is_some_and(|it| it.is_partial);
+            if !(node == self.me && is_deferring && sink.is_lossy(&self.avoided)) {
                 self.set_failure(sink, delivery, now, node, None);
             }
         }
@@ -289,7 +298,7 @@ impl Alerts {
             })
         });
         if begins_wait || ends_wait || faults_wait {
-            self.wake(now + WATCH);
+            self.wake(now + POLL_EVERY);
         }
         // A subject's old recovery gets one attempt ahead of its new problem, to keep their order.
         let incident = |alert: &Alert| (Arc::clone(&alert.id), alert.record.kind);
@@ -376,7 +385,8 @@ impl Alerts {
         if fails() {
             self.failing = Some(now);
         }
-        self.failing.is_some_and(|at| now.since(at) < ECHO)
+        self.failing
+            .is_some_and(|at| now.since(at) < PEER_VERDICT_WAIT)
     }
 }
 

@@ -37,7 +37,7 @@ pub(super) struct Delivery {
     pub(super) evaluation: Option<Due>,
     /// The messages that the last evaluation found due, most urgent first.
     pub(super) queue: VecDeque<Batch>,
-    /// Subjects that have changed since it began, and whose queued alerts are void.
+    /// Subjects that have changed since the evaluation began. Their queued alerts are not sent.
     pub(super) outdated: BTreeSet<Arc<str>>,
     /// Every recorded group, with the most severe kind of incident that is still open in it.
     pub(super) groups: BTreeMap<u64, Option<Kind>>,
@@ -113,7 +113,7 @@ pub(super) struct Attempt {
     /// The message, until it is handed to the agent.
     pub(super) unsent: Option<Box<Message>>,
     pub(super) batch: Batch,
-    /// Writes that must be safe before it is sent.
+    /// Writes that must be durable before it is sent.
     pub(super) waits: BTreeSet<u64>,
     pub(super) started: Time,
     /// The timeout for the writes, and then for the response.

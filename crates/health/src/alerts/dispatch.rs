@@ -22,7 +22,7 @@ const SAFE_AFTER: Duration = Duration::from_secs(1);
 const GRACE: Duration = Duration::from_secs(5);
 /// A message that has been in flight this long may be overtaken.
 const SLOW: Duration = Duration::from_secs(2);
-/// Nodes learn of a new sink at almost the same time, and each at first takes itself for the only
+/// Nodes learn of a new sink at almost the same time, and each at first assumes that it is the only
 /// sender. They wait this long to agree on one.
 const NEW_SINK_DELAY: Duration = Duration::from_secs(2);
 /// How many timed-out attempts are kept for their late response.
@@ -42,14 +42,14 @@ impl Alerts {
             self.conclude(sink, delivery, (now, wall), &attempt.batch, &answer);
             delivery.late.push_front(attempt);
             delivery.late.truncate(LATE_MAX);
-            self.is_news = true;
+            self.is_dirty = true;
         }
         if let Some(batch) = self.next_batch(sink, delivery, now) {
             // An attempt that succeeds as the uplink returns would carry outdated alerts.
             if let Some(error) = sink.error(&self.avoided) {
                 delivery.retries.started(&batch);
                 self.conclude(sink, delivery, (now, wall), &batch, &Answer::Refused(error));
-                self.is_news = true;
+                self.is_dirty = true;
             } else {
                 self.start(sink, delivery, (now, wall), batch);
             }

@@ -1,6 +1,7 @@
 //! Finds a sink's pending alerts: the difference between the current state and its records.
 //!
-//! Start reading at [`Sight::compare`]. Does not know which node sends, or in which messages.
+//! Start reading at [`Evaluation::compare`]. The choice of sender and the batching are outside this
+//! module.
 
 use std::collections::btree_map::Range;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,17 +22,17 @@ use super::warning::{FLAPS, STEPS};
 use crate::defect::Defect;
 
 /// An outage of a flapping target is sent on its own once it has lasted this long.
-const STAYS: Duration = Duration::from_mins(2);
+const FLAPPING_OUTAGE_MIN: Duration = Duration::from_mins(2);
 /// After a restore, an incident is sent again this long after it was sent last.
 const RESTORED_AFTER: Duration = Duration::from_mins(1);
 /// A timestamp this far in the future comes from a wrong clock.
 const AHEAD: Duration = Duration::from_mins(10);
 
 /// One evaluation of one sink.
-pub(super) struct Sight<'a> {
+pub(super) struct Evaluation<'a> {
     pub(super) sink: &'a Sink,
     pub(super) subjects: &'a BTreeMap<Arc<str>, Arc<Subject>>,
-    pub(super) unsettled: &'a BTreeMap<Arc<str>, Time>,
+    pub(super) stable_at: &'a BTreeMap<Arc<str>, Time>,
     pub(super) awaited: &'a BTreeMap<Arc<str>, Time>,
     pub(super) silences: &'a mut Silences,
     pub(super) now: Time,
@@ -45,7 +46,7 @@ pub(super) struct Sight<'a> {
 #[derive(Debug, Default)]
 pub(super) struct Due {
     pub(super) alerts: Vec<Alert>,
-    /// When more becomes due without further input.
+    /// When the next alert becomes due without further input.
     pub(super) next: Option<Wall>,
     /// Some incidents have not been matched against the silences yet.
     pub(super) is_incomplete: bool,
@@ -53,14 +54,14 @@ pub(super) struct Due {
     pub(super) are_silences_old: bool,
     /// Some incidents that the sink has not received wait for a result.
     pub(super) has_pending: bool,
-    /// The last subject whose incidents were compared, and the last whose records were.
+    /// Cursors: the last subject whose incidents were compared, and the last whose records were.
     subject: Option<Arc<str>>,
     record: Option<Arc<str>>,
     has_dependents: bool,
     has_all_problems: bool,
 }
 
-impl Sight<'_> {
+impl Evaluation<'_> {
     /// Continues with up to `slice` subjects and as many records. Returns whether none is left.
     pub(super) fn compare(mut self, delivery: &mut Delivery, slice: usize) -> bool {
         if !self.due.has_all_problems {
@@ -149,7 +150,8 @@ impl Sight<'_> {
         };
         let is_withheld = match incident.kind {
             Kind::Outage => {
-                self.flaps(delivery, id, subject) && !self.has_lasted(incident.began, STAYS)
+                self.flaps(delivery, id, subject)
+                    && !self.has_lasted(incident.began, FLAPPING_OUTAGE_MIN)
             }
             Kind::Flapping => !self.flaps(delivery, id, subject),
             Kind::Certificate
@@ -347,7 +349,7 @@ impl Sight<'_> {
             || match record.kind {
                 // A target that stays down has not recovered from flapping.
                 Kind::Flapping => {
-                    subject.incident(Kind::Outage).is_some() || self.unsettled.contains_key(id)
+                    subject.incident(Kind::Outage).is_some() || self.stable_at.contains_key(id)
                 }
                 Kind::Outage
                 | Kind::Certificate
@@ -368,9 +370,9 @@ fn following<'a, T>(map: &'a BTreeMap<Arc<str>, T>, last: Option<&str>) -> Range
     map.range::<str, _>((last.map_or(Unbounded, Excluded), Unbounded))
 }
 
-/// When the incident of a certificate came to its present level: so many days before the certificate
-/// ends. The first level begins on a day that the target chooses and that is not known here; it is
-/// taken to begin with the second.
+/// When a certificate warning reached its current level, which is a fixed number of days before the
+/// expiry. The first level's threshold is set per target and unknown here, so the second level's is
+/// used for it.
 fn step(incident: &Incident) -> Wall {
     let passed = usize::from(incident.level).saturating_sub(2);
     let days = STEPS[passed.min(STEPS.len() - 1)];

@@ -1,12 +1,12 @@
-//! Under which keys the store holds what is said of targets beside their status; all begin with `n`.
+//! The store keys of the alerting state. All begin with `n`.
 //!
 //! | key after `n` | value |
 //! |---|---|
-//! | `t`, sink, 0, subject | what the sink may have heard of it |
+//! | `t`, sink, 0, subject | the sink's delivery records for the subject |
 //! | `u`, sink, 0, node | this node could not reach the sink |
 //! | `s`, id | a silence or an acknowledgement |
 //! | `w`, target | the warnings that its owner found |
-//! | `h`, target | the last heartbeat that it sent |
+//! | `h`, target | the target's last heartbeat |
 //! | `b`, node | this node reaches no target |
 //! | `d`, node | this node is dead, and membership has dropped it |
 //! | `k`, node | the sinks that this node knows |
@@ -15,7 +15,7 @@
 
 use std::sync::Arc;
 
-/// What a key stands for.
+/// A decoded key; see the module documentation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Key {
     Delivery(Arc<str>, Arc<str>),
@@ -48,7 +48,7 @@ impl Key {
         [&[b'n', kind], &rest[..]].concat()
     }
 
-    /// The key of these bytes; `None` for one of others, or of a newer version.
+    /// Decodes a key; `None` if it belongs to another module or to a newer release.
     pub(crate) fn of(bytes: &[u8]) -> Option<Self> {
         let (kind, rest) = bytes.strip_prefix(b"n")?.split_first()?;
         let text = std::str::from_utf8(rest).ok()?;
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_key_is_read_as_it_was_made() {
+    fn every_key_round_trips() {
         let (a, b) = (|| Arc::from("a b"), || Arc::from("\u{1}ü"));
         let keys = [
             Key::Delivery(a(), b()),

@@ -20,7 +20,8 @@ impl Alerts {
             if let Some(at) = delivery.attempts.iter().position(|a| a.id == id) {
                 let attempt = delivery.attempts.remove(at);
                 match answer {
-                    // The agent has cancelled it, which says nothing about the sink.
+                    // The agent has cancelled the request, so it is no evidence that the sink
+                    // fails.
                     Answer::Refused(_) if this.is_stopping => {
                         this.record(sink, delivery, wall, &attempt.batch, answer);
                     }
@@ -95,7 +96,7 @@ impl Alerts {
             | Answer::Lost(why)
             | Answer::Later(_, why) => why,
         };
-        // The recipients that were left over must not make the whole sink fail or pause.
+        // A retry for the remaining recipients must not make the whole sink fail or pause.
         let leftover = Answer::Partial(Vec::new(), Arc::clone(why));
         let answer = if batch.alerts[0].record.reached.is_empty() {
             answer
@@ -126,7 +127,8 @@ impl Alerts {
             };
             self.set_failure(sink, delivery, now, REJECTED.into(), Some(rejected));
         }
-        // Even a rejection passes the sink on: secrets and routes differ between nodes.
+        // Even after a rejection another node takes over, because secrets and routes differ between
+        // nodes.
         if diagnosis != Diagnosis::Splitting {
             self.set_failure(sink, delivery, now, me, Some(failure));
         }
@@ -136,7 +138,7 @@ impl Alerts {
         }
     }
 
-    /// Records what the receiver has, or may have, after a response.
+    /// Updates the delivery records after a response.
     fn record(
         &mut self,
         sink: &Sink,
@@ -203,8 +205,9 @@ impl Alerts {
         found
     }
 
-    /// Has the open incidents sent again: sinks may have received their recoveries since a backup.
-    pub(super) fn doubt_deliveries(&mut self) {
+    /// Marks the records as restored, so that open incidents are sent again. Sinks may have
+    /// received their recoveries since the backup.
+    pub(super) fn mark_restored(&mut self) {
         let mut writes = Vec::new();
         for (sink, delivery) in &mut self.deliveries {
             for (id, records) in &mut delivery.records {

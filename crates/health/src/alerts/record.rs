@@ -12,7 +12,7 @@ use super::subject::{Incident, Kind};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DeliveryRecord {
     pub(crate) kind: Kind,
-    /// Since when, as [`Incident::began`].
+    /// When the incident began; see [`Incident::began`].
     pub(crate) began: Wall,
     pub(crate) level: u8,
     /// The sink acknowledged the message.
@@ -107,7 +107,7 @@ impl DeliveryRecord {
         }))
     }
 
-    /// One entry with the records of all these.
+    /// Merges sibling entries into one.
     pub(crate) fn merge<'a>(entries: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {
         Self::encode_all(&Self::decode_all(entries))
     }
@@ -149,7 +149,7 @@ impl DeliveryRecord {
 mod tests {
     use super::*;
 
-    const TOLD: DeliveryRecord = DeliveryRecord {
+    const RECORD: DeliveryRecord = DeliveryRecord {
         kind: Kind::Outage,
         began: Wall(5),
         level: 2,
@@ -163,19 +163,19 @@ mod tests {
     };
 
     #[test]
-    fn of_entries_side_by_side_whatever_one_says_may_have_been_heard() {
-        let heard = DeliveryRecord {
+    fn merging_siblings_keeps_every_record_and_every_delivery() {
+        let delivered = DeliveryRecord {
             is_delivered: true,
-            ..TOLD
+            ..RECORD
         };
         let other = DeliveryRecord {
             kind: Kind::Slow,
-            ..TOLD
+            ..RECORD
         };
-        let entries = [vec![TOLD], vec![heard.clone(), other.clone()]]
+        let entries = [vec![RECORD], vec![delivered.clone(), other.clone()]]
             .map(|all| DeliveryRecord::encode_all(&all));
         let read = DeliveryRecord::decode_all(entries.iter().map(Vec::as_slice));
-        assert_eq!(read, [heard, other]);
+        assert_eq!(read, [delivered, other]);
         let damaged = DeliveryRecord::decode_all([&b"\x01\x7f\x00"[..]]);
         assert!(damaged.is_empty());
     }

@@ -15,7 +15,7 @@ use crate::defect::Defect;
 const KEPT: Duration = Duration::from_hours(5 * 24);
 /// This many later silences also prove that time has passed, on nodes that restart too often to
 /// measure it.
-const WITNESSES: usize = 100;
+const LATER_SILENCES: usize = 100;
 
 impl Alerts {
     /// Updates the active silences. A silence also ends when its duration has passed on the
@@ -48,11 +48,11 @@ impl Alerts {
         }
         let mut written: Vec<Wall> = all.map(|silence| silence.updated).collect();
         written.sort_unstable();
-        let witnessed = written.iter().nth_back(WITNESSES - 1);
+        let proven_time = written.iter().nth_back(LATER_SILENCES - 1);
         old.retain(|silence| {
             let known_for = now.since(self.silences_received[&silence.id]);
             expiry(silence) < after(silence.updated.min(silence.until), known_for)
-                || witnessed.is_some_and(|at| expiry(silence) < *at)
+                || proven_time.is_some_and(|at| expiry(silence) < *at)
                 || Defect::WallClockDeletesSilences.is_in(self.defect)
         });
         for silence in old {

@@ -50,10 +50,10 @@ impl Retry {
     }
 }
 
-/// What a failure shows.
+/// The likely cause of a failed delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Diagnosis {
-    /// Nothing yet: the halves of the message are sent next.
+    /// Not known yet: the halves of the message are sent next.
     Splitting,
     /// The sink does not accept this message.
     Message,
@@ -166,7 +166,7 @@ impl Retries {
         };
         let splits =
             may_split && count > 1 && !is_partial && (is_message || retry.failures > tolerated);
-        // A rejected problem may mean that the URL is gone, unless other messages get through.
+        // A rejected alert may mean that the URL is gone, unless other messages get through.
         // A rejected recovery usually means that the incident was closed by hand.
         retry.blames_sink = !is_message || !retry.is_suspect && first.act != Act::Ends;
         let (diagnosis, pause) = match is_message {

@@ -11,24 +11,25 @@ use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Time, Wall};
 use ownership::Member;
 
-/// For so long a node that could not reach a sink leaves it to others.
-const STANDS_BACK: Duration = Duration::from_mins(10);
+/// How long a node that could not reach a sink leaves it to other nodes.
+const FAILURE_EXPIRY: Duration = Duration::from_mins(10);
 
-/// Stands in for the node in the key of a sink's latest undeliverable message.
+/// The placeholder node name in the key of a sink's latest undeliverable message.
 pub(super) const REJECTED: &str = "";
-/// The same for a pause that the sink has requested, which does not change the sender.
+/// The placeholder for a pause that the sink has requested, which does not change the sender.
 pub(super) const THROTTLED: &str = " ";
-/// The same once all nodes have failed. The sink stays failing when a node without a failure joins.
+/// The placeholder that is set once all nodes have failed. It keeps the sink failing when a node
+/// without a failure joins.
 pub(super) const FAILING: &str = "  ";
 
-/// That a node could not reach a sink.
+/// A node's failure to reach a sink.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// When it last tried.
+    /// The time of the last attempt.
     pub at: Wall,
-    /// What happened.
+    /// The error message.
     pub why: Arc<str>,
-    /// How often in a row.
+    /// The number of consecutive failures.
     pub times: u32,
     /// It concerns individual messages, so the sink does not count as failing.
     pub(crate) is_partial: bool,
@@ -108,7 +109,7 @@ impl Failures {
     /// The record that is to be deleted next, and when.
     pub(super) fn next_expiry(&self) -> Option<(Time, Arc<str>)> {
         let all = self.0.iter();
-        all.map(|(node, (_, at))| (*at + STANDS_BACK, Arc::clone(node)))
+        all.map(|(node, (_, at))| (*at + FAILURE_EXPIRY, Arc::clone(node)))
             .min()
     }
 
@@ -152,7 +153,7 @@ mod tests {
         }
         assert_eq!(
             failures.next_expiry(),
-            Some((Time(2) + STANDS_BACK, Arc::clone(&order[2])))
+            Some((Time(2) + FAILURE_EXPIRY, Arc::clone(&order[2])))
         );
     }
 }

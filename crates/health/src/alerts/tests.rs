@@ -1,4 +1,5 @@
-//! The core with one sink, over hours: what people complained of elsewhere, each by its name.
+//! Tests of the alerts state machine over hours of virtual time. Many cover problems that users
+//! have reported with other tools.
 
 mod delivery;
 mod suppression;
@@ -9,28 +10,28 @@ use crate::status::{State, Status};
 
 const MINUTE: i64 = 60_000;
 
-/// One node, or one after another, over the same entries.
-struct Office {
+/// One node's alerts state machine, with a store that survives restarts.
+struct Harness {
     core: Alerts,
     now: Time,
     entries: BTreeMap<Key, Vec<u8>>,
     plan: Plan,
     subjects: BTreeMap<Arc<str>, Arc<Subject>>,
-    /// What sinks say.
+    /// The default response of all sinks.
     answer: Answer,
-    /// This one hears nothing whatever the others do.
-    deaf: Option<&'static str>,
+    /// A sink that refuses every message.
+    refusing_sink: Option<&'static str>,
     /// Computes the response from the message and the default; `None` for a request that hangs.
     respond: fn(&Message, Answer) -> Option<Answer>,
     attempted: Vec<Message>,
-    heard: Vec<Message>,
+    received: Vec<Message>,
     others_fail: bool,
 }
 
 /// The most subjects that a turn evaluates.
 const SLICE: usize = 100;
 
-impl Office {
+impl Harness {
     fn with(sink: Sink) -> Self {
         let plan = Plan {
             sinks: vec![sink],
@@ -38,21 +39,21 @@ impl Office {
             windows: Vec::new(),
             is_new: false,
         };
-        let mut office = Self {
+        let mut harness = Self {
             core: Alerts::new("a".into(), Patterns::default(), SLICE, None),
             now: Time(1_000_000),
             entries: BTreeMap::new(),
             plan,
             subjects: BTreeMap::new(),
             answer: Answer::Delivered,
-            deaf: None,
+            refusing_sink: None,
             respond: |_, answer| Some(answer),
             attempted: Vec::new(),
-            heard: Vec::new(),
+            received: Vec::new(),
             others_fail: false,
         };
-        office.boot();
-        office
+        harness.boot();
+        harness
     }
 
     fn new() -> Self {
@@ -63,20 +64,20 @@ impl Office {
         Wall(i64::try_from(self.now.0 / 1_000).unwrap())
     }
 
-    /// Another process takes over, with what is written down.
+    /// Restarts the state machine from the stored entries.
     fn boot(&mut self) {
         self.core = Alerts::new("a".into(), Patterns::default(), SLICE, None);
         for (key, value) in self.entries.clone() {
-            self.give(Input::Stored(key, vec![value]));
+            self.handle(Input::Stored(key, vec![value]));
         }
-        self.give(Input::Plan(Arc::new(self.plan.clone())));
+        self.handle(Input::Plan(Arc::new(self.plan.clone())));
         for (id, subject) in self.subjects.clone() {
-            self.give(Input::Subject(id, Some(subject)));
+            self.handle(Input::Subject(id, Some(subject)));
         }
-        self.give(Input::Complete);
+        self.handle(Input::Complete);
     }
 
-    fn give(&mut self, input: Input) {
+    fn handle(&mut self, input: Input) {
         let wall = self.wall();
         self.core.handle(self.now, wall, input);
         self.turn();
@@ -96,7 +97,10 @@ impl Office {
                 }
                 Output::Send(message) => {
                     let id = message.id;
-                    let answer = match self.deaf.is_some_and(|deaf| *message.sink == *deaf) {
+                    let answer = match self
+                        .refusing_sink
+                        .is_some_and(|refusing_sink| *message.sink == *refusing_sink)
+                    {
                         true => Answer::Refused("no".into()),
                         false => self.answer.clone(),
                     };
@@ -105,7 +109,7 @@ impl Office {
                         continue;
                     };
                     if answer == Answer::Delivered {
-                        self.heard.push(*message);
+                        self.received.push(*message);
                     }
                     self.core
                         .handle(self.now, wall, Input::Answered(id, answer));
@@ -115,7 +119,7 @@ impl Office {
         }
     }
 
-    fn pass(&mut self, minutes: i64) {
+    fn run_minutes(&mut self, minutes: i64) {
         self.seconds(u64::try_from(minutes).unwrap() * 60);
     }
 
@@ -128,12 +132,12 @@ impl Office {
         }
     }
 
-    /// A target is so from now on.
-    fn is(&mut self, name: &str, state: State) {
-        self.becomes(name, state, |_| {});
+    /// Sets a target's state.
+    fn set_state(&mut self, name: &str, state: State) {
+        self.set_state_with(name, state, |_| {});
     }
 
-    fn becomes(&mut self, name: &str, state: State, change: impl FnOnce(&mut Subject)) {
+    fn set_state_with(&mut self, name: &str, state: State, change: impl FnOnce(&mut Subject)) {
         let wall = self.wall();
         let mut subject = Subject::example(name, state, "refused");
         subject.since = wall;
@@ -151,7 +155,7 @@ impl Office {
         change(&mut subject);
         let subject = Arc::new(subject);
         self.subjects.insert(name.into(), Arc::clone(&subject));
-        self.give(Input::Subject(name.into(), Some(subject)));
+        self.handle(Input::Subject(name.into(), Some(subject)));
     }
 
     fn silence(&mut self, target: &str, minutes: i64, kind: Quieting) {
@@ -168,11 +172,12 @@ impl Office {
         };
         let (key, value) = (Key::Silence("s1".into()), silence.encode());
         self.entries.insert(key.clone(), value.clone());
-        self.give(Input::Stored(key, vec![value]));
+        self.handle(Input::Stored(key, vec![value]));
     }
 
-    /// What was delivered, in short: the act, how often it was sent before, and of whom.
-    fn heard(&mut self) -> Vec<String> {
+    /// The messages delivered since the last call, each as its act, its number of earlier
+    /// deliveries and its subjects.
+    fn received(&mut self) -> Vec<String> {
         let short = |message: &Message| {
             let names: Vec<&str> = message.items.iter().map(|i| &*i.subject.name).collect();
             format!(
@@ -182,186 +187,189 @@ impl Office {
                 names.join("+")
             )
         };
-        std::mem::take(&mut self.heard).iter().map(short).collect()
+        std::mem::take(&mut self.received)
+            .iter()
+            .map(short)
+            .collect()
     }
 }
 
 #[test]
-fn pain_1_a_restart_repeats_nothing_and_loses_no_end() {
-    let mut office = Office::new();
-    office.is("web", State::Down);
-    office.pass(1);
-    assert_eq!(office.heard(), ["Begins 0 web"]);
-    office.boot();
-    office.pass(60);
-    assert!(office.heard().is_empty());
-    office.is("web", State::Up);
-    office.boot();
-    office.pass(1);
-    assert_eq!(office.heard(), ["Ends 1 web"]);
-    assert!(office.entries.is_empty(), "nothing is left to be record");
+fn a_restart_repeats_no_alert_and_loses_no_recovery() {
+    let mut harness = Harness::new();
+    harness.set_state("web", State::Down);
+    harness.run_minutes(1);
+    assert_eq!(harness.received(), ["Begins 0 web"]);
+    harness.boot();
+    harness.run_minutes(60);
+    assert!(harness.received().is_empty());
+    harness.set_state("web", State::Up);
+    harness.boot();
+    harness.run_minutes(1);
+    assert_eq!(harness.received(), ["Ends 1 web"]);
+    assert!(harness.entries.is_empty(), "all records are deleted");
 }
 
 #[test]
-fn pain_5_what_a_sink_missed_has_record_once_it_is_back_and_as_it_is_then() {
-    let mut office = Office::new();
-    office.answer = Answer::Refused("refused".into());
-    office.is("web", State::Down);
-    office.is("db", State::Down);
-    office.pass(10);
-    office.is("db", State::Up);
-    office.answer = Answer::Delivered;
-    office.pass(2);
-    // Nobody heard that db was down: its end is no news.
-    assert_eq!(office.heard(), ["Begins 0 web"]);
-    // Whoever may have heard hears the end all the same.
-    office.answer = Answer::Lost("no answer".into());
-    office.is("db", State::Down);
-    office.pass(1);
-    office.answer = Answer::Delivered;
-    office.is("db", State::Up);
-    office.pass(2);
-    assert_eq!(office.heard(), ["Ends 0 db"]);
+fn a_sink_that_recovers_receives_only_the_alerts_that_are_still_relevant() {
+    let mut harness = Harness::new();
+    harness.answer = Answer::Refused("refused".into());
+    harness.set_state("web", State::Down);
+    harness.set_state("db", State::Down);
+    harness.run_minutes(10);
+    harness.set_state("db", State::Up);
+    harness.answer = Answer::Delivered;
+    harness.run_minutes(2);
+    // The alert for db never reached the sink, so neither does its recovery.
+    assert_eq!(harness.received(), ["Begins 0 web"]);
+    // An alert that may have arrived does get its recovery.
+    harness.answer = Answer::Lost("no answer".into());
+    harness.set_state("db", State::Down);
+    harness.run_minutes(1);
+    harness.answer = Answer::Delivered;
+    harness.set_state("db", State::Up);
+    harness.run_minutes(2);
+    assert_eq!(harness.received(), ["Ends 0 db"]);
 }
 
 #[test]
-fn pain_6_who_has_heard_hears_nothing_again_because_another_sink_fails() {
-    let mut office = Office::new();
-    office.plan.sinks.push(Sink::new("chat"));
-    office.deaf = Some("chat");
-    office.boot();
-    office.is("web", State::Down);
-    office.pass(60);
-    assert_eq!(office.heard(), ["Begins 0 web"]);
-    office.deaf = None;
-    office.pass(2);
-    assert_eq!(office.heard[0].sink.as_ref(), "chat");
-    assert_eq!(office.heard(), ["Begins 0 web"]);
+fn a_failing_sink_causes_no_duplicates_at_another_sink() {
+    let mut harness = Harness::new();
+    harness.plan.sinks.push(Sink::new("chat"));
+    harness.refusing_sink = Some("chat");
+    harness.boot();
+    harness.set_state("web", State::Down);
+    harness.run_minutes(60);
+    assert_eq!(harness.received(), ["Begins 0 web"]);
+    harness.refusing_sink = None;
+    harness.run_minutes(2);
+    assert_eq!(harness.received[0].sink.as_ref(), "chat");
+    assert_eq!(harness.received(), ["Begins 0 web"]);
 }
 
 #[test]
-fn pain_9_fifty_targets_of_a_dead_host_are_one_message_and_one_when_they_are_back() {
-    let mut office = Office::new();
-    office.others_fail = true;
+fn fifty_simultaneous_outages_cause_one_alert_and_one_recovery() {
+    let mut harness = Harness::new();
+    harness.others_fail = true;
     let names: Vec<String> = (10..60).map(|n| format!("t{n}")).collect();
     for name in &names {
-        office.is(name, State::Down);
-        office.now += Duration::from_millis(50);
-        office.turn();
+        harness.set_state(name, State::Down);
+        harness.now += Duration::from_millis(50);
+        harness.turn();
     }
-    office.others_fail = false;
-    office.pass(1);
+    harness.others_fail = false;
+    harness.run_minutes(1);
     let all = names.join("+");
-    assert_eq!(office.heard(), [format!("Begins 0 {all}")]);
+    assert_eq!(harness.received(), [format!("Begins 0 {all}")]);
     for name in &names {
-        office.is(name, State::Up);
-        office.now += Duration::from_millis(50);
-        office.turn();
+        harness.set_state(name, State::Up);
+        harness.now += Duration::from_millis(50);
+        harness.turn();
     }
-    office.pass(1);
-    assert_eq!(office.heard(), [format!("Ends 1 {all}")]);
+    harness.run_minutes(1);
+    assert_eq!(harness.received(), [format!("Ends 1 {all}")]);
 }
 
 #[test]
-fn pain_9_what_follows_two_within_one_interval_is_in_their_message() {
-    let mut office = Office::new();
-    let beats = |subject: &mut Subject| subject.falls_in = Duration::from_secs(10);
-    // Two at once, as this node hears it from others; nothing is failing here.
-    office.now += Duration::from_secs(1);
+fn an_outage_within_one_interval_of_two_others_joins_their_message() {
+    let mut harness = Harness::new();
+    let set_interval = |subject: &mut Subject| subject.falls_in = Duration::from_secs(10);
+    // Two outages arrive together from other nodes; no target is failing on this node.
+    harness.now += Duration::from_secs(1);
     for (name, after) in [("a", 0), ("b", 0), ("c", 6)] {
-        office.now += Duration::from_secs(after);
-        let wall = office.wall();
+        harness.now += Duration::from_secs(after);
+        let wall = harness.wall();
         let mut subject = Subject::example(name, State::Down, "refused");
         subject.incidents[0].began = wall;
-        beats(&mut subject);
+        set_interval(&mut subject);
         let subject = Arc::new(subject);
         let input = Input::Subject(name.into(), Some(subject));
-        office.core.handle(office.now, wall, input);
+        harness.core.handle(harness.now, wall, input);
         if name != "a" {
-            office.turn();
+            harness.turn();
         }
     }
-    office.pass(1);
-    assert_eq!(office.heard(), ["Begins 0 a+b+c"]);
+    harness.run_minutes(1);
+    assert_eq!(harness.received(), ["Begins 0 a+b+c"]);
 }
 
 #[test]
-fn pain_9_a_target_behind_another_one_is_not_told_of() {
-    let mut office = Office::new();
+fn an_outage_is_suppressed_while_its_dependency_is_down() {
+    let mut harness = Harness::new();
     let behind = |subject: &mut Subject| subject.depends_on = ["switch".into()].into();
-    office.is("switch", State::Down);
-    office.becomes("web", State::Down, behind);
-    office.pass(30);
-    assert_eq!(office.heard(), ["Begins 0 switch"]);
-    // The switch is back, and a moment later what is behind it, but for one that stays down.
-    office.becomes("db", State::Down, behind);
-    office.is("switch", State::Up);
-    office.now += Duration::from_secs(2);
-    office.becomes("web", State::Up, behind);
-    office.pass(1);
-    assert_eq!(office.heard(), ["Ends 1 switch", "Begins 0 db"]);
+    harness.set_state("switch", State::Down);
+    harness.set_state_with("web", State::Down, behind);
+    harness.run_minutes(30);
+    assert_eq!(harness.received(), ["Begins 0 switch"]);
+    // The switch recovers, and soon after it one dependent does. The other stays down.
+    harness.set_state_with("db", State::Down, behind);
+    harness.set_state("switch", State::Up);
+    harness.now += Duration::from_secs(2);
+    harness.set_state_with("web", State::Up, behind);
+    harness.run_minutes(1);
+    assert_eq!(harness.received(), ["Ends 1 switch", "Begins 0 db"]);
 }
 
 #[test]
-fn pain_11_a_reminder_says_which_it_is() {
-    let mut office = Office::with(Sink {
+fn reminders_are_numbered() {
+    let mut harness = Harness::with(Sink {
         remind: Some(Duration::from_hours(1)),
         ..Sink::new("oncall")
     });
-    office.is("web", State::Down);
-    office.pass(130);
-    let heard = office.heard();
-    assert_eq!(heard, ["Begins 0 web", "Begins 1 web", "Begins 2 web"]);
+    harness.set_state("web", State::Down);
+    harness.run_minutes(130);
+    let received = harness.received();
+    assert_eq!(received, ["Begins 0 web", "Begins 1 web", "Begins 2 web"]);
 }
 
 #[test]
-fn pain_12_who_has_it_in_hand_hears_no_more_until_the_next_outage() {
-    let mut office = Office::with(Sink {
+fn an_acknowledgement_stops_reminders_until_the_next_outage() {
+    let mut harness = Harness::with(Sink {
         remind: Some(Duration::from_mins(5)),
         ..Sink::new("oncall")
     });
-    office.is("web", State::Down);
-    office.pass(1);
-    let outage = office.subjects["web"].incidents[0].began;
-    office.silence("web", 10_000, Quieting::Acknowledgement(outage));
-    office.pass(60);
-    assert_eq!(office.heard(), ["Begins 0 web"]);
-    office.is("web", State::Up);
-    office.pass(1);
-    office.is("web", State::Down);
-    office.pass(1);
-    assert_eq!(office.heard(), ["Ends 1 web", "Begins 0 web"]);
+    harness.set_state("web", State::Down);
+    harness.run_minutes(1);
+    let outage = harness.subjects["web"].incidents[0].began;
+    harness.silence("web", 10_000, Quieting::Acknowledgement(outage));
+    harness.run_minutes(60);
+    assert_eq!(harness.received(), ["Begins 0 web"]);
+    harness.set_state("web", State::Up);
+    harness.run_minutes(1);
+    harness.set_state("web", State::Down);
+    harness.run_minutes(1);
+    assert_eq!(harness.received(), ["Ends 1 web", "Begins 0 web"]);
 }
 
 #[test]
-fn pain_13_what_is_still_down_after_a_silence_has_record_at_once_and_says_so() {
-    let mut office = Office::new();
-    office.silence("web", 30, Quieting::Silence);
-    office.is("web", State::Down);
-    office.pass(29);
-    assert!(office.heard().is_empty());
-    office.pass(2);
-    let held_by = office.heard[0].items[0].held_by.as_deref();
+fn an_outage_that_outlasts_a_silence_is_sent_when_it_ends_and_names_the_silence() {
+    let mut harness = Harness::new();
+    harness.silence("web", 30, Quieting::Silence);
+    harness.set_state("web", State::Down);
+    harness.run_minutes(29);
+    assert!(harness.received().is_empty());
+    harness.run_minutes(2);
+    let held_by = harness.received[0].items[0].held_by.as_deref();
     assert_eq!(held_by, Some("a new disk"));
-    assert_eq!(office.heard(), ["Begins 0 web"]);
+    assert_eq!(harness.received(), ["Begins 0 web"]);
 }
 
 #[test]
-fn pain_14_a_recovery_during_a_silence_has_record_to_whoever_heard_of_the_outage() {
-    let mut office = Office::new();
-    office.is("web", State::Down);
-    office.pass(1);
-    office.silence("web", 60, Quieting::Silence);
-    office.is("web", State::Up);
-    office.pass(1);
-    assert_eq!(office.heard(), ["Begins 0 web", "Ends 1 web"]);
+fn the_recovery_of_a_notified_outage_is_sent_during_a_silence() {
+    let mut harness = Harness::new();
+    harness.set_state("web", State::Down);
+    harness.run_minutes(1);
+    harness.silence("web", 60, Quieting::Silence);
+    harness.set_state("web", State::Up);
+    harness.run_minutes(1);
+    assert_eq!(harness.received(), ["Begins 0 web", "Ends 1 web"]);
 }
 
 #[test]
-fn pain_15_a_maintenance_window_holds_back_what_a_silence_would() {
-    let mut office = Office::new();
-    let now = office.wall();
-    office.plan.windows = vec![Silence {
+fn a_maintenance_window_suppresses_alerts_like_a_silence() {
+    let mut harness = Harness::new();
+    let now = harness.wall();
+    harness.plan.windows = vec![Silence {
         id: "backups".into(),
         of: [Matcher::equal("group", "db")].into(),
         from: now,
@@ -371,50 +379,50 @@ fn pain_15_a_maintenance_window_holds_back_what_a_silence_would() {
         kind: Quieting::Window("Europe/Berlin".into()),
         updated: Wall(0),
     }];
-    office.boot();
+    harness.boot();
     let db = |subject: &mut Subject| subject.group = Some("db".into());
-    office.becomes("db", State::Down, db);
-    office.is("web", State::Down);
-    office.pass(29);
-    assert_eq!(office.heard(), ["Begins 0 web"]);
-    office.pass(2);
-    let held_by = office.heard[0].items[0].held_by.clone();
+    harness.set_state_with("db", State::Down, db);
+    harness.set_state("web", State::Down);
+    harness.run_minutes(29);
+    assert_eq!(harness.received(), ["Begins 0 web"]);
+    harness.run_minutes(2);
+    let held_by = harness.received[0].items[0].held_by.clone();
     assert_eq!(held_by.as_deref(), Some("backups"));
 }
 
 #[test]
-fn pain_16_after_a_window_nothing_has_record_again_that_was_told_before() {
-    let mut office = Office::new();
-    office.is("web", State::Down);
-    office.is("db", State::Down);
-    office.pass(1);
-    office.silence("web", 30, Quieting::Silence);
-    office.pass(60);
-    assert_eq!(office.heard(), ["Begins 0 db+web"]);
+fn the_end_of_a_silence_does_not_repeat_earlier_alerts() {
+    let mut harness = Harness::new();
+    harness.set_state("web", State::Down);
+    harness.set_state("db", State::Down);
+    harness.run_minutes(1);
+    harness.silence("web", 30, Quieting::Silence);
+    harness.run_minutes(60);
+    assert_eq!(harness.received(), ["Begins 0 db+web"]);
 }
 
 #[test]
-fn pain_17_a_certificate_has_record_of_once_at_each_step() {
-    let mut office = Office::new();
-    let ends = Wall(office.wall().0 + 20 * 24 * 60 * MINUTE);
+fn a_certificate_warning_is_sent_once_per_level() {
+    let mut harness = Harness::new();
+    let ends = Wall(harness.wall().0 + 20 * 24 * 60 * MINUTE);
     for days_left in (0..20).rev() {
         let now = Wall(ends.0 - days_left * 24 * 60 * MINUTE);
         let valid_for = Duration::from_hours(21 * 24);
         let warning = Warning::of_certificate(ends, now, valid_for).unwrap();
-        office.becomes("web", State::Up, |web| {
+        harness.set_state_with("web", State::Up, |web| {
             web.incidents = [warning.incident()].into()
         });
-        office.pass(5);
+        harness.run_minutes(5);
     }
-    assert_eq!(office.heard().len(), 5);
-    office.is("web", State::Up);
-    office.pass(1);
-    assert_eq!(office.heard(), ["Ends 5 web"], "a new certificate");
+    assert_eq!(harness.received().len(), 5);
+    harness.set_state("web", State::Up);
+    harness.run_minutes(1);
+    assert_eq!(harness.received(), ["Ends 5 web"], "a new certificate");
 }
 
 #[test]
-fn pain_18_who_flaps_is_one_message_and_one_when_it_is_calm() {
-    let mut office = Office::new();
+fn a_flapping_target_causes_one_alert_and_one_recovery() {
+    let mut harness = Harness::new();
     let flaps = |subject: &mut Subject| {
         let mut incidents = std::mem::take(&mut subject.incidents).into_vec();
         incidents.push(Incident {
@@ -428,90 +436,93 @@ fn pain_18_who_flaps_is_one_message_and_one_when_it_is_calm() {
         subject.look_at = Some(after(subject.since, FLAPS_FOR));
     };
     for _ in 0..10 {
-        office.becomes("web", State::Down, flaps);
-        office.pass(1);
-        office.becomes("web", State::Up, flaps);
-        office.pass(1);
+        harness.set_state_with("web", State::Down, flaps);
+        harness.run_minutes(1);
+        harness.set_state_with("web", State::Up, flaps);
+        harness.run_minutes(1);
     }
-    assert_eq!(office.heard.len(), 1);
-    assert_eq!(office.heard.remove(0).items[0].kind, Kind::Flapping);
-    office.pass(12);
-    assert_eq!(office.heard(), ["Ends 1 web"]);
+    assert_eq!(harness.received.len(), 1);
+    assert_eq!(harness.received.remove(0).items[0].kind, Kind::Flapping);
+    harness.run_minutes(12);
+    assert_eq!(harness.received(), ["Ends 1 web"]);
 }
 
 #[test]
-fn pain_20_several_sinks_are_an_escalation() {
-    let mut office = Office::with(Sink {
+fn a_sink_with_a_delay_receives_an_outage_only_after_that_delay() {
+    let mut harness = Harness::with(Sink {
         after: Duration::from_mins(30),
         ..Sink::new("boss")
     });
-    office.is("web", State::Down);
-    office.pass(29);
-    office.is("db", State::Down);
-    assert!(office.heard().is_empty());
-    office.pass(31);
-    assert_eq!(office.heard().len(), 2);
+    harness.set_state("web", State::Down);
+    harness.run_minutes(29);
+    harness.set_state("db", State::Down);
+    assert!(harness.received().is_empty());
+    harness.run_minutes(31);
+    assert_eq!(harness.received().len(), 2);
 }
 
 #[test]
 fn an_alert_that_arrives_after_its_recovery_is_ended_again() {
-    let mut office = Office::new();
-    office.answer = Answer::Lost("no answer".into());
-    office.is("web", State::Down);
-    office.pass(1);
-    // Somebody else has sent the recovery meanwhile, and this node's first message arrives after that.
+    let mut harness = Harness::new();
+    harness.answer = Answer::Lost("no answer".into());
+    harness.set_state("web", State::Down);
+    harness.run_minutes(1);
+    // Another node has sent the recovery meanwhile, and this node's first message arrives after it.
     let key = Key::Delivery("oncall".into(), "web".into());
-    office.entries.remove(&key);
-    office.subjects.remove("web");
-    office.answer = Answer::Delivered;
-    office.is("web", State::Up);
-    office.pass(2);
-    assert_eq!(office.heard(), ["Ends 0 web"]);
+    harness.entries.remove(&key);
+    harness.subjects.remove("web");
+    harness.answer = Answer::Delivered;
+    harness.set_state("web", State::Up);
+    harness.run_minutes(2);
+    assert_eq!(harness.received(), ["Ends 0 web"]);
 }
 
 #[test]
-fn pain_18_who_flaps_and_stays_down_has_record_of_as_down() {
-    let mut office = Office::new();
+fn a_flapping_target_that_stays_down_is_sent_as_an_outage() {
+    let mut harness = Harness::new();
     let flapping = Incident {
         kind: Kind::Flapping,
-        began: office.wall(),
+        began: harness.wall(),
         level: 1,
         floor: Wall(i64::MIN),
     };
-    office.becomes("web", State::Down, |subject| {
+    harness.set_state_with("web", State::Down, |subject| {
         let mut incidents = subject.incidents.to_vec();
         incidents.push(flapping);
         subject.incidents = incidents.into();
         subject.downs = [subject.since; 3].into();
     });
-    office.pass(1);
-    assert_eq!(office.heard().len(), 1, "that it flaps");
-    office.pass(2);
-    let heard = office.heard.last().expect("a message");
-    assert_eq!((heard.items.len(), heard.items[0].kind), (1, Kind::Outage));
+    harness.run_minutes(1);
+    assert_eq!(harness.received().len(), 1, "the flapping alert");
+    harness.run_minutes(2);
+    let received = harness.received.last().expect("a message");
+    assert_eq!(
+        (received.items.len(), received.items[0].kind),
+        (1, Kind::Outage)
+    );
 }
 
 #[test]
-fn pain_20_what_began_together_is_one_message_to_who_hears_late_too() {
+fn outages_that_begin_together_are_batched_for_a_sink_with_a_delay_too() {
     let mut sink = Sink::new("boss");
     sink.after = Duration::from_mins(5);
-    let mut office = Office::with(sink);
+    let mut harness = Harness::with(sink);
     for n in 0..8 {
-        office.is(&format!("t{n}"), State::Down);
-        office.now += Duration::from_secs(1);
+        harness.set_state(&format!("t{n}"), State::Down);
+        harness.now += Duration::from_secs(1);
     }
-    office.pass(7);
-    let counts: Vec<usize> = office.heard.iter().map(|m| m.items.len()).collect();
+    harness.run_minutes(7);
+    let counts: Vec<usize> = harness.received.iter().map(|m| m.items.len()).collect();
     assert_eq!(counts, [8]);
 }
 
 #[test]
-fn pain_17_a_certificate_is_no_reminder_and_no_emergency() {
+fn a_certificate_warning_gets_no_reminders_and_respects_the_sinks_delay() {
     let day = 24 * 60 * MINUTE;
-    let heard = |sink: Sink, days: i64, level: u8| {
-        let mut office = Office::with(sink);
-        let ends = Wall(office.wall().0 + days * day);
-        office.becomes("web", State::Up, |subject| {
+    let received = |sink: Sink, days: i64, level: u8| {
+        let mut harness = Harness::with(sink);
+        let ends = Wall(harness.wall().0 + days * day);
+        harness.set_state_with("web", State::Up, |subject| {
             subject.incidents = [Incident {
                 kind: Kind::Certificate,
                 began: ends,
@@ -520,60 +531,60 @@ fn pain_17_a_certificate_is_no_reminder_and_no_emergency() {
             }]
             .into();
         });
-        office.pass(60);
-        office.heard.len()
+        harness.run_minutes(60);
+        harness.received.len()
     };
     let mut reminded = Sink::new("team");
     reminded.remind = Some(Duration::from_mins(5));
-    assert_eq!(heard(reminded, 20, 1), 1);
+    assert_eq!(received(reminded, 20, 1), 1);
     let mut late = Sink::new("boss");
     late.after = Duration::from_mins(30);
-    assert_eq!(heard(late.clone(), 20, 1), 0);
-    assert_eq!(heard(late, 13, 2), 1);
+    assert_eq!(received(late.clone(), 20, 1), 0);
+    assert_eq!(received(late, 13, 2), 1);
 }
 
 #[test]
 fn an_outage_dated_hours_ahead_reaches_a_sink_with_a_delay() {
     let mut late = Sink::new("boss");
     late.after = Duration::from_mins(5);
-    let mut office = Office::with(late);
-    let ahead = Wall(office.wall().0 + 120 * MINUTE);
-    office.becomes("web", State::Down, |web| {
+    let mut harness = Harness::with(late);
+    let ahead = Wall(harness.wall().0 + 120 * MINUTE);
+    harness.set_state_with("web", State::Down, |web| {
         web.since = ahead;
         let mut incidents = std::mem::take(&mut web.incidents).into_vec();
         incidents[0].began = ahead;
         web.incidents = incidents.into();
     });
-    office.pass(1);
-    assert_eq!(office.heard.len(), 1);
+    harness.run_minutes(1);
+    assert_eq!(harness.received.len(), 1);
 }
 
-/// Two nodes that don't know of each other yet both rule that it is down, and one status is left.
+/// Two nodes that have not met yet both declare the target down, and one of their statuses wins.
 #[test]
-fn an_outage_that_is_dated_anew_is_the_same() {
-    let mut office = Office::new();
+fn an_outage_whose_start_time_changes_is_not_sent_again() {
+    let mut harness = Harness::new();
     let outage = |at| {
         let down = Status::new(Wall(0));
         down.changed(State::Down, Wall(at), Reason::Refused, None, 0)
     };
-    let now = office.wall();
+    let now = harness.wall();
     for at in [now.0, now.0 + 900, now.0 - 400] {
-        office.becomes("web", State::Down, |subject| {
+        harness.set_state_with("web", State::Down, |subject| {
             subject.incidents = subject::outage(&outage(at)).into_iter().collect();
         });
-        office.pass(1);
+        harness.run_minutes(1);
     }
-    assert_eq!(office.heard(), ["Begins 0 web"]);
-    office.is("web", State::Up);
-    office.pass(1);
-    assert_eq!(office.heard(), ["Ends 1 web"]);
+    assert_eq!(harness.received(), ["Begins 0 web"]);
+    harness.set_state("web", State::Up);
+    harness.run_minutes(1);
+    assert_eq!(harness.received(), ["Ends 1 web"]);
 }
 
-/// One side of a partition notified that it is down, the other that nobody can confirm it.
+/// One side of a partition sent a confirmed outage, and the other an unconfirmed one.
 #[test]
-fn what_both_sides_of_a_cut_have_told_is_not_told_again() {
-    let mut office = Office::new();
-    let now = office.wall();
+fn an_outage_that_both_sides_of_a_partition_have_sent_is_not_sent_again() {
+    let mut harness = Harness::new();
+    let now = harness.wall();
     let record = |began, level| DeliveryRecord {
         is_restored: false,
         kind: Kind::Outage,
@@ -588,31 +599,33 @@ fn what_both_sides_of_a_cut_have_told_is_not_told_again() {
     };
     let key = Key::Delivery("oncall".into(), "web".into());
     let sides = [record(0, subject::UNCERTAIN), record(300, subject::CERTAIN)];
-    office.give(Input::Stored(key, vec![DeliveryRecord::encode_all(&sides)]));
-    // Of this one only the side without a quorum has notified.
+    harness.handle(Input::Stored(key, vec![DeliveryRecord::encode_all(&sides)]));
+    // For this target, only the side without a quorum has sent an alert.
     let key = Key::Delivery("oncall".into(), "db".into());
     let side = DeliveryRecord::encode_all(&[record(0, subject::UNCERTAIN)]);
-    office.give(Input::Stored(key, vec![side]));
-    office.is("web", State::Down);
-    office.is("db", State::Down);
-    office.pass(5);
-    assert_eq!(office.heard(), ["Begins 0 db"]);
+    harness.handle(Input::Stored(key, vec![side]));
+    harness.set_state("web", State::Down);
+    harness.set_state("db", State::Down);
+    harness.run_minutes(5);
+    assert_eq!(harness.received(), ["Begins 0 db"]);
 }
 
 #[test]
 fn a_large_outage_is_evaluated_over_several_turns_and_sent_as_one_message() {
-    let mut office = Office::new();
-    office.seconds(1);
+    let mut harness = Harness::new();
+    harness.seconds(1);
     let names: Vec<String> = (0..SLICE * 5).map(|nth| format!("t{nth:03}")).collect();
-    office.others_fail = true;
-    names.iter().for_each(|name| office.is(name, State::Down));
-    office.seconds(1);
-    (office.others_fail, office.now) = (false, office.now + Duration::from_secs(60));
-    office.turn();
-    // This one has been evaluated, and recovers before the last is.
-    office.is(&names[0], State::Up);
-    assert!(office.attempted.is_empty());
-    office.seconds(5);
-    let sent = Vec::from_iter(office.heard.iter().map(|it| (it.act, it.items.len())));
+    harness.others_fail = true;
+    names
+        .iter()
+        .for_each(|name| harness.set_state(name, State::Down));
+    harness.seconds(1);
+    (harness.others_fail, harness.now) = (false, harness.now + Duration::from_secs(60));
+    harness.turn();
+    // This target has been evaluated, and recovers before the evaluation ends.
+    harness.set_state(&names[0], State::Up);
+    assert!(harness.attempted.is_empty());
+    harness.seconds(5);
+    let sent = Vec::from_iter(harness.received.iter().map(|it| (it.act, it.items.len())));
     assert_eq!(sent, [(Act::Begins, names.len() - 1)]);
 }

@@ -1,4 +1,4 @@
-//! Holds all announcements of a node, and turns changes and expiry into writes to the store.
+//! Holds a node's status page notices, and turns changes and expiry into writes to the store.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -11,33 +11,34 @@ use crate::alerts::after;
 use crate::cluster::update_key;
 use crate::input::Answer;
 
-/// The limit on unresolved announcements.
+/// The limit on unresolved notices.
 pub const OPEN_MAX: usize = 50;
-/// The limit on the updates of an announcement. An open one can always be resolved.
+/// The limit on the updates of a notice. An open one can always be resolved.
 pub const UPDATES_MAX: usize = 50;
-/// Beyond this many announcements, a new one replaces the oldest resolved one.
+/// Beyond this many notices, a new one replaces the oldest resolved one.
 const TOTAL_MAX: usize = 100;
-/// How long a resolved announcement is kept.
+/// How long a resolved notice is kept.
 const KEPT: Duration = Duration::from_hours(30 * 24);
-/// The least time for which a process holds anything unchanged before it deletes it as expired.
+/// A process deletes a notice as expired only after it has held it unchanged for this long.
 const HELD_MIN: Duration = Duration::from_hours(24);
 
 /// A key of the store with its new value, or `None` to delete it.
 type Write = (Vec<u8>, Option<Vec<u8>>);
 
-/// A requested change to the announcement with the given ID.
+/// A requested change to the notice with the given ID.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Adds an update. [`Update::FIRST`] creates the announcement.
+    /// Adds an update. [`Update::FIRST`] creates the notice.
     Post(Arc<str>, Box<Update>),
-    /// Deletes the announcement with all its updates.
+    /// Deletes the notice with all its updates.
     Delete(Arc<str>),
 }
 
 /// The updates in the store, and this node's writes that are not on disk yet.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    /// Includes orphans. The time is that of the last change in this process.
+    /// Includes orphans, which lack their first update. The time is that of the last change in this
+    /// process.
     entries: BTreeMap<Arc<str>, (Announcement, Time)>,
     is_changed: bool,
 }
@@ -92,7 +93,7 @@ impl Ledger {
     fn delete(&mut self, id: &str) -> Vec<Write> {
         let removed = self.entries.remove(id).into_iter();
         let mut updates: Vec<u64> = removed.flat_map(|(a, _)| a.updates).map(|u| u.id).collect();
-        // The removal of the first update hides the rest, so it leads.
+        // Deleting the first update hides the rest, so that write comes first.
         updates.sort_unstable();
         self.is_changed = true;
         let write = |update| (update_key(id, update), None);
@@ -117,7 +118,7 @@ impl Ledger {
         }
     }
 
-    /// Deletes orphans and old resolved announcements.
+    /// Deletes orphans and old resolved notices.
     pub(crate) fn expire(&mut self, now: Time, wall: Wall) -> Vec<Write> {
         let expired = self.entries.values().filter(|(one, changed)| {
             let held = now.since(*changed);
@@ -137,7 +138,7 @@ impl Ledger {
         all.filter(|one| one.has_first())
     }
 
-    /// The open announcements and then the resolved ones, each most recently updated first.
+    /// The open notices and then the resolved ones, each most recently updated first.
     #[must_use]
     pub fn list(&self) -> Arc<[Announcement]> {
         let mut all: Vec<Announcement> = self.visible().cloned().collect();
@@ -188,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_resolved_announcement_is_replaced_at_the_limit() {
+    fn the_oldest_resolved_notice_is_replaced_at_the_limit() {
         let ledger = &mut Ledger::default();
         post(ledger, 0, 0, Investigating);
         assert!((1..TOTAL_MAX).all(|id| post(ledger, id, 0, Resolved) == Some(1)));
@@ -197,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn expiry_needs_monotonic_time_and_spares_open_announcements() {
+    fn expiry_needs_monotonic_time_and_spares_open_notices() {
         let remaining = |held_days: u64, wall_days: i64| {
             let mut ledger = Ledger::default();
             post(&mut ledger, 0, 0, Investigating);

@@ -21,12 +21,12 @@ pub(super) struct Load {
     diff: Option<Diff>,
     /// The report waits until the newest targets are in effect.
     awaits_targets: bool,
-    /// The last write before they were, such as a `paused` status.
+    /// The last write before the targets took effect, such as a `paused` status.
     last_write: Option<Version>,
 }
 
 impl Load {
-    /// A load that makes `changes` the file's targets, or else changes none.
+    /// A load that replaces the file's targets with `changes`, or changes none if that is `None`.
     pub(super) fn new(changes: Option<Targets>, awaits_targets: bool) -> Self {
         Self {
             comparison: changes.map(|targets| Comparison {
@@ -64,7 +64,8 @@ struct Comparison {
     next_slot: usize,
     next_target: usize,
     removed: BTreeSet<Arc<str>>,
-    /// Removed from the file of a sole node, but still defined through the API.
+    /// Targets that were removed from the file of a node that has never been in a cluster, but are
+    /// still defined through the API.
     uncovered: BTreeSet<Arc<str>>,
     diff: Diff,
 }
@@ -86,8 +87,8 @@ impl Comparison {
         true
     }
 
-    /// Returns `false` if no target is left. A sole node reports what changes in the checks, and a
-    /// cluster member what changes in the shared file.
+    /// Returns `false` if no target is left. A node that has never been in a cluster reports the
+    /// changes to its checks, and a cluster member the changes to the shared file.
     fn visit_target(&mut self, cx: &Context<'_>) -> bool {
         let is_sole = cx.cluster.is_sole;
         let order = if is_sole { Order::File } else { Order::Name };

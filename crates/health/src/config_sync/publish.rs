@@ -34,9 +34,9 @@ pub(super) struct Publisher {
     /// A peer's unfinished revision of the same targets that were reloaded here.
     pub(super) awaited: Option<Manifest>,
     compare_at: Time,
-    /// When the agent was last asked to read the file.
+    /// When this node last requested the file from the agent.
     requested: Option<Time>,
-    /// Per part: whether the log last called it in effect, and since when that has been wrong.
+    /// Per part: whether it was last logged as in effect, and since when that has been outdated.
     logged: BTreeMap<Arc<str>, (bool, Option<Time>)>,
 }
 
@@ -83,7 +83,8 @@ impl ConfigSync {
         }
         self.publisher.compare_at = now + COMPARE_EVERY;
         if self.update.is_none() && cx.cluster.readings.contains_key(&cx.cluster.me) {
-            // Peers may return checksums of an earlier process, which its full disk had refused.
+            // Peers may send back an earlier process's checksums, which it could not save on a full
+            // disk.
             self.publish_checksums(cx);
         }
         if let Some(awaited) = self.publisher.awaited.take() {

@@ -124,7 +124,7 @@ impl ConfigSync {
         next.replaced.sort_by_key(|(old, _)| files.contains(old));
         next.replace(&replaced, sum);
         if reload.is_some() {
-            // No revision lists the edits that other nodes have only restarted with.
+            // No revision lists the edits that other nodes have applied only by a restart.
             let is_edit = |file: &&Reading| {
                 file.previous(part)
                     .iter()

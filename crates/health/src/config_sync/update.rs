@@ -20,10 +20,10 @@ use crate::file::{Order, Targets, decode_entry};
 /// The most slices that wait for the disk. One turn applies all writes that a commit confirms.
 const SLICES_IN_FLIGHT: usize = 4;
 
-/// What an update is for.
+/// The purpose of an update.
 #[derive(Debug)]
 pub(super) enum Goal {
-    /// Define the targets of a sole node, without a copy in the store.
+    /// Define the targets of a node that has never been in a cluster, without a copy in the store.
     Define,
     /// Write the entries of this revision, and then its manifest.
     Publish(Box<Manifest>),

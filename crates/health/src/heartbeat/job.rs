@@ -1,8 +1,8 @@
 //! Decides whether a job is late, from its replicated record and this node's clocks.
 //!
 //! A node that sees a heartbeat arrive measures its age on the monotonic clock, so no wall clock
-//! matters. Only a node that learns of it later relies on the record's stamps. Start reading at
-//! [`Job::evaluate`]. Does not know the store or who owns the target.
+//! matters. Only a node that learns of it later relies on the record's timestamps. Start reading at
+//! [`Job::evaluate`]. The store and target ownership are outside this module.
 
 use base::{Duration, Time, Wall};
 
@@ -34,9 +34,9 @@ pub(crate) struct Now {
 enum Basis {
     /// This node saw it arrive.
     Arrival,
-    /// It was computed from a stamp.
+    /// It was computed from a timestamp in the record.
     Stamp,
-    /// All stamps were in the future, so the age counts from when this node read them.
+    /// All timestamps were in the future, so the age counts from when this node read them.
     Guess,
 }
 
@@ -49,7 +49,8 @@ pub(crate) struct Job {
     basis: Basis,
     /// By how much a corrected clock has reduced the age.
     correction: Duration,
-    /// The time of arrival, and the age at which the next heartbeat is due. Calendars are slow.
+    /// The time of arrival, and the age at which the next heartbeat is due. Cached, because
+    /// calendar computations are slow.
     due: Option<(Wall, Duration)>,
     /// When a check here first found the target down.
     pub(crate) down_since: Option<Time>,
@@ -80,7 +81,8 @@ impl Job {
     /// Replaces the record. The age is kept unless the record is about another heartbeat.
     pub(crate) fn update(&mut self, record: Record, now: Now, is_live: bool) {
         if record.rank() != self.record.rank() {
-            // A wait that replaces another began earlier, so it is not new.
+            // A record that only waits for the first heartbeat and wins a merge is older, so it is
+            // not live.
             let is_live = is_live && record.last.is_some();
             *self = Self {
                 down_since: self.down_since,
@@ -110,17 +112,17 @@ impl Job {
         }
     }
 
-    /// Whether a newer record was stamped a while ago. A stamp that precedes even this heartbeat
-    /// indicates a wrong clock instead.
+    /// Whether a newer record was written a while ago. A timestamp that precedes even the current
+    /// heartbeat indicates a wrong clock instead.
     pub(crate) fn is_delayed(&self, record: &Record, now: Now) -> bool {
         let is_past = |at: &Wall| *at >= self.arrival(now) && between(*at, now.wall) > TOLERANCE;
         record.stamps.iter().all(is_past)
     }
 
-    /// Recomputes the age, which may depend on the wall clock and on the stamps.
+    /// Recomputes the age, which may depend on the wall clock and on the timestamps.
     pub(crate) fn recompute(&mut self, now: Now) {
-        // A stamp in the future is certainly wrong. Of the others, the latest cannot cause a false
-        // alert as long as one of them is right.
+        // A timestamp in the future is certainly wrong. Of the others, the latest cannot cause a
+        // false alert as long as one of them is right.
         let mut stamps = self.record.stamps.iter();
         let Some(stamp) = stamps.rfind(|at| between(now.wall, **at) <= TOLERANCE) else {
             return;
@@ -147,8 +149,8 @@ impl Job {
         Wall(now.wall.0.saturating_sub(age))
     }
 
-    /// Adds the time of arrival on this node's clock if no stamp agrees with it, so that the age
-    /// survives a restart. Returns whether the record changed.
+    /// Adds the time of arrival on this node's clock if no timestamp agrees with it, so that the
+    /// age survives a restart. Returns whether the record changed.
     pub(crate) fn add_own_stamp(&mut self, now: Now) -> bool {
         let (own, stamps) = (self.arrival(now), &self.record.stamps);
         let differs = |at: &Wall| Duration::from_millis(at.0.abs_diff(own.0)) > TOLERANCE;
@@ -202,7 +204,8 @@ impl Job {
         let (age, extension) = (self.age(now), self.record.extension);
         let is_due =
             self.is_due(push, now) || self.due(push, now).is_some_and(|due| age + JITTER >= due);
-        // The rhythm of a job that has never reported is unknown, so any downtime may hide a run.
+        // The run times of a job that has never reported are unknown, so any downtime may hide a
+        // run.
         let is_new = self.record.last.is_none() && self.overdue(push, now) < push.every;
         let may_renew = !is_restart || is_new || self.is_awaited_run_due(push, now);
         let renews = may_renew && self.overdue(push, now) < EXTENSION_MAX;
@@ -223,8 +226,9 @@ impl Job {
     pub(crate) fn is_awaited_run_due(&self, push: &Push, now: Now) -> bool {
         let extension = self.record.extension;
         let is_open = !extension.is_zero() && !self.record.is_extension_used;
-        // A job keeps its own rhythm. Counted from the restart instead, the run would fall into
-        // every downtime of a node that restarts at regular intervals.
+        // The run is expected a whole number of periods after the last heartbeat. If it were
+        // counted from the restart, it would fall into every downtime of a node that restarts at
+        // regular intervals.
         let latest = extension.saturating_sub(push.grace).as_millis();
         let offset = latest.checked_rem(push.every.as_millis()).unwrap_or(0);
         // The extension of a job with a schedule already ends at one of its runs.
@@ -232,7 +236,7 @@ impl Job {
         is_open && self.age(now).as_millis() >= latest - offset
     }
 
-    /// The finding of a check, and its detail.
+    /// The result of a check, and its detail.
     pub(crate) fn evaluate(&mut self, push: &Push, status: &Status, now: Now) -> (Finding, String) {
         let failed = self.record.last.as_ref().filter(|last| !last.is_well);
         let failure = failed.map(|last| &*last.words);

@@ -1,6 +1,7 @@
 //! The replicated state of a job.
 //!
-//! Any node writes heartbeats and the owner adds its findings, so concurrent writes are normal.
+//! Any node writes heartbeats and the owner adds its check results, so concurrent writes are
+//! normal.
 //! [`Record::merge`] combines them in any order. Older releases read and write only fields 1 to 4.
 
 use base::wire::{DecodeError, Reader, Writer};
@@ -22,7 +23,7 @@ pub(crate) struct Record {
     pub(super) order: i64,
     /// `None` until the job reports for the first time.
     pub(crate) last: Option<Heartbeat>,
-    /// The order of a deleted namesake's record, which this wait for the first heartbeat replaces.
+    /// The `order` of a deleted job of the same name, whose record this one replaces.
     pub(super) replaces: Option<i64>,
     /// The time of arrival on each clock that disagrees with the others; sorted, never empty.
     pub(crate) stamps: Vec<Wall>,
@@ -32,11 +33,12 @@ pub(crate) struct Record {
     pub(super) receipts: Option<u8>,
     /// An owner saw the deadline pass.
     pub(crate) is_missed: bool,
-    /// The age that the heartbeat may reach because its successor could not be received.
+    /// The age that the heartbeat may reach without an outage, because the next one could not be
+    /// received.
     pub(crate) extension: Duration,
     /// An owner was running when the run that the extension waits for became due.
     pub(crate) is_extension_used: bool,
-    /// The latest failed run. Later successes carry it along.
+    /// The latest failed run. The records of later successful runs keep it.
     pub(crate) failure: Option<Failure>,
 }
 
@@ -59,7 +61,7 @@ impl Record {
         }
     }
 
-    /// The record of a new job that has the name of this one's. Only a later heartbeat outranks it.
+    /// The record of a new job with the same name as this one. Only a later heartbeat outranks it.
     pub(crate) fn of_namesake(&self, now: Wall) -> Self {
         let mut record = Self {
             order: now.0.max(self.order.saturating_add(1)),
@@ -120,7 +122,8 @@ impl Record {
         }
     }
 
-    /// Identifies the heartbeat; the greater one wins. Of two waits for the same job the earlier wins.
+    /// Identifies the heartbeat; the greater rank wins a merge. Of two records that wait for the
+    /// same job's first heartbeat, the earlier wins.
     pub(super) fn rank(&self) -> (Option<i64>, bool, i64, Option<u64>) {
         match self.last {
             Some(_) => (Some(self.order), false, 0, self.receiver),
@@ -152,8 +155,8 @@ impl Record {
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
-        // An older release keeps the last stamp, and takes the start of the wait for a successful
-        // heartbeat. That gives it the same deadline.
+        // An older release keeps the last timestamp, and treats the start of the wait as a
+        // successful heartbeat. That gives it the same deadline.
         for at in &self.stamps {
             w.field(1, |w| w.signed(at.0));
         }
@@ -290,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_survives_a_concurrent_success_until_it_is_settled() {
+    fn a_failure_survives_a_concurrent_success_until_it_has_been_shown() {
         let mut failed = Record::after(None, run(false), Wall(1));
         let both = merged(&failed, &Record::after(None, run(true), Wall(2)));
         assert_eq!(both.pending_failure(), Some("12 files ü"));

@@ -1,4 +1,4 @@
-//! One node driven by hand: virtual time, a disk that answers when told, targets that are a map.
+//! Tests of a standalone node with virtual time, a manually confirmed disk and fake targets.
 
 mod disks;
 mod probes;
@@ -18,25 +18,25 @@ const SECOND: Duration = Duration::from_secs(1);
 const REFUSED: Finding = Finding::Failed(Reason::Refused);
 const SILENT: Finding = Finding::Failed(Reason::Timeout(Phase::Connect));
 
-/// A node whose probes and writes are answered within the same call, so that a test reads like a transcript.
+/// A node whose probes and writes complete within the same call, so that tests are sequential.
 struct Harness {
     node: Node,
     now: Time,
-    /// What each target answers; passes if not named.
+    /// The result of each target's checks. Targets without an entry pass.
     answers: BTreeMap<Arc<str>, Finding>,
     names: BTreeMap<Slot, Arc<str>>,
     disk: BTreeMap<Key, Vec<u8>>,
     disk_works: bool,
     commits: u64,
     unconfirmed: Vec<Batch>,
-    /// Started checks that never come back while this is set.
+    /// While this is set, started checks never complete.
     hang: bool,
     hung: Vec<Check>,
     starts: Vec<(u64, Arc<str>)>,
-    heard: Vec<String>,
-    /// What the disk knew of events: under which origin they are counted, and their numbers.
-    past: (Origin, Vec<u64>),
-    /// The numbers of the events that were heard.
+    events: Vec<String>,
+    /// The origin and the sequence numbers of the events that were restored from disk.
+    restored: (Origin, Vec<u64>),
+    /// The sequence numbers of the emitted events.
     seqs: Vec<u64>,
     replies: Vec<(Request, Answer)>,
     diffs: Vec<Diff>,
@@ -45,7 +45,7 @@ struct Harness {
 
 impl Harness {
     fn new(mut config: Config, disk: BTreeMap<Key, Vec<u8>>) -> Self {
-        // Each life has a randomness of its own.
+        // Each boot gets a different seed.
         let bytes: Vec<u8> = disk.values().flatten().copied().collect();
         config.cluster = ClusterConfig::alone(base::hash64(&bytes));
         let records = disk
@@ -67,15 +67,15 @@ impl Harness {
             hang: false,
             hung: Vec::new(),
             starts: Vec::new(),
-            heard: Vec::new(),
-            past: (Origin(0), Vec::new()),
+            events: Vec::new(),
+            restored: (Origin(0), Vec::new()),
             seqs: Vec::new(),
             replies: Vec::new(),
             diffs: Vec::new(),
             alerts: Vec::new(),
         };
-        harness.give(Input::WallClock(Wall(10_000_000_000)));
-        harness.give(Input::Restored(records));
+        harness.handle(Input::WallClock(Wall(10_000_000_000)));
+        harness.handle(Input::Restored(records));
         harness
     }
 
@@ -83,7 +83,7 @@ impl Harness {
         Self::new(Config::default(), BTreeMap::new())
     }
 
-    fn give(&mut self, input: Input) {
+    fn handle(&mut self, input: Input) {
         self.node.handle(self.now, input);
         while let Some(output) = self.node.poll() {
             self.take(output);
@@ -118,7 +118,7 @@ impl Harness {
                     ..
                 } = event;
                 self.seqs.push(t.seq);
-                self.heard.push(format!(
+                self.events.push(format!(
                     "{target} {} {}>{}",
                     t.number,
                     t.from.name(),
@@ -138,15 +138,15 @@ impl Harness {
             | Output::Warned(..) => {}
             Output::Past(version, events) => {
                 let seqs = events.iter().map(|event| event.transition.seq);
-                self.past = (version.origin, seqs.collect());
+                self.restored = (version.origin, seqs.collect());
             }
             Output::Connect(server) => panic!("no sink here has a server: {server}"),
             Output::Alert(message) => self.alerts.push(*message),
             Output::Send(..) | Output::Notice(_) | Output::Refused { .. } | Output::Left => {
-                panic!("a node alone has nobody to talk to: {output:?}")
+                panic!("a standalone node has no peers: {output:?}")
             }
             Output::Inquired(..) | Output::Told(..) | Output::Posted(..) => {
-                panic!("nobody asks: {output:?}")
+                panic!("no test sends such a request: {output:?}")
             }
         }
     }
@@ -166,22 +166,22 @@ impl Harness {
         let end = self.now + span;
         while let Some(next) = self.node.deadline().filter(|next| *next <= end) {
             self.now = self.now.max(next);
-            self.give(Input::Tick);
+            self.handle(Input::Tick);
         }
         self.now = end;
-        self.give(Input::Tick);
+        self.handle(Input::Tick);
     }
 
-    /// The disk has all that it was given, and all that follows from that.
+    /// Confirms all pending writes, including those that the confirmations cause.
     fn confirm(&mut self) {
         while let Some(batch) = self.unconfirmed.pop() {
             self.unconfirmed.clear();
-            self.give(Input::Persisted(batch));
+            self.handle(Input::Persisted(batch));
         }
     }
 
     fn load(&mut self, definitions: &[Arc<Definition>]) {
-        self.give(Input::Load(definitions.to_vec().into()));
+        self.handle(Input::Load(definitions.to_vec().into()));
     }
 
     fn state(&self, name: &str) -> State {
@@ -240,33 +240,33 @@ fn a_target_goes_up_with_its_first_pass_down_after_fall_and_up_after_rise() {
     harness.set("web", Finding::Passed);
     harness.run_for(2 * SECOND + Duration::from_millis(100));
     assert_eq!(
-        harness.heard,
+        harness.events,
         ["web 1 unknown>up", "web 2 up>down", "web 3 down>up"]
     );
 }
 
 #[test]
-fn readers_hear_of_nothing_that_the_disk_does_not_have() {
+fn no_status_or_event_is_published_before_it_is_on_disk() {
     let mut harness = Harness::fresh();
     harness.load(&[every_second("web")]);
     harness.disk_works = false;
     harness.run_for(5 * SECOND);
     assert_eq!(harness.state("web"), State::Unknown);
-    assert_eq!(harness.heard, [""; 0]);
+    assert_eq!(harness.events, [""; 0]);
     harness.confirm();
-    assert_eq!(harness.heard, ["web 1 unknown>up"]);
+    assert_eq!(harness.events, ["web 1 unknown>up"]);
     assert_eq!(harness.state("web"), State::Up);
 }
 
 #[test]
-fn a_restart_keeps_since_numbers_counters_and_targets_made_through_the_api() {
+fn a_restart_keeps_statuses_counters_and_api_targets() {
     let web = Arc::new(Definition {
         interval: 5 * SECOND,
         ..Definition::clone(&definition("web"))
     });
     let mut harness = Harness::fresh();
     harness.load(std::slice::from_ref(&web));
-    harness.give(Input::Put(Request(1), every_second("api-made")));
+    harness.handle(Input::Put(Request(1), every_second("api-made")));
     harness.set("web", REFUSED);
     harness.run_for(20 * SECOND);
     harness.set("web", Finding::Passed);
@@ -278,13 +278,13 @@ fn a_restart_keeps_since_numbers_counters_and_targets_made_through_the_api() {
     let before = harness.node.view().get("web").unwrap().status();
     assert_eq!(before.state, State::Down, "one pass towards rise 2");
 
-    let mut again = Harness::new(Config::default(), harness.disk);
-    assert!(again.node.view().get("api-made").is_some());
-    again.load(&[web]);
-    assert_eq!(again.node.view().get("web").unwrap().status(), before);
-    again.run_for(2 * SECOND);
+    let mut restarted = Harness::new(Config::default(), harness.disk);
+    assert!(restarted.node.view().get("api-made").is_some());
+    restarted.load(&[web]);
+    assert_eq!(restarted.node.view().get("web").unwrap().status(), before);
+    restarted.run_for(2 * SECOND);
     assert!(
-        again.heard.contains(&"web 2 down>up".into()),
+        restarted.events.contains(&"web 2 down>up".into()),
         "the pass before the restart counts"
     );
 }
@@ -308,33 +308,33 @@ fn no_sequence_number_is_used_twice_over_restarts() {
 }
 
 #[test]
-fn a_status_whose_target_is_gone_leaves_the_disk() {
+fn the_status_of_a_removed_target_is_deleted_from_disk() {
     let mut harness = Harness::fresh();
     harness.load(&[every_second("web"), every_second("old")]);
     harness.run_for(2 * SECOND);
-    let mut again = Harness::new(Config::default(), harness.disk);
-    again.load(&[every_second("web")]);
-    let mut again = Harness::new(Config::default(), again.disk);
-    again.load(&[every_second("web"), every_second("old")]);
-    let states = (again.state("web"), again.state("old"));
+    let mut restarted = Harness::new(Config::default(), harness.disk);
+    restarted.load(&[every_second("web")]);
+    let mut restarted = Harness::new(Config::default(), restarted.disk);
+    restarted.load(&[every_second("web"), every_second("old")]);
+    let states = (restarted.state("web"), restarted.state("old"));
     assert_eq!(states, (State::Up, State::Unknown));
 }
 
 #[test]
-fn an_answer_comes_only_after_the_disk_and_with_the_view() {
+fn an_api_response_follows_the_disk_write_and_the_view_update() {
     let mut harness = Harness::fresh();
     harness.disk_works = false;
-    harness.give(Input::Put(Request(7), every_second("web")));
+    harness.handle(Input::Put(Request(7), every_second("web")));
     assert_eq!(harness.replies, []);
     let batch = harness.unconfirmed[0];
-    harness.give(Input::Persisted(batch));
+    harness.handle(Input::Persisted(batch));
     assert!(matches!(
         harness.replies[..],
         [(Request(7), Answer::Created(_))]
     ));
     assert!(
         harness.node.view().get("web").is_some(),
-        "whoever hears the answer finds the target"
+        "the view shows the target by the time of the response"
     );
 }
 
@@ -342,12 +342,12 @@ fn an_answer_comes_only_after_the_disk_and_with_the_view() {
 fn the_api_can_replace_and_delete_its_own_targets_only() {
     let mut harness = Harness::fresh();
     harness.load(&[every_second("filed")]);
-    harness.give(Input::Put(Request(1), every_second("web")));
-    harness.give(Input::Put(Request(2), definition("web")));
-    harness.give(Input::Delete(Request(3), "filed".into()));
-    harness.give(Input::Put(Request(6), every_second("filed")));
-    harness.give(Input::Delete(Request(4), "nothing".into()));
-    harness.give(Input::Delete(Request(5), "web".into()));
+    harness.handle(Input::Put(Request(1), every_second("web")));
+    harness.handle(Input::Put(Request(2), definition("web")));
+    harness.handle(Input::Delete(Request(3), "filed".into()));
+    harness.handle(Input::Put(Request(6), every_second("filed")));
+    harness.handle(Input::Delete(Request(4), "nothing".into()));
+    harness.handle(Input::Delete(Request(5), "web".into()));
     let kinds: Vec<&str> = harness
         .replies
         .iter()
@@ -358,7 +358,7 @@ fn the_api_can_replace_and_delete_its_own_targets_only() {
             Answer::NotFound => "not found",
             Answer::FromFile => "from file",
             Answer::Full => "full",
-            Answer::Accepted | Answer::NoCluster => "nobody asked for that",
+            Answer::Accepted | Answer::NoCluster => "unexpected",
         })
         .collect();
     assert_eq!(
@@ -382,9 +382,9 @@ fn the_api_can_replace_and_delete_its_own_targets_only() {
 }
 
 #[test]
-fn the_file_shadows_the_api_and_gives_the_name_back() {
+fn a_file_target_shadows_an_api_target_until_it_is_removed_from_the_file() {
     let mut harness = Harness::fresh();
-    harness.give(Input::Put(Request(1), every_second("web")));
+    harness.handle(Input::Put(Request(1), every_second("web")));
     harness.load(&[definition("web")]);
     let row = harness.node.view().get("web").unwrap();
     assert_eq!(
@@ -400,7 +400,7 @@ fn the_file_shadows_the_api_and_gives_the_name_back() {
 }
 
 #[test]
-fn a_reload_says_what_changed_and_keeps_what_did_not() {
+fn a_reload_reports_its_diff_and_keeps_the_counters_of_unchanged_targets() {
     let mut harness = Harness::fresh();
     harness.load(&[every_second("a"), every_second("b"), every_second("c")]);
     harness.set("a", REFUSED);
@@ -425,7 +425,7 @@ fn a_reload_says_what_changed_and_keeps_what_did_not() {
 }
 
 #[test]
-fn a_paused_target_is_not_asked() {
+fn a_paused_target_is_not_checked() {
     let mut harness = Harness::fresh();
     let paused = Arc::new(Definition {
         paused: true,
@@ -441,17 +441,17 @@ fn a_paused_target_is_not_asked() {
     harness.run_for(2 * SECOND);
     assert_eq!(harness.state("web"), State::Up);
     harness.load(&[paused]);
-    let asked = harness.starts.len();
+    let checks = harness.starts.len();
     harness.run_for(5 * SECOND);
-    assert_eq!(harness.starts.len(), asked);
+    assert_eq!(harness.starts.len(), checks);
     assert_eq!(
-        harness.heard.last().map(String::as_str),
+        harness.events.last().map(String::as_str),
         Some("web 4 up>paused")
     );
 }
 
 #[test]
-fn an_outcome_of_a_target_that_is_gone_is_dropped() {
+fn an_outcome_of_a_removed_target_is_dropped() {
     let mut harness = Harness::fresh();
     harness.load(&[every_second("web")]);
     harness.hang = true;
@@ -459,13 +459,13 @@ fn an_outcome_of_a_target_that_is_gone_is_dropped() {
     harness.load(&[]);
     harness.load(&[every_second("other")]);
     let late = harness.hung.remove(0);
-    harness.give(probed(late, REFUSED));
+    harness.handle(probed(late, REFUSED));
     assert_eq!(harness.node.tally().dropped, 1);
     assert_eq!(harness.node.tally().in_flight, 0);
 }
 
 #[test]
-fn with_little_room_everyone_gets_a_turn_and_skipped_beats_are_counted() {
+fn at_the_concurrency_limit_targets_take_turns_and_skipped_checks_are_counted() {
     let mut harness = Harness::new(
         Config {
             in_flight_max: 10,
@@ -478,7 +478,7 @@ fn with_little_room_everyone_gets_a_turn_and_skipped_beats_are_counted() {
     for _ in 0..100 {
         harness.run_for(Duration::from_millis(200));
         for check in std::mem::take(&mut harness.hung) {
-            harness.give(probed(check, Finding::Passed));
+            harness.handle(probed(check, Finding::Passed));
         }
     }
     let tally = harness.node.tally();
@@ -495,13 +495,13 @@ fn with_little_room_everyone_gets_a_turn_and_skipped_beats_are_counted() {
 }
 
 #[test]
-fn a_pause_of_the_process_is_followed_by_no_burst() {
+fn a_stall_of_the_process_causes_no_burst_of_checks() {
     let mut harness = Harness::fresh();
     harness.load(&many(1_000));
     harness.run_for(10 * SECOND);
     harness.starts.clear();
     harness.now += 30 * SECOND;
-    harness.give(Input::Tick);
+    harness.handle(Input::Tick);
     assert!(
         harness.starts.len() <= 100,
         "{} at once",
@@ -519,7 +519,7 @@ fn a_pause_of_the_process_is_followed_by_no_burst() {
     }
     assert!(harness.node.tally().skipped >= 29_000);
     assert_eq!(
-        harness.heard.len(),
+        harness.events.len(),
         1_000,
         "each went up once, and nothing else happened"
     );
@@ -532,14 +532,14 @@ fn the_wall_clock_may_jump_without_extra_checks_or_lost_targets() {
         harness.load(&many(100));
         harness.run_for(3 * SECOND);
         harness.starts.clear();
-        harness.give(Input::WallClock(Wall(10_000_003_000 + jump)));
+        harness.handle(Input::WallClock(Wall(10_000_003_000 + jump)));
         harness.run_for(2 * SECOND);
         let mut checks: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
         harness
             .starts
             .iter()
             .for_each(|(at, name)| checks.entry(name).or_default().push(*at));
-        assert_eq!(checks.len(), 100, "jump {jump}: nobody is forgotten");
+        assert_eq!(checks.len(), 100, "jump {jump}: every target is checked");
         for (name, at) in checks {
             assert!(
                 at.windows(2).all(|pair| pair[1] - pair[0] >= 500),
@@ -550,7 +550,7 @@ fn the_wall_clock_may_jump_without_extra_checks_or_lost_targets() {
 }
 
 #[test]
-fn when_nothing_at_all_answers_no_target_is_called_down() {
+fn no_target_goes_down_when_all_targets_time_out() {
     let mut harness = Harness::fresh();
     harness.load(&many(100));
     harness.run_for(3 * SECOND);
@@ -562,20 +562,20 @@ fn when_nothing_at_all_answers_no_target_is_called_down() {
     assert_eq!(
         harness.state("t0"),
         State::Down,
-        "the one that stays silent is"
+        "the target that still times out is down"
     );
     assert_eq!(harness.node.view().counts().down, 1);
 }
 
 #[test]
-fn a_node_without_targets_hardly_wakes() {
+fn a_node_without_targets_rarely_wakes() {
     let mut harness = Harness::fresh();
     harness.load(&[]);
     harness.run_for(5 * SECOND);
     let (end, mut wakes) = (harness.now + 60 * SECOND, 0);
     while let Some(next) = harness.node.deadline().filter(|next| *next <= end) {
         harness.now = next;
-        harness.give(Input::Tick);
+        harness.handle(Input::Tick);
         wakes += 1;
     }
     assert!(wakes <= 300, "{wakes} times in a minute");
@@ -595,17 +595,17 @@ fn unreadable_records_are_counted_and_the_rest_is_used() {
     harness.load(&[every_second("web")]);
     harness.run_for(2 * SECOND);
     harness.disk.insert(Key::Status("bad".into()), vec![1, 99]);
-    let mut again = Harness::new(Config::default(), harness.disk);
-    again.load(&[every_second("web"), every_second("bad")]);
-    assert_eq!(again.node.tally().unreadable, 1);
+    let mut restarted = Harness::new(Config::default(), harness.disk);
+    restarted.load(&[every_second("web"), every_second("bad")]);
+    assert_eq!(restarted.node.tally().unreadable, 1);
     assert_eq!(
-        (again.state("web"), again.state("bad")),
+        (restarted.state("web"), restarted.state("bad")),
         (State::Up, State::Unknown)
     );
 }
 
 #[test]
-fn a_node_that_stops_starts_nothing_more_and_writes_its_counters_at_once() {
+fn a_stopping_node_starts_no_check_and_writes_its_counters_at_once() {
     let mut harness = Harness::fresh();
     harness.load(&[every_second("web")]);
     harness.run_for(2 * SECOND);
@@ -616,29 +616,29 @@ fn a_node_that_stops_starts_nothing_more_and_writes_its_counters_at_once() {
     }
     let counters = Key::Status("web".into());
     assert!(!harness.disk.contains_key(&counters));
-    harness.give(Input::Stop);
+    harness.handle(Input::Stop);
     assert!(harness.disk.contains_key(&counters));
-    let asked = harness.starts.len();
+    let checks = harness.starts.len();
     harness.now += 10 * SECOND;
-    harness.give(Input::Tick);
-    assert_eq!(harness.starts.len(), asked);
+    harness.handle(Input::Tick);
+    assert_eq!(harness.starts.len(), checks);
 }
 
 #[test]
-fn a_check_that_ends_just_after_its_next_beat_does_not_cost_that_beat() {
+fn a_check_that_ends_just_after_the_next_due_time_does_not_skip_the_next_check() {
     let mut harness = Harness::fresh();
     harness.load(&[every_second("web")]);
     harness.run_for(2 * SECOND);
     harness.starts.clear();
     harness.hang = true;
-    // Silent, with a timeout as long as the interval: each outcome comes 2 ms after the beat.
+    // The timeout equals the interval, so each outcome arrives 2 ms after the next due time.
     for _ in 0..4 {
         while harness.hung.is_empty() {
             harness.run_for(Duration::from_millis(1));
         }
         harness.run_for(SECOND + Duration::from_millis(1));
         let check = harness.hung.remove(0);
-        harness.give(probed(check, SILENT));
+        harness.handle(probed(check, SILENT));
     }
     let gaps: Vec<u64> = harness.starts.windows(2).map(|w| w[1].0 - w[0].0).collect();
     assert!(gaps.iter().all(|gap| *gap < 1_100), "{gaps:?}");
@@ -646,7 +646,7 @@ fn a_check_that_ends_just_after_its_next_beat_does_not_cost_that_beat() {
 }
 
 #[test]
-fn a_long_file_of_rare_targets_does_not_hold_up_those_that_are_asked_often() {
+fn loading_many_rarely_checked_targets_does_not_delay_frequently_checked_ones() {
     let mut harness = Harness::fresh();
     harness.load(&many(10));
     harness.run_for(3 * SECOND);
@@ -657,21 +657,21 @@ fn a_long_file_of_rare_targets_does_not_hold_up_those_that_are_asked_often() {
         })
     });
     harness.load(&many(10).into_iter().chain(rare).collect::<Vec<_>>());
-    // Every wake-up is late, so that all have to wait.
+    // Every tick is late, so all checks are queued.
     harness.starts.clear();
     for _ in 0..200 {
         harness.now += Duration::from_millis(50);
-        harness.give(Input::Tick);
+        harness.handle(Input::Tick);
     }
     for i in 0..10 {
         let name = format!("t{i}");
-        let asked = harness.starts.iter().filter(|(_, n)| **n == *name).count();
-        assert!(asked >= 8, "{name} was asked {asked} times in 10 s");
+        let checks = harness.starts.iter().filter(|(_, n)| **n == *name).count();
+        assert!(checks >= 8, "{name} was checked {checks} times in 10 s");
     }
 }
 
 #[test]
-fn a_target_that_is_paused_while_it_waits_is_not_asked() {
+fn a_target_that_is_paused_while_queued_is_not_checked() {
     let mut harness = Harness::fresh();
     harness.load(
         &(0..50)
@@ -679,7 +679,7 @@ fn a_target_that_is_paused_while_it_waits_is_not_asked() {
             .collect::<Vec<_>>(),
     );
     assert!(harness.node.tally().waiting > 40);
-    let asked = harness.starts.len();
+    let checks = harness.starts.len();
     let paused = (0..50).map(|i| {
         Arc::new(Definition {
             paused: true,
@@ -688,31 +688,31 @@ fn a_target_that_is_paused_while_it_waits_is_not_asked() {
     });
     harness.load(&paused.collect::<Vec<_>>());
     harness.run_for(30 * SECOND);
-    assert_eq!(harness.starts.len(), asked);
+    assert_eq!(harness.starts.len(), checks);
 }
 
 #[test]
-fn a_node_that_stops_asks_for_no_tick_that_has_passed() {
+fn a_stopping_node_returns_no_deadline_in_the_past() {
     let mut harness = Harness::fresh();
     harness.load(&many(20));
     harness.run_for(2 * SECOND);
-    harness.give(Input::Stop);
+    harness.handle(Input::Stop);
     harness.now += 5 * SECOND;
-    harness.give(Input::Tick);
+    harness.handle(Input::Tick);
     let next = harness.node.deadline();
     assert!(next.is_none_or(|next| next > harness.now), "{next:?}");
 }
 
 #[test]
-fn each_load_is_told_even_when_the_disk_is_slow() {
+fn each_load_is_reported_even_when_the_disk_is_slow() {
     let mut harness = Harness::fresh();
     harness.load(&many(3));
     harness.disk_works = false;
-    harness.give(Input::Put(Request(1), every_second("api")));
+    harness.handle(Input::Put(Request(1), every_second("api")));
     harness.load(&many(2));
     harness.load(&many(1));
     let batch = *harness.unconfirmed.last().unwrap();
-    harness.give(Input::Persisted(batch));
+    harness.handle(Input::Persisted(batch));
     assert_eq!(harness.diffs.len(), 3);
 }
 
@@ -723,15 +723,15 @@ fn a_definition_that_the_file_shadows_does_not_touch_the_status_at_a_restart() {
         paused: true,
         ..Definition::clone(&definition("web"))
     });
-    harness.give(Input::Put(Request(1), shadowed));
+    harness.handle(Input::Put(Request(1), shadowed));
     harness.load(&[every_second("web")]);
     harness.run_for(3 * SECOND);
     let before = harness.node.view().get("web").unwrap().status();
-    let mut again = Harness::new(Config::default(), harness.disk);
-    again.load(&[every_second("web")]);
-    again.run_for(3 * SECOND);
-    assert_eq!(again.node.view().get("web").unwrap().status(), before);
-    assert_eq!(again.heard, [""; 0]);
+    let mut restarted = Harness::new(Config::default(), harness.disk);
+    restarted.load(&[every_second("web")]);
+    restarted.run_for(3 * SECOND);
+    assert_eq!(restarted.node.view().get("web").unwrap().status(), before);
+    assert_eq!(restarted.events, [""; 0]);
 }
 
 #[test]
@@ -762,30 +762,30 @@ fn counters_of_an_old_definition_do_not_come_back_after_a_crash() {
     assert_eq!(
         failures(&harness),
         1,
-        "it is asked soon after it was changed"
+        "it is checked soon after it was changed"
     );
-    let mut again = Harness::new(Config::default(), harness.disk);
-    again.load(&[other]);
-    assert!(failures(&again) <= 1);
+    let mut restarted = Harness::new(Config::default(), harness.disk);
+    restarted.load(&[other]);
+    assert!(failures(&restarted) <= 1);
 }
 
 #[test]
-fn a_restart_in_the_middle_of_a_cut_alarms_nobody() {
+fn a_restart_during_an_uplink_outage_marks_no_target_down() {
     let mut harness = Harness::fresh();
     harness.load(&many(12));
     harness.run_for(3 * SECOND);
     (0..12).for_each(|i| harness.set(&format!("t{i}"), SILENT));
     harness.run_for(5 * SECOND);
     let (disk, answers) = (harness.disk, harness.answers);
-    let mut again = Harness::new(Config::default(), disk);
-    again.answers = answers;
-    again.load(&many(12));
-    again.run_for(30 * SECOND);
-    assert_eq!(again.node.view().counts().down, 0);
+    let mut restarted = Harness::new(Config::default(), disk);
+    restarted.answers = answers;
+    restarted.load(&many(12));
+    restarted.run_for(30 * SECOND);
+    assert_eq!(restarted.node.view().counts().down, 0);
 }
 
 #[test]
-fn a_target_that_is_down_tells_of_another_kind_of_failure_and_stays_down_since_then() {
+fn a_new_kind_of_failure_emits_an_event_and_keeps_the_start_of_the_outage() {
     let mut harness = Harness::fresh();
     harness.load(&[every_second("web")]);
     harness.run_for(2 * SECOND);
@@ -793,26 +793,26 @@ fn a_target_that_is_down_tells_of_another_kind_of_failure_and_stays_down_since_t
     harness.run_for(9 * SECOND);
     let status = |harness: &Harness| harness.node.view().get("web").unwrap().status();
     let since = status(&harness).since;
-    harness.heard.clear();
-    // Too few say so, or say the same in other words.
+    harness.events.clear();
+    // Neither a few failures of another kind nor a variant of the same kind count as a new reason.
     harness.set("web", REFUSED);
     harness.run_for(2 * SECOND);
     harness.set("web", Finding::Failed(Reason::CertExpired));
     harness.run_for(5 * SECOND);
-    assert_eq!(harness.heard, [""; 0]);
+    assert_eq!(harness.events, [""; 0]);
     harness.set("web", Finding::Failed(Reason::Status(502)));
     harness.run_for(5 * SECOND);
     harness.set("web", Finding::Failed(Reason::Status(503)));
     harness.run_for(9 * SECOND);
-    assert_eq!(harness.heard, ["web 3 down>down"]);
+    assert_eq!(harness.events, ["web 3 down>down"]);
     let after = status(&harness);
     assert_eq!((after.since, after.reason), (since, Reason::Status(502)));
     harness.set("web", Finding::Passed);
     harness.run_for(5 * SECOND);
-    assert_eq!(harness.heard.last().unwrap(), "web 4 down>up");
+    assert_eq!(harness.events.last().unwrap(), "web 4 down>up");
 }
 
-/// Broken once: the count stayed with the slot, and its next target reported a single odd failure.
+/// Regression: the count stayed with the slot, and its next target reported a single odd failure.
 #[test]
 fn a_new_target_inherits_no_count_of_other_failures_from_its_slot() {
     let mut harness = Harness::fresh();
@@ -822,10 +822,10 @@ fn a_new_target_inherits_no_count_of_other_failures_from_its_slot() {
         while harness.state(name) != State::Down {
             harness.run_for(SECOND / 10);
         }
-        harness.heard.clear();
+        harness.events.clear();
         harness.set(name, REFUSED);
         harness.run_for(2 * SECOND);
-        assert_eq!(harness.heard, [""; 0]);
+        assert_eq!(harness.events, [""; 0]);
         harness.load(&[]);
         harness.run_for(SECOND);
     }

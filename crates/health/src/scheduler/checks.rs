@@ -113,7 +113,7 @@ impl Scheduler {
         self.schedule.add(now, additions.iter().map(|it| it.0));
     }
 
-    /// Starts a check that is due, or else a queued one, if there is room. Call it until `None`.
+    /// Starts a check that is due, or else a queued one, if the limits allow. Call it until `None`.
     pub(crate) fn next_check(
         &mut self,
         now: Time,
@@ -225,8 +225,9 @@ impl Scheduler {
         is_current
     }
 
-    /// Starts the check that became due just before the previous one ended. Otherwise a silent
-    /// target whose timeout equals its interval would be checked only every other time.
+    /// Starts the check that became due just before the previous one ended. Otherwise an
+    /// unresponsive target whose timeout equals its interval would be checked only every other
+    /// time.
     pub(crate) fn owed_check(
         &mut self,
         cx: &mut Context<'_>,
@@ -332,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_that_this_process_has_never_checked_is_not_covered() {
+    fn a_targets_first_check_in_a_process_is_never_skipped_as_redundant() {
         let mut active = ActiveCheck {
             interval: Duration::from_secs(10),
             ..ActiveCheck::default()

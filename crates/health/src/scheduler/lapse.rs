@@ -14,15 +14,15 @@ use crate::definition::Definition;
 /// How long a node can have been down before its boot without being declared dead.
 pub(super) const AWAY: Duration = Duration::from_secs(10);
 /// How soon after a node's boot its peers know that it no longer has its targets.
-const NOTICED: Duration = Duration::from_secs(1);
-/// The longest lapse assumed for a previous owner that was last heard long ago, or never.
+const BOOT_KNOWN_AFTER: Duration = Duration::from_secs(1);
+/// The longest lapse assumed for a previous owner whose last packet is old, or that never sent one.
 pub(super) const SILENT_MAX: Duration = Duration::from_secs(30);
 /// The longest assumed transit time of a peer's last packet.
 const TRANSIT: Duration = Duration::from_millis(250);
 /// A missed check is not made up for if the next one is due within this time.
 const SOON: Duration = Duration::from_secs(1);
 
-/// A period in which nobody may have checked a target: checks that were due after `from` and not
+/// A period in which a target may have had no checker: checks that were due after `from` and not
 /// after `until` were missed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lapse {
@@ -44,10 +44,11 @@ impl Lapse {
             // No other node had them, so they are unchecked since this node went down.
             None => (before(began, AWAY), now),
             // A live owner keeps checking during the handover. The only possible gap is around this
-            // node's own restart, when peers still took it for the owner.
-            Some(former) if cluster.living(former).is_some() && !suspects.contains(former) => {
-                (before(began, AWAY), NodeTime(began.0 + micros(NOTICED)))
-            }
+            // node's own restart, while peers still regarded it as the owner.
+            Some(former) if cluster.living(former).is_some() && !suspects.contains(former) => (
+                before(began, AWAY),
+                NodeTime(began.0 + micros(BOOT_KNOWN_AFTER)),
+            ),
             // A dead or suspected owner may have stopped right after it sent its last packet.
             Some(former) => {
                 let (long_ago, heard) = (before(now, SILENT_MAX), cluster.heard(former));
@@ -58,7 +59,8 @@ impl Lapse {
         Self { from, until }
     }
 
-    /// The last due time of a target that is checked here from now on, if it needs making up for.
+    /// The last due time of a newly acquired target, if that check was missed and must be made up
+    /// for.
     pub(super) fn missed(
         self,
         cx: &Context<'_>,

@@ -1,7 +1,7 @@
 //! Finds out whether a node keeps up with its checks, and how much capacity it lacks.
 //!
 //! A scheduled check is skipped if the previous one is still queued, or has only just left the
-//! queue. A confirmation probe that misses its vote counts too. Does not know why a check had to wait.
+//! queue. A confirmation probe that misses its vote counts too, whatever delayed it.
 
 use base::{Duration, Time};
 

@@ -1,9 +1,9 @@
 //! Limits how many checks are in flight, and how fast queued checks start.
 //!
-//! A check that is on time and finds room starts at once. All others queue, the most overdue first.
-//! A token bucket releases them at 1.1 × the steady rate, so that no burst follows a stall, a lack of
-//! descriptors or a clock jump. The rate is 1.35 × while checks that a previous owner missed are
-//! queued. Does not know what a check is.
+//! A check that is on time and within the concurrency limit starts at once. All others queue, the
+//! most overdue first. A token bucket releases them at 1.1 × the steady rate, so that no burst
+//! follows a stall, a lack of descriptors or a clock jump. The rate is 1.35 × while checks that a
+//! previous owner missed are queued.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -23,7 +23,7 @@ const LONG_QUEUE: usize = 1_000;
 
 /// One check, in the bucket's unit.
 const ONE: i64 = 1_000_000;
-/// What the bucket gains each second, and holds at most, even for very few targets.
+/// The bucket's minimum refill per second and minimum capacity, even for very few targets.
 const LEAST: u64 = 2_000_000;
 
 /// The minimum rate while first checks wait, so that rarely checked targets get a status soon.
@@ -115,7 +115,7 @@ impl Pace {
         self.in_flight += 1;
     }
 
-    /// How many probes for other nodes may start now. A quarter of the room is kept for checks.
+    /// How many probes for other nodes may start now. A quarter of the limit is kept for checks.
     pub(super) const fn spare(&self) -> u32 {
         (self.in_flight_max - self.in_flight_max / 4).saturating_sub(self.in_flight)
     }
@@ -148,7 +148,8 @@ impl Pace {
         next.map(|Reverse((_, due, slot))| (slot, Some(due)))
     }
 
-    /// When the next waiting check may start; `None` if none waits or only room is lacking.
+    /// When the next queued check may start; `None` if there is none or only the concurrency limit
+    /// blocks it.
     pub(super) fn deadline(&self) -> Option<Time> {
         if self.waiting() == 0 || self.in_flight >= self.in_flight_max {
             return None;
@@ -202,7 +203,7 @@ impl Pace {
         self.steady + self.steady / 10 + more + least
     }
 
-    /// What the bucket holds at most: a twentieth of a second's checks.
+    /// The bucket's capacity: a twentieth of a second's checks.
     fn depth(&self) -> i64 {
         i64::try_from(self.steady / 20 + LEAST).unwrap_or(i64::MAX)
     }
@@ -281,7 +282,7 @@ mod tests {
         }
         assert_eq!(order[..3], [3_000, 500, 501]);
         assert_eq!(order.last(), Some(&499));
-        // A twentieth more at first: what the bucket holds.
+        // The first second also gets the bucket's initial tokens, which add a twentieth.
         assert!((1_300..1_420).contains(&by_second[0]), "{by_second:?}");
         assert_eq!(by_second.iter().sum::<i32>(), 3_001);
         assert!(by_second.iter().all(|n| *n < 1_420), "{by_second:?}");
@@ -310,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_on_time_needs_room_and_nothing_else() {
+    fn a_check_that_is_on_time_is_subject_only_to_the_concurrency_limit() {
         let mut pace = pace_of(10, 2);
         assert!(pace.has_room(Duration::ZERO));
         pace.started(Time(0));

@@ -77,7 +77,7 @@ impl Scheduler {
             second == me && self.suspects.iter().any(is_owner) || verdicts.must_retry(cx, slot);
         let ActiveCheck { role, interval, .. } = cx.active[slot.index()];
         match role {
-            // No handover either: another zone's result would say nothing about the target.
+            // No handover either: another zone's result is no evidence about the target.
             _ if !cx.cluster.is_eligible(cx.zones_of(slot)) => self.stop_checking(cx, slot),
             Role::Owner if first == me => {}
             _ if first == me => {
@@ -115,8 +115,8 @@ impl Scheduler {
             rule: definition.rule,
             is_live: true,
             role,
-            // A target with a status waits for its due time. A lone node checks early, because no
-            // peer covered its downtime.
+            // A target with a status waits for its due time. A standalone node checks early,
+            // because no peer covered its downtime.
             was_checked: row.transition() > 0 && !cx.is_alone && !ignores_phase,
             ..ActiveCheck::default()
         };
@@ -172,7 +172,8 @@ impl Scheduler {
         expired.take(self.scan_max).for_each(drop);
     }
 
-    /// Returns whether this is news, in which case a review of the member's targets has begun.
+    /// Returns whether the suspicion has changed, in which case a review of the member's targets
+    /// has begun.
     pub(crate) fn set_suspect(&mut self, name: &Arc<str>, is_suspect: bool) -> bool {
         let is_news = if is_suspect {
             self.suspects.insert(Arc::clone(name))
@@ -225,7 +226,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_turn_forgets_a_limited_number_of_stopped_checks() {
+    fn one_turn_removes_a_limited_number_of_records_of_stopped_checks() {
         let mut scheduler = Scheduler::new(1, 1);
         for n in 0..1_000 {
             scheduler.stopped.insert(Slot(n), Time(n.into()));

@@ -32,7 +32,8 @@ impl<T> Scan<T> {
         }
     }
 
-    /// Visits the next `limit` checks. Returns the findings at the end of the pass, and none before.
+    /// Visits the next `limit` checks. Returns the collected values at the end of the pass, and
+    /// none before.
     pub(super) fn advance(
         &mut self,
         checks: &ActiveChecks,
@@ -63,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_target_that_is_acquired_behind_the_position_is_visited() {
+    fn a_target_that_is_acquired_behind_the_scans_cursor_is_still_visited() {
         let owned = ActiveCheck {
             is_live: true,
             role: Role::Owner,

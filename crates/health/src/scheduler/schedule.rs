@@ -3,7 +3,8 @@
 //! Due times are `k·interval + phase`, `phase = hash(name) mod interval`, on the node clock. The
 //! targets of one interval form a ring that is sorted by phase. A cursor points at the next one, and
 //! advancing it costs O(1). (A timer heap costs a cache miss per level; the ring is read in order.)
-//! A missed due time is skipped if the next is near. Does not know what is checked or whether there is room.
+//! A missed due time is skipped if the next is near. `pace.rs` applies the concurrency and rate
+//! limits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +28,7 @@ const BLOCK_MAX: usize = 512;
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
     rings: BTreeMap<u64, Ring>,
-    /// When each ring is next due, and which: finding the first stays cheap with many intervals.
+    /// The rings by their next due time, so that finding the first is cheap with many intervals.
     order: BTreeSet<(NodeTime, u64)>,
     /// The number of targets in all rings.
     targets: usize,
@@ -54,10 +55,10 @@ struct Entry {
     slot: Slot,
 }
 
-/// What [`Schedule::next`] found.
+/// The result of [`Schedule::next`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Next {
-    /// This target is due, since this time.
+    /// A target that is due, and its due time.
     Due(Slot, NodeTime),
     /// This many due times were missed.
     Missed(u64),
@@ -369,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missed_check_is_made_up_for_unless_the_next_is_due_within_a_minute() {
+    fn a_missed_check_is_made_up_for_unless_the_next_is_due_within_30_seconds() {
         let hourly = |slot, second: u64| (Slot(slot), 3_600 * SECOND, second * 1_000_000);
         let mut schedule = Schedule::default();
         schedule.add(at(0), [hourly(1, 10), hourly(2, 100)]);
@@ -379,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_of_the_clock_makes_up_for_nothing() {
+    fn a_clock_jump_causes_no_extra_checks() {
         let mut schedule = three();
         schedule.anchor(at(3_605_000));
         assert_eq!(drain(&mut schedule, at(3_605_050)), (vec![], 0));
@@ -388,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn targets_of_one_moment_are_all_due() {
+    fn targets_with_the_same_phase_are_all_due() {
         let mut schedule = Schedule::default();
         schedule.add(at(0), (0..5).map(|i| (Slot(i), SECOND, 7_000)));
         assert_eq!(drain(&mut schedule, at(7)).0, [0, 1, 2, 3, 4]);
@@ -396,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn targets_that_come_and_go_do_not_disturb_the_others() {
+    fn adding_and_removing_targets_does_not_disturb_the_others() {
         let mut schedule = three();
         assert_eq!(drain(&mut schedule, at(5_200)).0, [1]);
         schedule.add(at(5_200), [(Slot(9), SECOND, 50_000)]);

@@ -1,8 +1,8 @@
 //! Keeps streaks (counts of failures or successes short of a verdict) across takeovers and
 //! restarts.
 //!
-//! An owner sends them to its standbys; a lone node writes the lasting ones to disk, and all of
-//! them at shutdown. An inherited streak never makes a verdict without at least one new check.
+//! An owner sends them to its standbys; a standalone node writes the lasting ones to disk, and all
+//! of them at shutdown. An inherited streak never makes a verdict without at least one new check.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -26,17 +26,17 @@ use crate::verdicts::Verdicts;
 const RECEIVED_MAX: usize = 100_000;
 /// How long a changed streak may wait before it is sent or saved.
 const FLUSH_AFTER: Duration = Duration::from_secs(1);
-/// A lone node saves a run of failures once its first and last check are this far apart.
+/// A standalone node saves a run of failures once its first and last check are this far apart.
 const SAVE_AFTER: Duration = Duration::from_secs(5);
 /// How long another owner's report of a failure is considered current.
 const CURRENT_FOR: Duration = Duration::from_secs(5);
 
-/// The streaks that are not in the counters of checks, or not only there.
+/// The streaks that were received, are saved on disk, or wait to be flushed.
 #[derive(Debug, Default)]
 pub(super) struct Streaks {
     /// Streaks received from owners or restored from disk, and when.
     received: BTreeMap<Arc<str>, (Time, Streak)>,
-    /// The last of them that was tested for expiry.
+    /// The cursor of the expiry scan over `received`.
     tested: Arc<str>,
     /// Includes every target for which [`is_failing`] holds.
     pub(super) failing: BTreeSet<Slot>,
@@ -47,7 +47,7 @@ pub(super) struct Streaks {
     /// Targets whose streaks have changed since the last flush.
     dirty: Vec<Slot>,
     pub(super) flush_at: Time,
-    /// Those that did not fit the slices of a flush so far.
+    /// The targets that the running flush has not reached yet.
     flushing: VecDeque<Slot>,
 }
 
@@ -86,7 +86,7 @@ fn is_failing(active: &ActiveCheck) -> bool {
 }
 
 impl Scheduler {
-    /// Takes in a streak from the disk, and returns whether its record must stay there.
+    /// Restores a streak from the disk, and returns whether its record must stay there.
     pub(crate) fn restore_streak(
         &mut self,
         cx: &Context<'_>,
@@ -176,7 +176,7 @@ impl Scheduler {
             || current.any(|(_, streak)| is_up(&streak.target))
     }
 
-    /// Has a target's streak sent or saved within [`FLUSH_AFTER`].
+    /// Schedules a target's streak to be sent or saved within [`FLUSH_AFTER`].
     pub(crate) fn streak_changed(&mut self, cx: &mut Context<'_>, slot: Slot) {
         self.update_failing(cx.active, slot);
         if !std::mem::replace(&mut cx.active[slot.index()].dirty, true) {
@@ -200,7 +200,7 @@ impl Scheduler {
             || self.is_stopping && (self.streaks.is_flushing() || !self.streaks.unsaved.is_empty())
     }
 
-    /// Begins to send the changed streaks to the standbys, or on a lone node to the disk.
+    /// Begins to send the changed streaks to the standbys, or on a standalone node to the disk.
     pub(crate) fn flush_streaks(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         if self.is_stopping {
             for slot in std::mem::take(&mut self.streaks.unsaved) {
@@ -239,8 +239,8 @@ impl Scheduler {
 
     /// Whether a streak justifies a commit, which writes about 25 kB.
     ///
-    /// Isolated failures are common, and losing one in a crash delays nothing, because a lone node
-    /// checks its targets early after a start.
+    /// Isolated failures are common, and losing one in a crash delays nothing, because a standalone
+    /// node checks its targets early after a start.
     fn is_worth_saving(&self, cx: &Context<'_>, active: &ActiveCheck) -> bool {
         let failing_for = active.interval * active.counters.failures.saturating_sub(1).into();
         // A node in a crash loop must still reach a verdict.

@@ -21,7 +21,8 @@ use crate::status::State;
 #[derive(Debug, Default)]
 pub(super) struct Hanging {
     round: Stamp,
-    /// All unfinished targets hang, not only those with a pending verdict.
+    /// The round is overdue, so all unfinished targets count, not only those with a pending
+    /// verdict.
     is_overdue: bool,
     /// At most one more than a watermark can list as exceptions.
     slots: Vec<Slot>,
@@ -31,7 +32,8 @@ impl Hanging {
     /// The rounds that are held up and have room for exceptions.
     fn rounds(cx: &Context<'_>) -> BTreeMap<Duration, Self> {
         let rounds = &cx.cluster.rounds;
-        // A pending verdict is excepted earlier, or one failure would make all other targets stale.
+        // A target with a pending verdict becomes an exception earlier, or one failure would make
+        // all other targets stale.
         let expiring = rounds.expiring(cx.now).into_iter().map(|it| (it, false));
         let overdue = rounds.overdue(cx.now).into_iter().map(|it| (it, true));
         let mut all = BTreeMap::new();
@@ -61,7 +63,7 @@ impl Hanging {
 }
 
 /// Whether a target belongs in its owner's watermark. One that no node can probe would hold the
-/// watermark back, and older releases assign it to nobody.
+/// watermark back, and older releases assign it no owner.
 fn is_watermarked(row: &Row, owned: Owned) -> bool {
     !row.is_paused() && !owned.is_fallback
 }

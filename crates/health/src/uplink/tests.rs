@@ -1,4 +1,5 @@
-//! Which timeouts count, for each kind of witness.
+//! Tests of which timeouts count as failures, for each kind of witness: a server or peer whose
+//! response proves that the uplink works.
 
 use super::*;
 
@@ -6,9 +7,9 @@ const PUBLIC: Option<IpAddr> = Some(IpAddr::V4(std::net::Ipv4Addr::new(198, 51, 
 const OTHER: Option<IpAddr> = Some(IpAddr::V4(std::net::Ipv4Addr::new(198, 51, 100, 2)));
 const PRIVATE: Option<IpAddr> = Some(IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1)));
 
-/// An uplink whose tests are answered at once. Servers named `lan…` have private addresses.
+/// An uplink whose tests complete at once. Servers named `lan…` have private addresses.
 #[derive(Default)]
-struct Rig {
+struct Harness {
     uplink: Uplink,
     now: Time,
     silent: Vec<Witness>,
@@ -27,15 +28,15 @@ fn server(name: &str) -> Witness {
     Witness::Server(name.into())
 }
 
-impl Rig {
+impl Harness {
     fn with(inputs: impl IntoIterator<Item = Input>) -> Self {
-        let mut rig = Self::default();
-        inputs.into_iter().for_each(|input| rig.give(input));
-        rig.wait(10);
-        rig
+        let mut harness = Self::default();
+        inputs.into_iter().for_each(|input| harness.handle(input));
+        harness.wait(10);
+        harness
     }
 
-    fn give(&mut self, input: Input) {
+    fn handle(&mut self, input: Input) {
         self.uplink.handle(self.now, input);
         while let Some(output) = self.uplink.poll() {
             match output {
@@ -62,7 +63,7 @@ impl Rig {
     fn wait(&mut self, seconds: u64) {
         for _ in 0..seconds {
             self.now += Duration::from_secs(1);
-            self.give(Input::Tick);
+            self.handle(Input::Tick);
         }
     }
 
@@ -78,7 +79,7 @@ impl Rig {
         };
         self.wait(1);
         if self.uplink.judge(self.now, &attempt, &mut responses) == Proof::Pending {
-            self.give(Input::Suspicion);
+            self.handle(Input::Suspicion);
         }
         self.uplink.judge(self.now, &attempt, &mut responses)
     }
@@ -98,110 +99,115 @@ const ZONES: Input = Input::Peers {
 };
 
 #[test]
-fn only_the_best_kind_of_witness_proves_the_path_to_a_public_target() {
-    let mut rig = Rig::with([sinks(&["chat", "pager", "lan-mail"]), ZONES]);
-    rig.silent = vec![server("chat")];
-    assert!(rig.counts(PUBLIC));
-    rig.silent.push(server("pager"));
-    assert!(!rig.counts(PUBLIC) && rig.counts(PRIVATE));
-    rig.silent.push(Witness::OtherZone);
-    assert!(!rig.counts(PRIVATE));
+fn only_the_highest_ranked_witnesses_prove_the_uplink_for_a_public_target() {
+    let mut harness = Harness::with([sinks(&["chat", "pager", "lan-mail"]), ZONES]);
+    harness.silent = vec![server("chat")];
+    assert!(harness.counts(PUBLIC));
+    harness.silent.push(server("pager"));
+    assert!(!harness.counts(PUBLIC) && harness.counts(PRIVATE));
+    harness.silent.push(Witness::OtherZone);
+    assert!(!harness.counts(PRIVATE));
 }
 
 #[test]
-fn configured_servers_decide_for_all_targets() {
-    let mut rig = Rig::with([sinks(&["chat"]), Input::Configured(vec!["vpn".into()])]);
-    rig.silent = vec![server("chat")];
-    assert!(rig.counts(PUBLIC) && rig.counts(PRIVATE));
-    rig.silent = vec![server("vpn")];
-    assert!(!rig.counts(PUBLIC) && !rig.counts(PRIVATE));
+fn configured_servers_prove_the_uplink_for_all_targets() {
+    let mut harness = Harness::with([sinks(&["chat"]), Input::Configured(vec!["vpn".into()])]);
+    harness.silent = vec![server("chat")];
+    assert!(harness.counts(PUBLIC) && harness.counts(PRIVATE));
+    harness.silent = vec![server("vpn")];
+    assert!(!harness.counts(PUBLIC) && !harness.counts(PRIVATE));
 }
 
 #[test]
-fn a_target_that_responds_while_the_witnesses_are_silent_needs_none() {
-    let mut rig = Rig::with([sinks(&["chat"])]);
-    rig.silent = vec![server("chat")];
+fn a_target_that_responds_while_the_witnesses_are_silent_needs_no_witness() {
+    let mut harness = Harness::with([sinks(&["chat"])]);
+    harness.silent = vec![server("chat")];
     let mut responses = Responses::default();
-    rig.uplink
-        .responded(rig.now, location(PRIVATE), &mut responses);
+    harness
+        .uplink
+        .responded(harness.now, location(PRIVATE), &mut responses);
     for _ in 0..RESPONSES_MIN {
-        assert_eq!(rig.times_out(PRIVATE, responses), Proof::Missing);
-        rig.wait(5);
-        rig.uplink
-            .responded(rig.now, location(PRIVATE), &mut responses);
+        assert_eq!(harness.times_out(PRIVATE, responses), Proof::Missing);
+        harness.wait(5);
+        harness
+            .uplink
+            .responded(harness.now, location(PRIVATE), &mut responses);
     }
-    assert_eq!(rig.times_out(PRIVATE, responses), Proof::Given);
+    assert_eq!(harness.times_out(PRIVATE, responses), Proof::Given);
     // The next loss of the uplink may be of another kind.
-    rig.silent.clear();
-    rig.wait(10);
-    rig.silent = vec![server("chat")];
-    assert_eq!(rig.times_out(PRIVATE, responses), Proof::Missing);
+    harness.silent.clear();
+    harness.wait(10);
+    harness.silent = vec![server("chat")];
+    assert_eq!(harness.times_out(PRIVATE, responses), Proof::Missing);
 }
 
 #[test]
 fn a_sink_behind_a_firewall_hides_no_outage() {
-    let (mut rig, mut responses) = (Rig::default(), Responses::default());
-    rig.silent = vec![server("chat")];
-    rig.uplink
-        .responded(rig.now, location(PUBLIC), &mut responses);
-    rig.give(sinks(&["chat"]));
+    let (mut harness, mut responses) = (Harness::default(), Responses::default());
+    harness.silent = vec![server("chat")];
+    harness
+        .uplink
+        .responded(harness.now, location(PUBLIC), &mut responses);
+    harness.handle(sinks(&["chat"]));
     // At first, the link may be lossy instead.
-    assert_eq!(rig.times_out(PUBLIC, responses), Proof::Missing);
-    rig.wait(60);
-    assert_eq!(rig.times_out(PUBLIC, responses), Proof::Given);
+    assert_eq!(harness.times_out(PUBLIC, responses), Proof::Missing);
+    harness.wait(60);
+    assert_eq!(harness.times_out(PUBLIC, responses), Proof::Given);
 }
 
 #[test]
-fn without_witnesses_one_silent_host_is_down_and_several_are_the_uplink() {
-    let mut rig = Rig::with([sinks(&["lan-mail"])]);
-    assert!((0..20).all(|_| rig.counts(PUBLIC)));
-    rig.uplink
-        .responded(rig.now, location(PRIVATE), &mut Responses::default());
-    assert!(!rig.counts(OTHER) && !rig.counts(PUBLIC));
-    rig.uplink
-        .responded(rig.now, location(OTHER), &mut Responses::default());
-    assert!(rig.counts(PUBLIC));
+fn without_witnesses_one_silent_host_is_down_but_several_indicate_an_uplink_failure() {
+    let mut harness = Harness::with([sinks(&["lan-mail"])]);
+    assert!((0..20).all(|_| harness.counts(PUBLIC)));
+    harness
+        .uplink
+        .responded(harness.now, location(PRIVATE), &mut Responses::default());
+    assert!(!harness.counts(OTHER) && !harness.counts(PUBLIC));
+    harness
+        .uplink
+        .responded(harness.now, location(OTHER), &mut Responses::default());
+    assert!(harness.counts(PUBLIC));
 }
 
 #[test]
-fn a_sink_is_avoided_until_the_node_has_caught_up_after_its_return() {
-    let mut rig = Rig::with([sinks(&["chat"])]);
-    rig.silent = vec![server("chat")];
-    assert!(!rig.counts(PUBLIC));
-    rig.wait(30);
-    rig.silent.clear();
-    rig.wait(15);
-    assert!(rig.counts(PUBLIC) && rig.unreachable.len() == 1);
-    rig.wait(10);
-    assert_eq!(rig.unreachable, []);
+fn a_sink_is_avoided_after_an_uplink_outage_until_the_node_has_caught_up() {
+    let mut harness = Harness::with([sinks(&["chat"])]);
+    harness.silent = vec![server("chat")];
+    assert!(!harness.counts(PUBLIC));
+    harness.wait(30);
+    harness.silent.clear();
+    harness.wait(15);
+    assert!(harness.counts(PUBLIC) && harness.unreachable.len() == 1);
+    harness.wait(10);
+    assert_eq!(harness.unreachable, []);
 }
 
 #[test]
 fn sinks_are_tested_when_the_configured_servers_stop_responding() {
-    let mut rig = Rig::with([sinks(&["chat"]), Input::Configured(vec!["far".into()])]);
-    rig.silent = vec![server("chat"), server("far")];
-    rig.wait(10);
-    assert!(rig.unreachable.contains(&"chat".into()));
+    let mut harness = Harness::with([sinks(&["chat"]), Input::Configured(vec!["far".into()])]);
+    harness.silent = vec![server("chat"), server("far")];
+    harness.wait(10);
+    assert!(harness.unreachable.contains(&"chat".into()));
 }
 
 #[test]
 fn working_sinks_are_not_contacted_without_a_reason() {
-    let mut rig = Rig::with([sinks(&["chat", "chat", "pager"])]);
-    rig.wait(3_600);
-    assert_eq!(rig.tests, 2);
+    let mut harness = Harness::with([sinks(&["chat", "chat", "pager"])]);
+    harness.wait(3_600);
+    assert_eq!(harness.tests, 2);
 }
 
 #[test]
 fn a_restarted_node_knows_that_its_servers_have_responded_unless_they_have_changed() {
-    let before = Rig::with([sinks(&["chat"])]).uplink.responded_servers();
+    let before = Harness::with([sinks(&["chat"])]).uplink.responded_servers();
     for (sink, is_disconnected) in [("chat", true), ("blocked", false)] {
-        let mut rig = Rig {
+        let mut harness = Harness {
             silent: vec![server(sink)],
-            ..Rig::default()
+            ..Harness::default()
         };
-        rig.give(Input::Inherited(before.expect("the sink has responded")));
-        rig.give(sinks(&[sink]));
-        rig.wait(10);
-        assert_eq!(rig.uplink.is_disconnected(), is_disconnected, "{sink}");
+        harness.handle(Input::Inherited(before.expect("the sink has responded")));
+        harness.handle(sinks(&[sink]));
+        harness.wait(10);
+        assert_eq!(harness.uplink.is_disconnected(), is_disconnected, "{sink}");
     }
 }

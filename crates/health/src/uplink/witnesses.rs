@@ -16,8 +16,8 @@ const URGENT_ROUND_EVERY: Duration = Duration::from_millis(150);
 const RETEST_EVERY: Duration = Duration::from_secs(5);
 /// How long peers have to respond.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
-/// On a link that keeps losing packets, this many prompt tests may be luck.
-const DOUBTS: u8 = 2;
+/// How many prompt tests may succeed by chance on a link that keeps losing packets.
+const PROBATION: u8 = 2;
 /// A server that has failed for this long is avoided for [`SETTLE`] after its return.
 const OUTAGE_MIN: Duration = Duration::from_secs(5);
 /// The time that a reconnected node needs to find its peers and to check its targets again.
@@ -31,16 +31,17 @@ const LOSSES_MAX: u8 = 12;
 /// A link that stays lossy for this long may be the best that the node has.
 const LOSSY_MAX: Duration = Duration::from_mins(5);
 
-/// The servers that notifications must be kept from.
+/// The servers to which notifications must not be sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Avoided {
-    /// They get nothing now, for these errors.
+    /// Servers that cannot be reached now, with their errors.
     pub(crate) unreachable: BTreeMap<Arc<str>, Arc<str>>,
-    /// Some requests get through, which must not report the gaps that the lossy link itself causes.
+    /// Servers that some requests reach. They must not be notified of the gaps that the lossy link
+    /// itself causes.
     pub(crate) lossy: BTreeSet<Arc<str>>,
 }
 
-/// Something that a test contacts.
+/// A server or a set of peers whose response proves that the uplink works.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Witness {
     /// The `host:port` of a sink, or of `node.uplink`.
@@ -58,7 +59,7 @@ impl Witness {
     pub(crate) const NODES: [Self; 3] = [Self::OtherZone, Self::Quorum, Self::Peer];
 }
 
-/// How much a witness proves, least first.
+/// The strength of a witness's evidence, weakest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rank {
     Peer,
@@ -81,10 +82,10 @@ impl Rank {
 /// Whether a server beyond the uplink accepts connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Acceptance {
-    /// It never has, or it is really refusing them. Its refusals are responses.
+    /// It has never accepted one, or it really refuses them. Its refusals count as responses.
     Unknown,
     Accepts,
-    /// It has stopped since this time. The router may be resetting all connections instead.
+    /// It has refused connections since this time, or else the router is resetting all connections.
     Refuses(Time),
     /// A public target has responded since, at this time. Either the uplink is back, or the
     /// next refusal is real.
@@ -103,7 +104,7 @@ pub(super) struct Tests {
     pub(super) last: Option<Connection>,
     acceptance: Acceptance,
     /// How many prompt tests must still follow before one counts.
-    doubts: u8,
+    probation: u8,
     /// See [`LOSS_PER_FAILURE`].
     losses: u8,
     /// Since when, and until when, the link counts as lossy: it loses most packets, but not all.
@@ -175,7 +176,7 @@ impl Witnesses {
                     proven: None,
                     last: None,
                     acceptance: Acceptance::Unknown,
-                    doubts: 0,
+                    probation: 0,
                     losses: 0,
                     lossy: None,
                     failing_since: None,
@@ -318,7 +319,7 @@ impl Witnesses {
             && now.since(since) >= OUTAGE_MIN
             && let Some(Connection::Failed(_, error)) = tests.last.take()
             // Where packets are lost, one failure is no outage, and more must not prolong the wait.
-            && (tests.doubts == 0 || tests.losses > LOSS_PER_FAILURE && tests.settling.is_none())
+            && (tests.probation == 0 || tests.losses > LOSS_PER_FAILURE && tests.settling.is_none())
         {
             // A failure is found only by the next check that times out.
             let interrupted = tests.settled.filter(|(end, _)| since <= *end + SETTLE_MIN);
@@ -326,16 +327,16 @@ impl Witnesses {
             (tests.settling, tests.settled) = (Some((now + wait, error)), Some((now + wait, wait)));
         }
         tests.last = Some(match connection {
-            Connection::Prompt(scope) if tests.doubts > 0 => {
-                tests.doubts -= 1;
+            Connection::Prompt(scope) if tests.probation > 0 => {
+                tests.probation -= 1;
                 Connection::Slow(scope)
             }
             Connection::Prompt(_) => connection,
             _ => {
                 let is_lossy =
-                    was_slow || tests.doubts > 0 || matches!(connection, Connection::Slow(_));
+                    was_slow || tests.probation > 0 || matches!(connection, Connection::Slow(_));
                 if is_lossy && !was_prompt {
-                    tests.doubts = DOUBTS;
+                    tests.probation = PROBATION;
                 }
                 connection
             }
@@ -345,7 +346,7 @@ impl Witnesses {
             Some(Connection::Slow(_)) => tests.losses.saturating_sub(1),
             _ => 0,
         };
-        if tests.doubts > 0 && tests.losses > LOSS_PER_FAILURE {
+        if tests.probation > 0 && tests.losses > LOSS_PER_FAILURE {
             tests.lossy = Some((tests.lossy.map_or(now, |it| it.0), now + SETTLE));
         }
         if tests.is_prompt() {

@@ -16,7 +16,7 @@ use crate::fleet::Votes;
 use crate::outcome::Finding;
 use crate::status_entry::StatusEntry;
 
-/// The most ruled rounds that accept late votes; the oldest is dropped first. A voter queues no
+/// The most decided rounds that accept late votes; the oldest is dropped first. A voter queues no
 /// more requests than this.
 const INCOMPLETE_MAX: usize = 10_000;
 
@@ -26,7 +26,7 @@ const INCOMPLETE_MAX: usize = 10_000;
 pub(super) struct Amendments {
     /// Derived from the store on every node, so that it survives restarts and takeovers.
     contested: BTreeSet<Slot>,
-    /// Rounds that were ruled with votes missing, by id, and the status that they belong to.
+    /// Rounds that were decided with votes missing, by id, and the status that they belong to.
     incomplete: BTreeMap<u64, (Slot, (u32, Wall, u8))>,
     /// Late votes that wait for their status to reach the disk, and with it the store.
     parked: BTreeMap<Slot, BTreeMap<NodeId, VoteReply>>,
@@ -61,7 +61,7 @@ impl Verdicts {
         }
     }
 
-    /// Remembers a round that has just been ruled if some of its votes are missing.
+    /// Remembers a round that has just been decided if some of its votes are missing.
     pub(super) fn expect_late_votes(&mut self, cx: &mut Context<'_>, round: &VoteRound) {
         if round.voters.values().all(Option::is_some) {
             return;
@@ -74,7 +74,7 @@ impl Verdicts {
         }
     }
 
-    /// Stores the votes that have arrived after their round's ruling.
+    /// Stores the votes that have arrived after their round was decided.
     pub(super) fn add_late_votes(&mut self, cx: &mut Context<'_>) {
         let unparked = &mut self.amendments.unparked;
         cx.cluster.vote_rounds.received.append(unparked);

@@ -13,7 +13,7 @@ use crate::outcome::{Doubt, Reason};
 use crate::row::Row;
 use crate::status::State;
 
-/// A node that has heard no peer for this long gets no results for their targets.
+/// A node that has received nothing from any peer for this long gets no results for their targets.
 const CUT_OFF: Duration = Duration::from_secs(10);
 /// An owner that has just returned from a partition is late until its next watermark.
 const LATE_MIN: Duration = Duration::from_secs(20);
@@ -47,7 +47,7 @@ impl Verdicts {
         }
     }
 
-    /// Whether a target's owner lives, but its results do not arrive.
+    /// Whether a target's owner is alive, but its results do not arrive.
     fn lacks_results(&self, cx: &Context<'_>, slot: Slot) -> bool {
         let mut late = self.late.0.iter();
         let is_stale = || {
@@ -58,9 +58,10 @@ impl Verdicts {
         late.any(|it| cx.cluster.ownership.is_owner(slot, it)) && is_stale()
     }
 
-    /// Once a second. A node that hears nobody distrusts itself, and needs about ten seconds for
-    /// each member that it declares dead. Its gaps must not wait for that. Over a lossy uplink, packets
-    /// still arrive, but peers are suspected and their results do not get through.
+    /// Once a second. A node without contact to any peer slows its failure detector, and needs
+    /// about ten seconds for each member that it declares dead. Its gaps must not wait for that.
+    /// Over a lossy uplink, packets still arrive, but peers are suspected and their results do not
+    /// get through.
     pub(super) fn update_contact(&mut self, cx: &Context<'_>) {
         let is_silent =
             cx.cluster.living_in(None) > 1 && cx.now.since(cx.cluster.last_packet) > CUT_OFF;
@@ -112,7 +113,8 @@ impl Verdicts {
         }
     }
 
-    /// Whether a recent check has confirmed a target's status. Another node's must follow `since`.
+    /// Whether a recent check has confirmed a target's status. A check by another node must be
+    /// later than `since`.
     pub(crate) fn has_result(&self, cx: &Context<'_>, slot: Slot, since: Option<Time>) -> bool {
         let (active, checks) = (&cx.active[slot.index()], self.overalls.zone_checks(slot));
         let row = cx.row(slot);

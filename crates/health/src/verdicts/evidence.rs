@@ -13,7 +13,8 @@ use crate::status::State;
 use crate::uplink::{self, Attempt, Connection, Location, Proof, Responses, Scope, Witness};
 use crate::verdict;
 
-/// A failure waits this long for a test only if the process was stalled. The target is checked again.
+/// A failure waits this long for an uplink test only if the process was stalled. The target is then
+/// checked again.
 const UNPROVEN_MAX: Duration = Duration::from_secs(10);
 const NO_ROUTE: &str = "the node has no route to private addresses outside its subnet";
 
@@ -22,7 +23,7 @@ fn has_expired(now: Time, (attempt, probed): &(Attempt, Probed)) -> bool {
 }
 
 impl Verdicts {
-    /// Counts the result of a regular check, or keeps it until a witness has been tested.
+    /// Counts the result of a regular check, or holds it until the uplink has been tested.
     pub(crate) fn count(&mut self, cx: &mut Context<'_>, mut probed: Probed) {
         let (slot, mut judged) = (probed.slot, verdict::judge(&probed));
         if matches!(judged, Finding::Failed(reason) if reason.is_timeout())
@@ -71,7 +72,8 @@ impl Verdicts {
             }
         }
         let (mut counters, rule, role) = (active.counters, active.rule, active.role);
-        // After a quick failure, the test that the previous one has caused saves a wait.
+        // After a failure other than a timeout, reusing the uplink test of the previous failure
+        // saves a wait.
         let is_repeated = !is_timeout && counters.failures > 0;
         let attempt = Attempt {
             is_refusal: is_refusal && probed.address.is_some(),
@@ -126,7 +128,7 @@ impl Verdicts {
     }
 
     /// The vote for the result of a confirmation probe. The owner has proven its own uplink and
-    /// reaches this node, so only a contradicted node abstains.
+    /// reaches this node, so this node abstains only if other nodes have contradicted its failures.
     pub(super) fn prove_vote(
         &mut self,
         cx: &mut Context<'_>,
@@ -155,12 +157,12 @@ impl Verdicts {
         self.uplink.handle(now, input);
     }
 
-    /// Has the witnesses tested soon.
+    /// Requests a test of the uplink.
     pub(super) fn suspect_uplink(&mut self, cx: &mut Context<'_>) {
         self.uplink.handle(cx.now, uplink::Input::Suspicion);
     }
 
-    /// Passes the tests of peers that a packet has just satisfied.
+    /// Completes the uplink tests that a packet from a peer has just satisfied.
     pub(crate) fn packet_received(&mut self, cx: &mut Context<'_>) {
         for witness in Witness::NODES {
             let since = self.uplink.testing_since(&witness);
@@ -171,7 +173,7 @@ impl Verdicts {
         }
     }
 
-    /// Follows a change of membership.
+    /// Updates the peers that can prove the uplink, after a change of membership.
     pub(crate) fn update_witnesses(&mut self, cx: &mut Context<'_>) {
         let has = |witness| cx.cluster.witnesses(&witness).next().is_some();
         let (any, other_zones) = (has(Witness::Peer), has(Witness::OtherZone));

@@ -43,12 +43,12 @@ pub(crate) struct Overalls {
 #[derive(Debug)]
 struct Overall {
     checks: Box<[Slot]>,
-    terms: Terms,
+    rules: Rules,
 }
 
 /// The parts of the definition that an evaluation needs.
 #[derive(Clone, Copy, Debug)]
-struct Terms {
+struct Rules {
     down_if: DownIf,
     rise: u16,
     /// The most checks that a verdict takes.
@@ -72,12 +72,12 @@ impl Overalls {
             && let Some(Locations::Each(_, down_if)) = definition.from
         {
             let rule = definition.rule;
-            let terms = Terms {
+            let rules = Rules {
                 down_if,
                 rise: rule.rise,
                 checks: rule.of.max(rule.rise),
             };
-            self.all.insert(slot, Overall { checks, terms });
+            self.all.insert(slot, Overall { checks, rules });
             self.touched.insert(slot);
         }
     }
@@ -125,7 +125,7 @@ impl Verdicts {
         self.overalls.define(slot, overall);
     }
 
-    /// Has a target evaluated if it has `each`.
+    /// Schedules an evaluation of a target if it has `each`.
     pub(crate) fn touch_overall(&mut self, slot: Slot) {
         self.overalls.touch(slot);
     }
@@ -165,10 +165,10 @@ impl Verdicts {
             }
             return false;
         };
-        let (terms, written) = (overall.terms, cx.cluster.store.version());
+        let (rules, written) = (overall.rules, cx.cluster.store.version());
         let checks = overall.checks.iter().map(|check| cx.row(*check).clone());
         let checks: Vec<_> = checks.collect();
-        let zones = checks.iter().map(|check| self.zone_state(cx, check, terms));
+        let zones = checks.iter().map(|check| self.zone_state(cx, check, rules));
         let zones: Vec<ZoneState<'_>> = zones.collect();
         let is_calm = zones.iter().all(|zone| zone.is_fresh(State::Up))
             && cx.row(slot).state() == State::Up
@@ -176,9 +176,9 @@ impl Verdicts {
             && !self.ahead.contains_key(&slot);
         let finding = match is_calm {
             true => Finding::Passed,
-            false => self.update_status(cx, slot, terms, &zones, warnings),
+            false => self.update_status(cx, slot, rules, &zones, warnings),
         };
-        self.update_overall_warnings(cx, slot, terms, &zones, warnings);
+        self.update_overall_warnings(cx, slot, rules, &zones, warnings);
         if is_calm {
             self.overalls.falling.remove(&slot);
         }
@@ -198,7 +198,7 @@ impl Verdicts {
         &mut self,
         cx: &Context<'_>,
         check: &'a crate::Row,
-        terms: Terms,
+        rules: Rules,
     ) -> ZoneState<'a> {
         let (now, wall) = (cx.now, cx.wall());
         let masked = cx.masked(check.slot);
@@ -215,7 +215,7 @@ impl Verdicts {
         let stale_for = timer(&mut self.overalls.stale, check.slot, now, !is_fresh);
         let limit = match is_masked {
             true => RESTART,
-            false => RESTART.max(interval * (u32::from(terms.checks) + 1) + timeout),
+            false => RESTART.max(interval * (u32::from(rules.checks) + 1) + timeout),
         };
         let data = match () {
             () if is_fresh || Defect::StaleZonesCount.is_in(cx.defect) => Data::Fresh,
@@ -236,12 +236,12 @@ impl Verdicts {
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
-        terms: Terms,
+        rules: Rules,
         zones: &[ZoneState<'_>],
         warnings: &Warnings,
     ) -> Finding {
         let status = self.newest(cx, slot);
-        let wanted = self.wanted_status(cx, slot, terms, zones, &status, warnings);
+        let wanted = self.wanted_status(cx, slot, rules, zones, &status, warnings);
         let detail = describe(zones);
         // Zones fail within moments of each other, and one notification should name them all.
         let is_split = zones
@@ -289,13 +289,13 @@ impl Verdicts {
         &self,
         cx: &Context<'_>,
         slot: Slot,
-        terms: Terms,
+        rules: Rules,
         zones: &[ZoneState<'_>],
         status: &Status,
         warnings: &Warnings,
     ) -> Option<(State, Reason)> {
         let is_blunt = Defect::DownIfIgnored.is_in(cx.defect);
-        let down_if = if is_blunt { DownIf::Any } else { terms.down_if };
+        let down_if = if is_blunt { DownIf::Any } else { rules.down_if };
         let warnings = warnings.get(cx.row(slot).name());
         let partial_since = warnings.and_then(|all| {
             all.iter().find_map(|warning| match warning {
@@ -347,14 +347,14 @@ impl Verdicts {
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
-        terms: Terms,
+        rules: Rules,
         zones: &[ZoneState<'_>],
         warnings: &Warnings,
     ) {
         let is_failing = |zone: &ZoneState<'_>| zone.is_fresh(State::Down) || zone.is_unconfirmed();
         let state = cx.active[slot.index()].counters.state;
         // While the verdict waits for a zone, the failure may still turn out to be an outage.
-        let may_fall = by_fresh(terms.down_if, zones) == Some(State::Down);
+        let may_fall = by_fresh(rules.down_if, zones) == Some(State::Down);
         let is_partial = state == State::Up && !may_fall && zones.iter().any(is_failing);
         let lasted = timer(&mut self.overalls.partial, slot, cx.now, is_partial);
         if !is_partial && warnings.is_empty() {
@@ -380,7 +380,7 @@ impl Verdicts {
         // An outage does not end the warning: that would read like a recovery.
         let is_open = |_: &Warning| state != State::Up || zones.iter().any(may_fail);
         let wall = cx.wall();
-        let begins = is_partial && self.is_settled(cx, slot, terms, lasted);
+        let begins = is_partial && self.is_settled(cx, slot, rules, lasted);
         let partial = find(Kind::Partial).filter(is_open);
         let partial = partial.or(begins.then_some(Warning::Partial(wall)));
         let is_waiting =
@@ -408,16 +408,16 @@ impl Verdicts {
     }
 
     /// Whether a partial outage is more than the start or the end of a full one.
-    fn is_settled(&self, cx: &Context<'_>, slot: Slot, terms: Terms, lasted: Duration) -> bool {
+    fn is_settled(&self, cx: &Context<'_>, slot: Slot, rules: Rules, lasted: Duration) -> bool {
         let ((interval, timeout), status) = (cx.row(slot).pace(), self.newest(cx, slot));
         let up_for = Duration::from_millis(cx.wall().0.abs_diff(status.since.0));
         lasted >= interval + timeout + SPREAD
-            && (status.transition <= 1 || up_for.max(lasted) >= rises_in(terms, interval, timeout))
+            && (status.transition <= 1 || up_for.max(lasted) >= rises_in(rules, interval, timeout))
             && !Defect::PartialIsSilent.is_in(cx.defect)
     }
 }
 
 /// How long a zone needs to report a target as up again.
-fn rises_in(terms: Terms, interval: Duration, timeout: Duration) -> Duration {
-    interval * u32::from(terms.rise) + timeout + SPREAD
+fn rises_in(rules: Rules, interval: Duration, timeout: Duration) -> Duration {
+    interval * u32::from(rules.rise) + timeout + SPREAD
 }

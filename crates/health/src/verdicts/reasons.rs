@@ -1,7 +1,5 @@
 //! Reports when a target that is down starts to fail for a different kind of reason, for example an
 //! expired certificate followed by a refused connection.
-//!
-//! Does not know who is notified.
 
 use std::sync::Arc;
 
@@ -14,8 +12,8 @@ use crate::fleet::Vote;
 use crate::outcome::Reason;
 use crate::status::State;
 
-/// Nearly every peer is heard from within this time, whatever the size of the cluster.
-const HEARD: Duration = Duration::from_mins(1);
+/// Nearly every peer sends a packet within this time, whatever the size of the cluster.
+const RECENT_CONTACT: Duration = Duration::from_mins(1);
 
 impl Verdicts {
     /// Whether a target that is down has now failed in another way as often as it takes to go down.
@@ -45,10 +43,14 @@ impl Verdicts {
         *count >= fall && self.has_recent_quorum(cx, slot)
     }
 
-    /// Whether a quorum was heard recently. A node in a minority must not raise the transition
-    /// number, or its status would win over the majority's.
+    /// Whether packets from a quorum have arrived recently. A node in a minority must not raise the
+    /// transition number, or its status would win over the majority's.
     fn has_recent_quorum(&self, cx: &Context<'_>, slot: Slot) -> bool {
-        let since = Time(cx.now.0.saturating_sub(crate::clock::micros(HEARD)));
+        let since = Time(
+            cx.now
+                .0
+                .saturating_sub(crate::clock::micros(RECENT_CONTACT)),
+        );
         cx.quorum_of(slot).is_met(since, 0)
     }
 

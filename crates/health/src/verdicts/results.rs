@@ -32,7 +32,8 @@ impl Verdicts {
                 if cause.is_some_and(Cause::is_no_uplink) && !self.uplink.is_lost() {
                     self.end_gap(cx, slot);
                 }
-                // A wait counts for the watermark, but is no evidence that a job is up.
+                // Waiting for a heartbeat counts for the watermark, but is no evidence that a job
+                // is up.
                 if cx.row(slot).state() != State::Up {
                     self.advance_watermark(cx, slot);
                 }
@@ -145,9 +146,9 @@ impl Verdicts {
         active.checked.raise(Dated::of(active.last_start));
         let active = &cx.active[slot.index()];
         // An unconfirmed outage keeps its failure count, but its status has been written.
-        let said = active.counters.state == State::Unknown && self.is_unconfirmed(cx, slot);
+        let is_written = active.counters.state == State::Unknown && self.is_unconfirmed(cx, slot);
         let ignores = Defect::WatermarkIgnoresPending.is_in(cx.defect);
-        if active.role != Role::Owner || !(active.counters.is_at_rest() || said || ignores) {
+        if active.role != Role::Owner || !(active.counters.is_at_rest() || is_written || ignores) {
             return;
         }
         let (interval, began, stamp) = (active.interval, active.last_start, active.stamp);

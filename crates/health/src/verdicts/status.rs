@@ -17,7 +17,7 @@ use crate::status::{State, Status};
 use crate::status_entry::StatusEntry;
 use crate::verdict::Counters;
 
-/// Of two statuses of one target the greater is the newer one.
+/// Orders the statuses of one target: the greater value is the newer status.
 pub(super) const fn age_of(status: &Status) -> (u32, Wall, u8) {
     (status.transition, status.since, status.state as u8)
 }
@@ -42,7 +42,7 @@ impl Verdicts {
         self.newest_of(cx.row(slot), cx.cluster)
     }
 
-    /// Writes a new state, for all nodes; readers see it once the disk has it.
+    /// Writes a new state to the store. The view shows it once it is on disk.
     pub(crate) fn declare(
         &mut self,
         cx: &mut Context<'_>,

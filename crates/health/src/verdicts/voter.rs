@@ -8,8 +8,8 @@
 //! - Each node works in a different order, so one voter has often settled a round before the other
 //!   gets to it.
 //!
-//! Drive it with [`Verdicts::vote_requested`] and [`Verdicts::make_confirmation_probes`]. Does not know how votes
-//! are counted.
+//! Drive it with [`Verdicts::vote_requested`] and [`Verdicts::make_confirmation_probes`].
+//! `votes.rs` counts the votes.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -33,31 +33,31 @@ const REQUESTS_MAX: usize = 10_000;
 const CONFIRMATION_PROBES: u64 = 50;
 /// How often per second the queue is served at least.
 const TURNS: u64 = 50;
-/// A question that waited so long may have been answered by others.
+/// After a request has waited this long, other voters may have decided its round.
 const OLD: Duration = Duration::from_millis(500);
 /// The ticket bit that distinguishes a confirmation probe from a regular check.
 const CONFIRMATION: u32 = 1 << 31;
 
 /// Queue key: a node-specific hash of the target, the requester, and the target.
-type Place = (u64, NodeId, Arc<str>);
+type QueueKey = (u64, NodeId, Arc<str>);
 
-/// What this node is asked by others.
+/// The confirmation probes that peers have requested from this node.
 #[derive(Debug, Default)]
 pub(super) struct ConfirmationProbes {
-    /// Questions that wait, each with when it was first asked.
-    waiting: BTreeMap<Place, (Ask, Time)>,
+    /// Queued requests, each with the time at which it first arrived.
+    waiting: BTreeMap<QueueKey, (Ask, Time)>,
     /// The cursor: the queue is served from just after this key.
-    last_taken: Option<Place>,
+    last_taken: Option<QueueKey>,
     /// Running probes, with the requester and its vote round.
-    under_way: BTreeMap<(Slot, Ticket), (NodeId, u64)>,
+    running: BTreeMap<(Slot, Ticket), (NodeId, u64)>,
     last: u32,
     /// Tokens left in the rate limiter, which was last refilled at `filled`.
-    room: u64,
+    tokens: u64,
     filled: Time,
 }
 
 impl ConfirmationProbes {
-    /// When there is room for more of what waits.
+    /// When the rate limit allows the next queued request.
     pub(super) fn deadline(&self) -> Option<Time> {
         let soon = self.filled + Duration::from_millis(1_000 / TURNS);
         (!self.waiting.is_empty()).then_some(soon)
@@ -94,18 +94,18 @@ impl ConfirmationProbes {
         let gained = crate::clock::micros(now.since(self.filled)) * rate / 1_000_000;
         // `filled` moves only with a whole token, or frequent calls would never gain one.
         if gained > 0 {
-            (self.room, self.filled) = ((self.room + gained).min(rate), now);
+            (self.tokens, self.filled) = ((self.tokens + gained).min(rate), now);
         }
     }
 
     fn of(&self, slot: Slot) -> impl Iterator<Item = (&(Slot, Ticket), &(NodeId, u64))> {
-        self.under_way
+        self.running
             .range((slot, Ticket(0))..=(slot, Ticket(u32::MAX)))
     }
 
     /// Forgets the running probes of a slot that is being freed.
     pub(super) fn forget(&mut self, slot: Slot) {
-        self.under_way.retain(|(of, _), _| *of != slot);
+        self.running.retain(|(of, _), _| *of != slot);
     }
 }
 
@@ -138,10 +138,10 @@ impl Verdicts {
             return;
         }
         self.confirmation_probes.fill(now, rate);
-        let room = &mut self.confirmation_probes.room;
-        *room = (*room).min(CONFIRMATION_PROBES.max(spare.into()));
+        let tokens = &mut self.confirmation_probes.tokens;
+        *tokens = (*tokens).min(CONFIRMATION_PROBES.max(spare.into()));
         loop {
-            if self.confirmation_probes.room == 0 {
+            if self.confirmation_probes.tokens == 0 {
                 return;
             }
             let Some((from, ask, since)) = self.confirmation_probes.take() else {
@@ -153,12 +153,12 @@ impl Verdicts {
             if now.since(since) > OLD * 2 {
                 self.effects.push_back(Effect::ProbeDelayed);
             }
-            self.confirmation_probes.room -= 1;
+            self.confirmation_probes.tokens -= 1;
             self.confirmation_probe(cx, from, &ask);
         }
     }
 
-    /// Whether the status is down already: others have said enough.
+    /// Whether the status is already down, so that no further vote is needed.
     fn is_decided(&self, cx: &Context<'_>, target: &str) -> bool {
         let entry = cx.known(target);
         entry.is_some_and(|entry| cx.row(entry.slot).state() == State::Down)
@@ -198,7 +198,7 @@ impl Verdicts {
         confirmation_probes.last = confirmation_probes.last.wrapping_add(1);
         let ticket = Ticket(CONFIRMATION | confirmation_probes.last);
         confirmation_probes
-            .under_way
+            .running
             .insert((slot, ticket), (from, vote_round));
         let due = now;
         self.effects
@@ -251,7 +251,7 @@ impl Verdicts {
     /// Consumes the outcome if it belongs to a confirmation probe, and returns whether it did.
     pub(crate) fn take_confirmation(&mut self, cx: &mut Context<'_>, probed: &Probed) -> bool {
         let key = (probed.slot, probed.ticket);
-        let Some((from, vote_round)) = self.confirmation_probes.under_way.remove(&key) else {
+        let Some((from, vote_round)) = self.confirmation_probes.running.remove(&key) else {
             return false;
         };
         let finding = self.prove_vote(cx, probed, verdict::judge(probed));
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_again_keeps_its_place_and_is_answered_in_its_newest_vote_round() {
+    fn a_repeated_request_keeps_its_position_and_gets_a_vote_for_its_newest_round() {
         let mut confirmation_probes = ConfirmationProbes::default();
         for vote_round in 0..10 {
             ask(&mut confirmation_probes, vote_round, 1, "a", vote_round);
@@ -313,9 +313,9 @@ mod tests {
         assert_eq!(rest, [(1, 10), (2, 77)]);
     }
 
-    /// What is asked again and again must not keep others from their turn.
+    /// Repeated requests must not starve the others.
     #[test]
-    fn everything_comes_up_in_turn_and_there_is_a_bound() {
+    fn the_queue_is_bounded_and_serves_every_request_in_turn() {
         let mut confirmation_probes = ConfirmationProbes::default();
         let names: Vec<String> = (0..100).map(|i| format!("t{i}")).collect();
         let mut came: BTreeMap<u64, u32> = BTreeMap::new();
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn two_nodes_that_are_asked_the_same_go_through_it_in_different_orders() {
+    fn two_nodes_serve_the_same_requests_in_different_orders() {
         let orders = [8, 9].map(|me| {
             let mut confirmation_probes = ConfirmationProbes::default();
             for vote_round in 0..50 {

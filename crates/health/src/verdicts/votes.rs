@@ -86,10 +86,10 @@ impl Verdicts {
         voters.sort_by_key(|id| !cluster.may_answer(*id, open));
         voters.truncate(seats);
         // The time of the streak's first failure is not stored; derive it from the rule.
-        let beats = u32::from(definition.rule.of.max(definition.rule.fall)) - 1;
+        let intervals = u32::from(definition.rule.of.max(definition.rule.fall)) - 1;
         let since = now
             .0
-            .saturating_sub(crate::clock::micros(definition.interval * beats) + 1);
+            .saturating_sub(crate::clock::micros(definition.interval * intervals) + 1);
         let is_minority = members.len() * 2 <= cluster.quorum_in(electorate).members();
         let vote_round = VoteRound {
             id: 0,
@@ -165,7 +165,8 @@ impl Verdicts {
         let silent = vote_round.voters.iter().filter(|(_, vote)| vote.is_none());
         for (id, _) in silent {
             cx.cluster.say(*id, &Section::Ask(ask.clone()));
-            // A voter with a long probe queue can still answer a call, which counts for the quorum.
+            // A voter with a long probe queue can still respond to a `Call`, which counts for the
+            // quorum.
             cx.cluster.say(*id, &Section::Call);
         }
     }
@@ -227,7 +228,7 @@ impl Verdicts {
         self.expect_late_votes(cx, vote_round);
     }
 
-    /// Adjusts a ruling for a target that is down on a single vote, or for a timeout.
+    /// Adjusts the decision for a target that is down on a single vote, or for a timeout.
     fn adjusted(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound, ruling: Ruling) -> Ruling {
         let slot = vote_round.slot;
         let is_down = self.is_down_on_one_vote(cx, slot);

@@ -1,8 +1,8 @@
 //! A node yields a target to the next in its order if it cannot probe it or keeps being outvoted.
 //!
-//! It records that in the store, and ownership on every node then skips it for that target. Yields
-//! only distributes load: if every eligible node has yielded, the first still owns the target and the
-//! others check it as active standbys, until one of them gets a conclusive result.
+//! It records that in the store, and ownership on every node then skips it for that target.
+//! Yielding only distributes load: if every eligible node has yielded, the first still owns the
+//! target and the others check it as active standbys, until one of them gets a conclusive result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -21,18 +21,18 @@ use crate::outcome::Doubt;
 
 /// How long a target stays yielded while another node checks it.
 const YIELD: Duration = Duration::from_mins(10);
-/// The same after the uplink has returned. Over a lossy link it keeps doing so, and a target that
-/// moved each time would get neither a verdict nor a gap.
+/// How long a target stays yielded after the uplink has returned. A lossy link fails and returns
+/// repeatedly, and a target that moved each time would get neither a verdict nor a gap.
 const AFTER_RETURN: Duration = Duration::from_mins(1);
-/// An inconclusive check is repeated once after this, and a passing fault may last this long.
+/// An inconclusive check is repeated once after this, and a transient fault may last this long.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
-/// A node that has heard no peer for this long has nobody to yield to.
+/// A node that has received nothing from any peer for this long has no peer to yield to.
 const CONTACT: Duration = Duration::from_millis(2_500);
 
-/// Why a node leaves a target of its own to the next.
+/// Why a node yields one of its targets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unable {
-    /// No probe of it can be made here.
+    /// This node cannot probe it.
     CannotProbe,
     /// Only this node sees it fail.
     Outvoted,
@@ -40,12 +40,12 @@ pub(super) enum Unable {
     Inherited,
 }
 
-/// Who can't probe what.
+/// The yields of all nodes, and this node's inconclusive checks.
 #[derive(Debug, Default)]
 pub(crate) struct Yields {
-    /// Who can't probe which target.
+    /// Which nodes cannot probe which targets.
     unable: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
-    /// Targets that this node has given to the next in order: until when, and why.
+    /// The targets that this node has yielded: until when, and why.
     yielded: BTreeMap<Arc<str>, (Time, Unable)>,
     /// The targets that have had no result here since an inconclusive check: since when, and why.
     inconclusive: BTreeMap<Slot, (Time, Cause)>,
@@ -94,7 +94,7 @@ impl Yields {
         !self.failed.insert(slot)
     }
 
-    /// Has a target checked again at this time.
+    /// Schedules another check of a target at this time.
     pub(super) fn retry_at(&mut self, at: Time, slot: Slot) {
         self.retries.insert((at, slot));
     }
@@ -116,7 +116,7 @@ fn decode(bytes: &[u8]) -> Option<Cause> {
 }
 
 impl Verdicts {
-    /// A node says that it can't probe a target, or that it can again.
+    /// Applies a node's yield from the store, or its deletion.
     pub(crate) fn yield_stored(
         &mut self,
         cx: &mut Context<'_>,
@@ -136,7 +136,7 @@ impl Verdicts {
             self.yields.unable.remove(target);
         }
         if *node == cx.cluster.name {
-            // Peers write and delete this node's entries too, so the store has the last word.
+            // Peers write and delete this node's entries too, so the store is authoritative.
             let yielded = &mut self.yields.yielded;
             if is_unable {
                 let entry = yielded.entry(Arc::clone(target));
@@ -171,8 +171,8 @@ impl Verdicts {
         }
     }
 
-    /// Whether this node has yielded the target but cannot rely on its owner, who is unable too or
-    /// is draining. A node that is still joining, or is isolated, counts as draining.
+    /// Whether this node has yielded the target but cannot rely on its owner, which cannot probe it
+    /// either or is draining. A node that is still joining, or is isolated, counts as draining.
     pub(crate) fn must_retry(&self, cx: &Context<'_>, slot: Slot) -> bool {
         let is_draining = |owner: &ownership::Member| owner.standing == Standing::Draining;
         let yielded = &self.yields.yielded;
@@ -271,8 +271,8 @@ impl Verdicts {
         }
     }
 
-    /// This node can't probe a target, or yields it because it alone sees it fail: the next in its
-    /// order takes it.
+    /// Yields a target to the next node in its order, because this node cannot probe it or is the
+    /// only one to see it fail.
     pub(super) fn yield_target(&mut self, cx: &mut Context<'_>, slot: Slot, why: Unable) {
         let now = cx.now;
         let name = cx.row(slot).title();
@@ -301,7 +301,8 @@ impl Verdicts {
         self.check_inconclusive(cx);
     }
 
-    /// The same after the uplink's return, except that other nodes keep their targets for a while.
+    /// Like [`Self::try_all_again`], after the uplink's return. Other nodes keep their targets for
+    /// a while.
     pub(super) fn uplink_returned(&mut self, cx: &mut Context<'_>) {
         let yielded = self.yields.yielded.values_mut();
         for (until, _) in yielded.filter(|(_, why)| *why != Unable::Outvoted) {

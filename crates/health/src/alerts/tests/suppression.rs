@@ -4,14 +4,14 @@ use std::cell::Cell;
 
 use super::*;
 
-impl Office {
+impl Harness {
     fn down_behind(&mut self, name: &str, parent: &str) {
-        self.becomes(name, State::Down, |s| s.depends_on = [parent.into()].into());
+        self.set_state_with(name, State::Down, |s| s.depends_on = [parent.into()].into());
     }
 
     /// Makes `db` flap, with all of its changes at the current time.
     fn flap(&mut self, state: State) {
-        self.becomes("db", state, |db| {
+        self.set_state_with("db", state, |db| {
             let flapping = Incident {
                 kind: Kind::Flapping,
                 began: db.since,
@@ -33,8 +33,8 @@ fn not(name: &str, value: &str) -> Matcher {
 }
 
 #[test]
-fn a_cause_that_the_sink_does_not_receive_suppresses_nothing() {
-    let obstacles: [fn(&mut Office); 6] = [
+fn a_dependency_that_the_sink_is_not_notified_of_suppresses_nothing() {
+    let obstacles: [fn(&mut Harness); 6] = [
         |o| o.plan.sinks[0].of = [not("target", "gateway")].into(),
         |o| o.silence("gateway", 60, Quieting::Silence),
         |o| o.silence("gateway", 60, Quieting::Acknowledgement(o.wall())),
@@ -42,73 +42,73 @@ fn a_cause_that_the_sink_does_not_receive_suppresses_nothing() {
         |o| o.answer = Answer::Lost("500".into()),
         |o| {
             o.plan.sinks[0].subscriptions.unknown = false;
-            o.becomes("gateway", State::Down, |s| {
+            o.set_state_with("gateway", State::Down, |s| {
                 s.incidents[0].level = subject::UNCERTAIN
             });
         },
     ];
     for (n, obstacle) in obstacles.into_iter().enumerate() {
-        let mut office = Office::new();
-        office.respond = |m, answer| {
+        let mut harness = Harness::new();
+        harness.respond = |m, answer| {
             Some(if &*m.items[0].subject.name == "gateway" {
                 answer
             } else {
                 Answer::Delivered
             })
         };
-        office.is("gateway", State::Down);
-        office.down_behind("shop", "gateway");
-        obstacle(&mut office);
-        office.boot();
-        office.seconds(10);
-        assert_eq!(office.heard(), ["Begins 0 shop"], "obstacle {n}");
+        harness.set_state("gateway", State::Down);
+        harness.down_behind("shop", "gateway");
+        obstacle(&mut harness);
+        harness.boot();
+        harness.seconds(10);
+        assert_eq!(harness.received(), ["Begins 0 shop"], "obstacle {n}");
     }
 }
 
 #[test]
-fn a_cause_that_is_not_due_yet_suppresses_nothing() {
-    let mut office = Office::with(Sink {
+fn a_dependency_whose_alert_is_not_due_yet_suppresses_nothing() {
+    let mut harness = Harness::with(Sink {
         after: Duration::from_mins(30),
         ..Sink::new("boss")
     });
-    office.down_behind("shop", "gateway");
-    office.pass(20);
-    office.is("gateway", State::Down);
-    office.pass(11);
-    assert_eq!(office.heard(), ["Begins 0 shop"]);
+    harness.down_behind("shop", "gateway");
+    harness.run_minutes(20);
+    harness.set_state("gateway", State::Down);
+    harness.run_minutes(11);
+    assert_eq!(harness.received(), ["Begins 0 shop"]);
 }
 
 #[test]
-fn a_notified_cause_suppresses_a_whole_chain_even_when_acknowledged() {
-    let mut office = Office::with(Sink {
+fn a_notified_dependency_suppresses_a_whole_chain_even_when_acknowledged() {
+    let mut harness = Harness::with(Sink {
         of: [not("target", "host")].into(),
         ..Sink::new("oncall")
     });
-    office.is("router", State::Down);
-    office.down_behind("host", "router");
-    office.down_behind("shop", "host");
-    office.pass(1);
-    office.silence("router", 60, Quieting::Acknowledgement(office.wall()));
-    office.boot();
-    office.pass(1);
+    harness.set_state("router", State::Down);
+    harness.down_behind("host", "router");
+    harness.down_behind("shop", "host");
+    harness.run_minutes(1);
+    harness.silence("router", 60, Quieting::Acknowledgement(harness.wall()));
+    harness.boot();
+    harness.run_minutes(1);
     for name in ["router", "host", "shop"] {
-        office.is(name, State::Up);
-        office.seconds(3);
+        harness.set_state(name, State::Up);
+        harness.seconds(3);
     }
-    assert_eq!(office.heard(), ["Begins 0 router", "Ends 1 router"]);
+    assert_eq!(harness.received(), ["Begins 0 router", "Ends 1 router"]);
 }
 
 #[test]
 fn cycles_of_any_length_alert_and_suppress_their_dependents() {
     for length in [1, 2, 3, 500] {
-        let mut office = Office::new();
+        let mut harness = Harness::new();
         for n in 0..length {
-            office.down_behind(&format!("t{n}"), &format!("t{}", (n + 1) % length));
+            harness.down_behind(&format!("t{n}"), &format!("t{}", (n + 1) % length));
         }
-        office.down_behind("shop", "t0");
-        office.pass(1);
+        harness.down_behind("shop", "t0");
+        harness.run_minutes(1);
         assert_eq!(
-            (office.heard.len(), office.heard[0].items.len()),
+            (harness.received.len(), harness.received[0].items.len()),
             (1, length)
         );
     }
@@ -150,78 +150,84 @@ fn matchers_see_labels_of_every_name() {
 #[test]
 fn changes_during_a_silence_are_not_flapping_afterwards() {
     for (state, expected) in [(State::Up, vec![]), (State::Down, vec![Kind::Outage])] {
-        let mut office = Office::new();
-        office.silence("db", 1, Quieting::Silence);
-        office.flap(state);
-        office.seconds(65);
-        office.boot();
-        office.seconds(5);
-        let kinds: Vec<Kind> = office.heard.iter().map(|m| m.items[0].kind).collect();
+        let mut harness = Harness::new();
+        harness.silence("db", 1, Quieting::Silence);
+        harness.flap(state);
+        harness.seconds(65);
+        harness.boot();
+        harness.seconds(5);
+        let kinds: Vec<Kind> = harness.received.iter().map(|m| m.items[0].kind).collect();
         assert_eq!(kinds, expected);
     }
 }
 
 #[test]
 fn flapping_does_not_recover_while_the_target_is_down() {
-    let mut office = Office::new();
-    office.flap(State::Down);
-    office.pass(60);
-    assert_eq!(office.heard(), ["Begins 0 db"; 2]);
-    office.is("db", State::Up);
-    office.pass(11);
-    assert_eq!(office.heard(), ["Ends 1 db"; 2]);
+    let mut harness = Harness::new();
+    harness.flap(State::Down);
+    harness.run_minutes(60);
+    assert_eq!(harness.received(), ["Begins 0 db"; 2]);
+    harness.set_state("db", State::Up);
+    harness.run_minutes(11);
+    assert_eq!(harness.received(), ["Ends 1 db"; 2]);
 }
 
 #[test]
 fn a_wrong_wall_clock_deletes_no_silence_and_no_record() {
-    let mut office = Office::new();
-    office.silence("web", 60, Quieting::Silence);
-    office.flap(State::Up);
-    office.is("shop", State::Down);
-    office.pass(1);
-    let before = office.entries.clone();
-    office.now += Duration::from_mins(1);
-    office
+    let mut harness = Harness::new();
+    harness.silence("web", 60, Quieting::Silence);
+    harness.flap(State::Up);
+    harness.set_state("shop", State::Down);
+    harness.run_minutes(1);
+    let before = harness.entries.clone();
+    harness.now += Duration::from_mins(1);
+    harness
         .core
-        .turn(office.now, Wall(100_000 * MINUTE), &|| false);
-    office.pass(1);
-    assert_eq!(office.entries, before);
-    office.now += Duration::from_hours(6 * 24);
-    office.turn();
-    assert!(!office.entries.contains_key(&Key::Silence("s1".into())));
+        .turn(harness.now, Wall(100_000 * MINUTE), &|| false);
+    harness.run_minutes(1);
+    assert_eq!(harness.entries, before);
+    harness.now += Duration::from_hours(6 * 24);
+    harness.turn();
+    assert!(!harness.entries.contains_key(&Key::Silence("s1".into())));
 }
 
 /// Runs a mass outage under 1,000 silences that match nothing. Returns the number of regex
 /// evaluations, in total and in the busiest turn.
 fn matching_work(targets: usize, pattern: fn(usize) -> String) -> (usize, usize) {
     thread_local!(static CALLS: Cell<usize> = const { Cell::new(0) });
-    let mut office = Office::new();
-    office.plan.sinks.push(Sink::new("chat"));
-    office.boot();
-    office.core.silences.patterns = Patterns(|_, _| {
+    let mut harness = Harness::new();
+    harness.plan.sinks.push(Sink::new("chat"));
+    harness.boot();
+    harness.core.silences.patterns = Patterns(|_, _| {
         CALLS.set(CALLS.get() + 1);
         false
     });
-    office.silence("other", 60, Quieting::Silence);
-    let mut silence = Silence::clone(&office.core.quiet.silences["s1"]);
+    harness.silence("other", 60, Quieting::Silence);
+    let mut silence = Silence::clone(&harness.core.quiet.silences["s1"]);
     for n in 0..1_000 {
         silence.of = [Matcher {
             is_regex: true,
             ..Matcher::equal("target", &pattern(n))
         }]
         .into();
-        office.give(Input::Stored(
+        harness.handle(Input::Stored(
             Key::Silence(format!("r{n}").into()),
             vec![silence.encode()],
         ));
     }
-    (0..targets).for_each(|n| office.is(&format!("web-{}-{n}", n % 1_000), State::Down));
+    (0..targets).for_each(|n| harness.set_state(&format!("web-{}-{n}", n % 1_000), State::Down));
     let (mut total, mut busiest) = (0, 0);
-    while office.heard.iter().map(|m| m.items.len()).sum::<usize>() < 2 * targets {
-        office.now = office.core.deadline().unwrap();
-        assert!(office.wall() < Wall(MINUTE));
+    while harness
+        .received
+        .iter()
+        .map(|m| m.items.len())
+        .sum::<usize>()
+        < 2 * targets
+    {
+        harness.now = harness.core.deadline().unwrap();
+        assert!(harness.wall() < Wall(MINUTE));
         // A changing silence must not restart the matching.
-        office.silence("other", 60, Quieting::Silence);
+        harness.silence("other", 60, Quieting::Silence);
         let calls = CALLS.take();
         (total, busiest) = (total + calls, busiest.max(calls));
     }
@@ -243,18 +249,18 @@ fn silence_matching_is_indexed_cached_and_bounded_per_turn() {
 
 #[test]
 fn a_clock_that_is_behind_does_not_prolong_a_silence() {
-    let mut office = Office::new();
-    office.silence("web", 60, Quieting::Silence);
-    office.is("web", State::Down);
+    let mut harness = Harness::new();
+    harness.silence("web", 60, Quieting::Silence);
+    harness.set_state("web", State::Down);
     // A node whose clock is 58 minutes later edits the silence.
-    let mut silence = Silence::clone(&office.core.quiet.silences["s1"]);
+    let mut silence = Silence::clone(&harness.core.quiet.silences["s1"]);
     silence.updated.0 += 58 * MINUTE;
-    office.give(Input::Stored(
+    harness.handle(Input::Stored(
         Key::Silence("s1".into()),
         vec![silence.encode()],
     ));
-    office.seconds(119);
-    assert!(office.heard().is_empty());
-    office.seconds(2);
-    assert_eq!(office.heard(), ["Begins 0 web"]);
+    harness.seconds(119);
+    assert!(harness.received().is_empty());
+    harness.seconds(2);
+    assert_eq!(harness.received(), ["Begins 0 web"]);
 }

@@ -1,4 +1,4 @@
-//! What a node alone finds on its disk: its own, one of an earlier release, one that was cut short.
+//! A standalone node's start from its own disk, from an earlier release's, and after a crash.
 
 use base::Origin;
 
@@ -8,13 +8,13 @@ use crate::record::{encode_status, with_version};
 use crate::status::Status;
 use crate::verdict::Counters;
 
-/// Down since the second of two changes, which are numbered so among the events.
+/// A status that went up and then down, with these event sequence numbers.
 fn down(events: [u64; 2]) -> Status {
     let up = Status::new(Wall(5)).changed(State::Up, Wall(7), Reason::None, None, events[0]);
     up.changed(State::Down, Wall(9), Reason::Refused, None, events[1])
 }
 
-/// A disk as releases before this one wrote it.
+/// A disk in the format of earlier releases.
 fn earlier() -> BTreeMap<Key, Vec<u8>> {
     let counters = Counters {
         successes: 1,
@@ -42,9 +42,9 @@ fn earlier() -> BTreeMap<Key, Vec<u8>> {
 }
 
 #[test]
-fn the_disk_of_an_earlier_release_is_taken_over_whole_and_once() {
+fn the_disk_of_an_earlier_release_is_migrated_completely_and_once() {
     let mut disk = earlier();
-    for life in 0..3 {
+    for boot in 0..3 {
         let mut harness = Harness::new(Config::default(), disk);
         harness.load(&[every_second("web")]);
         let web = harness.node.view().get("web").expect("it is in the file");
@@ -54,20 +54,20 @@ fn the_disk_of_an_earlier_release_is_taken_over_whole_and_once() {
             (State::Down, Wall(9), 2)
         );
         let explanation = harness.node.explain(web.slot).expect("it is checked");
-        assert_eq!(explanation.successes, 1, "life {life}");
+        assert_eq!(explanation.successes, 1, "boot {boot}");
         assert!(harness.node.view().get("made").is_some());
-        // Readers go on where they were, and hear once that an outage ended with its target.
-        let closed: &[&str] = if life == 0 {
+        // Event cursors stay valid, and the outage of the removed target is closed once.
+        let closed: &[&str] = if boot == 0 {
             &["gone 3 down>paused"]
         } else {
             &[]
         };
-        assert_eq!(harness.heard, closed);
-        assert_eq!(harness.past.0, Origin(77));
+        assert_eq!(harness.events, closed);
+        assert_eq!(harness.restored.0, Origin(77));
         assert!(
-            harness.past.1.starts_with(&[1, 2, 4, 8]),
+            harness.restored.1.starts_with(&[1, 2, 4, 8]),
             "{:?}",
-            harness.past
+            harness.restored
         );
         disk = harness.disk;
         let is_earlier = |key: &Key| matches!(key, Key::Definition(_) | Key::Alert(_));
@@ -76,31 +76,31 @@ fn the_disk_of_an_earlier_release_is_taken_over_whole_and_once() {
     }
 }
 
-/// Broken once: a status was on disk, its event was not, and no reader ever heard of it.
+/// Regression: a status was on disk but its event was not, so the event was never emitted.
 #[test]
-fn what_a_life_wrote_and_did_not_tell_the_next_one_tells() {
+fn an_event_that_was_not_emitted_before_a_crash_is_emitted_after_the_restart() {
     let mut harness = Harness::fresh();
     harness.load(&[every_second("web")]);
     harness.disk_works = false;
     harness.run_for(3 * SECOND);
-    assert_eq!(harness.heard, [""; 0]);
-    let mut again = Harness::new(Config::default(), harness.disk);
-    again.load(&[every_second("web")]);
-    assert_eq!(again.heard, ["web 1 unknown>up"]);
-    let mut third = Harness::new(Config::default(), again.disk);
+    assert_eq!(harness.events, [""; 0]);
+    let mut restarted = Harness::new(Config::default(), harness.disk);
+    restarted.load(&[every_second("web")]);
+    assert_eq!(restarted.events, ["web 1 unknown>up"]);
+    let mut third = Harness::new(Config::default(), restarted.disk);
     third.load(&[every_second("web")]);
-    assert_eq!(third.heard, [""; 0]);
+    assert_eq!(third.events, [""; 0]);
 }
 
-/// Broken by: origins that are closed leave a record for ever, though nobody else can know of them.
+/// Fails if each closed origin leaves a permanent record, although no peer can know of it.
 #[test]
-fn a_disk_does_not_grow_with_the_number_of_its_lives() {
+fn the_disk_does_not_grow_with_the_number_of_restarts() {
     let mut disk = BTreeMap::new();
     let mut sizes = Vec::new();
-    for life in 0..60 {
+    for boot in 0..60 {
         let mut harness = Harness::new(Config::default(), disk);
         harness.load(&[every_second("web")]);
-        harness.give(Input::Put(Request(life), every_second("made")));
+        harness.handle(Input::Put(Request(boot), every_second("made")));
         harness.run_for(4 * SECOND);
         let is_store = |key: &&Key| matches!(key, Key::Store(_));
         sizes.push(harness.disk.keys().filter(is_store).count());

@@ -30,7 +30,7 @@ fn web(tag: u64, bytes: &[u8]) -> Arc<Definition> {
 fn a_stored_probe_that_is_unknown_or_malformed_is_counted_and_never_run() {
     for (tag, bytes, is_valid) in [(2, &b"a"[..], true), (2, b"", false), (400, b"a", false)] {
         let mut writer = Harness::fresh();
-        writer.give(Input::Put(Request(1), web(tag, bytes)));
+        writer.handle(Input::Put(Request(1), web(tag, bytes)));
         writer.run_for(2 * SECOND);
         let mut reader = Harness::new(config(), writer.disk);
         reader.load(&[]);

@@ -1,4 +1,4 @@
-//! How often a lone node commits, and which streaks survive a restart.
+//! How often a standalone node commits, and which streaks survive a restart.
 
 use super::*;
 
@@ -51,7 +51,7 @@ fn a_lasting_streak_is_saved_until_it_ends_and_a_short_one_at_shutdown() {
         harness.run_for(2 * SECOND);
         assert_eq!(is_saved(&harness), saved);
     }
-    harness.give(Input::Stop);
+    harness.handle(Input::Stop);
     assert!(is_saved(&harness));
 }
 

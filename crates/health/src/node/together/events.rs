@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn events_of(scene: &Scene, at: usize, name: &str) -> Vec<String> {
-    let events = scene.hosts[at].events.iter();
+fn events_of(cluster: &TestCluster, at: usize, name: &str) -> Vec<String> {
+    let events = cluster.hosts[at].events.iter();
     let events = events.filter_map(|event| event.strip_prefix(name)?.strip_prefix(' '));
     events.map(str::to_owned).collect()
 }
@@ -11,11 +11,11 @@ fn events_of(scene: &Scene, at: usize, name: &str) -> Vec<String> {
 #[test]
 fn a_node_with_a_slow_disk_emits_the_first_transitions_of_a_new_cluster() {
     for latency_ms in [3, 300, 900, 2_500] {
-        let mut scene = Scene::new(3, 8);
-        scene.disk(2).latency = Some(Duration::from_millis(latency_ms));
-        scene.run(30);
+        let mut cluster = TestCluster::new(3, 8);
+        cluster.disk(2).latency = Some(Duration::from_millis(latency_ms));
+        cluster.run(30);
         for (at, i) in (0..3).flat_map(|at| (0..8).map(move |i| (at, i))) {
-            let events = events_of(&scene, at, &format!("t{i}"));
+            let events = events_of(&cluster, at, &format!("t{i}"));
             assert_eq!(events, ["1 up"], "t{i} on n{at}, {latency_ms} ms");
         }
     }
@@ -24,37 +24,39 @@ fn a_node_with_a_slow_disk_emits_the_first_transitions_of_a_new_cluster() {
 #[test]
 fn transitions_that_arrive_together_with_their_target_are_emitted() {
     for through_api in [false, true] {
-        let mut scene = Scene::new(3, 1);
-        scene.run(10);
-        scene.kill(2);
-        scene.run(10);
-        scene.file.extend((!through_api).then(|| target("new", 0)));
+        let mut cluster = TestCluster::new(3, 1);
+        cluster.run(10);
+        cluster.kill(2);
+        cluster.run(10);
+        cluster
+            .file
+            .extend((!through_api).then(|| target("new", 0)));
         match through_api {
-            true => scene.give(0, Input::Put(Request(1), target("new", 0))),
-            false => scene.reload(0, crate::file::Cause::Asked),
+            true => cluster.handle(0, Input::Put(Request(1), target("new", 0))),
+            false => cluster.reload(0, crate::file::Cause::Asked),
         }
-        scene.run(5);
-        scene.everybody_sees("new", REFUSED);
-        scene.run(100);
+        cluster.run(5);
+        cluster.all_see("new", REFUSED);
+        cluster.run(100);
         // The second restart must repeat nothing.
         for _ in 0..2 {
-            scene.boot(2);
-            scene.run(10);
-            assert_eq!(events_of(&scene, 2, "new"), ["1 up", "2 down"]);
-            assert_eq!(events_of(&scene, 2, "t0"), ["1 up"]);
+            cluster.boot(2);
+            cluster.run(10);
+            assert_eq!(events_of(&cluster, 2, "new"), ["1 up", "2 down"]);
+            assert_eq!(events_of(&cluster, 2, "t0"), ["1 up"]);
         }
     }
 }
 
 #[test]
-fn a_new_node_does_not_emit_the_distant_past() {
-    let mut scene = Scene::new(3, 1);
-    scene.kill(2);
-    scene.disk(2).wipe();
-    scene.run(100);
-    scene.everybody_sees("t0", REFUSED);
-    scene.run(10);
-    scene.boot(2);
-    scene.run(10);
-    assert_eq!(events_of(&scene, 2, "t0"), ["2 down"]);
+fn a_new_node_does_not_emit_old_transitions() {
+    let mut cluster = TestCluster::new(3, 1);
+    cluster.kill(2);
+    cluster.disk(2).wipe();
+    cluster.run(100);
+    cluster.all_see("t0", REFUSED);
+    cluster.run(10);
+    cluster.boot(2);
+    cluster.run(10);
+    assert_eq!(events_of(&cluster, 2, "t0"), ["2 down"]);
 }

@@ -6,62 +6,63 @@ use crate::pause::{Pause, Selector};
 
 const WEEK_MS: i64 = 7 * 86_400_000;
 
-fn add_sink(scene: &mut Scene, at: usize) {
+fn add_sink(cluster: &mut TestCluster, at: usize) {
     let plan = Plan {
         sinks: vec![Sink::new("oncall")],
         ..Plan::default()
     };
-    scene.give(at, Input::Alerting(Arc::new(plan)));
+    cluster.handle(at, Input::Alerting(Arc::new(plan)));
 }
 
-fn scene(hosts: usize) -> Scene {
+fn new_cluster(hosts: usize) -> TestCluster {
     let file = ["t0", "t1", "t2"].map(|name| target(name, 2)).into();
-    let mut scene = Scene::with_agents(hosts, file, |_, agent| agent.is_standalone = hosts == 1);
-    (0..hosts).for_each(|at| add_sink(&mut scene, at));
-    scene.run(10);
-    scene
+    let mut cluster =
+        TestCluster::with_agents(hosts, file, |_, agent| agent.is_standalone = hosts == 1);
+    (0..hosts).for_each(|at| add_sink(&mut cluster, at));
+    cluster.run(10);
+    cluster
 }
 
-fn restart(scene: &mut Scene, at: usize) {
-    scene.boot(at);
-    add_sink(scene, at);
+fn restart(cluster: &mut TestCluster, at: usize) {
+    cluster.boot(at);
+    add_sink(cluster, at);
 }
 
-fn report(scene: &mut Scene, at: usize, fault: Fault, text: Option<&str>) {
-    scene.give(at, Input::Fault(fault, text.map(Arc::from)));
+fn report(cluster: &mut TestCluster, at: usize, fault: Fault, text: Option<&str>) {
+    cluster.handle(at, Input::Fault(fault, text.map(Arc::from)));
 }
 
 /// The warnings that were sent during the next `seconds`.
-fn messages(scene: &mut Scene, seconds: u64) -> Vec<Message> {
-    scene.run(seconds);
-    let hosts = scene.hosts.iter_mut();
+fn messages(cluster: &mut TestCluster, seconds: u64) -> Vec<Message> {
+    cluster.run(seconds);
+    let hosts = cluster.hosts.iter_mut();
     let all = hosts.flat_map(|host| std::mem::take(&mut host.alerts));
     all.filter(|it| it.items[0].kind != Kind::Outage).collect()
 }
 
-/// The same, each as its act, `alertname` and subjects.
-fn sent(scene: &mut Scene, seconds: u64) -> Vec<String> {
+/// Like [`messages`], with each one summarized as its act, `alertname` and subjects.
+fn sent(cluster: &mut TestCluster, seconds: u64) -> Vec<String> {
     let describe = |Message { act, items, .. }: &Message| {
         let mut names: Vec<&str> = items.iter().map(|item| &*item.subject.name).collect();
         names.sort_unstable();
         let alert = alert_name(&items[0].subject, items[0].kind);
         format!("{act:?} {alert} {}", names.join(" "))
     };
-    messages(scene, seconds).iter().map(describe).collect()
+    messages(cluster, seconds).iter().map(describe).collect()
 }
 
 #[test]
 fn a_fault_of_any_node_is_sent_once_and_ends_with_the_same_key() {
     for (hosts, at) in [(1, 0), (3, 0), (3, 1), (3, 2)] {
-        let mut scene = scene(hosts);
-        report(&mut scene, at, Fault::Disk, Some("no space"));
-        let begins = messages(&mut scene, 60);
+        let mut cluster = new_cluster(hosts);
+        report(&mut cluster, at, Fault::Disk, Some("no space"));
+        let begins = messages(&mut cluster, 60);
         assert_eq!(begins.len(), 1);
         assert_eq!(begins[0].items[0].subject.detail, Some("no space".into()));
-        report(&mut scene, at, Fault::Disk, Some("no response"));
-        assert_eq!(messages(&mut scene, 30), []);
-        report(&mut scene, at, Fault::Disk, None);
-        let ends = messages(&mut scene, 30);
+        report(&mut cluster, at, Fault::Disk, Some("no response"));
+        assert_eq!(messages(&mut cluster, 30), []);
+        report(&mut cluster, at, Fault::Disk, None);
+        let ends = messages(&mut cluster, 30);
         assert_eq!((ends.len(), ends[0].act), (1, Act::Ends));
         assert_eq!(ends[0].items[0].key(), begins[0].items[0].key());
         assert!(matches!(ends[0].items[0].ended, Some((_, End::Well))));
@@ -70,76 +71,76 @@ fn a_fault_of_any_node_is_sent_once_and_ends_with_the_same_key() {
 
 #[test]
 fn a_short_fault_is_not_sent_and_an_intermittent_one_is_sent_once() {
-    let mut scene = scene(1);
-    let fail_for = |scene: &mut Scene, seconds| {
-        report(scene, 0, Fault::Secret, Some("missing"));
-        scene.run(seconds);
-        report(scene, 0, Fault::Secret, None);
+    let mut cluster = new_cluster(1);
+    let fail_for = |cluster: &mut TestCluster, seconds| {
+        report(cluster, 0, Fault::Secret, Some("missing"));
+        cluster.run(seconds);
+        report(cluster, 0, Fault::Secret, None);
     };
     for _ in 0..3 {
-        fail_for(&mut scene, 10);
-        assert_eq!(sent(&mut scene, 20), [""; 0]);
+        fail_for(&mut cluster, 10);
+        assert_eq!(sent(&mut cluster, 20), [""; 0]);
     }
     for _ in 0..10 {
-        fail_for(&mut scene, 5);
-        scene.run(2);
+        fail_for(&mut cluster, 5);
+        cluster.run(2);
     }
-    assert_eq!(sent(&mut scene, 0), ["Begins SecretUnreadable n0"]);
+    assert_eq!(sent(&mut cluster, 0), ["Begins SecretUnreadable n0"]);
 }
 
 #[test]
 fn the_same_fault_on_all_nodes_is_one_message() {
-    let mut scene = scene(3);
+    let mut cluster = new_cluster(3);
     for (text, expected) in [(Some("line 3"), "Begins"), (None, "Ends")] {
         for at in 0..3 {
-            report(&mut scene, at, Fault::Reload, text);
-            scene.run(1);
+            report(&mut cluster, at, Fault::Reload, text);
+            cluster.run(1);
         }
         let expected = format!("{expected} ReloadFailed n0 n1 n2");
-        assert_eq!(sent(&mut scene, 40), [expected]);
+        assert_eq!(sent(&mut cluster, 40), [expected]);
     }
 }
 
 #[test]
-fn a_list_that_is_unreadable_during_a_disconnection_raises_no_warning() {
-    let mut scene = scene(3);
-    (1..3).for_each(|other| scene.sever(0, other));
-    scene.run(5);
-    report(&mut scene, 0, Fault::Discovery, Some("timed out"));
-    scene.run(60);
-    scene.heal();
-    scene.run(5);
-    report(&mut scene, 0, Fault::Discovery, None);
-    assert_eq!(sent(&mut scene, 60), [""; 0]);
+fn a_discovery_failure_during_a_partition_raises_no_warning() {
+    let mut cluster = new_cluster(3);
+    (1..3).for_each(|other| cluster.partition(0, other));
+    cluster.run(5);
+    report(&mut cluster, 0, Fault::Discovery, Some("timed out"));
+    cluster.run(60);
+    cluster.heal();
+    cluster.run(5);
+    report(&mut cluster, 0, Fault::Discovery, None);
+    assert_eq!(sent(&mut cluster, 60), [""; 0]);
 }
 
 #[test]
 fn a_restart_neither_ends_nor_repeats_a_warning() {
     for hosts in [1, 3] {
-        let mut scene = scene(hosts);
-        report(&mut scene, 0, Fault::Discovery, Some("refused"));
-        assert_eq!(sent(&mut scene, 30), ["Begins DiscoveryFailing n0"]);
+        let mut cluster = new_cluster(hosts);
+        report(&mut cluster, 0, Fault::Discovery, Some("refused"));
+        assert_eq!(sent(&mut cluster, 30), ["Begins DiscoveryFailing n0"]);
         for at in 0..hosts {
-            restart(&mut scene, at);
-            assert_eq!(sent(&mut scene, 90), [""; 0]);
+            restart(&mut cluster, at);
+            assert_eq!(sent(&mut cluster, 90), [""; 0]);
         }
-        report(&mut scene, 0, Fault::Discovery, Some("refused"));
-        assert_eq!(sent(&mut scene, 30), [""; 0]);
-        restart(&mut scene, 0);
-        report(&mut scene, 0, Fault::Discovery, None);
-        assert_eq!(sent(&mut scene, 30), ["Ends DiscoveryFailing n0"]);
+        report(&mut cluster, 0, Fault::Discovery, Some("refused"));
+        assert_eq!(sent(&mut cluster, 30), [""; 0]);
+        restart(&mut cluster, 0);
+        report(&mut cluster, 0, Fault::Discovery, None);
+        assert_eq!(sent(&mut cluster, 30), ["Ends DiscoveryFailing n0"]);
     }
 }
 
 #[test]
-fn a_node_that_takes_over_an_unreadable_list_does_not_repeat_the_warning() {
-    let mut scene = scene(3);
-    report(&mut scene, 0, Fault::Discovery, Some("refused"));
-    assert_eq!(sent(&mut scene, 30), ["Begins DiscoveryFailing n0"]);
-    report(&mut scene, 1, Fault::Discovery, Some("refused"));
-    assert_eq!(sent(&mut scene, 60), [""; 0]);
-    report(&mut scene, 0, Fault::Discovery, None);
-    let mut after = sent(&mut scene, 60);
+fn a_node_that_takes_over_a_failing_discovery_does_not_repeat_the_warning() {
+    let mut cluster = new_cluster(3);
+    report(&mut cluster, 0, Fault::Discovery, Some("refused"));
+    assert_eq!(sent(&mut cluster, 30), ["Begins DiscoveryFailing n0"]);
+    report(&mut cluster, 1, Fault::Discovery, Some("refused"));
+    assert_eq!(sent(&mut cluster, 60), [""; 0]);
+    report(&mut cluster, 0, Fault::Discovery, None);
+    let mut after = sent(&mut cluster, 60);
     after.sort();
     assert_eq!(
         after,
@@ -150,25 +151,25 @@ fn a_node_that_takes_over_an_unreadable_list_does_not_repeat_the_warning() {
 #[test]
 fn the_warning_of_a_stopped_node_lasts_until_the_node_is_forgotten() {
     for leaves in [false, true] {
-        let mut scene = scene(3);
-        report(&mut scene, 0, Fault::Disk, Some("no space"));
-        assert_eq!(sent(&mut scene, 30), ["Begins DiskFailing n0"]);
+        let mut cluster = new_cluster(3);
+        report(&mut cluster, 0, Fault::Disk, Some("no space"));
+        assert_eq!(sent(&mut cluster, 30), ["Begins DiskFailing n0"]);
         if leaves {
-            scene.give(0, Input::Leave(Duration::from_secs(5)));
-            scene.run(6);
+            cluster.handle(0, Input::Leave(Duration::from_secs(5)));
+            cluster.run(6);
         }
-        scene.kill(0);
-        assert_eq!(sent(&mut scene, 120), [""; 0], "leaves: {leaves}");
-        scene.give(2, Input::Forget(Request(1), "n0".into()));
-        assert_eq!(sent(&mut scene, 10), ["Ends DiskFailing n0"]);
+        cluster.kill(0);
+        assert_eq!(sent(&mut cluster, 120), [""; 0], "leaves: {leaves}");
+        cluster.handle(2, Input::Forget(Request(1), "n0".into()));
+        assert_eq!(sent(&mut cluster, 10), ["Ends DiskFailing n0"]);
     }
 }
 
 #[test]
 fn a_pause_without_expiry_is_a_warning_from_its_eighth_day_until_the_resume() {
     for hosts in [1, 3] {
-        let mut scene = scene(hosts);
-        let now = scene.node(0).clock.wall(scene.now());
+        let mut cluster = new_cluster(hosts);
+        let now = cluster.node(0).clock.wall(cluster.now());
         let names = |names: &[&str]| -> Vec<Selector> {
             let names = names.iter();
             names.map(|name| Selector::Name((*name).into())).collect()
@@ -185,15 +186,15 @@ fn a_pause_without_expiry_is_a_warning_from_its_eighth_day_until_the_resume() {
                 comment: "migration".into(),
                 except: BTreeSet::new(),
             };
-            scene.give(0, Input::Pause(Request(1), targets, Box::new(pause)));
+            cluster.handle(0, Input::Pause(Request(1), targets, Box::new(pause)));
         }
-        assert_eq!(sent(&mut scene, 25), [""; 0]);
-        assert_eq!(sent(&mut scene, 15), ["Begins TargetPausedTooLong t0 t1"]);
+        assert_eq!(sent(&mut cluster, 25), [""; 0]);
+        assert_eq!(sent(&mut cluster, 15), ["Begins TargetPausedTooLong t0 t1"]);
         for at in 0..hosts {
-            restart(&mut scene, at);
-            assert_eq!(sent(&mut scene, 30), [""; 0]);
+            restart(&mut cluster, at);
+            assert_eq!(sent(&mut cluster, 30), [""; 0]);
         }
-        scene.give(0, Input::Resume(Request(2), names(&["t0", "t1"])));
-        assert_eq!(sent(&mut scene, 20), ["Ends TargetPausedTooLong t0 t1"]);
+        cluster.handle(0, Input::Resume(Request(2), names(&["t0", "t1"])));
+        assert_eq!(sent(&mut cluster, 20), ["Ends TargetPausedTooLong t0 t1"]);
     }
 }

@@ -1,72 +1,72 @@
-//! One config file that several nodes write before they have met.
+//! Config revisions that several nodes write concurrently, before they have met.
 
 use super::*;
 use crate::cluster::{Notice, definition_key, sum_of};
 
-/// Broken by: every definition that comes after its revision has it announced again.
+/// Fails if each definition that arrives after its revision logs that revision again.
 #[test]
-fn a_revision_that_several_write_at_once_is_announced_once_by_each_node() {
+fn a_revision_that_several_nodes_write_at_once_is_logged_once_by_each() {
     for split_ms in [200, 500, 900, 1_300, 2_000] {
-        let mut scene = Scene::new(4, 300);
-        // Two halves write the same file, and meet.
+        let mut cluster = TestCluster::new(4, 300);
+        // Both halves write the same file before the partition heals.
         for (a, b) in [(0, 2), (0, 3), (1, 2), (1, 3)] {
-            scene.sever(a, b);
+            cluster.partition(a, b);
         }
-        scene.run_ms(6_000 + split_ms);
-        scene.heal();
-        scene.run(20);
-        for host in &scene.hosts {
-            let said = host.notices.iter();
-            let said: Vec<_> = said
+        cluster.run_ms(6_000 + split_ms);
+        cluster.heal();
+        cluster.run(20);
+        for host in &cluster.hosts {
+            let logged = host.notices.iter();
+            let logged: Vec<_> = logged
                 .filter(|n| matches!(n, Notice::Revision { .. }))
                 .collect();
-            let is_new = said.windows(2).all(|pair| pair[0] != pair[1]);
-            assert!(is_new, "{split_ms} ms: {said:?}");
+            let is_new = logged.windows(2).all(|pair| pair[0] != pair[1]);
+            assert!(is_new, "{split_ms} ms: {logged:?}");
         }
     }
 }
 
-/// What a node believes of the file's entries, most of whose hashes only their rows know, is what
-/// its store holds.
-fn adds_up(scene: &Scene, at: usize) {
-    let cluster = &scene.node(at).cluster;
-    let store = &cluster.store;
-    let contents: Vec<Vec<u8>> = cluster
+/// Asserts that a node's running checksum and count of the file's entries match its store. Most of
+/// the hashes are kept only in the rows.
+fn assert_checksum(cluster: &TestCluster, at: usize) {
+    let state = &cluster.node(at).cluster;
+    let store = &state.store;
+    let contents: Vec<Vec<u8>> = state
         .names_in_file()
         .filter_map(|name| Some(store.get(&definition_key(Source::File, &name))?.to_vec()))
         .collect();
     let (sum, count) = sum_of(contents.iter().map(Vec::as_slice));
-    let revisions = &cluster.revisions;
+    let revisions = &state.revisions;
     assert_eq!((revisions.sum(), revisions.count()), (sum, count), "n{at}");
     assert!(revisions.is_complete(), "n{at}");
 }
 
-/// Broken by: what is written over is not put aside, or names that were not in the file are not.
+/// Fails if the previous values of overwritten entries, or their absence, are not saved.
 #[test]
-fn of_two_files_loaded_on_two_sides_of_a_cut_one_is_in_effect_whole_after_it() {
+fn of_two_files_loaded_during_a_partition_one_takes_effect_completely() {
     let mut winners = BTreeSet::new();
     for variant in 0..6 {
-        let mut scene = Scene::new(4, 12);
-        scene.run(8);
+        let mut cluster = TestCluster::new(4, 12);
+        cluster.run(8);
         for (a, b) in [(0, 2), (0, 3), (1, 2), (1, 3)] {
-            scene.sever(a, b);
+            cluster.partition(a, b);
         }
         let other = |gone: usize, changed: usize, name: &str| {
-            let mut file = scene.file.clone();
+            let mut file = cluster.file.clone();
             file[changed] = target(&format!("t{changed}"), 1);
             file.push(target(name, 0));
             file.remove(gone);
             file
         };
         let files = [other(0, 1, &format!("a{variant}")), other(2, 3, "b")];
-        scene.give(0, Input::Load(files[0].clone().into()));
-        scene.give(2, Input::Load(files[1].clone().into()));
-        scene.run(6);
-        scene.heal();
-        scene.run(30);
-        (0..4).for_each(|at| adds_up(&scene, at));
+        cluster.handle(0, Input::Load(files[0].clone().into()));
+        cluster.handle(2, Input::Load(files[1].clone().into()));
+        cluster.run(6);
+        cluster.heal();
+        cluster.run(30);
+        (0..4).for_each(|at| assert_checksum(&cluster, at));
         let shown = |at: usize| -> BTreeMap<Arc<str>, Arc<Definition>> {
-            let view = scene.node(at).view();
+            let view = cluster.node(at).view();
             view.rows(None)
                 .map(|row| (row.title(), row.definition()))
                 .collect()
@@ -85,36 +85,36 @@ fn of_two_files_loaded_on_two_sides_of_a_cut_one_is_in_effect_whole_after_it() {
     assert_eq!(winners.len(), 2, "each side wins once");
 }
 
-/// Broken by: only a node whose own file is in effect completes it, or an entry that is taken out
-/// takes the status with it before that is in effect.
+/// Fails if only a node whose own file is in effect repairs the revision, or if a deleted entry
+/// removes its status before the deletion takes effect.
 #[test]
-fn an_old_file_from_behind_a_cut_takes_nothing_away_though_whoever_wrote_the_newest_is_dead() {
+fn an_older_file_from_a_partition_removes_no_target_even_if_the_newest_author_is_dead() {
     for variant in 0..6 {
-        let mut scene = Scene::new(3, 12);
-        scene.run(8);
-        scene.sever(0, 2);
-        scene.sever(1, 2);
-        let mut old = scene.file.clone();
+        let mut cluster = TestCluster::new(3, 12);
+        cluster.run(8);
+        cluster.partition(0, 2);
+        cluster.partition(1, 2);
+        let mut old = cluster.file.clone();
         old.remove(1);
-        scene.give(2, Input::Load(old.into()));
-        scene.run(2);
+        cluster.handle(2, Input::Load(old.into()));
+        cluster.run(2);
         for name in ["b", "c"] {
-            scene.file.push(target(name, 0));
-            scene.give(0, Input::Load(scene.file.clone().into()));
-            scene.run_ms(2_000 + variant * 300);
+            cluster.file.push(target(name, 0));
+            cluster.handle(0, Input::Load(cluster.file.clone().into()));
+            cluster.run_ms(2_000 + variant * 300);
         }
-        scene.kill(0);
-        scene.run(10);
-        scene.heal();
+        cluster.kill(0);
+        cluster.run(10);
+        cluster.heal();
         for _ in 0..100 {
-            scene.run_ms(250);
-            let shown = scene.state(1, "t1");
+            cluster.run_ms(250);
+            let shown = cluster.state(1, "t1");
             assert!(shown.0 == State::Up && shown.1 > 0, "{variant}: {shown:?}");
         }
         for at in 1..3 {
-            adds_up(&scene, at);
+            assert_checksum(&cluster, at);
             for name in ["t1", "b", "c"] {
-                assert_eq!(scene.state(at, name).0, State::Up, "{variant}: n{at}");
+                assert_eq!(cluster.state(at, name).0, State::Up, "{variant}: n{at}");
             }
         }
     }

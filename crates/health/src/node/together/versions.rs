@@ -1,4 +1,4 @@
-//! Nodes of two releases in one cluster: the upgrade, the way back, and who is too new.
+//! Nodes of two releases in one cluster: upgrades, downgrades and unsupported wire versions.
 
 use base::Way;
 
@@ -6,47 +6,47 @@ use super::*;
 use crate::cluster::{Notice, WIRE, WIRE_OLDEST};
 use crate::definition::ProbeSpec;
 
-/// The versions that were spoken between two, both ways, since the last look.
-fn between(scene: &mut Scene, a: usize, b: usize) -> BTreeSet<u8> {
-    let spoken = std::mem::take(&mut scene.spoken);
-    let of_both = spoken
+/// The wire versions used between two hosts, in either direction, since the last call.
+fn between(cluster: &mut TestCluster, a: usize, b: usize) -> BTreeSet<u8> {
+    let packets = std::mem::take(&mut cluster.packets);
+    let of_both = packets
         .iter()
         .filter(|(from, to, _)| (*from, *to) == (a, b) || (*from, *to) == (b, a));
     of_both.map(|(.., wire)| *wire).collect()
 }
 
-fn replace(scene: &mut Scene, at: usize, wire: u8) {
-    scene.kill(at);
-    scene.hosts[at].wire = wire;
-    scene.boot(at);
-    scene.run(12);
+fn replace(cluster: &mut TestCluster, at: usize, wire: u8) {
+    cluster.kill(at);
+    cluster.hosts[at].wire = wire;
+    cluster.boot(at);
+    cluster.run(12);
 }
 
-fn refused(scene: &Scene) -> u64 {
-    (0..scene.hosts.len())
-        .map(|at| scene.node(at).dropped().too_new)
+fn refused(cluster: &TestCluster) -> u64 {
+    (0..cluster.hosts.len())
+        .map(|at| cluster.node(at).dropped().too_new)
         .sum()
 }
 
 #[test]
-fn two_new_nodes_speak_the_new_version_and_each_speaks_the_old_one_to_an_old_one() {
-    let mut scene = Scene::new(3, 6);
-    scene.run(12);
-    replace(&mut scene, 2, WIRE_OLDEST);
-    scene.spoken.clear();
-    scene.run(5);
-    let spoken = scene.spoken.clone();
-    assert_eq!(between(&mut scene, 0, 1), [3].into());
+fn each_pair_of_nodes_uses_the_newest_wire_version_that_both_support() {
+    let mut cluster = TestCluster::new(3, 6);
+    cluster.run(12);
+    replace(&mut cluster, 2, WIRE_OLDEST);
+    cluster.packets.clear();
+    cluster.run(5);
+    let packets = cluster.packets.clone();
+    assert_eq!(between(&mut cluster, 0, 1), [3].into());
     for new in [0, 1] {
-        scene.spoken.clone_from(&spoken);
-        assert_eq!(between(&mut scene, new, 2), [WIRE_OLDEST].into());
+        cluster.packets.clone_from(&packets);
+        assert_eq!(between(&mut cluster, new, 2), [WIRE_OLDEST].into());
     }
 }
 
 #[test]
-fn a_cluster_goes_up_node_by_node_and_back_without_a_change_of_any_status() {
-    let mut scene = Scene::new(3, 6);
-    scene.run(12);
+fn a_rolling_upgrade_and_a_downgrade_change_no_status() {
+    let mut cluster = TestCluster::new(3, 6);
+    cluster.run(12);
     for (at, wire) in [
         (0, 1),
         (1, 1),
@@ -56,52 +56,56 @@ fn a_cluster_goes_up_node_by_node_and_back_without_a_change_of_any_status() {
         (2, WIRE),
         (1, 1),
     ] {
-        replace(&mut scene, at, wire);
+        replace(&mut cluster, at, wire);
         for host in 0..3 {
             assert_eq!(
-                scene.node(host).view().fleet().unwrap().seen_of_known(),
+                cluster.node(host).view().fleet().unwrap().seen_of_known(),
                 (3, 3)
             );
             for name in ["t0", "t1", "t2", "t3", "t4", "t5"] {
-                assert_eq!(scene.state(host, name), (State::Up, 1), "{name} on {host}");
+                assert_eq!(
+                    cluster.state(host, name),
+                    (State::Up, 1),
+                    "{name} on {host}"
+                );
             }
         }
     }
-    let said = scene.hosts.iter().flat_map(|host| &host.notices);
-    let said: Vec<_> = said
+    let logged = cluster.hosts.iter().flat_map(|host| &host.notices);
+    let logged: Vec<_> = logged
         .filter(|n| matches!(n, Notice::TooNew { .. }))
         .collect();
-    assert!(said.is_empty(), "{said:?}");
-    // What was under way to a node that was taken back; it is not many.
-    assert!(refused(&scene) < 60, "{}", refused(&scene));
+    assert!(logged.is_empty(), "{logged:?}");
+    // Only the few packets that were in flight to a downgraded node are dropped.
+    assert!(refused(&cluster) < 60, "{}", refused(&cluster));
 }
 
 #[test]
 fn watermarks_reach_nodes_of_every_version() {
-    let mut scene = Scene::new(3, 9);
-    scene.run(12);
-    replace(&mut scene, 2, WIRE_OLDEST);
-    scene.run(5);
+    let mut cluster = TestCluster::new(3, 9);
+    cluster.run(12);
+    replace(&mut cluster, 2, WIRE_OLDEST);
+    cluster.run(5);
     for host in 0..3 {
-        let view = scene.node(host).view();
-        let is_stale = |row: &&Row| view.freshness(row, scene.now()).unwrap().is_stale;
+        let view = cluster.node(host).view();
+        let is_stale = |row: &&Row| view.freshness(row, cluster.now()).unwrap().is_stale;
         let stale = view.rows(None).filter(is_stale);
         assert_eq!(stale.count(), 0, "on {host}");
     }
 }
 
 #[test]
-fn who_goes_on_in_a_version_that_is_too_new_is_counted_and_named_once() {
-    let mut scene = Scene::new(2, 1);
+fn packets_of_a_newer_wire_version_are_counted_and_logged() {
+    let mut cluster = TestCluster::new(2, 1);
     let mut packet = crate::cluster::pack(WIRE + 1, NodeId(99), &[]);
     packet.extend_from_slice(b"whatever it will be");
     for _ in 0..50 {
         let from = address(8);
-        scene.give(0, Input::Received(from, Way::Datagram, packet.clone()));
-        scene.run_ms(100);
+        cluster.handle(0, Input::Received(from, Way::Datagram, packet.clone()));
+        cluster.run_ms(100);
     }
-    let notices = &scene.hosts[0].notices;
-    let of_it: Vec<_> = notices
+    let notices = &cluster.hosts[0].notices;
+    let logged: Vec<_> = notices
         .iter()
         .filter(|n| matches!(n, Notice::TooNew { .. }))
         .collect();
@@ -110,12 +114,12 @@ fn who_goes_on_in_a_version_that_is_too_new_is_counted_and_named_once() {
         version: WIRE + 1,
         ours: WIRE,
     };
-    assert_eq!(of_it, [&expected]);
-    assert_eq!(scene.node(0).dropped().too_new, 50);
+    assert_eq!(logged, [&expected]);
+    assert_eq!(cluster.node(0).dropped().too_new, 50);
 }
 
 #[test]
-fn an_older_node_gets_no_target_that_it_can_t_probe_until_it_is_upgraded() {
+fn an_older_node_gets_no_target_that_it_cannot_probe_until_it_is_upgraded() {
     older_node_yields(15, 2);
     older_node_yields(400, 3);
 }
@@ -131,24 +135,24 @@ fn older_node_yields(tag: u64, older: u8) {
     let names: Vec<String> = (0..12).map(|nth| format!("g{nth}")).collect();
     let file = names.iter().map(|name| newer(name));
     let plain = (0..12).map(|nth| target(&format!("t{nth}"), 0));
-    let mut scene = Scene::with_file(3, file.chain(plain).collect());
-    scene.run(12);
-    let asked = |scene: &mut Scene, at: usize| {
-        scene.probes.clear();
-        scene.run(5);
-        let own = scene.probes.iter().filter(|(_, by, _)| *by == at);
+    let mut cluster = TestCluster::with_file(3, file.chain(plain).collect());
+    cluster.run(12);
+    let checked_by = |cluster: &mut TestCluster, at: usize| {
+        cluster.probes.clear();
+        cluster.run(5);
+        let own = cluster.probes.iter().filter(|(_, by, _)| *by == at);
         let names: BTreeSet<Arc<str>> = own.map(|(.., name)| Arc::clone(name)).collect();
         let is_newer = |name: &&Arc<str>| name.starts_with('g');
         let newer = names.iter().filter(is_newer).count();
         (newer, names.len() - newer)
     };
-    let before = asked(&mut scene, 2);
+    let before = checked_by(&mut cluster, 2);
     assert!(before.0 > 0 && before.1 > 0, "{before:?}");
-    replace(&mut scene, 2, older);
-    let meanwhile = asked(&mut scene, 2);
+    replace(&mut cluster, 2, older);
+    let meanwhile = checked_by(&mut cluster, 2);
     assert_eq!((meanwhile.0, meanwhile.1), (0, before.1));
-    let checked: BTreeSet<&Arc<str>> = scene.probes.iter().map(|(.., name)| name).collect();
+    let checked: BTreeSet<&Arc<str>> = cluster.probes.iter().map(|(.., name)| name).collect();
     assert_eq!(checked.len(), 24, "the others have all of them");
-    replace(&mut scene, 2, WIRE);
-    assert_eq!(asked(&mut scene, 2), before);
+    replace(&mut cluster, 2, WIRE);
+    assert_eq!(checked_by(&mut cluster, 2), before);
 }

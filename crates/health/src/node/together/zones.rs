@@ -25,28 +25,28 @@ fn shop(down_if: DownIf) -> Vec<Arc<Definition>> {
     )]
 }
 
-/// One node per entry of `zones`, settled, with a sink that every node reaches.
-fn sites(zones: &[&'static str], file: Vec<Arc<Definition>>) -> Scene {
-    let mut scene = Scene::with_agents(zones.len(), file, |at, agent| {
+/// A running cluster with one node per entry of `zones`, and a sink that every node reaches.
+fn sites(zones: &[&'static str], file: Vec<Arc<Definition>>) -> TestCluster {
+    let mut cluster = TestCluster::with_agents(zones.len(), file, |at, agent| {
         (agent.zone, agent.is_remote) = (zones[at], true);
     });
-    (0..zones.len()).for_each(|at| add_sink(&mut scene, at));
-    scene.run(18);
-    scene
+    (0..zones.len()).for_each(|at| add_sink(&mut cluster, at));
+    cluster.run(18);
+    cluster
 }
 
-fn add_sink(scene: &mut Scene, at: usize) {
+fn add_sink(cluster: &mut TestCluster, at: usize) {
     let plan = Plan {
         sinks: vec![Sink::new("oncall")],
         ..Plan::default()
     };
-    scene.give(at, Input::Alerting(Arc::new(plan)));
+    cluster.handle(at, Input::Alerting(Arc::new(plan)));
 }
 
 /// The notifications of these nodes since the last call.
-fn sent_by(scene: &mut Scene, nodes: std::ops::Range<usize>) -> Vec<String> {
+fn sent_by(cluster: &mut TestCluster, nodes: std::ops::Range<usize>) -> Vec<String> {
     let mut sent = Vec::new();
-    for message in scene.hosts[nodes]
+    for message in cluster.hosts[nodes]
         .iter_mut()
         .flat_map(|it| it.alerts.drain(..))
     {
@@ -63,168 +63,168 @@ fn sent_by(scene: &mut Scene, nodes: std::ops::Range<usize>) -> Vec<String> {
     sent
 }
 
-fn sent(scene: &mut Scene) -> Vec<String> {
-    sent_by(scene, 0..scene.hosts.len())
+fn sent(cluster: &mut TestCluster) -> Vec<String> {
+    sent_by(cluster, 0..cluster.hosts.len())
 }
 
-fn shop_from(scene: &mut Scene, at: usize, finding: Finding) {
-    let name = zone_check_name("shop", scene.hosts[at].zone);
-    scene.sees(at, &name, finding);
+fn shop_from(cluster: &mut TestCluster, at: usize, finding: Finding) {
+    let name = zone_check_name("shop", cluster.hosts[at].zone);
+    cluster.sees(at, &name, finding);
 }
 
-fn disconnect_first(scene: &mut Scene) {
-    (1..scene.hosts.len()).for_each(|other| scene.sever(0, other));
+fn disconnect_first(cluster: &mut TestCluster) {
+    (1..cluster.hosts.len()).for_each(|other| cluster.partition(0, other));
 }
 
-fn checkers(scene: &Scene, name: &str) -> BTreeSet<usize> {
-    let probes = scene.probes.iter().filter(|(.., of)| **of == *name);
+fn checkers(cluster: &TestCluster, name: &str) -> BTreeSet<usize> {
+    let probes = cluster.probes.iter().filter(|(.., of)| **of == *name);
     probes.map(|(_, at, _)| *at).collect()
 }
 
 #[test]
 fn a_one_node_site_decides_alone_even_when_all_its_targets_are_silent() {
     let names: Vec<String> = (0..15).map(|i| format!("t{i}")).collect();
-    let mut scene = sites(&SITES, names.iter().map(|name| only(name, "ap")).collect());
-    names.iter().for_each(|name| scene.sees(0, name, SILENT));
-    scene.run(12);
+    let mut cluster = sites(&SITES, names.iter().map(|name| only(name, "ap")).collect());
+    names.iter().for_each(|name| cluster.sees(0, name, SILENT));
+    cluster.run(12);
     for name in &names {
-        assert_eq!(scene.state(2, name), (State::Down, 2), "{name}");
-        assert_eq!(checkers(&scene, name), [0].into());
+        assert_eq!(cluster.state(2, name), (State::Down, 2), "{name}");
+        assert_eq!(checkers(&cluster, name), [0].into());
     }
-    assert_eq!(sent(&mut scene).len(), 15);
+    assert_eq!(sent(&mut cluster).len(), 15);
 }
 
 #[test]
 fn failover_votes_and_quorum_stay_inside_the_zone() {
     let zones = ["a", "a", "a", "b", "b", "b", "b"];
-    let mut scene = sites(&zones, vec![only("printer", "a")]);
-    let owner = scene.owner_host("printer");
+    let mut cluster = sites(&zones, vec![only("printer", "a")]);
+    let owner = cluster.owner_host("printer");
     // Five of seven nodes are gone, but two of the zone's three are left.
-    (3..7).chain([owner]).for_each(|at| scene.kill(at));
-    scene.run(40);
-    scene.everybody_sees("printer", REFUSED);
-    scene.run(8);
-    assert_eq!(scene.state((owner + 1) % 3, "printer"), (State::Down, 2));
-    assert_eq!(checkers(&scene, "printer"), [0, 1, 2].into());
+    (3..7).chain([owner]).for_each(|at| cluster.kill(at));
+    cluster.run(40);
+    cluster.all_see("printer", REFUSED);
+    cluster.run(8);
+    assert_eq!(cluster.state((owner + 1) % 3, "printer"), (State::Down, 2));
+    assert_eq!(checkers(&cluster, "printer"), [0, 1, 2].into());
 }
 
 #[test]
 fn a_restarted_node_remembers_the_size_of_its_zone() {
-    let mut scene = sites(&["a", "a", "a"], vec![only("printer", "a")]);
-    disconnect_first(&mut scene);
-    scene.boot(0);
-    scene.sees(0, "printer", REFUSED);
-    scene.run(25);
-    assert_eq!(scene.state(0, "printer").0, State::Unknown);
+    let mut cluster = sites(&["a", "a", "a"], vec![only("printer", "a")]);
+    disconnect_first(&mut cluster);
+    cluster.boot(0);
+    cluster.sees(0, "printer", REFUSED);
+    cluster.run(25);
+    assert_eq!(cluster.state(0, "printer").0, State::Unknown);
 }
 
 #[test]
 fn a_disconnected_site_notifies_and_the_others_send_one_notification() {
-    let mut scene = sites(&SITES, vec![only("nas", "ap"), only("printer", "ap")]);
-    disconnect_first(&mut scene);
-    scene.run(45);
-    let status = scene.node(1).view().get("nas").unwrap().status();
+    let mut cluster = sites(&SITES, vec![only("nas", "ap"), only("printer", "ap")]);
+    disconnect_first(&mut cluster);
+    cluster.run(45);
+    let status = cluster.node(1).view().get("nas").unwrap().status();
     assert_eq!(
         (status.state, status.reason),
         (State::Unknown, Reason::NoLiveNode)
     );
-    assert_eq!(sent_by(&mut scene, 1..3), ["zone ap"]);
-    let mut lost = sent(&mut scene);
+    assert_eq!(sent_by(&mut cluster, 1..3), ["zone ap"]);
+    let mut lost = sent(&mut cluster);
     lost.sort();
     assert_eq!(lost, ["outage n1", "outage n2"]);
-    scene.sees(0, "printer", REFUSED);
-    scene.run(8);
-    assert_eq!(sent_by(&mut scene, 0..1), ["outage printer"]);
-    scene.heal();
-    scene.run(20);
-    let mut ended = sent(&mut scene);
+    cluster.sees(0, "printer", REFUSED);
+    cluster.run(8);
+    assert_eq!(sent_by(&mut cluster, 0..1), ["outage printer"]);
+    cluster.heal();
+    cluster.run(20);
+    let mut ended = sent(&mut cluster);
     ended.sort();
     assert_eq!(
         ended,
         ["end of outage n1", "end of outage n2", "end of zone ap"]
     );
     for at in 0..3 {
-        assert_eq!(scene.state(at, "nas"), (State::Up, 1));
-        assert_eq!(scene.state(at, "printer"), (State::Down, 2));
+        assert_eq!(cluster.state(at, "nas"), (State::Up, 1));
+        assert_eq!(cluster.state(at, "printer"), (State::Down, 2));
     }
-    assert_eq!(checkers(&scene, "printer"), [0].into());
+    assert_eq!(checkers(&cluster, "printer"), [0].into());
 }
 
 #[test]
 fn the_loss_of_a_zone_neither_ends_nor_repeats_an_outage() {
-    let mut scene = sites(&SITES, vec![only("printer", "ap")]);
-    scene.sees(0, "printer", REFUSED);
-    scene.run(8);
-    assert_eq!(sent(&mut scene), ["outage printer"]);
-    scene.kill(0);
-    scene.run(45);
-    assert_eq!(sent(&mut scene), ["zone ap"]);
+    let mut cluster = sites(&SITES, vec![only("printer", "ap")]);
+    cluster.sees(0, "printer", REFUSED);
+    cluster.run(8);
+    assert_eq!(sent(&mut cluster), ["outage printer"]);
+    cluster.kill(0);
+    cluster.run(45);
+    assert_eq!(sent(&mut cluster), ["zone ap"]);
 }
 
 #[test]
 fn a_zone_that_no_node_has_is_reported() {
-    let mut scene = sites(&SITES, vec![only("printer", "ofice")]);
-    scene.run(10);
-    assert_eq!(sent(&mut scene), ["zone ofice"]);
-    assert_eq!(scene.probes, []);
+    let mut cluster = sites(&SITES, vec![only("printer", "ofice")]);
+    cluster.run(10);
+    assert_eq!(sent(&mut cluster), ["zone ofice"]);
+    assert_eq!(cluster.probes, []);
 }
 
 #[test]
 fn a_target_that_becomes_restricted_is_not_checked_during_a_handover() {
-    let mut scene = sites(&SITES, vec![target("printer", 2)]);
-    let next = (scene.owner_host("printer") + 1) % 3;
-    scene.file = vec![only("printer", SITES[next])];
-    (0..3).for_each(|at| scene.reload(at, crate::file::Cause::Asked));
-    scene.run_ms(100);
-    scene.probes.clear();
-    scene.run(5);
-    assert_eq!(checkers(&scene, "printer"), [next].into());
+    let mut cluster = sites(&SITES, vec![target("printer", 2)]);
+    let next = (cluster.owner_host("printer") + 1) % 3;
+    cluster.file = vec![only("printer", SITES[next])];
+    (0..3).for_each(|at| cluster.reload(at, crate::file::Cause::Asked));
+    cluster.run_ms(100);
+    cluster.probes.clear();
+    cluster.run(5);
+    assert_eq!(checkers(&cluster, "printer"), [next].into());
 }
 
 #[test]
 fn an_older_node_neither_owns_nor_votes() {
     let file = (0..8).map(|i| only(&format!("t{i}"), "a")).collect();
-    let mut scene = Scene::with_agents(3, file, |at, agent| {
+    let mut cluster = TestCluster::with_agents(3, file, |at, agent| {
         (agent.zone, agent.wire) = ("a", if at == 0 { 3 } else { WIRE });
     });
-    (0..8).for_each(|i| scene.everybody_sees(&format!("t{i}"), REFUSED));
-    scene.run(15);
-    assert!(scene.probes.iter().all(|(_, at, _)| *at != 0));
-    assert_eq!(scene.node(1).view().counts().down, 8);
+    (0..8).for_each(|i| cluster.all_see(&format!("t{i}"), REFUSED));
+    cluster.run(15);
+    assert!(cluster.probes.iter().all(|(_, at, _)| *at != 0));
+    assert_eq!(cluster.node(1).view().counts().down, 8);
 }
 
 #[test]
-fn a_regional_outage_is_a_warning_or_an_outage_as_down_if_says() {
+fn down_if_decides_whether_a_regional_failure_is_a_warning_or_an_outage() {
     for (down_if, kind) in [(DownIf::Majority, "partial"), (DownIf::Any, "outage")] {
-        let mut scene = sites(&SITES, shop(down_if));
-        shop_from(&mut scene, 0, SILENT);
-        scene.run(20);
+        let mut cluster = sites(&SITES, shop(down_if));
+        shop_from(&mut cluster, 0, SILENT);
+        cluster.run(20);
         let text = format!("{kind} shop: down from ap (timeout in connect), up from eu, us");
-        assert_eq!(sent(&mut scene), [text]);
-        shop_from(&mut scene, 0, Finding::Passed);
-        scene.run(10);
-        assert_eq!(sent(&mut scene), [format!("end of {kind} shop")]);
-        assert_eq!(checkers(&scene, "shop"), [].into());
+        assert_eq!(sent(&mut cluster), [text]);
+        shop_from(&mut cluster, 0, Finding::Passed);
+        cluster.run(10);
+        assert_eq!(sent(&mut cluster), [format!("end of {kind} shop")]);
+        assert_eq!(checkers(&cluster, "shop"), [].into());
     }
 }
 
 #[test]
 fn a_full_outage_is_one_notification_and_one_event() {
-    let mut scene = sites(&SITES, shop(DownIf::Majority));
+    let mut cluster = sites(&SITES, shop(DownIf::Majority));
     for finding in [REFUSED, Finding::Passed] {
         for at in 0..3 {
-            shop_from(&mut scene, at, finding);
-            scene.run_ms(400);
+            shop_from(&mut cluster, at, finding);
+            cluster.run_ms(400);
         }
-        scene.run(15);
+        cluster.run(15);
     }
     let outage = "outage shop: down from ap (refused), eu (refused), us (refused)";
-    assert_eq!(sent(&mut scene), [outage, "end of outage shop"]);
+    assert_eq!(sent(&mut cluster), [outage, "end of outage shop"]);
     assert_eq!(
-        scene.hosts[1].events,
+        cluster.hosts[1].events,
         ["shop 1 up", "shop 2 down", "shop 3 up"]
     );
-    let view = scene.node(1).view();
+    let view = cluster.node(1).view();
     assert_eq!((view.len(), view.counts().up), (1, 1));
     let zones = view.zone_rows(view.get("shop").unwrap());
     assert_eq!(Vec::from_iter(zones.map(|(zone, _)| zone)), SITES);
@@ -232,11 +232,11 @@ fn a_full_outage_is_one_notification_and_one_event() {
 
 #[test]
 fn a_zone_without_fresh_data_counts_as_neither_up_nor_down() {
-    let mut scene = sites(&SITES, shop(DownIf::All));
-    scene.kill(0);
-    (1..3).for_each(|at| shop_from(&mut scene, at, REFUSED));
-    scene.run(45);
-    let mut sent = sent(&mut scene);
+    let mut cluster = sites(&SITES, shop(DownIf::All));
+    cluster.kill(0);
+    (1..3).for_each(|at| shop_from(&mut cluster, at, REFUSED));
+    cluster.run(45);
+    let mut sent = sent(&mut cluster);
     sent.sort();
     let outage = "outage shop: down from eu (refused), us (refused), no data from ap";
     assert_eq!(sent, [outage, "zone ap"]);
@@ -245,76 +245,76 @@ fn a_zone_without_fresh_data_counts_as_neither_up_nor_down() {
 #[test]
 fn a_site_that_lost_its_uplink_causes_no_alert_when_it_returns() {
     for down_if in DownIf::ALL {
-        let mut scene = sites(&SITES, shop(down_if));
-        disconnect_first(&mut scene);
-        shop_from(&mut scene, 0, SILENT);
-        scene.run(50);
-        assert_eq!(sent_by(&mut scene, 1..3), ["zone ap"]);
-        scene.heal();
-        shop_from(&mut scene, 0, Finding::Passed);
-        scene.hosts[0].alerts.clear();
-        scene.run(30);
-        let sent = sent(&mut scene);
+        let mut cluster = sites(&SITES, shop(down_if));
+        disconnect_first(&mut cluster);
+        shop_from(&mut cluster, 0, SILENT);
+        cluster.run(50);
+        assert_eq!(sent_by(&mut cluster, 1..3), ["zone ap"]);
+        cluster.heal();
+        shop_from(&mut cluster, 0, Finding::Passed);
+        cluster.hosts[0].alerts.clear();
+        cluster.run(30);
+        let sent = sent(&mut cluster);
         assert!(
             sent.iter().all(|it| it.starts_with("end of")),
             "{down_if:?}: {sent:?}"
         );
-        assert_eq!(scene.state(1, "shop").0, State::Up);
+        assert_eq!(cluster.state(1, "shop").0, State::Up);
     }
 }
 
 #[test]
-fn of_two_zones_the_smaller_reports_the_larger_and_the_larger_keeps_confirming() {
+fn of_two_zones_the_smaller_alerts_on_losing_the_larger_and_the_larger_keeps_its_quorum() {
     let file = vec![only("nas", "a"), only("printer", "b"), target("web", 2)];
-    let mut scene = sites(&["a", "b", "b"], file.clone());
-    (1..3).for_each(|at| scene.kill(at));
-    scene.run(40);
-    assert_eq!(sent(&mut scene), ["zone b"]);
-    let mut scene = sites(&["a", "b", "b"], file);
-    (1..3).for_each(|at| scene.give(at, Input::Uplink(vec!["isp:443".into()])));
-    scene.kill(0);
-    scene.everybody_sees("web", SILENT);
-    scene.run(40);
-    assert_eq!(sent(&mut scene), ["outage web", "zone a"]);
+    let mut cluster = sites(&["a", "b", "b"], file.clone());
+    (1..3).for_each(|at| cluster.kill(at));
+    cluster.run(40);
+    assert_eq!(sent(&mut cluster), ["zone b"]);
+    let mut cluster = sites(&["a", "b", "b"], file);
+    (1..3).for_each(|at| cluster.handle(at, Input::Uplink(vec!["isp:443".into()])));
+    cluster.kill(0);
+    cluster.all_see("web", SILENT);
+    cluster.run(40);
+    assert_eq!(sent(&mut cluster), ["outage web", "zone a"]);
 }
 
 #[test]
 fn a_disconnected_site_does_not_turn_its_partial_outage_into_a_full_one() {
-    let mut scene = sites(&SITES, shop(DownIf::Majority));
-    shop_from(&mut scene, 0, REFUSED);
-    scene.run(12);
-    assert_eq!(sent(&mut scene).len(), 1);
-    disconnect_first(&mut scene);
-    scene.run(40);
-    assert_eq!(scene.state(0, "shop"), (State::Up, 1));
+    let mut cluster = sites(&SITES, shop(DownIf::Majority));
+    shop_from(&mut cluster, 0, REFUSED);
+    cluster.run(12);
+    assert_eq!(sent(&mut cluster).len(), 1);
+    disconnect_first(&mut cluster);
+    cluster.run(40);
+    assert_eq!(cluster.state(0, "shop"), (State::Up, 1));
 }
 
 #[test]
 fn a_partial_warning_does_not_outlast_a_pause() {
-    let mut scene = sites(&SITES, shop(DownIf::Majority));
-    shop_from(&mut scene, 0, REFUSED);
-    scene.run(12);
+    let mut cluster = sites(&SITES, shop(DownIf::Majority));
+    shop_from(&mut cluster, 0, REFUSED);
+    cluster.run(12);
     for paused in [true, false] {
-        Arc::make_mut(&mut scene.file[0]).paused = paused;
-        (0..3).for_each(|at| scene.reload(at, crate::file::Cause::Asked));
-        shop_from(&mut scene, 0, Finding::Passed);
-        scene.run(8);
+        Arc::make_mut(&mut cluster.file[0]).paused = paused;
+        (0..3).for_each(|at| cluster.reload(at, crate::file::Cause::Asked));
+        shop_from(&mut cluster, 0, Finding::Passed);
+        cluster.run(8);
     }
-    assert_eq!(sent(&mut scene)[1..], ["end of partial shop"]);
+    assert_eq!(sent(&mut cluster)[1..], ["end of partial shop"]);
 }
 
 #[test]
 fn an_older_node_leaves_the_sinks_to_newer_ones() {
     for older in 0..2 {
-        let mut scene = Scene::with_agents(2, vec![only("printer", "a")], |at, agent| {
+        let mut cluster = TestCluster::with_agents(2, vec![only("printer", "a")], |at, agent| {
             (agent.zone, agent.wire) = ("a", if at == older { 3 } else { WIRE });
         });
-        (0..2).for_each(|at| add_sink(&mut scene, at));
-        scene.run(10);
-        scene.everybody_sees("printer", REFUSED);
-        scene.run(8);
+        (0..2).for_each(|at| add_sink(&mut cluster, at));
+        cluster.run(10);
+        cluster.all_see("printer", REFUSED);
+        cluster.run(8);
         assert_eq!(
-            sent_by(&mut scene, 1 - older..2 - older),
+            sent_by(&mut cluster, 1 - older..2 - older),
             ["outage printer"]
         );
     }
@@ -323,15 +323,15 @@ fn an_older_node_leaves_the_sinks_to_newer_ones() {
 #[test]
 fn a_returning_zone_is_fresh_although_its_owner_did_not_write_the_statuses() {
     let file = (0..8).map(|i| only(&format!("t{i}"), "a")).collect();
-    let mut scene = sites(&["a", "a", "b"], file);
-    scene.kill(1);
-    scene.run(15);
-    disconnect_first(&mut scene);
-    scene.run(25);
-    scene.heal();
-    scene.run(20);
-    let view = scene.node(2).view();
-    let is_stale = |row: &&Row| view.freshness(row, scene.now()).unwrap().is_stale;
+    let mut cluster = sites(&["a", "a", "b"], file);
+    cluster.kill(1);
+    cluster.run(15);
+    disconnect_first(&mut cluster);
+    cluster.run(25);
+    cluster.heal();
+    cluster.run(20);
+    let view = cluster.node(2).view();
+    let is_stale = |row: &&Row| view.freshness(row, cluster.now()).unwrap().is_stale;
     assert_eq!(
         Vec::from_iter(view.rows(None).filter(is_stale).map(Row::name)),
         [""; 0]
@@ -339,20 +339,20 @@ fn a_returning_zone_is_fresh_although_its_owner_did_not_write_the_statuses() {
 }
 
 #[test]
-fn each_all_follows_the_zones_and_a_removed_target_leaves_nothing() {
+fn each_all_checks_from_every_zone_and_a_removed_target_leaves_no_state() {
     let file = vec![located("shop", Locations::Each(None, DownIf::Majority))];
-    let mut scene = sites(&["", "eu", "us"], file);
+    let mut cluster = sites(&["", "eu", "us"], file);
     for at in 0..3 {
-        let view = scene.node(at).view();
+        let view = cluster.node(at).view();
         let zones = view.zone_rows(view.get("shop").unwrap());
         let zones = Vec::from_iter(zones.map(|(zone, row)| (zone, row.state())));
         assert_eq!(zones, [("eu", State::Up), ("us", State::Up)]);
     }
-    assert!(scene.probes.iter().all(|(_, at, _)| *at != 0));
-    scene.file.clear();
-    (0..3).for_each(|at| scene.reload(at, crate::file::Cause::Asked));
-    scene.run(5);
-    assert_eq!(scene.node(0).view().all_rows().count(), 0);
-    assert_eq!(scene.node(0).cluster.names_with_status().count(), 0);
-    assert_eq!(sent(&mut scene), [""; 0]);
+    assert!(cluster.probes.iter().all(|(_, at, _)| *at != 0));
+    cluster.file.clear();
+    (0..3).for_each(|at| cluster.reload(at, crate::file::Cause::Asked));
+    cluster.run(5);
+    assert_eq!(cluster.node(0).view().all_rows().count(), 0);
+    assert_eq!(cluster.node(0).cluster.names_with_status().count(), 0);
+    assert_eq!(sent(&mut cluster), [""; 0]);
 }

@@ -1,11 +1,11 @@
-//! Whole nodes in the simulated world, with what their agents would do around them.
+//! A cluster of complete nodes in the simulated world, with fake agents that perform their I/O.
 
 use world::{Disk, Happened, Host, Link};
 
 use super::*;
 use crate::section::{Item, Section};
 
-/// What comes back to a node from outside the cluster.
+/// A delayed input from outside the cluster.
 #[derive(Clone, Debug)]
 pub(super) enum Reply {
     Probed(Slot, Ticket, Arc<str>),
@@ -14,7 +14,7 @@ pub(super) enum Reply {
     WallClock,
 }
 
-/// A node as the world drives it.
+/// Adapts a node to the simulated world.
 pub(super) struct Process(Node);
 
 impl world::Node for Process {
@@ -25,7 +25,7 @@ impl world::Node for Process {
         self.0.handle(now, Input::Received(from, way, bytes));
     }
 
-    /// The scene makes the input when it sees this step: only it knows how the targets are by now.
+    /// The test cluster builds the input instead, because only it knows the targets' current state.
     fn call(&mut self, _: Time, _: Reply) {}
 
     fn persisted(&mut self, now: Time, transaction: u64) {
@@ -51,10 +51,10 @@ impl world::Node for Process {
     }
 }
 
-/// How a node is set up, and what it has said in all its lives.
+/// A node's settings, and its recorded outputs across all restarts.
 #[derive(Default)]
 pub(super) struct Agent {
-    /// What its config file says, if not what all say.
+    /// The targets in this node's config file, which may differ from those of other nodes.
     pub(super) file: Vec<Arc<Definition>>,
     pub(super) file_sections: BTreeMap<Arc<str>, Vec<Item>>,
     /// The sections in effect.
@@ -62,18 +62,18 @@ pub(super) struct Agent {
     pub(super) names: BTreeMap<Slot, Arc<str>>,
     pub(super) events: Vec<String>,
     pub(super) replies: Vec<(Request, Answer)>,
-    pub(super) past: Vec<(Origin, Vec<crate::input::Event>)>,
-    pub(super) told: Vec<(Time, Request, Result<Account, Missing>)>,
-    /// What memories of months said to its own.
-    pub(super) posted: Vec<(Arc<str>, Vec<u8>)>,
-    /// Its targets are elsewhere, so that an uplink lies between.
+    pub(super) restored: Vec<(Origin, Vec<crate::input::Event>)>,
+    pub(super) stats: Vec<(Time, Request, Result<Account, Missing>)>,
+    /// The history replication messages that it has received, with their senders.
+    pub(super) history_messages: Vec<(Arc<str>, Vec<u8>)>,
+    /// Its targets are remote, so checks depend on the uplink.
     pub(super) is_remote: bool,
-    /// All but this one.
+    /// A target that is local even if `is_remote` is set.
     pub(super) local: Option<Arc<str>>,
-    /// Says nothing of what it found, as an agent never would.
-    pub(super) is_mute: bool,
+    /// Ignores requests for owner statistics, which a real agent never does.
+    pub(super) ignores_stats_requests: bool,
     pub(super) notices: Vec<crate::cluster::Notice>,
-    /// What it told sinks, which hear everything.
+    /// The notifications that it has sent. Every delivery succeeds.
     pub(super) alerts: Vec<crate::alerts::Message>,
     pub(super) has_left: bool,
     /// The results of its loads, each with the number of targets that it showed then.
@@ -89,23 +89,23 @@ pub(super) struct Agent {
     /// Its join list is empty.
     pub(super) is_seed: bool,
     pub(super) forget_unlisted_after: Option<Duration>,
-    /// The newest wire version that it speaks.
+    /// The newest wire version that it supports.
     pub(super) wire: u8,
     pub(super) zone: &'static str,
     pub(super) defect: Option<Defect>,
 }
 
-pub(super) struct Scene {
+pub(super) struct TestCluster {
     pub(super) world: world::World<Process>,
     pub(super) hosts: Vec<Agent>,
-    /// What each host sees of a target; others see it pass.
+    /// The result of each host's checks of a target. Checks without an entry pass.
     pub(super) seen: BTreeMap<(usize, Arc<str>), Finding>,
     pub(super) probes: Vec<(Time, usize, Arc<str>)>,
     /// How long a probe takes.
     pub(super) probe_ms: u64,
     pub(super) file: Vec<Arc<Definition>>,
-    /// Who said something to whom in which wire version.
-    pub(super) spoken: Vec<(usize, usize, u8)>,
+    /// The sender, receiver and wire version of each packet.
+    pub(super) packets: Vec<(usize, usize, u8)>,
 }
 
 pub(super) fn host(at: usize) -> Host {
@@ -127,7 +127,7 @@ pub(super) fn target(name: &str, confirm: u8) -> Arc<Definition> {
     })
 }
 
-impl Scene {
+impl TestCluster {
     pub(super) fn new(hosts: usize, targets: usize) -> Self {
         let file = (0..targets).map(|i| target(&format!("t{i}"), 2));
         Self::with_file(hosts, file.collect())
@@ -143,30 +143,30 @@ impl Scene {
         file: Vec<Arc<Definition>>,
         set_up: impl Fn(usize, &mut Agent),
     ) -> Self {
-        let mut scene = Self {
+        let mut cluster = Self {
             world: world::World::scripted(1, Link::distant(1)),
             hosts: Vec::new(),
             seen: BTreeMap::new(),
             probes: Vec::new(),
             probe_ms: 2,
-            spoken: Vec::new(),
+            packets: Vec::new(),
             file,
         };
-        scene.world.skip(Duration::from_secs(1));
+        cluster.world.skip(Duration::from_secs(1));
         for at in 0..hosts {
-            scene.world.host_at(address(at));
-            scene.disk(at).latency = Some(Duration::from_millis(3));
-            scene.hosts.push(Agent {
-                file: scene.file.clone(),
+            cluster.world.host_at(address(at));
+            cluster.disk(at).latency = Some(Duration::from_millis(3));
+            cluster.hosts.push(Agent {
+                file: cluster.file.clone(),
                 wire: WIRE,
                 ..Agent::default()
             });
-            set_up(at, &mut scene.hosts[at]);
+            set_up(at, &mut cluster.hosts[at]);
         }
-        // All listen before the first one speaks.
-        (0..hosts).for_each(|at| scene.start(at));
-        (0..hosts).for_each(|at| scene.load(at));
-        scene
+        // Start all nodes before any of them sends a packet.
+        (0..hosts).for_each(|at| cluster.start(at));
+        (0..hosts).for_each(|at| cluster.load(at));
+        cluster
     }
 
     pub(super) fn boot(&mut self, at: usize) {
@@ -192,7 +192,7 @@ impl Scene {
             seeks,
             forget_unlisted_after: self.hosts[at].forget_unlisted_after,
             seed,
-            // Another where the host has moved to.
+            // A host that has moved gets a different id if it needs a new one.
             fresh_id: match self.world.address(host(at)) == address(at) {
                 true => NodeId(at as u64 + 1),
                 false => NodeId(at as u64 + 101),
@@ -208,7 +208,7 @@ impl Scene {
             slice: self.hosts[at].slice.unwrap_or(Config::default().slice),
             ..Config::default()
         };
-        let node = Node::new(config).expect("the config is well");
+        let node = Node::new(config).expect("the config is valid");
         self.world.start(host(at), Process(node));
     }
 
@@ -217,8 +217,8 @@ impl Scene {
         let records = stored
             .filter_map(crate::input::Record::from_bytes)
             .collect();
-        self.give(at, Input::Restored(records));
-        self.tell_clock(at);
+        self.handle(at, Input::Restored(records));
+        self.send_wall_clock(at);
         self.reload(at, crate::file::Cause::Asked);
     }
 
@@ -228,12 +228,12 @@ impl Scene {
             cause,
             ..self.file.clone().into()
         };
-        self.give(at, Input::Load(file));
+        self.handle(at, Input::Load(file));
     }
 
-    fn tell_clock(&mut self, at: usize) {
+    fn send_wall_clock(&mut self, at: usize) {
         let wall = Wall(1_700_000_000_000 + i64::try_from(self.now().0 / MS).unwrap());
-        self.give(at, Input::WallClock(Wall(wall.0 + self.hosts[at].skew_ms)));
+        self.handle(at, Input::WallClock(Wall(wall.0 + self.hosts[at].skew_ms)));
         self.reply(1_000 * MS, at, Reply::WallClock);
     }
 
@@ -249,13 +249,13 @@ impl Scene {
         self.world.disk_mut(host(at))
     }
 
-    /// Nothing passes from one to the other.
+    /// Drops all packets in one direction.
     pub(super) fn cut(&mut self, from: usize, to: usize) {
         self.world.network.cut(host(from), host(to));
     }
 
-    /// Nothing passes between the two, in either direction.
-    pub(super) fn sever(&mut self, one: usize, other: usize) {
+    /// Drops all packets between two hosts, in both directions.
+    pub(super) fn partition(&mut self, one: usize, other: usize) {
         self.cut(one, other);
         self.cut(other, one);
     }
@@ -269,7 +269,7 @@ impl Scene {
             .reply_at(Time(self.now().0 + after_us), host(at), reply);
     }
 
-    pub(super) fn give(&mut self, at: usize, input: Input) {
+    pub(super) fn handle(&mut self, at: usize, input: Input) {
         if self.world.node(host(at)).is_none() {
             return;
         }
@@ -301,11 +301,11 @@ impl Scene {
                 self.probes.push((self.world.now(), at, Arc::clone(&name)));
                 let seen = self.seen.get(&(at, Arc::clone(&name)));
                 let is_silent = seen == Some(&Finding::Failed(Reason::Timeout(Phase::Connect)));
-                // Its definition says how long silence takes.
+                // A silent target takes as long as the timeout in its definition.
                 let takes = if is_silent { 500 } else { self.probe_ms } * MS;
                 self.reply(takes, at, Reply::Probed(check.slot, check.ticket, name));
             }
-            Output::Persist { .. } => unreachable!("the world has taken it to the disk"),
+            Output::Persist { .. } => unreachable!("the world handles disk writes"),
             Output::Define(slot, definition, _) => {
                 agent.names.insert(slot, Arc::clone(&definition.name));
             }
@@ -319,19 +319,19 @@ impl Scene {
                 agent.events.push(text);
             }
             Output::Answer(request, answer) => agent.replies.push((request, answer)),
-            Output::Inquired(inquiry, slot) if !agent.is_mute => {
+            Output::Inquired(inquiry, slot) if !agent.ignores_stats_requests => {
                 let name = Arc::clone(agent.names.get(&slot).expect("its owner knows it"));
                 let findings = self.findings(at, &name);
-                self.give(at, Input::Tell(inquiry, Box::new(findings)));
+                self.handle(at, Input::Tell(inquiry, Box::new(findings)));
             }
-            Output::Told(request, told) => {
-                let told = told.map(|account| *account);
-                agent.told.push((self.world.now(), request, told));
+            Output::Told(request, stats) => {
+                let stats = stats.map(|account| *account);
+                agent.stats.push((self.world.now(), request, stats));
             }
-            Output::Posted(from, bytes) => agent.posted.push((from, bytes)),
+            Output::Posted(from, bytes) => agent.history_messages.push((from, bytes)),
             Output::Send(to, way, bytes) => {
                 if let Some(to) = self.world.host(to) {
-                    self.spoken.push((at, to.index(), bytes[0]));
+                    self.packets.push((at, to.index(), bytes[0]));
                 }
                 self.world.send(host(at), to, way, bytes);
             }
@@ -351,7 +351,7 @@ impl Scene {
                     cause: crate::file::Cause::Wanted,
                     ..agent.file.clone().into()
                 };
-                self.give(at, Input::Load(file));
+                self.handle(at, Input::Load(file));
             }
             Output::Section(name, content) => drop(agent.sections.insert(name, content)),
             Output::Loaded(diff) => {
@@ -359,7 +359,7 @@ impl Scene {
                 agent.loads.push((*diff, node.0.view().len()));
             }
             Output::Judged(..) | Output::View(_) | Output::Inquired(..) => {}
-            Output::Past(version, events) => agent.past.push((version.origin, events)),
+            Output::Past(version, events) => agent.restored.push((version.origin, events)),
         }
     }
 
@@ -382,13 +382,13 @@ impl Scene {
 
     fn replied(&mut self, at: usize, reply: Reply) {
         match reply {
-            Reply::WallClock => self.tell_clock(at),
+            Reply::WallClock => self.send_wall_clock(at),
             Reply::Alerted(id) => {
-                self.give(at, Input::Alerted(id, crate::alerts::Answer::Delivered))
+                self.handle(at, Input::Alerted(id, crate::alerts::Answer::Delivered))
             }
             Reply::Connected(server) => {
                 let connection = crate::Connection::Prompt(crate::Scope::Public);
-                self.give(at, Input::Connected(server, connection));
+                self.handle(at, Input::Connected(server, connection));
             }
             Reply::Probed(slot, ticket, name) => {
                 let is_local = self.hosts[at].local.as_ref() == Some(&name);
@@ -397,7 +397,7 @@ impl Scene {
                     .get(&(at, name))
                     .copied()
                     .unwrap_or(Finding::Passed);
-                self.give(
+                self.handle(
                     at,
                     Input::Probed(Probed {
                         slot,
@@ -439,7 +439,7 @@ impl Scene {
 
     pub(super) fn owner_host(&self, name: &str) -> usize {
         let at = (0..self.hosts.len()).find(|at| self.world.node(host(*at)).is_some());
-        self.owner(at.expect("somebody runs"), name)[1..]
+        self.owner(at.expect("a node is running"), name)[1..]
             .parse()
             .expect("names are n and a number")
     }
@@ -448,21 +448,21 @@ impl Scene {
         self.seen.insert((at, name.into()), finding);
     }
 
-    pub(super) fn everybody_sees(&mut self, name: &str, finding: Finding) {
+    pub(super) fn all_see(&mut self, name: &str, finding: Finding) {
         (0..self.hosts.len()).for_each(|at| self.sees(at, name, finding));
     }
 
-    /// What a host found of a target, as its agent would tell it.
+    /// A host's recent results for a target, as its agent would report them.
     pub(super) fn findings(&self, at: usize, name: &str) -> Findings {
         let mine = self.probes.iter();
         let mine = mine.filter(|(_, host, of)| *host == at && &**of == name);
-        let past = |(when, ..): &(Time, usize, Arc<str>)| Past {
+        let record = |(when, ..): &(Time, usize, Arc<str>)| Past {
             at: Wall(i64::try_from(when.0 / MS).expect("a time")),
             finding: Finding::Passed,
             latency: Duration::from_millis(2),
         };
         Findings {
-            recent: mine.map(past).collect(),
+            recent: mine.map(record).collect(),
             ..Findings::default()
         }
     }

@@ -1,4 +1,5 @@
-//! What a node with the key may say and write, by mistake or because it is of another release.
+//! Arbitrary packets and store entries from an authenticated peer, such as a buggy node or one of
+//! another release.
 
 use super::*;
 use crate::cluster::{
@@ -29,12 +30,12 @@ fn name(rng: &mut Rng) -> Arc<str> {
     }
 }
 
-fn section(rng: &mut Rng, scene: &Scene) -> Section {
+fn section(rng: &mut Rng, cluster: &TestCluster) -> Section {
     let small = |rng: &mut Rng| number(rng) as u16;
     match rng.below(7) {
         0 => {
             let target = name(rng);
-            let known = scene.file.iter().find(|d| d.name == target);
+            let known = cluster.file.iter().find(|d| d.name == target);
             let sum = known.map_or(1, |d| base::hash64(&crate::definition::encode(d)));
             let vote_round = number(rng);
             Section::Ask(Ask {
@@ -82,7 +83,7 @@ fn section(rng: &mut Rng, scene: &Scene) -> Section {
     }
 }
 
-fn entry(rng: &mut Rng, scene: &Scene) -> (Vec<u8>, Option<Vec<u8>>) {
+fn entry(rng: &mut Rng, cluster: &TestCluster) -> (Vec<u8>, Option<Vec<u8>>) {
     let state = [State::Up, State::Down, State::Unknown, State::Paused];
     let mut status = Status::new(Wall(number(rng) as i64));
     for _ in 0..rng.below(4) {
@@ -97,7 +98,7 @@ fn entry(rng: &mut Rng, scene: &Scene) -> (Vec<u8>, Option<Vec<u8>>) {
     }
     status.transition = number(rng) as u32;
     let of = name(rng);
-    let mut definition = Definition::clone(&scene.file[usize::try_from(rng.below(6)).unwrap()]);
+    let mut definition = Definition::clone(&cluster.file[usize::try_from(rng.below(6)).unwrap()]);
     definition.paused = rng.chance(30);
     definition.rule.fall = small_rule(rng);
     definition.interval = Duration::from_millis(number(rng));
@@ -147,43 +148,43 @@ fn small_rule(rng: &mut Rng) -> u16 {
     u16::try_from(rng.below(4)).unwrap()
 }
 
-fn a_course(seed: u64) {
+fn run_scenario(seed: u64) {
     let mut rng = Rng::new(seed);
-    let mut scene = Scene::new(3, 6);
-    scene.run(9);
+    let mut cluster = TestCluster::new(3, 6);
+    cluster.run(9);
     for _ in 0..60 {
-        let said = section(&mut rng, &scene);
-        let bytes = pack(WIRE, NodeId(2), &said.encode_for(WIRE));
-        scene.give(0, Input::Received(address(1), Way::Stream, bytes));
-        let (key, value) = entry(&mut rng, &scene);
-        let now = scene.now();
+        let sent = section(&mut rng, &cluster);
+        let bytes = pack(WIRE, NodeId(2), &sent.encode_for(WIRE));
+        cluster.handle(0, Input::Received(address(1), Way::Stream, bytes));
+        let (key, value) = entry(&mut rng, &cluster);
+        let now = cluster.now();
         if key.len() < store::KEY_MAX {
-            let node = scene.node_mut(1);
+            let node = cluster.node_mut(1);
             node.cluster.write(now, key, value);
-            scene.give(1, Input::Tick);
+            cluster.handle(1, Input::Tick);
         }
         if rng.chance(20) {
             let of = format!("t{}", rng.below(6));
             let at = usize::try_from(rng.below(3)).expect("one of three");
-            let is_well = rng.chance(50);
-            scene.sees(at, &of, if is_well { Finding::Passed } else { REFUSED });
+            let passes = rng.chance(50);
+            cluster.sees(at, &of, if passes { Finding::Passed } else { REFUSED });
         }
-        scene.run_ms(rng.below(400));
+        cluster.run_ms(rng.below(400));
     }
-    scene.run(5);
+    cluster.run(5);
     for at in 0..3 {
-        let view = scene.node(at).view();
+        let view = cluster.node(at).view();
         for row in view.rows(None) {
-            let _ = (row.open(), view.freshness(row, scene.now()));
+            let _ = (row.open(), view.freshness(row, cluster.now()));
         }
     }
 }
 
-/// Broken by: numbers of another's are added to as if they could not be the greatest.
+/// Fails if arithmetic on a number from a peer can overflow.
 #[test]
-fn nothing_that_a_node_with_the_key_says_or_writes_ends_another() {
+fn no_packet_or_write_from_an_authenticated_peer_crashes_a_node() {
     for seed in 0..60 {
-        let outcome = std::panic::catch_unwind(|| a_course(seed));
+        let outcome = std::panic::catch_unwind(|| run_scenario(seed));
         assert!(outcome.is_ok(), "seed {seed}");
     }
 }

@@ -1,5 +1,5 @@
-//! What the death of an owner costs its targets: the beat that fell between death and takeover is
-//! made up for, and nothing else is.
+//! Checks that are missed between an owner's death and the takeover. The new owner makes up for
+//! those, and for no others.
 
 use super::*;
 
@@ -16,15 +16,15 @@ fn every(seconds: u64, targets: usize) -> Vec<Arc<Definition>> {
     (0..targets).map(of).collect()
 }
 
-impl Scene {
-    /// The times at which somebody began to check this target, from a moment on.
+impl TestCluster {
+    /// The start times of a target's checks on any node, since `from`.
     fn starts(&self, name: &str, from: Time) -> Vec<Time> {
         let mine = self.probes.iter();
         let mine = mine.filter(|(at, _, of)| &**of == name && *at >= from);
         mine.map(|(at, ..)| *at).collect()
     }
 
-    /// The longest time that each target went unchecked from a moment on, up to now.
+    /// The longest time that any target went unchecked since `from`, and that target's name.
     fn longest_gap(&self, from: Time) -> (Duration, Arc<str>) {
         let names = self.file.iter().map(|target| Arc::clone(&target.name));
         let gaps = names.map(|name| {
@@ -41,13 +41,13 @@ impl Scene {
 fn after_a_death_no_target_is_unchecked_for_longer_than_detection_and_one_interval() {
     for (interval, dies_after) in [(1, 0), (2, 700), (10, 0), (10, 3_300), (10, 7_900), (60, 0)] {
         for dies in 0..3 {
-            let mut scene = Scene::with_file(3, every(interval, 60));
-            scene.run(10 + 2 * interval);
-            let before = scene.now();
-            scene.run_ms(interval * 1_000 + dies_after);
-            scene.kill(dies);
-            scene.run(3 * interval + 10);
-            let (gap, name) = scene.longest_gap(before);
+            let mut cluster = TestCluster::with_file(3, every(interval, 60));
+            cluster.run(10 + 2 * interval);
+            let before = cluster.now();
+            cluster.run_ms(interval * 1_000 + dies_after);
+            cluster.kill(dies);
+            cluster.run(3 * interval + 10);
+            let (gap, name) = cluster.longest_gap(before);
             let most = DETECTION + Duration::from_secs(interval);
             let case = format!("every {interval} s, n{dies} dies {dies_after} ms later");
             assert!(gap <= most, "{case}: {name} unchecked for {gap:?}");
@@ -56,45 +56,46 @@ fn after_a_death_no_target_is_unchecked_for_longer_than_detection_and_one_interv
 }
 
 #[test]
-fn a_death_costs_each_target_one_check_too_many_at_most_and_the_beat_goes_on() {
+fn a_death_causes_at_most_one_extra_check_per_target_and_keeps_the_schedule() {
     for interval in [1, 2, 10, 60] {
-        let mut scene = Scene::with_file(3, every(interval, 60));
-        scene.run(10 + 2 * interval);
-        let from = scene.now();
-        scene.kill(0);
-        scene.run(3 * interval + 20);
-        let due = scene.now().since(from).as_secs().div_ceil(interval);
-        for target in scene.file.clone() {
-            let starts = scene.starts(&target.name, from);
+        let mut cluster = TestCluster::with_file(3, every(interval, 60));
+        cluster.run(10 + 2 * interval);
+        let from = cluster.now();
+        cluster.kill(0);
+        cluster.run(3 * interval + 20);
+        let due = cluster.now().since(from).as_secs().div_ceil(interval);
+        for target in cluster.file.clone() {
+            let starts = cluster.starts(&target.name, from);
             let name = &target.name;
             let most = usize::try_from(due).unwrap() + 1;
-            let by: Vec<_> = scene
+            let by: Vec<_> = cluster
                 .probes
                 .iter()
                 .filter(|p| p.2 == *name && p.0 >= from)
                 .collect();
             assert!(starts.len() <= most, "{name}: {by:?}");
-            // The last ones are in the beat again.
+            // The last checks are on schedule again.
             let last: Vec<_> = starts.iter().rev().take(2).collect();
             let span = last[0].since(*last[1]);
-            let is_a_beat = span.abs_diff(Duration::from_secs(interval)) < Duration::from_millis(5);
-            assert!(is_a_beat, "{name} every {interval} s: {starts:?}");
+            let is_on_schedule =
+                span.abs_diff(Duration::from_secs(interval)) < Duration::from_millis(5);
+            assert!(is_on_schedule, "{name} every {interval} s: {starts:?}");
         }
     }
 }
 
 #[test]
-fn what_a_node_missed_that_died_and_was_back_before_anybody_knew_is_caught_up_with() {
+fn a_node_that_restarts_before_its_death_is_detected_makes_up_for_missed_checks() {
     for away_ms in [200, 1_000, 2_500] {
-        let mut scene = Scene::with_file(3, every(60, 60));
-        scene.run(130);
-        let before = scene.now();
-        scene.run(60);
-        scene.kill(1);
-        scene.run_ms(away_ms);
-        scene.boot(1);
-        scene.run(150);
-        let (gap, name) = scene.longest_gap(before);
+        let mut cluster = TestCluster::with_file(3, every(60, 60));
+        cluster.run(130);
+        let before = cluster.now();
+        cluster.run(60);
+        cluster.kill(1);
+        cluster.run_ms(away_ms);
+        cluster.boot(1);
+        cluster.run(150);
+        let (gap, name) = cluster.longest_gap(before);
         let most = DETECTION + Duration::from_secs(60);
         assert!(
             gap <= most,
@@ -104,43 +105,43 @@ fn what_a_node_missed_that_died_and_was_back_before_anybody_knew_is_caught_up_wi
 }
 
 #[test]
-fn a_restart_with_a_drain_costs_no_beat_and_hardly_a_check_too_many() {
-    let mut scene = Scene::with_file(3, every(10, 60));
-    scene.run(35);
-    let from = scene.now();
-    scene.give(1, Input::Leave(Duration::from_secs(30)));
-    scene.run(15);
-    assert!(scene.hosts[1].has_left);
-    scene.kill(1);
-    scene.run(2);
-    scene.boot(1);
-    scene.run(33);
-    let (gap, name) = scene.longest_gap(from);
+fn a_graceful_restart_misses_no_check_and_adds_few_duplicates() {
+    let mut cluster = TestCluster::with_file(3, every(10, 60));
+    cluster.run(35);
+    let from = cluster.now();
+    cluster.handle(1, Input::Leave(Duration::from_secs(30)));
+    cluster.run(15);
+    assert!(cluster.hosts[1].has_left);
+    cluster.kill(1);
+    cluster.run(2);
+    cluster.boot(1);
+    cluster.run(33);
+    let (gap, name) = cluster.longest_gap(from);
     assert!(gap < Duration::from_millis(10_100), "{name}: {gap:?}");
-    // Each change of owners has two check for one interval and a second.
-    for target in scene.file.clone() {
-        let starts = scene.starts(&target.name, from).len();
+    // After each change of ownership, both nodes check for one interval plus a second.
+    for target in cluster.file.clone() {
+        let starts = cluster.starts(&target.name, from).len();
         assert!(starts <= 5 + 2 + 3, "{}: {starts}", target.name);
     }
 }
 
 #[test]
-fn what_a_crowd_missed_is_caught_up_with_at_little_more_than_the_steady_rate() {
-    let mut scene = Scene::with_file(3, every(10, 900));
-    scene.run(35);
-    let before = scene.now();
-    scene.run(10);
-    scene.kill(2);
-    let died = scene.now();
-    scene.run(25);
-    let (gap, name) = scene.longest_gap(before);
+fn many_missed_checks_are_made_up_for_at_little_more_than_the_steady_rate() {
+    let mut cluster = TestCluster::with_file(3, every(10, 900));
+    cluster.run(35);
+    let before = cluster.now();
+    cluster.run(10);
+    cluster.kill(2);
+    let died = cluster.now();
+    cluster.run(25);
+    let (gap, name) = cluster.longest_gap(before);
     let most = DETECTION + Duration::from_secs(10);
     assert!(gap <= most, "{name} unchecked for {gap:?}");
     for second in 0..20 {
         let from = died + Duration::from_secs(second);
         let until = from + Duration::from_secs(1);
         let within = |probe: &&(Time, usize, Arc<str>)| probe.0 >= from && probe.0 < until;
-        let starts = scene.probes.iter().filter(within).count();
+        let starts = cluster.probes.iter().filter(within).count();
         // 90 are due each second.
         assert!(starts < 90 * 3 / 2, "{starts} in second {second}");
     }

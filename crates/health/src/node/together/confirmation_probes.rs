@@ -1,0 +1,74 @@
+//! Confirmation probes that are requested while a node's own checks of the target begin and end.
+
+use super::*;
+use crate::cluster::{Ask, Section, pack};
+
+/// Sends host `at` a request from `requester` for a vote on `t0`.
+fn ask(cluster: &mut TestCluster, requester: usize, at: usize, vote_round: u64) {
+    let definition = &cluster.file[0];
+    let ask = Ask {
+        vote_round,
+        target: Arc::clone(&definition.name),
+        sum: base::hash64(&crate::definition::encode(definition)),
+    };
+    let bytes = pack(
+        WIRE,
+        NodeId(requester as u64 + 1),
+        &Section::Ask(ask).encode(),
+    );
+    let from = address(requester);
+    cluster.handle(at, Input::Received(from, Way::Datagram, bytes));
+}
+
+/// Fails if the end of a node's own checks makes the agent drop a target whose confirmation probe
+/// is still running.
+#[test]
+fn confirmation_probes_continue_after_a_node_stops_checking_the_target() {
+    let mut cluster = TestCluster::new(3, 1);
+    cluster.run(12);
+    let row = cluster.node(0).view().get("t0").unwrap().slot;
+    let owner = Arc::clone(cluster.node(0).view().owners(row).next().unwrap());
+    let owner = usize::from(owner.as_bytes()[1] - b'0');
+    cluster.probe_ms = 400;
+    cluster.handle(owner, Input::Drain(Request(1)));
+    let before = cluster.node(owner).tally().opinions;
+    for vote_round in 0..200 {
+        ask(&mut cluster, (owner + 1) % 3, owner, vote_round);
+        cluster.run_ms(25);
+    }
+    let given = cluster.node(owner).tally().opinions - before;
+    assert!(given > 150, "{given}");
+    // The agent drops the target once the last probe has ended.
+    cluster.run(2);
+    assert!(cluster.hosts[owner].names.is_empty());
+}
+
+/// Each owner in turn is the only one to see the target fail. Later the node that took it over
+/// dies.
+#[test]
+fn a_yielded_target_is_taken_back_if_all_nodes_yielded_it_or_its_new_owner_dies() {
+    let mut cluster = TestCluster::new(3, 6);
+    cluster.run(10);
+    for _ in 0..3 {
+        let owner = cluster.owner_host("t2");
+        cluster.sees(owner, "t2", REFUSED);
+        cluster.run(16);
+        cluster.sees(owner, "t2", Finding::Passed);
+    }
+    cluster.run(14);
+    let from = Time(cluster.now().0 - 5_000 * MS);
+    assert!(cluster.probes_of("t2", from, cluster.now()) >= 4);
+    let owner = cluster.owner_host("t2");
+    cluster.sees(owner, "t2", REFUSED);
+    cluster.run(16);
+    let next = cluster.owner_host("t2");
+    assert_ne!(next, owner);
+    cluster.sees(owner, "t2", Finding::Passed);
+    (0..3)
+        .filter(|at| *at != owner)
+        .for_each(|at| cluster.kill(at));
+    cluster.run(40);
+    let from = Time(cluster.now().0 - 5_000 * MS);
+    assert!(cluster.probes_of("t2", from, cluster.now()) >= 4);
+    assert_eq!(cluster.state(owner, "t2"), (State::Up, 1));
+}

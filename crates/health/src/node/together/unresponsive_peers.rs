@@ -1,0 +1,158 @@
+//! Owners with unresponsive peers, slow disks or no quorum.
+
+use super::*;
+
+/// This happens before the failure detector suspects any node.
+#[test]
+fn an_unresponsive_voter_is_replaced_by_another_live_node() {
+    let mut file: Vec<_> = (0..6).map(|i| target(&format!("t{i}"), 1)).collect();
+    file.sort_by(|a, b| a.name.cmp(&b.name));
+    let mut cluster = TestCluster::with_file(5, file);
+    cluster.run(10);
+    let owner = cluster.owner_host("t1");
+    cluster.all_see("t1", REFUSED);
+    let voters = |cluster: &TestCluster| {
+        let notices = cluster.hosts[owner].notices.iter();
+        let of = notices.filter_map(|notice| match notice {
+            crate::cluster::Notice::Asked { of, .. } => Some(of.clone()),
+            _ => None,
+        });
+        of.collect::<Vec<_>>()
+    };
+    cluster.run_ms(1_900);
+    while voters(&cluster).is_empty() {
+        // Isolate the likely voter, which is the next node in the target's ownership order.
+        let order = cluster.node(owner).view().clone();
+        let row = order.get("t1").expect("it is defined");
+        let next = order.owners(row.slot).nth(1).expect("five live");
+        let next: usize = next[1..].parse().expect("n and a number");
+        (0..5).for_each(|at| {
+            cluster.partition(at, next);
+        });
+        cluster.run_ms(50);
+    }
+    cluster.run_ms(2_600);
+    let voters = voters(&cluster);
+    assert!(voters.len() >= 2 && voters[0] != voters[1], "{voters:?}");
+    assert_eq!(cluster.state(owner, "t1").0, State::Down);
+}
+
+/// The newer status has reached the owner's store, but not yet its disk.
+#[test]
+fn an_owner_with_a_slow_disk_never_overwrites_a_newer_status_that_it_has_received() {
+    let mut cluster = TestCluster::new(3, 9);
+    cluster.run(10);
+    let name = (0..9)
+        .map(|i| format!("t{i}"))
+        .find(|n| cluster.owner_host(n) == 0)
+        .unwrap();
+    for other in [1, 2] {
+        cluster.partition(0, other);
+    }
+    cluster.run(15);
+    for _ in 0..2 {
+        for finding in [REFUSED, Finding::Passed] {
+            [1, 2]
+                .into_iter()
+                .for_each(|at| cluster.sees(at, &name, finding));
+            cluster.run(8);
+        }
+    }
+    assert_eq!(cluster.state(1, &name), (State::Up, 5));
+    cluster.disk(0).latency = Some(Duration::from_secs(4));
+    cluster.heal();
+    cluster.sees(0, &name, REFUSED);
+    for _ in 0..30 {
+        cluster.run_ms(500);
+        for at in 0..3 {
+            let shown = cluster.state(at, &name);
+            assert!(at == 0 || shown.1 >= 5, "{shown:?} on n{at}");
+        }
+    }
+}
+
+fn cut(cluster: &mut TestCluster, some: &[usize], others: &[usize]) {
+    for (&a, &b) in some.iter().flat_map(|a| others.iter().map(move |b| (a, b))) {
+        cluster.partition(a, b);
+    }
+}
+
+/// Restarts a host with an empty disk.
+fn wipe_and_boot(cluster: &mut TestCluster, at: usize) {
+    cluster.kill(at);
+    cluster.disk(at).wipe();
+    cluster.boot(at);
+}
+
+#[test]
+fn a_new_node_that_reaches_none_of_its_configured_peers_confirms_no_outage() {
+    let mut cluster = TestCluster::new(3, 3);
+    cluster.run(5);
+    cut(&mut cluster, &[0], &[1, 2]);
+    // A packet that is still in flight would count as contact with a peer.
+    cluster.run(1);
+    wipe_and_boot(&mut cluster, 0);
+    cluster.sees(0, "t1", REFUSED);
+    cluster.run(20);
+    assert_eq!(cluster.state(0, "t1").0, State::Unknown);
+    // The same holds after a restart.
+    cluster.kill(0);
+    cluster.boot(0);
+    cluster.run(20);
+    assert_eq!(cluster.state(0, "t1").0, State::Unknown);
+    assert_eq!(cluster.state(1, "t1"), (State::Up, 1));
+    cluster.heal();
+    cluster.all_see("t1", REFUSED);
+    cluster.run(10);
+    assert_eq!(cluster.state(0, "t1").0, State::Down);
+}
+
+/// One node remembers all five members, and the other has met only that node.
+#[test]
+fn two_of_five_nodes_confirm_no_outage_although_one_has_lost_its_disk() {
+    let mut cluster = TestCluster::new(5, 8);
+    cluster.run(8);
+    cut(&mut cluster, &[0, 1], &[2, 3, 4]);
+    cluster.kill(0);
+    cluster.kill(1);
+    cluster.boot(1);
+    wipe_and_boot(&mut cluster, 0);
+    cluster.run(8);
+    (0..8).for_each(|i| cluster.all_see(&format!("t{i}"), REFUSED));
+    cluster.run(20);
+    for (at, i) in (0..2).flat_map(|at| (0..8).map(move |i| (at, i))) {
+        let state = cluster.state(at, &format!("t{i}")).0;
+        assert_eq!(state, State::Unknown, "t{i} on n{at}");
+    }
+    assert_eq!(cluster.state(2, "t0").0, State::Down);
+}
+
+/// With long intervals, an owner's watermark does not change every second.
+#[test]
+fn rarely_checked_targets_stay_fresh_between_watermark_updates() {
+    for (hosts, interval) in [(4, 30), (6, 30), (12, 5), (13, 30)] {
+        let targets = 60;
+        let file = (0..targets).map(|i| {
+            Arc::new(Definition {
+                interval: Duration::from_secs(interval),
+                ..Definition::clone(&target(&format!("t{i}"), 2))
+            })
+        });
+        let mut cluster = TestCluster::with_file(hosts, file.collect());
+        cluster.run(120);
+        for _ in 0..30 {
+            cluster.run(2);
+            for (at, i) in (0..hosts).flat_map(|at| (0..targets).map(move |i| (at, i))) {
+                let view = cluster.node(at).view();
+                let row = view.get(&format!("t{i}")).expect("it is defined");
+                let freshness = view
+                    .freshness(row, cluster.now())
+                    .expect("a cluster's view");
+                assert!(
+                    !freshness.is_stale,
+                    "t{i} on n{at} of {hosts}: {freshness:?}"
+                );
+            }
+        }
+    }
+}
