@@ -222,7 +222,7 @@ impl Verdicts {
         let reply = Section::VoteReply(VoteReply {
             vote_round,
             finding,
-            members: u16::try_from(members).expect("fifty stand for all"),
+            members: u16::try_from(members).expect("the member count fits"),
         });
         cx.cluster.say(to, &reply);
     }
