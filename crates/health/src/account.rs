@@ -1,8 +1,8 @@
-//! What only a target's owner knows of it: given when somebody asks, and never kept elsewhere.
+//! Owner statistics: data that only a target's owner has, sent on request and never replicated.
 //!
-//! Recent outcomes live with whoever probes, counters with the owner's node; an [`Account`] holds
-//! both. Tagged fields like every record, fields of a newer version are skipped, and no length is
-//! believed before the bytes are there. Does not know who asks whom, or when (`node/inquire.rs`).
+//! An [`Account`] combines the prober's recent results with the node's streak counters. It is
+//! encoded as tagged fields. Unknown fields are skipped, and every length is checked against the
+//! input.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
@@ -14,19 +14,19 @@ use crate::outcome::{Doubt, Finding, Phases, Reason, TlsFallback};
 use crate::record::{get_state, state_number};
 use crate::status::State;
 
-/// Outcomes that one account holds at most; of more the newest are told.
-pub(crate) const PASTS_MAX: usize = 64;
-/// Bytes of a detail that are told at most; the rest is cut.
+/// The maximum number of results in a response; the newest are kept.
+pub(crate) const RECORDS_MAX: usize = 64;
+/// The maximum size of a detail in a response, in bytes; longer ones are truncated.
 const DETAIL_MAX: usize = 1_024;
-/// Nodes that are named as unable at most.
+/// The maximum length of [`Account::unable`].
 const UNABLE_MAX: usize = 64;
-/// A check that is further away than this is as far away as this.
+/// The decoded time until the next check is clamped to this.
 const AHEAD_MAX: Duration = Duration::from_hours(24);
 
-/// A target's verdict in the making.
+/// A target's progress towards its next verdict.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Explanation {
-    /// The state that the counters stand on; what readers see follows it once it is on disk.
+    /// The state that the counters refer to. Readers see it once it is on disk.
     pub state: State,
     /// Failures in a row, up to `fall`.
     pub failures: u16,
@@ -34,73 +34,73 @@ pub struct Explanation {
     pub successes: u16,
     /// The last outcomes as bits, newest lowest, 1 for a failure; used when `of` exceeds `fall`.
     pub window: u64,
-    /// Whether a probe is under way.
+    /// Whether a probe is running.
     pub in_flight: bool,
     /// When the next check is due; `None` when paused, or checked elsewhere.
     pub next_due: Option<Time>,
 }
 
-/// One outcome of the past.
+/// A recent check result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Past {
-    /// When it came in, by the wall clock of the node that probed.
+    /// When it arrived, by the wall clock of the node that probed.
     pub at: Wall,
-    /// What it counted as.
+    /// Whether it passed, failed or was inconclusive.
     pub finding: Finding,
-    /// All phases together.
+    /// The total duration of all phases.
     pub latency: Duration,
 }
 
-/// What was found of a target lately, as whoever probes keeps it.
+/// A target's recent check results, as the prober keeps them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// The last outcomes, oldest first; at most 64 of them travel.
+    /// The last results, oldest first; at most 64 are sent to peers.
     pub recent: Vec<Past>,
-    /// The phases of the last one.
+    /// The phase timings of the last check.
     pub phases: Phases,
-    /// What differs from check to check, of the last one; at most 1,024 bytes of it travel.
+    /// The detail text of the last check; at most 1,024 bytes are sent to peers.
     pub detail: Option<Arc<str>>,
-    /// The address that was asked.
+    /// The address that was probed.
     pub address: Option<IpAddr>,
-    /// The status of an HTTP answer.
+    /// The HTTP status code of the last response.
     pub http_status: Option<u16>,
-    /// When the certificate ends.
+    /// When the certificate expires.
     pub cert_expiry: Option<Wall>,
     /// Set if the last check needed the OpenSSL fallback.
     pub tls_fallback: Option<Arc<TlsFallback>>,
 }
 
-/// What an owner says of a target.
+/// The statistics that an owner reports for a target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Account {
     /// The owner's name.
     pub by: Arc<str>,
-    /// The verdict in the making; its times are on this node's clock.
+    /// The progress towards the next verdict; its times are on this node's clock.
     pub explanation: Explanation,
-    /// What the owner has found.
+    /// The owner's recent results.
     pub findings: Findings,
-    /// Nodes that are left out of the target's order for now: they can't probe it, or were
+    /// Nodes that are temporarily skipped as owners, because they cannot probe the target or were
     /// outvoted on it. At most 64.
     pub unable: Vec<Arc<str>>,
 }
 
-/// Why there is no account of a target.
+/// Why a target's owner statistics are unavailable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Missing {
     /// There is no target of this name.
     NoTarget,
-    /// Nobody who lives owns it.
+    /// No live node owns the target.
     Unowned,
-    /// Its owner, by this name, did not answer within half a second.
+    /// The named owner did not respond within half a second.
     Silent(Arc<str>),
-    /// Whoever was asked, by this name, does not own it (any more, or yet).
+    /// The named node responded that it does not currently own the target.
     Disowned(Arc<str>),
-    /// So many questions wait already that this one was not asked.
+    /// The request was not sent, because too many are pending.
     TooMany,
 }
 
 impl Account {
-    /// Its bytes, as seen at `now`.
+    /// Encodes the statistics, with times relative to `now`.
     pub(crate) fn encode(&self, now: Time) -> Vec<u8> {
         let mut w = Writer::new();
         w.field_bytes(1, self.by.as_bytes());
@@ -114,11 +114,11 @@ impl Account {
             cert_expiry,
             tls_fallback,
         } = &self.findings;
-        let skip = recent.len().saturating_sub(PASTS_MAX);
-        w.field(8, |w| put_pasts(w, &recent[skip..]));
+        let skip = recent.len().saturating_sub(RECORDS_MAX);
+        w.field(8, |w| put_records(w, &recent[skip..]));
         w.field(9, |w| phases.0.iter().for_each(|&p| w.number(p.into())));
         if let Some(detail) = detail {
-            w.field_bytes(10, cut(detail).as_bytes());
+            w.field_bytes(10, truncate(detail).as_bytes());
         }
         if let Some(address) = address {
             w.field_bytes(11, &to_v6(*address).octets());
@@ -138,7 +138,7 @@ impl Account {
         w.finish()
     }
 
-    /// What the bytes say, its spans counted from `now`.
+    /// Decodes the statistics, with times relative to `now`.
     pub(crate) fn decode(bytes: &[u8], now: Time) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
         let mut by: Option<Arc<str>> = None;
@@ -149,13 +149,13 @@ impl Account {
             match tag {
                 1 => by = Some(field.rest_text()?.into()),
                 2..=7 => take_explanation(&mut explanation, tag, field, now)?,
-                8 => findings.recent = get_pasts(field)?,
+                8 => findings.recent = get_records(field)?,
                 9 => {
                     for phase in &mut findings.phases.0 {
                         *phase = field.small("phase")?;
                     }
                 }
-                10 => findings.detail = Some(cut(field.rest_text()?).into()),
+                10 => findings.detail = Some(truncate(field.rest_text()?).into()),
                 11 => {
                     let octets: [u8; 16] = field.raw(16)?.try_into().expect("sixteen bytes");
                     findings.address = Some(Ipv6Addr::from(octets).to_canonical());
@@ -163,7 +163,10 @@ impl Account {
                 12 => findings.http_status = Some(field.small("http status")?),
                 13 => findings.cert_expiry = Some(Wall(field.signed()?)),
                 15 => {
-                    let (version, cipher) = (cut(field.text()?).into(), cut(field.text()?).into());
+                    let (version, cipher) = (
+                        truncate(field.text()?).into(),
+                        truncate(field.text()?).into(),
+                    );
                     findings.tls_fallback = Some(Arc::new(TlsFallback { version, cipher }));
                 }
                 14 if unable.len() < UNABLE_MAX => unable.push(field.rest_text()?.into()),
@@ -210,27 +213,27 @@ fn take_explanation(
     Ok(())
 }
 
-/// Times as what lies between them: most are small.
-fn put_pasts(w: &mut Writer, pasts: &[Past]) {
+/// Timestamps are delta-encoded, which keeps most of them short.
+fn put_records(w: &mut Writer, records: &[Past]) {
     let mut before = 0;
-    for past in pasts {
-        w.signed(past.at.0.wrapping_sub(before));
-        before = past.at.0;
-        let (kind, more) = match past.finding {
+    for record in records {
+        w.signed(record.at.0.wrapping_sub(before));
+        before = record.at.0;
+        let (kind, more) = match record.finding {
             Finding::Passed => (0, 0),
             Finding::Failed(reason) => (1, u64::from(reason.to_stored())),
             Finding::Inconclusive(doubt) => (2, doubt as u64),
         };
         w.number(more << 2 | kind);
-        w.number(crate::clock::micros(past.latency));
+        w.number(crate::clock::micros(record.latency));
     }
 }
 
-fn get_pasts(mut r: Reader<'_>) -> Result<Vec<Past>, DecodeError> {
-    let mut pasts = Vec::new();
+fn get_records(mut r: Reader<'_>) -> Result<Vec<Past>, DecodeError> {
+    let mut records = Vec::new();
     let mut at = 0_i64;
     while !r.is_empty() {
-        if pasts.len() == PASTS_MAX {
+        if records.len() == RECORDS_MAX {
             return Err(DecodeError::TooLong);
         }
         at = at.wrapping_add(r.signed()?);
@@ -240,27 +243,27 @@ fn get_pasts(mut r: Reader<'_>) -> Result<Vec<Past>, DecodeError> {
             (1, reason) => Finding::Failed(Reason::from_stored(
                 u32::try_from(reason).map_err(|_| DecodeError::TooLong)?,
             )),
-            (_, doubt) => Finding::Inconclusive(doubt_of(doubt)),
+            (_, doubt) => Finding::Inconclusive(inconclusive_reason_of(doubt)),
         };
         let latency = Duration::from_micros(r.number()?);
-        pasts.push(Past {
+        records.push(Past {
             at: Wall(at),
             finding,
             latency,
         });
     }
-    Ok(pasts)
+    Ok(records)
 }
 
-/// A doubt of a newer version reads as the one that says least.
-fn doubt_of(number: u64) -> Doubt {
+/// An unknown reason from a newer release decodes as the least specific one.
+fn inconclusive_reason_of(number: u64) -> Doubt {
     let at = usize::try_from(number).ok();
     let doubt = at.and_then(|at| Doubt::ALL.get(at));
     doubt.copied().unwrap_or(Doubt::Unable)
 }
 
-/// The beginning of a text, as far as it is told.
-fn cut(text: &str) -> &str {
+/// Truncates a text to [`DETAIL_MAX`] bytes.
+fn truncate(text: &str) -> &str {
     &text[..text.floor_char_boundary(DETAIL_MAX)]
 }
 
@@ -277,9 +280,9 @@ pub(crate) mod tests {
     use crate::outcome::Phase;
     use crate::status::State;
 
-    /// An account with something in every field.
+    /// Owner statistics with every field set.
     pub(crate) fn account() -> Account {
-        let past = |at, finding| Past {
+        let record = |at, finding| Past {
             at: Wall(at),
             finding,
             latency: Duration::from_micros(1_234),
@@ -296,16 +299,16 @@ pub(crate) mod tests {
             },
             findings: Findings {
                 recent: vec![
-                    past(1_700_000_000_000, Finding::Passed),
-                    past(
+                    record(1_700_000_000_000, Finding::Passed),
+                    record(
                         1_700_000_001_000,
                         Finding::Failed(Reason::Timeout(Phase::Connect)),
                     ),
-                    past(
+                    record(
                         1_699_999_999_000,
                         Finding::Inconclusive(Doubt::NothingAnswers),
                     ),
-                    past(1_700_000_003_000, Finding::Failed(Reason::Status(503))),
+                    record(1_700_000_003_000, Finding::Failed(Reason::Status(503))),
                 ],
                 phases: Phases([1, 2, 3, 4, 5]),
                 detail: Some("expected 200-299".into()),
@@ -322,55 +325,55 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn an_account_comes_back_with_its_spans_from_the_moment_it_arrived() {
-        let told = account();
-        let bytes = told.encode(Time(1_000_000));
+    fn owner_stats_round_trip_with_times_relative_to_their_arrival() {
+        let sent = account();
+        let bytes = sent.encode(Time(1_000_000));
         assert!(bytes.len() < 200, "{} bytes", bytes.len());
-        let heard = Account::decode(&bytes, Time(70_000_000)).unwrap();
-        let mut expected = told;
+        let received = Account::decode(&bytes, Time(70_000_000)).unwrap();
+        let mut expected = sent;
         expected.explanation.next_due = Some(Time(70_500_000));
-        assert_eq!(heard, expected);
+        assert_eq!(received, expected);
     }
 
     #[test]
-    fn an_account_of_a_target_that_was_never_checked_is_empty_and_comes_back() {
-        let told = Account {
+    fn owner_stats_of_a_never_checked_target_round_trip() {
+        let sent = Account {
             by: "n1".into(),
             explanation: Explanation::default(),
             findings: Findings::default(),
             unable: Vec::new(),
         };
-        assert_eq!(Account::decode(&told.encode(Time(5)), Time(5)), Ok(told));
+        assert_eq!(Account::decode(&sent.encode(Time(5)), Time(5)), Ok(sent));
     }
 
     #[test]
-    fn what_is_too_long_is_cut_by_the_teller_and_refused_by_the_hearer() {
-        let mut told = account();
-        told.findings.detail = Some("é".repeat(5_000).into());
-        let one = told.findings.recent[0];
-        told.findings.recent = vec![one; 500];
-        told.findings.recent[499].at = Wall(7);
-        let bytes = told.encode(Time(0));
+    fn oversized_fields_are_truncated_on_encoding_and_rejected_on_decoding() {
+        let mut sent = account();
+        sent.findings.detail = Some("é".repeat(5_000).into());
+        let one = sent.findings.recent[0];
+        sent.findings.recent = vec![one; 500];
+        sent.findings.recent[499].at = Wall(7);
+        let bytes = sent.encode(Time(0));
         assert!(bytes.len() < 2_000, "{} bytes", bytes.len());
-        let heard = Account::decode(&bytes, Time(0)).unwrap().findings;
-        assert_eq!(heard.recent.len(), PASTS_MAX);
-        assert_eq!(heard.recent[PASTS_MAX - 1].at, Wall(7));
-        assert_eq!(heard.detail.map(|detail| detail.len()), Some(DETAIL_MAX));
+        let received = Account::decode(&bytes, Time(0)).unwrap().findings;
+        assert_eq!(received.recent.len(), RECORDS_MAX);
+        assert_eq!(received.recent[RECORDS_MAX - 1].at, Wall(7));
+        assert_eq!(received.detail.map(|detail| detail.len()), Some(DETAIL_MAX));
         let mut w = Writer::new();
         w.field_bytes(1, b"n1");
-        w.field(8, |w| put_pasts(w, &vec![one; PASTS_MAX + 1]));
+        w.field(8, |w| put_records(w, &vec![one; RECORDS_MAX + 1]));
         let too_many = Account::decode(&w.finish(), Time(0));
         assert_eq!(too_many, Err(DecodeError::TooLong));
     }
 
     #[test]
-    fn a_detail_is_never_cut_within_a_character() {
+    fn a_detail_is_truncated_at_a_character_boundary() {
         let text = format!("a{}", "é".repeat(DETAIL_MAX));
-        assert_eq!(cut(&text).len(), DETAIL_MAX - 1);
+        assert_eq!(truncate(&text).len(), DETAIL_MAX - 1);
     }
 
     #[test]
-    fn no_bytes_whatever_make_the_reader_panic() {
+    fn decoding_corrupt_bytes_never_panics() {
         let bytes = account().encode(Time(0));
         for len in 0..bytes.len() {
             let _ = Account::decode(&bytes[..len], Time(0));
@@ -382,8 +385,8 @@ pub(crate) mod tests {
                 let at = usize::try_from(rng.below(bytes.len() as u64)).unwrap();
                 broken[at] = u8::try_from(rng.below(256)).unwrap();
             }
-            if let Ok(heard) = Account::decode(&broken, Time(u64::MAX - 1)) {
-                let _ = heard.encode(Time(0));
+            if let Ok(received) = Account::decode(&broken, Time(u64::MAX - 1)) {
+                let _ = received.encode(Time(0));
             }
         }
     }

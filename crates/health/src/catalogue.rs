@@ -1,8 +1,8 @@
-//! What to check: all definitions by name, from the config file and the API.
+//! The index of all target definitions by name, from the config file and the API.
 //!
-//! One name has at most one definition from each source. The file's wins; an API definition
-//! behind it is kept and shown as shadowed. Of the one that is checked only the row knows: most
-//! targets are checked elsewhere, and their definitions are bytes. Does not know statuses or time.
+//! A name has at most one definition from each source. The file's wins, and the API's is then kept
+//! and shown as shadowed. The winning definition is stored only in the target's row, encoded,
+//! because most targets are checked by other nodes.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -14,8 +14,7 @@ use crate::definition::{Definition, Source, is_zone_check};
 use crate::row::Row;
 use crate::rows::{Rows, make_room};
 
-/// Who defines which name. What is checked is not kept here but in the rows; of a name that both
-/// sources define, the API's definition is.
+/// Maps names to slots and sources. It stores a definition only if the file shadows it.
 #[derive(Debug, Default)]
 pub(crate) struct Catalogue {
     /// Slots by the hashes of their names: open addressing, at most three quarters full.
@@ -25,18 +24,18 @@ pub(crate) struct Catalogue {
     sources: Vec<Sources>,
     /// The hash of each slot's name. Reading a million names to grow the index would stall the node.
     hashes: Vec<u32>,
-    hidden: BTreeMap<Slot, Arc<Definition>>,
+    shadowed_by_file: BTreeMap<Slot, Arc<Definition>>,
     free: Vec<Slot>,
 }
 
-/// Who defines a name.
+/// The sources that define a name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Sources {
     file: bool,
     api: bool,
 }
 
-/// A name that is defined.
+/// The slot and sources of a defined name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub(crate) slot: Slot,
@@ -44,7 +43,7 @@ pub(crate) struct Entry {
     pub(crate) in_api: bool,
 }
 
-/// What is checked under a name.
+/// The definition in effect for a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Winner {
     pub(crate) definition: Arc<Definition>,
@@ -56,7 +55,7 @@ fn hash_of(name: &str) -> u32 {
     hash64(name.as_bytes()) as u32
 }
 
-/// The name in a slot; a slot that was just given to a name has no row yet, and bears no other.
+/// The name in a slot; empty if the slot was just allocated and has no row yet.
 fn name_of(slot: Slot, rows: &Rows) -> &str {
     rows.get(slot).map_or("", Row::name)
 }
@@ -89,25 +88,25 @@ impl Catalogue {
         })
     }
 
-    fn slot_at(&self, place: usize) -> Option<Slot> {
-        self.index[place].map(|slot| Slot(slot.get() - 1))
+    fn slot_at(&self, bucket: usize) -> Option<Slot> {
+        self.index[bucket].map(|slot| Slot(slot.get() - 1))
     }
 
-    /// Where in the index a name is, or where it would be; `None` while there is no index.
+    /// The bucket of a name, or the free one where it would go; `None` while the index is empty.
     fn find(&self, name: &str, rows: &Rows) -> Option<usize> {
         let mask = self.index.len().checked_sub(1)?;
         let hash = hash_of(name);
-        let mut place = hash as usize & mask;
-        while let Some(slot) = self.slot_at(place) {
+        let mut bucket = hash as usize & mask;
+        while let Some(slot) = self.slot_at(bucket) {
             if self.hashes[slot.index()] == hash && name_of(slot, rows) == name {
                 break;
             }
-            place = (place + 1) & mask;
+            bucket = (bucket + 1) & mask;
         }
-        Some(place)
+        Some(bucket)
     }
 
-    fn enter(&mut self, name: &str, slot: Slot) {
+    fn add_to_index(&mut self, name: &str, slot: Slot) {
         self.hashes[slot.index()] = hash_of(name);
         if (self.count + 1) * 4 > self.index.len() * 3 {
             let old = std::mem::take(&mut self.index);
@@ -120,36 +119,36 @@ impl Catalogue {
         self.count += 1;
     }
 
-    /// Puts a slot into the first free place for its hash.
+    /// Puts a slot into the first free bucket for its hash.
     fn insert(&mut self, slot: Slot) {
         let mask = self.index.len() - 1;
-        let mut place = self.hashes[slot.index()] as usize & mask;
-        while self.index[place].is_some() {
-            place = (place + 1) & mask;
+        let mut bucket = self.hashes[slot.index()] as usize & mask;
+        while self.index[bucket].is_some() {
+            bucket = (bucket + 1) & mask;
         }
-        self.index[place] = NonZeroU32::new(slot.0 + 1);
+        self.index[bucket] = NonZeroU32::new(slot.0 + 1);
     }
 
-    /// Takes a name out, and moves back what was displaced past its place.
-    fn leave(&mut self, name: &str, rows: &Rows) {
-        let mut gap = self.find(name, rows).expect("it was entered");
+    /// Removes a name, and shifts back the entries that probed past its bucket.
+    fn remove_from_index(&mut self, name: &str, rows: &Rows) {
+        let mut gap = self.find(name, rows).expect("the name is in the index");
         let mask = self.index.len() - 1;
         self.index[gap] = None;
         self.count -= 1;
-        let mut place = (gap + 1) & mask;
-        while let Some(slot) = self.slot_at(place) {
+        let mut bucket = (gap + 1) & mask;
+        while let Some(slot) = self.slot_at(bucket) {
             let wanted = self.hashes[slot.index()] as usize & mask;
-            // It may stand in the gap unless its home lies behind that.
-            if (place.wrapping_sub(wanted) & mask) >= (place.wrapping_sub(gap) & mask) {
-                self.index[gap] = self.index[place].take();
-                gap = place;
+            // The entry may move into the gap unless its ideal bucket comes after the gap.
+            if (bucket.wrapping_sub(wanted) & mask) >= (bucket.wrapping_sub(gap) & mask) {
+                self.index[gap] = self.index[bucket].take();
+                gap = bucket;
             }
-            place = (place + 1) & mask;
+            bucket = (bucket + 1) & mask;
         }
     }
 
-    /// Sets or takes away what `source` says of `name`; the slot, and what was and is checked. The
-    /// caller places the row at once, and takes it away with the last definition.
+    /// Sets or removes the definition of `name` from `source`. Returns the slot and the definitions
+    /// in effect before and after. The caller must update or remove the row at once.
     pub(crate) fn set(
         &mut self,
         name: &str,
@@ -165,7 +164,7 @@ impl Catalogue {
         let shown = || rows.get(slot).map(Row::definition);
         let Sources { file, api } = self.sources[slot.index()];
         let (mut file, mut api) = match (file, api) {
-            (true, true) => (shown(), self.hidden.remove(&slot)),
+            (true, true) => (shown(), self.shadowed_by_file.remove(&slot)),
             (true, false) => (shown(), None),
             (false, true) => (None, shown()),
             (false, false) => (None, None),
@@ -185,10 +184,10 @@ impl Catalogue {
             api: api.is_some(),
         };
         if let Some(api) = api.filter(|_| file.is_some()) {
-            self.hidden.insert(slot, api);
+            self.shadowed_by_file.insert(slot, api);
         }
         if after.is_none() {
-            self.leave(name, rows);
+            self.remove_from_index(name, rows);
             self.free.push(slot);
         }
         (slot, before, after)
@@ -209,7 +208,7 @@ impl Catalogue {
             self.hashes.push(0);
             slot
         });
-        self.enter(name, slot);
+        self.add_to_index(name, slot);
         slot
     }
 }
@@ -225,12 +224,12 @@ mod tests {
 
     /// A catalogue with rows, as a node keeps them.
     #[derive(Default)]
-    struct Kept {
+    struct Fixture {
         catalogue: Catalogue,
         rows: Rows,
     }
 
-    impl Kept {
+    impl Fixture {
         fn set(
             &mut self,
             name: &str,
@@ -254,64 +253,65 @@ mod tests {
     }
 
     #[test]
-    fn the_file_wins_and_the_other_is_kept_behind_it() {
-        let mut kept = Kept::default();
-        let (slot, before, after) = kept.set("web", Source::Api, Some(definition("web")));
+    fn a_file_definition_shadows_the_api_definition() {
+        let mut fixture = Fixture::default();
+        let (slot, before, after) = fixture.set("web", Source::Api, Some(definition("web")));
         assert_eq!((before, after.map(|w| w.source)), (None, Some(Source::Api)));
         let other = Arc::new(Definition {
             confirm: 9,
             ..Definition::clone(&definition("web"))
         });
-        let (_, _, after) = kept.set("web", Source::File, Some(other));
+        let (_, _, after) = fixture.set("web", Source::File, Some(other));
         let seen = after.map(|w| (w.source, w.shadowed, w.definition.confirm));
         assert_eq!(seen, Some((Source::File, true, 9)));
-        let (same, _, after) = kept.set("web", Source::File, None);
+        let (same, _, after) = fixture.set("web", Source::File, None);
         assert_eq!(same, slot);
         let seen = after.map(|w| (w.source, w.shadowed, w.definition));
         assert_eq!(seen, Some((Source::Api, false, definition("web"))));
     }
 
     #[test]
-    fn what_the_api_says_behind_the_file_is_shown_once_the_file_says_nothing() {
-        let mut kept = Kept::default();
-        kept.set("web", Source::File, Some(definition("web")));
-        let hidden = Arc::new(Definition {
+    fn a_shadowed_api_definition_takes_effect_when_the_file_definition_is_removed() {
+        let mut fixture = Fixture::default();
+        fixture.set("web", Source::File, Some(definition("web")));
+        let shadowed_by_file = Arc::new(Definition {
             confirm: 9,
             ..Definition::clone(&definition("web"))
         });
-        let (_, before, after) = kept.set("web", Source::Api, Some(Arc::clone(&hidden)));
+        let (_, before, after) =
+            fixture.set("web", Source::Api, Some(Arc::clone(&shadowed_by_file)));
         assert_eq!(before.map(|w| w.definition), Some(definition("web")));
         assert_eq!(after.map(|w| w.definition), Some(definition("web")));
-        let (_, _, after) = kept.set("web", Source::File, None);
-        assert_eq!(after.map(|w| w.definition), Some(hidden));
-        let (_, before, after) = kept.set("web", Source::Api, None);
+        let (_, _, after) = fixture.set("web", Source::File, None);
+        assert_eq!(after.map(|w| w.definition), Some(shadowed_by_file));
+        let (_, before, after) = fixture.set("web", Source::Api, None);
         assert!(before.is_some() && after.is_none());
-        assert!(kept.catalogue.hidden.is_empty());
+        assert!(fixture.catalogue.shadowed_by_file.is_empty());
     }
 
     #[test]
     fn a_slot_is_reused_once_its_target_is_gone() {
-        let mut kept = Kept::default();
-        let (a, ..) = kept.set("a", Source::Api, Some(definition("a")));
-        let (b, ..) = kept.set("b", Source::Api, Some(definition("b")));
+        let mut fixture = Fixture::default();
+        let (a, ..) = fixture.set("a", Source::Api, Some(definition("a")));
+        let (b, ..) = fixture.set("b", Source::Api, Some(definition("b")));
         assert_ne!(a, b);
-        let (_, before, after) = kept.set("a", Source::Api, None);
+        let (_, before, after) = fixture.set("a", Source::Api, None);
         assert!(before.is_some() && after.is_none());
-        let (c, ..) = kept.set("c", Source::Api, Some(definition("c")));
+        let (c, ..) = fixture.set("c", Source::Api, Some(definition("c")));
         assert_eq!(c, a);
-        assert_eq!(kept.catalogue.len(), 2);
+        assert_eq!(fixture.catalogue.len(), 2);
     }
 
     #[test]
-    fn names_are_found_whatever_came_and_went_before() {
+    fn names_are_found_after_any_insertions_and_removals() {
         for seed in 0..50 {
             let mut rng = Rng::new(seed);
-            let mut kept = Kept::default();
+            let mut fixture = Fixture::default();
             let mut defined = BTreeSet::new();
             for _ in 0..300 {
                 let name = format!("t{}", rng.below(60));
                 let is_set = rng.chance(60);
-                kept.set(&name, Source::File, is_set.then(|| definition(&name)));
+                fixture.set(&name, Source::File, is_set.then(|| definition(&name)));
                 if is_set {
                     defined.insert(name);
                 } else {
@@ -319,37 +319,37 @@ mod tests {
                 }
                 for n in 0..60 {
                     let name = format!("t{n}");
-                    let entry = kept.catalogue.get(&name, &kept.rows);
+                    let entry = fixture.catalogue.get(&name, &fixture.rows);
                     assert_eq!(entry.is_some(), defined.contains(&name), "seed {seed}");
-                    let found = entry.map_or(&*name, |e| name_of(e.slot, &kept.rows));
+                    let found = entry.map_or(&*name, |e| name_of(e.slot, &fixture.rows));
                     assert_eq!(found, name, "seed {seed}");
                 }
             }
-            assert_eq!(kept.catalogue.len(), defined.len(), "seed {seed}");
+            assert_eq!(fixture.catalogue.len(), defined.len(), "seed {seed}");
         }
     }
 
     #[test]
-    fn only_the_targets_of_the_file_are_counted_as_its_own() {
-        let mut kept = Kept::default();
+    fn the_file_count_excludes_api_targets_and_per_zone_checks() {
+        let mut fixture = Fixture::default();
         let zone_check = crate::zone_check_name("ant", "east");
         for name in ["cat", "ant", "bee", "ant", &zone_check] {
-            kept.set(name, Source::File, Some(definition(name)));
+            fixture.set(name, Source::File, Some(definition(name)));
         }
         for name in ["dog", "bee"] {
-            kept.set(name, Source::Api, Some(definition(name)));
+            fixture.set(name, Source::Api, Some(definition(name)));
         }
-        assert_eq!(kept.catalogue.in_file(), 3);
-        kept.set("bee", Source::File, None);
-        kept.set("dog", Source::File, None);
-        assert_eq!(kept.catalogue.in_file(), 2);
+        assert_eq!(fixture.catalogue.in_file(), 3);
+        fixture.set("bee", Source::File, None);
+        fixture.set("dog", Source::File, None);
+        assert_eq!(fixture.catalogue.in_file(), 2);
     }
 
     #[test]
-    fn taking_away_what_is_not_there_changes_nothing() {
-        let mut kept = Kept::default();
+    fn removing_an_undefined_name_changes_nothing() {
+        let mut fixture = Fixture::default();
         let nothing = (Slot::default(), None, None);
-        assert_eq!(kept.set("a", Source::File, None), nothing);
-        assert_eq!(kept.catalogue.len(), 0);
+        assert_eq!(fixture.set("a", Source::File, None), nothing);
+        assert_eq!(fixture.catalogue.len(), 0);
     }
 }

@@ -1,44 +1,44 @@
-//! The node clock: monotonic time moved gently towards the wall clock.
+//! The node clock: monotonic time that is slewed towards the wall clock.
 //!
 //! All nodes of a cluster share due times, so that a new owner continues the schedule. Small
-//! differences are slewed away, at most a tenth of the time that passes; a jump re-anchors.
-//! Does not read any clock.
+//! differences are slewed away by at most a tenth of the elapsed time; large ones step the clock.
+//! The caller supplies all clock readings.
 
 use base::{Duration, Time, Wall};
 
-/// Microseconds since the epoch on the node clock; what due times are computed on.
+/// Microseconds since the Unix epoch on the node clock, in which due times are computed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct NodeTime(pub(crate) u64);
 
-/// Differences below this are left alone: the wall clock comes in whole milliseconds.
+/// Differences below this are ignored, because the wall clock is read in whole milliseconds.
 const DEAD_BAND: i64 = 5_000;
-/// Differences above this are not slewed but taken at once.
+/// Differences above this step the clock instead of slewing it.
 const JUMP: i64 = 1_000_000;
 
-/// Monotonic time, the offset to the node clock, and the wall clock as last heard.
+/// The offset from monotonic time to the node clock, and the last wall clock reading.
 #[derive(Debug, Default)]
 pub(crate) struct NodeClock {
     offset: i64,
-    heard: Option<(Time, Wall)>,
+    last_reading: Option<(Time, Wall)>,
 }
 
 impl NodeClock {
-    /// Hears the wall clock; `true` when the node clock jumped.
+    /// Takes a wall clock reading, and returns whether the node clock jumped.
     pub(crate) fn hear(&mut self, now: Time, wall: Wall) -> bool {
-        let before = self.heard.replace((now, wall));
+        let before = self.last_reading.replace((now, wall));
         let target = wall.0.saturating_mul(1_000).saturating_sub(signed(now));
-        let apart = target.saturating_sub(self.offset);
+        let difference = target.saturating_sub(self.offset);
         let Some((then, _)) = before else {
             self.offset = target;
             return true;
         };
-        if apart.abs() > JUMP {
+        if difference.abs() > JUMP {
             self.offset = target;
             return true;
         }
-        if apart.abs() > DEAD_BAND {
-            let most = i64::try_from(now.since(then).as_micros() / 10).unwrap_or(JUMP);
-            self.offset += apart.clamp(-most, most);
+        if difference.abs() > DEAD_BAND {
+            let max_slew = i64::try_from(now.since(then).as_micros() / 10).unwrap_or(JUMP);
+            self.offset += difference.clamp(-max_slew, max_slew);
         }
         false
     }
@@ -53,15 +53,15 @@ impl NodeClock {
         )
     }
 
-    /// The monotonic moment at which the node clock says `at`.
+    /// Converts a time on the node clock to monotonic time.
     pub(crate) fn time(&self, at: NodeTime) -> Time {
         let at = i64::try_from(at.0).unwrap_or(i64::MAX);
         Time(at.saturating_sub(self.offset).max(0).unsigned_abs())
     }
 
-    /// `now` for people to read.
+    /// `now` on the wall clock, for display.
     pub(crate) fn wall(&self, now: Time) -> Wall {
-        self.heard.map_or(Wall(0), |(then, wall)| {
+        self.last_reading.map_or(Wall(0), |(then, wall)| {
             wall.plus_micros(i64::try_from(now.since(then).as_micros()).unwrap_or(i64::MAX))
         })
     }
@@ -71,7 +71,7 @@ fn signed(time: Time) -> i64 {
     i64::try_from(time.0).unwrap_or(i64::MAX)
 }
 
-/// A span as whole microseconds.
+/// A duration in whole microseconds.
 pub(crate) fn micros(span: Duration) -> u64 {
     u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
 }
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn an_hour_forward_or_back_is_taken_at_once_and_said() {
+    fn a_large_difference_steps_the_clock_and_is_reported() {
         let mut clock = started();
         assert!(clock.hear(Time(SECOND), Wall(1_001_000 + 3_600_000)));
         assert_eq!(clock.node(Time(SECOND)).0, (1_001_000 + 3_600_000) * 1_000);
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn the_jitter_of_whole_milliseconds_moves_nothing() {
+    fn millisecond_jitter_does_not_move_the_clock() {
         let mut clock = started();
         clock.hear(Time(SECOND), Wall(1_001_001));
         assert_eq!(clock.node(Time(SECOND)).0, 1_001_000_000);

@@ -1,24 +1,23 @@
-//! Connects membership, store and ownership, which do not know each other.
+//! Connects the membership, store and ownership crates, which are independent of each other.
 //!
 //! A member that dies stops owning targets, the store syncs with the live members, and their
-//! messages share packets. Anything about targets goes to the node as an [`Effect`]. Drive it like
-//! every core: feed inputs, [`Cluster::poll`] until `None`, wait until [`Cluster::deadline`]. The
-//! rules are in docs/internals/ownership.md and docs/internals/freshness.md. Does not know definitions, statuses or the
-//! schedule.
+//! messages share packets. Anything about targets goes to the node as an [`Effect`]. To drive it,
+//! feed inputs, call [`Cluster::poll`] until `None`, and wait until [`Cluster::deadline`]. The
+//! rules are in docs/internals/ownership.md and docs/internals/freshness.md.
 
 mod assignments;
 mod choice;
 mod config;
+mod effect;
+mod file_checksums;
 mod files;
 mod first_sync;
 mod freshness;
 mod greeting;
 mod keys;
 mod members;
-mod notice;
 mod packet;
 mod peers;
-mod reading;
 mod responder;
 mod revision;
 mod roster;
@@ -40,13 +39,14 @@ use store::Store;
 
 pub(crate) use assignments::Assignments;
 pub use config::{ClusterConfig, ClusterError};
+pub(crate) use effect::Effect;
+pub use effect::{Dropped, Notice};
+pub(crate) use file_checksums::{Reading, Said};
 pub(crate) use freshness::OwnWatermark;
 pub(crate) use keys::{
     Kind, NodeOrigins, chunk_key, definition_key, gone_key, kind_of, manifest_key, origins_key,
     reading_key, status_key, unable_key, update_key,
 };
-pub(crate) use notice::Effect;
-pub use notice::{Dropped, Notice};
 pub use packet::contents;
 #[cfg(test)]
 pub(crate) use packet::pack;
@@ -54,7 +54,6 @@ pub(crate) use packet::{
     Ask, EXCEPTIONS_MAX, Greeting, Inquire, Section, Streak, Tell, VoteReply, Watermark,
 };
 pub(crate) use peers::Known;
-pub(crate) use reading::{Reading, Said};
 pub use responder::{Responder, is_urgent};
 #[cfg(test)]
 pub(crate) use revision::sum_of;
@@ -62,7 +61,7 @@ pub(crate) use revision::{Manifest, RevisionTracker, Root};
 pub(crate) use rounds::{Rounds, Stamp};
 pub use votes::votes_in_words;
 pub(crate) use votes::{Quorum, Ruling, Stage, VoteRound, VoteRounds, patience};
-use watermarks::Look;
+use watermarks::Scan;
 pub(crate) use watermarks::Watermarks;
 pub use wire::{WIRE, WIRE_OLDEST};
 
@@ -74,15 +73,15 @@ use first_sync::{FirstSync, Sources};
 use members::SEEK_EVERY;
 #[cfg(not(test))]
 use packet::pack;
-use packet::{PacketError, ROOM, unpack};
-use peers::{Other, Peers};
+use packet::{PAYLOAD_MAX, PacketError, unpack};
+use peers::{Peers, StoredMember};
 use roster::Roster;
 use wire::PeerVersions;
 
-/// How often watermarks go out and housekeeping runs.
+/// How often watermarks are sent and housekeeping runs.
 const HOUSEKEEPING_EVERY: Duration = Duration::from_secs(1);
 /// Housekeeping that is this late means that the process was stalled or overloaded.
-const STOOD_STILL: Duration = Duration::from_millis(100);
+const STALL_MIN: Duration = Duration::from_millis(100);
 /// This node's state as a member of the cluster.
 #[derive(Debug)]
 pub(crate) struct Cluster {
@@ -90,7 +89,7 @@ pub(crate) struct Cluster {
     pub(crate) name: Arc<str>,
     /// The node runs alone and its data directory has never been part of a cluster.
     pub(crate) is_sole: bool,
-    /// When anything last arrived from a peer.
+    /// When the last packet arrived from a peer.
     pub(crate) last_packet: Time,
     pub(crate) membership: Membership,
     pub(crate) store: Store,
@@ -105,7 +104,7 @@ pub(crate) struct Cluster {
     pub(crate) quorum: Quorum,
     pub(crate) zones: zones::ZoneTable,
     pub(crate) revisions: RevisionTracker,
-    /// What the config files of all nodes say.
+    /// The checksums of each node's config file.
     pub(crate) readings: BTreeMap<NodeId, Reading>,
     peers: Peers,
     peer_versions: PeerVersions,
@@ -113,47 +112,47 @@ pub(crate) struct Cluster {
     now: Time,
     began: Option<Time>,
     is_ready: bool,
-    /// Until when the members of a new cluster that are ready wait for the others.
+    /// In a new cluster, the time until which ready members wait for the others.
     start_together: Option<Time>,
     /// The node is configured to run without peers.
     is_alone: bool,
     /// The peers of the first sync, while it runs.
     sources: Sources,
     is_draining: bool,
-    has_company: bool,
+    expects_peers: bool,
     /// Addresses to join, contacted from the first tick on.
     join: Vec<SocketAddr>,
     /// The latest result of resolving the join list, and when to try its addresses again.
     resolved: BTreeSet<SocketAddr>,
     rejoin_at: Time,
-    /// Join addresses at which no member has ever been met.
+    /// Join addresses at which no member has ever responded.
     unmet: BTreeSet<SocketAddr>,
-    /// Join addresses that lead to this node through a mapping, most recent last.
+    /// Join addresses that lead back to this node, as through NAT, most recent last.
     pub(crate) own_addresses: Vec<SocketAddr>,
     roster: Roster,
     /// The addresses of live members.
-    places: BTreeMap<SocketAddr, NodeId>,
+    live_addresses: BTreeMap<SocketAddr, NodeId>,
     /// While a member's datagram is handled: its source, and the member's advertised address. NAT
     /// may have rewritten the source, which then accepts a datagram in response but no stream.
     rewritten: Option<(SocketAddr, SocketAddr)>,
     /// Addresses of foreign clusters that have been logged.
-    apart: BTreeSet<SocketAddr>,
+    foreign_addresses: BTreeSet<SocketAddr>,
     greeted_at: Time,
     housekeeping_at: Time,
-    /// The time of the last tick or packet. `stood` describes the last stall: until when packets
-    /// may have been delayed by it, and its length.
-    turned: Time,
-    stood: (Time, Duration),
+    /// The time of the last tick or packet. `last_stall` holds the time until which packets may
+    /// have been delayed by the last stall, and its length.
+    last_active: Time,
+    last_stall: (Time, Duration),
     /// The end of the last long stall. A peer's silence counts only from then on.
-    awake: Time,
-    pass_at: Time,
-    call_at: Time,
+    stall_ended_at: Time,
+    relay_at: Time,
+    ping_at: Time,
     seek_at: Time,
     is_leaving: bool,
-    /// The number of members, including dead ones but not unmet join addresses.
+    /// The number of members, including dead ones but not join addresses that never responded.
     total: usize,
     /// Membership has changed since the last `count_members`.
-    is_count_old: bool,
+    needs_recount: bool,
     outbox: BTreeMap<SocketAddr, Vec<u8>>,
     effects: VecDeque<Effect>,
     /// Changes of suspicion, emitted after the ownership changes with the same cause, so that an
@@ -165,7 +164,7 @@ pub(crate) struct Cluster {
     pub(crate) dropped: Dropped,
     /// Recent accusations, newest last.
     pub(crate) accusations: VecDeque<Accusation>,
-    /// A rule that is broken on purpose.
+    /// A bug that a test has injected.
     pub(crate) defect: Option<Defect>,
     /// Each member's first address; filled only under [`Defect::FormerAddress`].
     former: BTreeMap<Arc<str>, SocketAddr>,
@@ -189,9 +188,9 @@ impl Cluster {
         join.retain(|address| *address != config.address);
         join.sort_unstable();
         join.dedup();
-        let has_company = config.seeks || !join.is_empty();
-        let membership = Membership::new(config.membership(me, has_company))?;
-        let is_sole = config.is_alone && known.is_nobody();
+        let expects_peers = config.seeks || !join.is_empty();
+        let membership = Membership::new(config.membership(me, expects_peers))?;
+        let is_sole = config.is_alone && known.is_never_clustered();
         let store = store::Config {
             is_sole,
             ..config.store(me)
@@ -230,27 +229,27 @@ impl Cluster {
             is_alone: config.is_alone,
             sources,
             is_draining: false,
-            has_company,
+            expects_peers,
             join,
             resolved: BTreeSet::new(),
             rejoin_at: Time::ZERO,
             unmet,
             own_addresses: Vec::new(),
             roster: Roster::new(config.forget_unlisted_after),
-            places: BTreeMap::new(),
+            live_addresses: BTreeMap::new(),
             rewritten: None,
-            apart: BTreeSet::new(),
+            foreign_addresses: BTreeSet::new(),
             greeted_at: Time::ZERO,
             housekeeping_at: Time::ZERO,
-            turned: Time::ZERO,
-            stood: (Time::ZERO, Duration::ZERO),
-            awake: Time::ZERO,
-            pass_at: Time::ZERO,
-            call_at: Time::ZERO,
+            last_active: Time::ZERO,
+            last_stall: (Time::ZERO, Duration::ZERO),
+            stall_ended_at: Time::ZERO,
+            relay_at: Time::ZERO,
+            ping_at: Time::ZERO,
             seek_at: Time::ZERO,
             is_leaving: false,
             total: 1,
-            is_count_old: false,
+            needs_recount: false,
             outbox: BTreeMap::new(),
             effects: VecDeque::new(),
             suspicions: VecDeque::new(),
@@ -261,20 +260,20 @@ impl Cluster {
             defect: None,
             former: BTreeMap::new(),
         };
-        // Targets are restored before any member is heard of, and `each: all` needs the zones.
+        // Targets are restored before any member is seen, and `each: all` needs the zones.
         let remembered = cluster.peers.unseen(&cluster.membership);
         cluster.count_zones(remembered.into_iter().chain([me]));
         Ok(cluster)
     }
 
-    /// Time has passed: everything that is due is done.
+    /// Runs the timers that are due.
     pub(crate) fn tick(&mut self, now: Time) {
-        self.turn(now);
+        self.detect_stall(now);
         self.now = now;
         if self.began.is_none() {
             self.began = Some(now);
             self.housekeeping_at = now;
-            self.pass_at = now;
+            self.relay_at = now;
             self.seek_at = now + SEEK_EVERY;
             let join = membership::Input::Join(self.join.clone());
             self.membership.handle(now, join);
@@ -286,14 +285,14 @@ impl Cluster {
             self.store.handle(now, store::Input::Tick);
         }
         self.drain();
-        self.call_the_silent();
-        if self.watermarks.has_news() && now >= self.pass_at {
-            self.pass_at = now + PASS_EVERY;
-            self.pass_watermarks_on();
+        self.ping_silent_members();
+        if self.watermarks.has_news() && now >= self.relay_at {
+            self.relay_at = now + RELAY_EVERY;
+            self.send_watermarks();
         }
         if now >= self.housekeeping_at {
             self.housekeeping_at = now + HOUSEKEEPING_EVERY;
-            self.settle_watermarks(Look::All);
+            self.accept_watermarks(Scan::All);
             self.become_ready();
             self.review_joint_start();
             self.seek();
@@ -302,20 +301,20 @@ impl Cluster {
 
     /// Detects a stall of this process. Packets read after one may have waited in the socket for as
     /// long.
-    fn turn(&mut self, now: Time) {
-        let away = now.since(std::mem::replace(&mut self.turned, now));
-        let is_late = self.began.is_some() && now > self.housekeeping_at + STOOD_STILL;
-        if is_late && away > STOOD_STILL {
-            self.stood = (now + HOUSEKEEPING_EVERY, away);
+    fn detect_stall(&mut self, now: Time) {
+        let idle = now.since(std::mem::replace(&mut self.last_active, now));
+        let is_late = self.began.is_some() && now > self.housekeeping_at + STALL_MIN;
+        if is_late && idle > STALL_MIN {
+            self.last_stall = (now + HOUSEKEEPING_EVERY, idle);
         }
-        if away > HOUSEKEEPING_EVERY * 2 {
-            self.awake = now;
+        if idle > HOUSEKEEPING_EVERY * 2 {
+            self.stall_ended_at = now;
         }
     }
 
-    /// A packet came.
+    /// Handles a packet from a peer.
     pub(crate) fn received(&mut self, now: Time, from: SocketAddr, way: Way, bytes: &[u8]) {
-        self.turn(now);
+        self.detect_stall(now);
         (self.now, self.last_packet) = (now, now);
         let (sender, sections) = match unpack(self.peer_versions.newest(), bytes) {
             Ok(packet) => packet,
@@ -330,14 +329,14 @@ impl Cluster {
         };
         if sender == self.me {
             self.dropped.from_myself += 1;
-            self.heard_myself(&sections);
+            self.handle_own_packet(&sections);
             return;
         }
-        if !self.is_welcome(sender, from, &sections) {
+        if !self.accepts_packet(sender, from, &sections) {
             return;
         }
         self.note_contact();
-        self.peer_versions.understood(from);
+        self.peer_versions.note_supported(from);
         if self.membership.member(sender).is_none() {
             // A new node is at this address, and may run another release than the previous one.
             self.peer_versions.forget(from);
@@ -356,10 +355,10 @@ impl Cluster {
 
     fn too_new(&mut self, from: SocketAddr, version: u8) {
         self.dropped.too_new += 1;
-        // The sender still uses the version of this address's previous process. Joining it tells it
-        // ours.
-        if self.has_company && self.membership.living() == 1 {
-            self.find_at(from);
+        // The sender still uses the wire version of this address's previous process. A join request
+        // informs it of ours.
+        if self.expects_peers && self.membership.living() == 1 {
+            self.add_join_address(from);
         }
         if self.peer_versions.refuse(self.now, from) {
             let ours = self.peer_versions.newest();
@@ -396,7 +395,7 @@ impl Cluster {
             Section::History(bytes) => self.effects.push_back(Effect::History(sender, bytes)),
             Section::Watermarks(watermarks) => {
                 // Time spent in the socket during a stall is part of a watermark's age.
-                let (until, span) = self.stood;
+                let (until, span) = self.last_stall;
                 let waited = if now < until { span } else { Duration::ZERO };
                 for mut watermark in watermarks
                     .into_iter()
@@ -405,7 +404,7 @@ impl Cluster {
                     watermark.age += waited;
                     self.watermarks.hear(now, watermark);
                 }
-                self.settle_watermarks(Look::New);
+                self.accept_watermarks(Scan::New);
             }
         }
     }
@@ -418,12 +417,12 @@ impl Cluster {
         let first = self.effects.pop_front();
         if first.is_none() {
             // Release the memory that a bulk load left in the queue.
-            self.effects.shrink_to(ROOM_KEPT);
+            self.effects.shrink_to(EFFECTS_CAPACITY);
         }
         first
     }
 
-    /// What is to be sent; drain until `None`, after the effects.
+    /// The next packet to send; drain until `None`, after the effects.
     pub(crate) fn send(&mut self) -> Option<(SocketAddr, Way, Vec<u8>)> {
         if let Some(first) = self.sends.pop_front() {
             return Some(first);
@@ -442,13 +441,13 @@ impl Cluster {
         or(self.store.deadline());
         if !self.vote_rounds.is_empty() {
             or(self.vote_rounds.deadline());
-            or(Some(self.call_at));
+            or(Some(self.ping_at));
         }
-        or(self.watermarks.has_news().then_some(self.pass_at));
+        or(self.watermarks.has_news().then_some(self.relay_at));
         first
     }
 
-    /// The disk has everything up to this flush.
+    /// Reports that all records up to this flush are on disk.
     pub(crate) fn persisted(&mut self, now: Time, flush: store::FlushId) {
         self.now = now;
         self.store.handle(now, store::Input::Persisted(flush));
@@ -466,7 +465,7 @@ impl Cluster {
         self.store.version().expect("something was just written")
     }
 
-    /// Sends a section to a node, if it is known where it is.
+    /// Sends a section to a node, if its address is known.
     pub(crate) fn say(&mut self, to: NodeId, section: &Section) {
         if let Some(address) = self.address_of(to) {
             self.put(address, Way::Datagram, section);
@@ -476,13 +475,12 @@ impl Cluster {
     /// Like [`Self::say`], but uses a stream if the section does not fit a datagram.
     pub(crate) fn say_at_length(&mut self, to: NodeId, section: &Section) {
         if let Some(address) = self.address_of(to) {
-            let is_long = section.encode().len() > ROOM;
+            let is_long = section.encode().len() > PAYLOAD_MAX;
             let way = if is_long { Way::Stream } else { Way::Datagram };
             self.put(address, way, section);
         }
     }
 
-    /// Where a node is, if that is known.
     fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
         let member = self.membership.member(id)?;
         let former = self.former.get(&member.name);
@@ -502,14 +500,14 @@ impl Cluster {
         }
         // Sections for one peer are collected, so that they share a datagram.
         let waiting = self.outbox.entry(to).or_default();
-        if !waiting.is_empty() && waiting.len() + bytes.len() > ROOM {
+        if !waiting.is_empty() && waiting.len() + bytes.len() > PAYLOAD_MAX {
             let full = std::mem::take(waiting);
             self.sends.push_back((to, way, pack(wire, self.me, &full)));
         }
         self.outbox.entry(to).or_default().extend(bytes);
     }
 
-    /// Tells a target's standbys of its counters.
+    /// Sends a target's streak counters to its standbys.
     pub(crate) fn tell_standbys(&mut self, slot: Slot, streak: &Streak) {
         let standbys = self.ownership.owners(slot).skip(1);
         let living = standbys.filter_map(|member| self.living(&member.name));
@@ -518,7 +516,7 @@ impl Cluster {
         }
     }
 
-    /// The names of all entries of the config file, as the store holds them. O(n) in all that it holds.
+    /// The names of all targets from the config file in the store. O(n) in store entries.
     #[cfg(test)]
     pub(crate) fn names_in_file(&self) -> impl Iterator<Item = Arc<str>> {
         self.live_kinds().filter_map(|kind| match kind {
@@ -527,7 +525,7 @@ impl Cluster {
         })
     }
 
-    /// The names that have a status. O(n) in all that the store holds.
+    /// The names of the targets that have a status. O(n) in store entries.
     pub(crate) fn names_with_status(&self) -> impl Iterator<Item = Arc<str>> {
         self.live_kinds().filter_map(|kind| match kind {
             Kind::Status(name) => Some(name),
@@ -540,19 +538,20 @@ impl Cluster {
         live.filter_map(|(key, _)| kind_of(&key))
     }
 
-    /// The node of a name, if it lives.
+    /// The id of the live member with this name.
     pub(crate) fn living(&self, name: &str) -> Option<NodeId> {
         self.peers.living(name)
     }
 
     /// Whether a member is likely to vote: it is not suspected, and has not been completely silent
-    /// since it was asked in `last`.
+    /// since its vote was requested in `last`.
     pub(crate) fn may_answer(&self, id: NodeId, last: Option<&VoteRound>) -> bool {
         let member = self.membership.member(id);
         let is_alive = member.is_some_and(|member| member.state == State::Alive);
         let silent = last.filter(|vote_round| matches!(vote_round.voters.get(&id), Some(None)));
         is_alive
-            && silent.is_none_or(|vote_round| self.peers.heard_from(id) > Some(vote_round.opened))
+            && silent
+                .is_none_or(|vote_round| self.peers.last_packet_from(id) > Some(vote_round.opened))
     }
 
     /// Whether any member has this name, alive or dead.
@@ -560,7 +559,7 @@ impl Cluster {
         self.peers.knows(name)
     }
 
-    /// When something last came from a node of this name, whether it lives or not.
+    /// When the last packet arrived from any member with this name, alive or dead.
     pub(crate) fn heard(&self, name: &str) -> Option<Time> {
         self.peers.heard(name)
     }
@@ -578,9 +577,9 @@ impl Cluster {
         name.unwrap_or_else(|| id.to_string().into())
     }
 
-    /// Of exactly two members that have met, the other, if it is gone.
+    /// In a cluster of exactly two members, the name of the other one if it has gone silent.
     pub(crate) fn lost_partner(&self, zones: Option<&Zones>) -> Option<Arc<str>> {
-        let other = self.quorum_in(zones).lost(self.now, self.awake)?;
+        let other = self.quorum_in(zones).lost(self.now, self.stall_ended_at)?;
         Some(self.name_of(other))
     }
 
@@ -589,12 +588,12 @@ impl Cluster {
         self.is_ready
     }
 
-    /// How many other nodes count: alive, suspect and dead ones.
+    /// How many other members count towards the quorum: alive, suspect and dead ones.
     pub(crate) fn others(&self) -> usize {
         self.quorum.others()
     }
 
-    /// What was dropped.
+    /// The counters of dropped input.
     pub(crate) const fn dropped(&self) -> Dropped {
         let counted = self.membership.counters();
         Dropped {
@@ -608,7 +607,7 @@ impl Cluster {
 
     /// The encoded member list for the disk.
     pub(crate) fn remembered(&self) -> Vec<u8> {
-        let home = Other {
+        let home = StoredMember {
             name: Arc::clone(&self.name),
             address: self.membership.me().address,
             zone: None,
@@ -616,13 +615,13 @@ impl Cluster {
         self.peers.encode(self.me, &home, self.membership.members())
     }
 
-    /// Tells ownership something of a target.
+    /// Passes an input about a target to ownership.
     pub(crate) fn own_target(&mut self, now: Time, input: ownership::Input) {
         self.ownership.handle(now, input);
         self.drain();
     }
 
-    /// How many of the living come before this node, in the order of their names.
+    /// How many live members precede this node in name order.
     pub(crate) fn rank(&self) -> u32 {
         let before = self.ownership.members().filter(|m| m.name < self.name);
         u32::try_from(before.count()).unwrap_or(u32::MAX)
@@ -640,7 +639,7 @@ impl Cluster {
         older.map(|m| Arc::clone(&m.name)).collect()
     }
 
-    /// Whether this node is the first of the living that read this wire version.
+    /// Whether this node is first by name among the live members that support this wire version.
     pub(crate) fn is_first_since(&self, wire: u8) -> bool {
         let mut newer = self.living_members().filter(|m| m.meta.wire.1 >= wire);
         self.is_ready && self.peer_versions.newest() >= wire && newer.all(|m| m.name >= self.name)
@@ -651,7 +650,7 @@ impl Cluster {
         members.filter(|m| self.living(&m.name) == Some(m.id))
     }
 
-    /// Everybody who is known, by name.
+    /// All known members, sorted by name.
     pub(crate) fn seats(&self, sections: &[(&str, &Manifest)]) -> Vec<Seat> {
         let members = self.membership.members().map(|m| Seat {
             id: m.id,
@@ -699,14 +698,14 @@ impl Cluster {
     fn drain(&mut self) {
         loop {
             if let Some(output) = self.membership.poll() {
-                self.member_says(output);
+                self.handle_membership_output(output);
             } else if !self.joining.is_empty() {
-                self.seat_the_joining();
-            } else if std::mem::take(&mut self.is_count_old) {
+                self.flush_joining();
+            } else if std::mem::take(&mut self.needs_recount) {
                 // Counted once per batch: one packet may add a thousand members.
                 self.count_members();
             } else if let Some(output) = self.store.poll() {
-                self.store_says(output);
+                self.handle_store_output(output);
             } else if let Some(ownership::Output::Changed(change)) = self.poll_owners() {
                 self.effects.push_back(Effect::Owners(change));
             } else if self.ownership.has_moves() {
@@ -726,7 +725,7 @@ impl Cluster {
         })
     }
 
-    fn store_says(&mut self, output: store::Output) {
+    fn handle_store_output(&mut self, output: store::Output) {
         match output {
             store::Output::Send(to, way, bytes) => {
                 if let Some(address) = self.address_of(to) {
@@ -753,12 +752,13 @@ impl Cluster {
 }
 
 /// Capacity that the effect queue keeps once it is drained.
-const ROOM_KEPT: usize = 64;
+const EFFECTS_CAPACITY: usize = 64;
 
 /// Up to this many peers, an owner sends its watermarks to each directly.
 const DIRECT_MAX: usize = 12;
-/// The least time between two batches of watermarks. It is short because each hop adds it to their age.
-const PASS_EVERY: Duration = Duration::from_millis(250);
+/// The minimum time between two batches of watermarks. It is short because each hop adds it to
+/// their age.
+const RELAY_EVERY: Duration = Duration::from_millis(250);
 
 /// A member's state as logs and the API spell it.
 pub(crate) const fn state_name(state: State) -> &'static str {

@@ -1,7 +1,7 @@
-//! What readers see of the cluster: the members, who owns what, and how fresh it is.
+//! The readers' view of the cluster: members, owners and the freshness of statuses.
 //!
-//! Part of the immutable [`crate::View`]. Ages are spans on this node's own clock; no two clocks
-//! are compared. Does not know how any of it was learned.
+//! Part of the immutable [`crate::View`]. Ages are durations on this node's own clock; the clocks
+//! of different nodes are never compared.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,17 +17,17 @@ pub struct Seat {
     pub id: NodeId,
     /// Its name.
     pub name: Arc<str>,
-    /// Where its cluster port is.
+    /// The address of its cluster port.
     pub address: SocketAddr,
     /// Alive, suspect, dead or left.
     pub state: &'static str,
-    /// The newest incarnation heard of.
+    /// Its highest known incarnation.
     pub incarnation: u64,
     /// Its failure zone.
     pub zone: Arc<str>,
-    /// Its share relative to others.
+    /// Its share of the targets relative to other members.
     pub weight: u16,
-    /// It gives its targets away, or has not caught up yet.
+    /// It is handing its targets over, or has not caught up yet.
     pub is_draining: bool,
     /// How many targets it owns.
     pub owned: u32,
@@ -38,14 +38,14 @@ pub struct Seat {
     pub file: Option<bool>,
 }
 
-/// A member said of another that it does not answer.
+/// A report that a member is unresponsive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Accusation {
-    /// Who is accused.
+    /// The unresponsive member.
     pub member: Arc<str>,
-    /// Who accuses.
+    /// The member that reported it.
     pub by: Arc<str>,
-    /// When this node heard of it.
+    /// When this node received the report.
     pub at: Time,
 }
 
@@ -141,7 +141,7 @@ impl Owned {
         self.epoch <= epoch && !self.is_fallback && !except.contains(&hash64(name.as_bytes()))
     }
 
-    /// Notes the arrival of a status that the owner wrote before a restart and may have lost.
+    /// Records the arrival of a status that the owner wrote before a restart and may have lost.
     pub(crate) fn anew(&mut self, now: Time) {
         self.since = u32::try_from(now.0.div_ceil(TENTH)).unwrap_or(u32::MAX);
     }
@@ -149,7 +149,7 @@ impl Owned {
 
 const TENTH: u64 = 100_000;
 
-/// No name.
+/// The name index that means "no node".
 pub(crate) const NOBODY: u16 = u16::MAX;
 
 impl Default for Owned {
@@ -167,15 +167,15 @@ impl Default for Owned {
 /// The cluster as readers see it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fleet {
-    /// This node.
+    /// This node's name.
     pub me: Arc<str>,
     /// The node is configured to run without peers.
     pub(crate) is_alone: bool,
-    /// Everybody who is known, this node included, by name.
+    /// All known members, including this node, sorted by name.
     pub members: Arc<[Seat]>,
     /// Whether this node has caught up with the others, or is alone.
     pub is_ready: bool,
-    /// Who said of whom that it does not answer: the last 64 that this node heard of, oldest first.
+    /// The last 64 reports of unresponsive members, oldest first.
     pub accusations: Vec<Accusation>,
     /// Join addresses that turned out to lead to this node.
     pub own_addresses: Vec<SocketAddr>,
@@ -185,25 +185,25 @@ pub struct Fleet {
     /// The time between an owner's watermarks; zero in small clusters.
     pub(crate) spacing: Duration,
     pub(crate) seen: Arc<store::Vector>,
-    /// The version that answers of this node carry.
+    /// The version that this node's API responses carry.
     pub(crate) version: Version,
-    /// This node's event counter. Older lone nodes issued their write versions from it.
+    /// This node's event counter. Standalone nodes of older releases used it for write versions.
     pub(crate) own: Version,
 }
 
-/// What one node found.
+/// One node's result in a vote round.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Vote {
-    /// Who.
+    /// The voter's name.
     pub node: Arc<str>,
-    /// `None` if it abstained or did not answer.
+    /// `None` if it abstained or did not respond.
     pub passed: Option<bool>,
 }
 
-/// What others saw of a target when its last verdict was made.
+/// The votes on a target's last verdict.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Votes {
-    /// Everybody who was asked, the owner first.
+    /// All voters, the owner first.
     pub votes: Vec<Vote>,
     /// The owner was outvoted.
     pub contested: bool,
@@ -222,12 +222,12 @@ impl Votes {
     }
 }
 
-/// How fresh what is said of a target is.
+/// How recently a target's status was confirmed by a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Freshness {
     /// It was checked at or after this time on this node's clock; `None` if no watermark covers it.
     pub checked: Option<Time>,
-    /// That is too long ago, or unknown.
+    /// The last check is too old, or its time is unknown.
     pub is_stale: bool,
     /// Its owner is alive.
     pub is_owned: bool,
@@ -252,17 +252,17 @@ impl Fleet {
     }
 
     fn states_of(&self, name: &str) -> impl Iterator<Item = &'static str> {
-        let from = self.members.partition_point(|seat| &*seat.name < name);
-        let seats = self.members[from..].iter();
-        let seats = seats.take_while(move |seat| &*seat.name == name);
-        seats.map(|seat| seat.state)
+        let from = self.members.partition_point(|member| &*member.name < name);
+        let members = self.members[from..].iter();
+        let members = members.take_while(move |member| &*member.name == name);
+        members.map(|member| member.state)
     }
 
-    /// How many members answer, and how many there are; those that left count in neither.
+    /// The number of alive members and of all members, both excluding those that have left.
     #[must_use]
     pub fn seen_of_known(&self) -> (usize, usize) {
-        let known = self.members.iter().filter(|seat| seat.state != "left");
-        let seen = known.clone().filter(|seat| seat.state == "alive");
+        let known = self.members.iter().filter(|member| member.state != "left");
+        let seen = known.clone().filter(|member| member.state == "alive");
         (seen.count(), known.count())
     }
 
@@ -297,16 +297,20 @@ impl Fleet {
             .covered(owned, name, interval, Basis::Settled)?
             .time()?;
         let is_mine = self.name(owned.three[0]) == Some(&self.me);
-        let spread = if is_mine { Duration::ZERO } else { SPREAD };
+        let spread = if is_mine {
+            Duration::ZERO
+        } else {
+            RELEARN_TIME
+        };
         (at >= Time(u64::from(owned.since) * TENTH) + spread).then_some(at)
     }
 }
 
 /// The time allowed for an owner to relearn a status that it wrote before a restart. Earlier
 /// watermarks may refer to a different status.
-const SPREAD: Duration = Duration::from_secs(2);
-/// Whether a target last checked `age` ago (`None`: never) is stale. API, page, metrics and log all
-/// use this rule. `spacing` is the time between an owner's watermarks.
+const RELEARN_TIME: Duration = Duration::from_secs(2);
+/// Whether a target last checked `age` ago (`None`: never) is stale. The API, web UI, metrics and
+/// log all use this rule. `spacing` is the time between an owner's watermarks.
 pub(crate) fn is_stale(
     age: Option<Duration>,
     pace: (Duration, Duration),
@@ -324,7 +328,7 @@ pub(crate) fn recent_for((interval, timeout): (Duration, Duration)) -> Duration 
 mod tests {
     use super::*;
 
-    fn seat(id: u64, name: &str, state: &'static str) -> Seat {
+    fn member(id: u64, name: &str, state: &'static str) -> Seat {
         Seat {
             id: NodeId(id),
             name: name.into(),
@@ -343,13 +347,13 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_came_back_under_another_id_lives() {
+    fn a_node_that_returned_under_another_id_counts_as_alive() {
         let fleet = Fleet {
             members: vec![
-                seat(9, "a", "dead"),
-                seat(2, "b", "dead"),
-                seat(5, "b", "alive"),
-                seat(1, "c", "suspect"),
+                member(9, "a", "dead"),
+                member(2, "b", "dead"),
+                member(5, "b", "alive"),
+                member(1, "c", "suspect"),
             ]
             .into(),
             ..Fleet::default()

@@ -1,8 +1,9 @@
-//! Targets that no node can check. A gap that lasts as long as a verdict would is an incident.
+//! Tracks gaps: times in which no node can check a target. A gap that lasts as long as a verdict
+//! would take becomes an incident.
 //!
-//! Every node derives the gaps from what it knows, and stores no status: a disconnected node must not
-//! overwrite that of a target that others can check. It stores one start per cause, so that a restart
-//! does not postpone the incidents. Does not know who is notified.
+//! Every node derives the gaps from its own state and writes no status, because a disconnected node
+//! must not overwrite the status of a target that others can check. It stores one start time per
+//! cause, so that a restart does not postpone the incidents.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use crate::outcome::{Doubt, Reason};
 
 /// Long enough for a restart, and for the alert about a lost zone to come first.
 const GRACE: Duration = Duration::from_secs(25);
-/// A job has had its own grace period before its check becomes inconclusive.
+/// Shorter for `push` targets, which have had their own grace period before the gap opens.
 const GRACE_OF_JOBS: Duration = Duration::from_secs(10);
 /// A gap from before a restart becomes an incident no sooner, in case the node is still connecting.
 pub(crate) const GRACE_OF_RESUMED: Duration = Duration::from_secs(5);
@@ -24,13 +25,13 @@ pub(crate) const GRACE_OF_RESUMED: Duration = Duration::from_secs(5);
 const OVERDUE_MAX: Duration = Duration::from_mins(1);
 /// A node that finds no peer at its start goes on alone within this time.
 const ABSENCES_FOUND_WITHIN: Duration = Duration::from_secs(10);
-/// The most characters of a cause's detail.
+/// The maximum number of characters in a cause's detail.
 const DETAIL_MAX: usize = 200;
 
 /// The reason of a gap that this node's own uplink causes.
 pub(crate) const NO_UPLINK: &str = "no uplink";
-/// The stored fact that the servers which prove this node's uplink have responded. Their hash
-/// takes the place of its start.
+/// The key that records that the servers which prove this node's uplink have responded. Their hash
+/// is stored in place of a start time.
 pub(crate) const SERVERS_RESPONDED: &str = "servers responded";
 
 /// Why a target cannot be checked.
@@ -78,7 +79,7 @@ impl Cause {
 #[derive(Debug)]
 struct Gap {
     since: Wall,
-    /// From then on it becomes an incident together with another that has the same reason.
+    /// From this time on, it becomes an incident as soon as another gap with the same reason does.
     joins_at: Time,
     reason: Arc<str>,
     /// When it becomes an incident; `None` once it is one.
@@ -91,7 +92,7 @@ struct Group {
     count: usize,
     /// The latest start, so that no gap inherits an earlier one than its own.
     since: Wall,
-    /// The longest time in which a restarted node finds one of them again.
+    /// The longest time that a restarted node needs to detect one of them again.
     found_within: Duration,
     has_incident: bool,
 }
@@ -139,7 +140,8 @@ impl Gaps {
             group.has_incident |= inherited.is_some_and(|it| it.has_incident);
             let joins_at = match definition.probe.is_push() {
                 true => now + GRACE_OF_JOBS / 2,
-                // One uplink, unlike the nodes of several zones, cannot be about to return for some.
+                // An uplink returns for all targets at once, unlike zones, so these can be grouped
+                // sooner.
                 false if cause.is_no_uplink() => now + GRACE_OF_JOBS,
                 false => now + GRACE,
             };
@@ -171,7 +173,7 @@ impl Gaps {
         }
     }
 
-    /// The start that the previous process has stored for a cause or a fact.
+    /// The start time that the previous process stored under this key.
     pub(crate) fn inherited(&self, key: &str) -> Option<Wall> {
         self.inherited.get(key).map(|(group, _)| group.since)
     }
@@ -216,7 +218,10 @@ impl Gaps {
         if let Some(due) = gap.due {
             self.timers.remove(&(due, slot));
         }
-        let group = self.groups.get_mut(&gap.reason).expect("it was counted");
+        let group = self
+            .groups
+            .get_mut(&gap.reason)
+            .expect("every open gap has a group");
         group.count -= 1;
         if group.count == 0 {
             self.groups.remove(&gap.reason);

@@ -1,16 +1,20 @@
 //! Uptime history: how long each target was up and down, and how fast it responded, for a year.
 //!
 //! Drive it with [`History::new`], [`History::handle`], [`History::poll`] until `None`, and
-//! [`History::deadline`]. A target's owner records (`record.rs`) into a file (`shelf.rs`), its standbys
-//! keep copies (`replication.rs`), and a read joins all of them (`query.rs`). `gaps.rs` marks the time
-//! without results. See `docs/internals/history.md`. Does not know files, sockets or how owners are chosen.
+//! [`History::deadline`]. A target's owner records (`record.rs`) into a file (`cell_store.rs`), its
+//! standbys keep copies (`replication.rs`), and a read joins all of them (`query.rs`). `gaps.rs`
+//! marks the time without results. See `docs/internals/history.md`. The caller provides the file
+//! and the network.
 
+mod accumulator;
 mod block;
 mod cell;
+mod cell_store;
 mod clock;
 mod gaps;
 mod last_run;
 mod layout;
+mod message;
 mod migrate;
 mod outages;
 mod pager;
@@ -19,10 +23,7 @@ mod record;
 mod replicas;
 mod replication;
 mod ring;
-mod running;
-mod shelf;
 mod step;
-mod talk;
 #[cfg(test)]
 mod tests;
 
@@ -31,9 +32,11 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Wall};
 
+pub use accumulator::{Seen, Terms};
 pub use cell::{Cell, RANKS, Sum};
 pub use last_run::LastRun;
 pub use layout::Layout;
+pub use message::{Message, Record, Slice};
 pub use migrate::Format;
 pub use outages::{mark_partial, reconcile};
 pub use pager::{Broken, Export, Pages};
@@ -42,16 +45,14 @@ pub use record::Note;
 pub use replicas::Replicas;
 pub use replication::STALLED;
 pub use ring::Ring;
-pub use running::{Seen, Terms};
 pub use step::Step;
-pub use talk::{Message, Record, Slice};
 
+use accumulator::Accumulator;
+use cell_store::CellStore;
 use clock::Clock;
 use gaps::Gaps;
-use query::Waiting;
+use query::PendingQuery;
 use replication::Replication;
-use running::Running;
-use shelf::Shelf;
 
 /// The key of a target's history.
 #[must_use]
@@ -59,10 +60,10 @@ pub fn name_of(target: &str) -> u64 {
     base::hash64(target.as_bytes())
 }
 
-/// What happens to a node's history.
+/// An input to a node's history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// What happened to this node's targets, in order.
+    /// Events of this node's targets, in order.
     Notes(Vec<Note>),
     /// A message from the peer with this name.
     Heard(Arc<str>, Vec<u8>),
@@ -75,18 +76,18 @@ pub enum Input {
     Running(bool),
     /// Check the next part of the file for damage.
     Verify,
-    /// The deadline has come.
+    /// The time returned by [`History::deadline`] has come.
     Tick,
     /// Save and replicate the period in progress now, as before a backup or a shutdown.
     Checkpoint,
 }
 
-/// What the history needs done.
+/// An output for the driver to act on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// Send a message to the peer with this name. It may be lost.
     Send(Arc<str>, Vec<u8>),
-    /// The result of a question, in the order of its targets, and the peers that did not respond.
+    /// The result of a query, in the order of its targets, and the peers that did not respond.
     Told(u64, Vec<Past>, Vec<Arc<str>>),
 }
 
@@ -115,7 +116,7 @@ pub struct Tally {
     pub last_run: Option<LastRun>,
 }
 
-/// Rules that tests break to show that an invariant notices.
+/// Bugs that tests inject to prove that an invariant detects them.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Defect {
@@ -127,15 +128,15 @@ pub enum Defect {
     NoCheckpoint,
     /// Each checkpoint adds the whole period again.
     CheckpointsAddUp,
-    /// Periods are deleted when the wall clock says that they are old.
+    /// Periods are deleted by their age on the wall clock.
     ExpiresByClock,
     /// A node records by its own clock against the majority.
     TrustsLocalClock,
-    /// A block that the disk refuses is not kept.
+    /// A block is discarded when its write fails.
     FailedWriteIsDropped,
     /// A damaged block reads as empty.
     DamageIsSilent,
-    /// A replica never takes its copy for complete.
+    /// A replica never considers its copy complete.
     NeverComplete,
 }
 
@@ -149,15 +150,15 @@ impl Defect {
 const CHECKPOINT_EVERY: Duration = Duration::from_mins(1);
 /// Notes arrive up to a second late, so a periodic checkpoint stays this many milliseconds behind.
 const NOTES_LAG: i64 = 2_000;
-/// How often a disk that refuses writes is tried again.
+/// How often failed disk writes are retried.
 const RETRY_EVERY: Duration = Duration::from_secs(2);
 /// How often unused targets are deleted and all copies are compared.
-const TIDY_EVERY: Duration = Duration::from_hours(6);
+const CLEANUP_EVERY: Duration = Duration::from_hours(6);
 
 /// The history of one node.
 #[derive(Debug)]
 pub struct History {
-    shelf: Shelf,
+    cell_store: CellStore,
     replication: Replication,
     gaps: Gaps,
     last_run: Option<LastRun>,
@@ -169,16 +170,16 @@ pub struct History {
     /// The local wall clock after correction.
     wall: Wall,
     /// By slot: the targets that are checked here.
-    running: Vec<Option<Box<Running>>>,
+    accumulators: Vec<Option<Box<Accumulator>>>,
     by_name: BTreeMap<u64, Slot>,
-    /// The five minutes in progress.
+    /// The five-minute period in progress.
     period: u32,
     checkpoint_at: Time,
     flush_at: Time,
-    tidy_at: Option<Time>,
+    cleanup_at: Option<Time>,
     /// Damaged blocks and refused changes for which a repair has been started.
     losses: u64,
-    waiting: BTreeMap<u64, Waiting>,
+    pending_queries: BTreeMap<u64, PendingQuery>,
     last_number: u64,
     outputs: VecDeque<Output>,
     defect: Option<Defect>,
@@ -199,28 +200,28 @@ impl History {
         seed: u64,
         defect: Option<Defect>,
     ) -> Self {
-        let mut shelf = Shelf::open(pages, wall, defect);
-        let last_run = LastRun::read(&mut shelf, wall);
+        let mut cell_store = CellStore::open(pages, wall, defect);
+        let last_run = LastRun::read(&mut cell_store, wall);
         let mut history = Self {
-            gaps: Gaps::new(last_run::stopped_at(last_run, &shelf, wall), wall),
+            gaps: Gaps::new(last_run::stopped_at(last_run, &cell_store, wall), wall),
             last_run,
-            losses: shelf.pager.damaged,
-            shelf,
+            losses: cell_store.pager.damaged,
+            cell_store,
             replication: Replication::default(),
             clock: Clock::default(),
             now: Time::ZERO,
             local_wall: wall,
             jumped_at: None,
             wall,
-            running: Vec::new(),
+            accumulators: Vec::new(),
             by_name: BTreeMap::new(),
             period: Ring::Minutes.period_at(wall),
             checkpoint_at: Time::ZERO,
             flush_at: Time::ZERO,
-            tidy_at: None,
+            cleanup_at: None,
             // A response from before a restart must match no new request.
             last_number: seed >> 1,
-            waiting: BTreeMap::new(),
+            pending_queries: BTreeMap::new(),
             outputs: VecDeque::new(),
             defect,
         };
@@ -230,8 +231,8 @@ impl History {
 
     /// Records that the previous file was unusable, so all earlier history is missing.
     pub fn lost_file(&mut self) {
-        self.shelf.pager.damaged += 1;
-        self.shelf.pager.lose(None);
+        self.cell_store.pager.damaged += 1;
+        self.cell_store.pager.lose(None);
     }
 
     /// Handles one input. `now` and `wall` must have been read together.
@@ -251,34 +252,34 @@ impl History {
         {
             self.jump(expected);
         }
-        self.shelf.pager.now = self.wall;
+        self.cell_store.pager.now = self.wall;
         self.note_absence(silence);
         // Notes carry their own, earlier times.
         if !matches!(input, Input::Notes(_)) {
-            self.turn(self.wall);
+            self.close_ended_periods(self.wall);
         }
         match input {
             Input::Notes(notes) => notes.into_iter().for_each(|note| self.note(note)),
             Input::Heard(peer, bytes) => self.receive(&peer, &bytes),
-            Input::Ask(question) => self.ask(question),
+            Input::Ask(question) => self.start_query(question),
             Input::Layout(layout) => self.set_layout(layout),
             // After a crash, the next process must find the gaps that are not stored yet.
             Input::Running(_) if self.has_unstored_absence() => self.keep_first_absence(),
             Input::Running(was_current) => {
                 let until = self.wall;
-                LastRun { until, was_current }.write(&mut self.shelf);
+                LastRun { until, was_current }.write(&mut self.cell_store);
             }
-            Input::Verify => self.shelf.pager.verify(),
+            Input::Verify => self.cell_store.pager.verify(),
             Input::Tick => {}
             Input::Checkpoint => {
                 self.checkpoint(self.wall);
                 self.store_gaps(true);
                 // The roll-ups are a second copy of the last hour. A shutdown has time for a few.
-                self.shelf.roll_up_all(64);
+                self.cell_store.roll_up_all(64);
                 self.flush_at = now;
             }
         }
-        self.turn(self.wall);
+        self.close_ended_periods(self.wall);
         self.work();
     }
 
@@ -287,15 +288,18 @@ impl History {
         self.outputs.pop_front()
     }
 
-    /// When to give [`Input::Tick`], if nothing happens before.
+    /// When to pass [`Input::Tick`], if no other input comes first.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
         let deadlines = [
             (!self.by_name.is_empty()).then_some(self.checkpoint_at),
-            self.shelf.next_roll_up().map(|_| self.now),
-            (self.shelf.pager.unwritten() > 0).then_some(self.flush_at),
+            self.cell_store.next_roll_up().map(|_| self.now),
+            (self.cell_store.pager.unwritten() > 0).then_some(self.flush_at),
             self.replication.deadline(),
-            self.waiting.values().map(|waiting| waiting.until).min(),
+            self.pending_queries
+                .values()
+                .map(|pending_queries| pending_queries.until)
+                .min(),
         ];
         deadlines
             .into_iter()
@@ -307,10 +311,10 @@ impl History {
     /// The current state.
     #[must_use]
     pub fn tally(&self) -> Tally {
-        let pager = &self.shelf.pager;
+        let pager = &self.cell_store.pager;
         Tally {
-            targets: self.shelf.places.len()
-                - usize::from(self.shelf.find(last_run::NAME).is_some()),
+            targets: self.cell_store.locations.len()
+                - usize::from(self.cell_store.find(last_run::NAME).is_some()),
             failures: pager.failures + pager.refused,
             damaged: pager.damaged,
             has_gap: pager.header.gap.is_some(),
@@ -325,7 +329,7 @@ impl History {
 
     /// The next piece of a copy of the file, with its offset. Recording may go on between pieces.
     pub fn export(&mut self, export: &mut Export) -> Option<(u64, Vec<u8>)> {
-        self.shelf.pager.export(export)
+        self.cell_store.pager.export(export)
     }
 
     const fn next_number(&mut self) -> u64 {
@@ -333,7 +337,7 @@ impl History {
         self.last_number
     }
 
-    /// Does a bounded part of what is due.
+    /// Does a bounded amount of the work that is due.
     fn work(&mut self) {
         let now = self.now;
         if now >= self.checkpoint_at {
@@ -344,39 +348,39 @@ impl History {
             self.checkpoint_unless_waiting(Wall(self.wall.0 - NOTES_LAG));
         }
         self.store_gaps(false);
-        if let Some(block) = self.shelf.next_roll_up() {
-            self.shelf.roll_up(block);
+        if let Some(block) = self.cell_store.next_roll_up() {
+            self.cell_store.roll_up(block);
         }
-        if now >= *self.tidy_at.get_or_insert(now + TIDY_EVERY) {
-            self.tidy_at = None;
-            self.tidy();
+        if now >= *self.cleanup_at.get_or_insert(now + CLEANUP_EVERY) {
+            self.cleanup_at = None;
+            self.clean_up();
         }
-        if self.has_new_losses() && !self.shelf.pager.is_failing() {
-            self.losses = self.shelf.pager.damaged + self.shelf.pager.refused;
-            self.shelf.rebuild();
+        if self.has_new_losses() && !self.cell_store.pager.is_failing() {
+            self.losses = self.cell_store.pager.damaged + self.cell_store.pager.refused;
+            self.cell_store.rebuild();
             self.resync();
         }
         self.push();
-        if now >= self.flush_at && self.shelf.pager.unwritten() > 0 {
-            self.shelf.pager.flush();
-            if self.shelf.pager.unwritten() > 0 {
+        if now >= self.flush_at && self.cell_store.pager.unwritten() > 0 {
+            self.cell_store.pager.flush();
+            if self.cell_store.pager.unwritten() > 0 {
                 self.flush_at = now + RETRY_EVERY;
             }
         }
-        self.finish_questions();
+        self.finish_queries();
     }
 
     const fn has_new_losses(&self) -> bool {
-        self.losses != self.shelf.pager.damaged + self.shelf.pager.refused
+        self.losses != self.cell_store.pager.damaged + self.cell_store.pager.refused
     }
 
-    fn tidy(&mut self) {
+    fn clean_up(&mut self) {
         let layout = &self.replication.layout;
         if layout.is_joined && !self.replication.is_copying() {
-            let names = self.shelf.places.keys().copied();
+            let names = self.cell_store.locations.keys().copied();
             let unused =
                 names.filter(|name| !layout.is_mine(*name) && !self.by_name.contains_key(name));
-            self.shelf.forget_idle(unused.collect());
+            self.cell_store.forget_idle(unused.collect());
         }
         self.offer_all(None);
     }

@@ -1,28 +1,27 @@
-//! Whether a view shows a certain write: what a reader asks with `min_version`.
+//! Decides whether a view includes a given write, for reads with `min_version`.
 //!
-//! The one place where a version token is held against what a node has: agent and simulator both
-//! ask [`View::reach`]. A write is shown once its number was seen and is on disk here, by itself,
-//! through one that came after it, or because all that its origin wrote was closed; the rows of
-//! the same view are then not older than it (docs/internals/freshness.md). Does not know what was
-//! written.
+//! The agent and the simulator both use [`View::reach`]. A write is included once its sequence
+//! number is on this node's disk: directly, through a write that superseded it, or because its
+//! origin was retired. The view's rows are then at least as new as the write
+//! (docs/internals/freshness.md).
 
 use base::Version;
 
 use crate::view::View;
 
-/// How far a view has come on the way to a write.
+/// Whether a view includes a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
-    /// The view shows the write, or what took its place.
+    /// The view includes the write, or one that superseded it.
     Shown,
-    /// Other writes of the same origin are shown, this one is not.
+    /// The view includes other writes of the same origin, but not this one.
     Behind {
         /// All of the origin's writes up to this number are shown.
         upto: u64,
         /// The highest number of the origin that is shown.
         last: u64,
     },
-    /// Nothing that this origin wrote is known here.
+    /// This node knows no write of this origin.
     Unknown,
 }
 
@@ -31,11 +30,11 @@ impl View {
     #[must_use]
     pub fn reach(&self, write: Version) -> Reach {
         if write.seq == 0 {
-            // The token of one that has not written anything yet.
+            // The token of a node that has not written anything yet.
             return Reach::Shown;
         }
         let Some(fleet) = self.cluster() else {
-            // A view that was made of rows.
+            // A view built directly from rows, without cluster state.
             let own = self.version;
             return match own.origin == write.origin {
                 true if write.seq <= own.seq => Reach::Shown,
@@ -46,7 +45,7 @@ impl View {
                 false => Reach::Unknown,
             };
         };
-        // In a release before this one, a node alone counted its writes with its events.
+        // In older releases, a standalone node numbered its writes with its event counter.
         if fleet.own.origin == write.origin && write.seq <= fleet.own.seq {
             return Reach::Shown;
         }
@@ -80,7 +79,7 @@ mod tests {
         Version { origin, seq }
     }
 
-    /// Ann's writes up to 4, and 7; Bob's are closed after 5.
+    /// Ann's writes up to 4, and 7; Bob's origin is retired after write 5.
     fn view() -> View {
         let mut anns = store::Seen::up_to(4);
         anns.add(7, 7);
@@ -88,21 +87,21 @@ mod tests {
             seen: vec![(ANN, anns)],
             retired: vec![(BOB, store::Seen::up_to(5))],
         };
-        View::empty().with_fleet(Arc::new(Fleet {
+        View::empty().with_cluster(Arc::new(Fleet {
             seen: seen.into(),
             ..Fleet::default()
         }))
     }
 
     #[test]
-    fn a_write_is_shown_by_prefix_by_itself_or_with_all_of_a_closed_origin() {
+    fn a_write_is_shown_if_it_is_in_the_prefix_seen_alone_or_of_a_retired_origin() {
         for (origin, seq) in [(ANN, 0), (ANN, 1), (ANN, 4), (ANN, 7), (BOB, 5), (EVE, 0)] {
             assert_eq!(view().reach(write(origin, seq)), Reach::Shown, "{seq}");
         }
     }
 
     #[test]
-    fn a_later_write_of_the_same_origin_does_not_stand_for_an_earlier_one() {
+    fn a_later_write_of_the_same_origin_does_not_imply_an_earlier_one() {
         let behind = Reach::Behind { upto: 4, last: 7 };
         for seq in [5, 6, 8, u64::MAX] {
             assert_eq!(view().reach(write(ANN, seq)), behind, "{seq}");
@@ -110,19 +109,19 @@ mod tests {
     }
 
     #[test]
-    fn what_a_closed_origin_is_not_known_to_have_written_is_not_shown() {
+    fn writes_beyond_a_retired_origin_or_from_an_unknown_one_are_not_shown() {
         let behind = Reach::Behind { upto: 5, last: 5 };
         assert_eq!(view().reach(write(BOB, 6)), behind);
         assert_eq!(view().reach(write(EVE, 1)), Reach::Unknown);
     }
 
     #[test]
-    fn what_a_node_alone_wrote_in_a_release_before_this_one_is_shown() {
+    fn a_write_by_a_standalone_node_of_an_older_release_is_shown() {
         let fleet = Fleet {
             own: write(BOB, 3),
             ..Fleet::default()
         };
-        let view = View::empty().with_fleet(Arc::new(fleet));
+        let view = View::empty().with_cluster(Arc::new(fleet));
         assert_eq!(view.reach(write(BOB, 3)), Reach::Shown);
         assert_eq!(view.reach(write(BOB, 4)), Reach::Unknown);
     }

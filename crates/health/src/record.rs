@@ -1,6 +1,6 @@
-//! What a restart needs, as bytes: statuses with their counters, and the node's origin.
+//! The disk encoding of statuses with their counters, of events and of the node's origin.
 //!
-//! Tagged fields like the definition codec; fields of a newer version are skipped.
+//! Records are tagged fields, like definitions; fields of a newer version are skipped.
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Origin, Version, Wall};
@@ -9,8 +9,8 @@ use crate::outcome::Reason;
 use crate::status::{Event, State, Status, Transition};
 use crate::verdict::Counters;
 
-/// A node's own count, after which all its events lie in the ring. In releases before this one, those of a
-/// node alone did not.
+/// Encodes the node's event counter, with a flag that its ring buffer of events is complete. In
+/// older releases, a standalone node's was not.
 pub(crate) fn encode_version(version: Version) -> Vec<u8> {
     with_version(version, true)
 }
@@ -25,7 +25,7 @@ pub(crate) fn with_version(version: Version, is_ring_whole: bool) -> Vec<u8> {
     w.finish()
 }
 
-/// The count, and whether the ring is whole.
+/// Decodes the event counter, and whether the ring buffer of events is complete.
 pub(crate) fn decode_version(bytes: &[u8]) -> Result<(Version, bool), DecodeError> {
     let mut r = Reader::new(bytes);
     let (mut version, mut is_ring_whole) = (Version::default(), false);
@@ -40,11 +40,11 @@ pub(crate) fn decode_version(bytes: &[u8]) -> Result<(Version, bool), DecodeErro
     Ok((version, is_ring_whole))
 }
 
-/// What stands under [`Key::Origin`](crate::Key::Origin), counted on under another origin; `None`
-/// when it can't be read.
+/// Replaces the origin in the value of [`Key::Origin`](crate::Key::Origin), and keeps its sequence
+/// number; `None` if the value cannot be decoded.
 ///
-/// For a store that is put back: readers may have seen events and writes with numbers that come
-/// later than all it holds, and no number is to mean two things.
+/// A restored backup needs this: readers may have seen events and writes with higher numbers than
+/// it holds, and no version may be used twice.
 #[must_use]
 pub fn count_on_under(origin: Origin, value: &[u8]) -> Option<Vec<u8>> {
     let (version, is_ring_whole) = decode_version(value).ok()?;
@@ -85,7 +85,7 @@ pub(crate) fn decode_event(bytes: &[u8]) -> Result<Event, DecodeError> {
     })
 }
 
-/// A status as tagged fields, 1 to 6; 7 and 8 are free for whoever adds to it.
+/// Encodes a status as the fields 1 to 6. Callers may add their own from 7 on.
 pub(crate) fn put_status(w: &mut Writer, status: &Status) {
     w.field_number(1, state_number(status.state));
     w.field(2, |w| w.signed(status.since.0));
@@ -136,7 +136,7 @@ pub(crate) fn decode_status(bytes: &[u8]) -> Result<(Status, Counters), DecodeEr
     Ok((status, counters))
 }
 
-/// The number of the last transition in an encoded status that was read before.
+/// Reads only the number of the last transition from a valid encoded status.
 pub(crate) fn transition_in(bytes: &[u8]) -> u32 {
     let number = field_in(bytes, 3).and_then(|mut field| field.small("transition").ok());
     number.unwrap_or(0)
@@ -212,7 +212,7 @@ mod tests {
     use crate::outcome::Phase;
 
     #[test]
-    fn a_status_comes_back_with_its_history_and_counters() {
+    fn a_status_round_trips_with_its_transitions_and_counters() {
         let mut status = Status::new(Wall(-5));
         for i in 1..=11 {
             let to = if i % 2 == 0 { State::Up } else { State::Down };
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_comes_back() {
+    fn a_version_round_trips() {
         let version = Version {
             origin: Origin(u64::MAX),
             seq: 7,

@@ -1,7 +1,6 @@
 //! Turns a node's outputs into [`Note`]s for the uptime history.
 //!
-//! The agent and the simulator share it, so both count the same time as up and as down. Does not
-//! know when notes are passed on, or which maintenance windows are open.
+//! The agent and the simulator share it, so both count the same time as up and as down.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,7 +21,7 @@ pub struct Recorder {
     is_urgent: bool,
     /// The members as last seen. Owners change together with them.
     members: Arc<[Seat]>,
-    /// In a cluster: whether the history takes this node for a slot's owner, and how long a state
+    /// In a cluster: whether the history regards this node as a slot's owner, and how long a state
     /// that it inherits is valid.
     owned: BTreeMap<Slot, (bool, Duration)>,
     /// Slots whose owner may have changed.
@@ -70,7 +69,7 @@ impl Recorder {
         let transition = event.transition;
         let to = counted(transition.to, transition.reason == Reason::Unconfirmed);
         let name = name_of(&event.target);
-        self.notes.push(Note::Turned(name, transition.at, to));
+        self.notes.push(Note::StateChanged(name, transition.at, to));
         // An outage that readers can see must survive a crash.
         self.is_urgent = true;
     }
@@ -170,7 +169,7 @@ impl Recorder {
         std::mem::take(&mut self.notes)
     }
 
-    /// Takes back notes that the history could not accept, and drops their results.
+    /// Takes back notes that the history could not accept, and discards the check results in them.
     pub fn put_back(&mut self, mut refused: Vec<Note>) {
         // Without these, a target would not be recorded at all.
         refused.retain(|note| matches!(note, Note::Terms(..) | Note::Gone(_)));

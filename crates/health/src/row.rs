@@ -1,8 +1,7 @@
-//! One target as a view keeps it: packed, because most nodes only show most targets.
+//! One target in a view, kept encoded because a node only displays most targets.
 //!
-//! A definition is kept as bytes, and made a type when somebody asks for it. Where the store holds the
-//! same bytes they lie in memory once. What every list needs (name, state) is read without making
-//! anything. Does not know views, owners or the store.
+//! The definition is decoded on demand, and shares its bytes with the store. The fields that every
+//! list needs (name, state) are read without decoding.
 
 use std::sync::Arc;
 
@@ -17,16 +16,16 @@ use crate::record;
 use crate::status::{State, Status};
 use crate::status_entry::StatusEntry;
 
-/// One target as everyone sees it, packed; [`Row::open`] makes an [`OpenRow`] of it.
+/// One target in encoded form; [`Row::open`] decodes it into an [`OpenRow`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
-    /// What is checked, as the store has it.
+    /// The encoded definition, shared with the store.
     definition: Arc<[u8]>,
-    /// The status with its votes, perhaps behind its key.
+    /// The encoded status with its votes, possibly preceded by its store key.
     status: Arc<[u8]>,
-    /// Where its figures lie.
+    /// The target's index on this node.
     pub slot: Slot,
-    /// Where the status's bytes begin. The highest bits are [`FLAGS`].
+    /// The offset of the status within `status`. The highest bits are [`FLAGS`].
     at: u16,
     /// Where the definition comes from.
     pub source: Source,
@@ -40,15 +39,15 @@ const SUSPENDED: u16 = 1 << 14;
 /// These bits of an offset are free, because a key has at most 801 bytes.
 const FLAGS: u16 = SHADOWED | SUSPENDED;
 
-/// A row opened: everything of it at hand.
+/// A decoded row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpenRow {
     row: Row,
-    /// What is checked.
+    /// The target's definition.
     pub definition: Arc<Definition>,
-    /// What its outcomes add up to; never ahead of the disk.
+    /// The target's status; never ahead of the disk.
     pub status: Status,
-    /// What others saw when the last verdict was made; `None` when nobody was asked.
+    /// The votes on the last verdict; `None` if none were requested.
     pub votes: Option<Arc<Votes>>,
 }
 
@@ -61,7 +60,7 @@ impl std::ops::Deref for OpenRow {
 }
 
 impl OpenRow {
-    /// A row in a slot.
+    /// Builds a row from decoded parts.
     #[must_use]
     pub fn new(
         slot: Slot,
@@ -79,7 +78,7 @@ impl OpenRow {
         }
     }
 
-    /// The same as a view keeps it.
+    /// The encoded row.
     #[must_use]
     pub const fn row(&self) -> &Row {
         &self.row
@@ -119,7 +118,7 @@ impl Row {
         self.with_entry((encoded(status, votes), 0), status.state)
     }
 
-    /// This target with another status, whose encoded entry begins there in the bytes.
+    /// This target with another status, whose encoding begins at offset `from` of `entry`.
     pub(crate) fn with_entry(&self, (entry, from): (Arc<[u8]>, usize), state: State) -> Self {
         let from = u16::try_from(from).expect("a key has at most 801 bytes");
         Self {
@@ -130,7 +129,7 @@ impl Row {
         }
     }
 
-    /// This target as it is defined from now on.
+    /// This target with another definition.
     pub(crate) fn with_definition(
         &self,
         definition: Arc<[u8]>,
@@ -145,12 +144,12 @@ impl Row {
         }
     }
 
-    /// Whether its definition is these bytes, and not only equal ones.
+    /// Whether its definition is this very allocation, not merely equal bytes.
     pub(crate) fn keeps(&self, definition: &Arc<[u8]>) -> bool {
         Arc::ptr_eq(&self.definition, definition)
     }
 
-    /// Whether its status is this entry, and not only an equal one.
+    /// Whether its status is this very allocation, not merely equal bytes.
     pub(crate) fn keeps_entry(&self, entry: &Arc<[u8]>) -> bool {
         Arc::ptr_eq(&self.status, entry)
     }
@@ -175,11 +174,11 @@ impl Row {
         &self.status[usize::from(self.at & !FLAGS)..]
     }
 
-    /// The hash of its status, if another than this node found what it says, or it was chosen among
-    /// siblings; 0 for what nobody wrote.
+    /// The hash of its status if a node other than `owner` observed it, or if it was chosen among
+    /// siblings. Otherwise 0, as for a status that was never written.
     pub(crate) fn foreign_to(&self, owner: &str) -> u64 {
         let entry = self.status_bytes();
-        match StatusEntry::finder_in(entry) {
+        match StatusEntry::observer_in(entry) {
             Some(by) if by.is_empty() || by == owner => 0,
             _ => hash64(entry),
         }
@@ -209,7 +208,7 @@ impl Row {
         definition::locations_in(&self.definition)
     }
 
-    /// The same, to be kept.
+    /// The target's name as an owned string.
     #[must_use]
     pub fn title(&self) -> Arc<str> {
         self.name().into()
@@ -227,7 +226,7 @@ impl Row {
         record::transition_in(self.status_bytes())
     }
 
-    /// Its group on the page and in the summary.
+    /// Its group in the web UI and in the summary.
     #[must_use]
     pub fn group(&self) -> Option<&str> {
         definition::group_in(&self.definition)
@@ -250,11 +249,11 @@ impl Row {
         definition::pace_in(&self.definition)
     }
 
-    /// What is checked, as a type. Costs a few hundred nanoseconds.
+    /// Decodes the definition, which costs a few hundred nanoseconds.
     #[must_use]
     pub fn definition(&self) -> Arc<Definition> {
         let definition = definition::decode(&self.definition);
-        Arc::new(definition.expect("what was read once can be read again"))
+        Arc::new(definition.expect("a row holds only valid encodings"))
     }
 
     /// Whether its definition or an operator pauses it. Its state follows once the owner writes it.
@@ -280,19 +279,19 @@ impl Row {
         definition
     }
 
-    /// Its status and its votes; who wrote it only if it is the store's entry.
+    /// Decodes its status and votes. The writer is set only if the bytes came from the store.
     pub(crate) fn entry(&self) -> StatusEntry {
         let entry = StatusEntry::decode(self.status_bytes());
-        entry.expect("what was read once can be read again")
+        entry.expect("a row holds only valid encodings")
     }
 
-    /// What its outcomes add up to.
+    /// Decodes its status.
     #[must_use]
     pub fn status(&self) -> Status {
         self.entry().status
     }
 
-    /// Since when it is in its state.
+    /// When it entered its current state.
     #[must_use]
     pub fn since(&self) -> Wall {
         record::since_in(self.status_bytes())
@@ -303,13 +302,13 @@ impl Row {
         record::reason_in(self.status_bytes())
     }
 
-    /// What others saw when the last verdict was made.
+    /// The votes on the last verdict.
     #[must_use]
     pub fn votes(&self) -> Option<Arc<Votes>> {
         self.entry().votes
     }
 
-    /// Whether it fails, and not enough others could be asked whether they see the same.
+    /// Whether it is failing, but too few nodes have voted to confirm it.
     #[must_use]
     pub fn is_unconfirmed(&self) -> bool {
         self.state == State::Unknown && self.reason() == Reason::Unconfirmed
@@ -329,13 +328,13 @@ impl Row {
             && (self.transition() == 0 || self.status().detail.as_deref() == Some(FIRST_HEARTBEAT))
     }
 
-    /// Whether people are to take it for an outage: it is down, or unconfirmed.
+    /// Whether it is shown as an outage: it is down or unconfirmed.
     #[must_use]
     pub fn is_outage(&self) -> bool {
         self.state == State::Down || self.is_unconfirmed()
     }
 
-    /// Everything at hand.
+    /// Decodes the whole row.
     #[must_use]
     pub fn open(&self) -> OpenRow {
         let entry = self.entry();
@@ -355,7 +354,7 @@ mod tests {
     use crate::fleet::Vote;
     use crate::testing::definition;
 
-    /// Definitions that differ in everything that is read without making the type.
+    /// Definitions that differ in every field that a row reads without decoding.
     fn definitions() -> Vec<Arc<Definition>> {
         let long = "é".repeat(200);
         let mut all = Vec::new();
@@ -407,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_says_what_its_definition_says() {
+    fn row_accessors_match_the_decoded_definition_and_status() {
         for definition in definitions() {
             let row = row(&definition);
             assert_eq!(row.name(), &*definition.name);
@@ -424,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn an_opened_row_has_everything_at_hand() {
+    fn an_opened_row_has_the_decoded_definition_status_and_votes() {
         let row = row(&definition("web"));
         let open = row.open();
         assert_eq!((&open.status, &open.votes), (&status(), &votes()));
@@ -436,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn another_status_leaves_the_definition_and_another_definition_the_status() {
+    fn status_and_definition_are_replaced_independently() {
         let other = definition("other");
         let row = row(&definition("web"));
         let up = Status::new(Wall(1));
@@ -450,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_of_the_store_is_kept_as_it_lies_there() {
+    fn a_row_shares_the_stores_status_bytes() {
         let entry = StatusEntry {
             status: status(),
             by: "n1".into(),
@@ -472,7 +471,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_takes_forty_bytes_and_a_slot_without_one_no_more() {
+    fn a_row_and_an_optional_row_both_take_forty_bytes() {
         assert_eq!((size_of::<Row>(), size_of::<Option<Row>>()), (40, 40));
     }
 }

@@ -1,8 +1,8 @@
-//! Rows by slot, in chunks behind counted pointers.
+//! Rows by slot, in reference-counted, copy-on-write chunks.
 //!
-//! The node's rows and those of a view are two of these: a change copies one chunk, and once
-//! readers may see all that is in a chunk of the node's, the view takes the chunk itself, so that
-//! both together take the memory of one. Does not know when that is.
+//! The node and each view have their own [`Rows`]. Once all changes in one of the node's chunks may
+//! be shown, the view shares that chunk, so both together need the memory of one. `staging.rs`
+//! decides when.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use base::Slot;
 
 use crate::row::Row;
 
-/// How many rows share a counted pointer.
+/// The number of rows in a chunk.
 pub(crate) const CHUNK: usize = 32;
 
 type Chunk = Arc<[Option<Row>; CHUNK]>;
@@ -21,18 +21,18 @@ pub(crate) struct Rows {
     chunks: Vec<Chunk>,
 }
 
-/// The chunk of a slot, and the place in it.
+/// The chunk of a slot, and the index within it.
 pub(crate) const fn place(slot: Slot) -> (usize, usize) {
     (slot.index() / CHUNK, slot.index() % CHUNK)
 }
 
-/// Room for a slot, and an eighth more: what has one place per target grows with the targets, but
-/// not to twice of what is needed.
-pub(crate) fn make_room<T>(places: &mut Vec<T>, slot: Slot) {
+/// Reserves capacity for a slot plus an eighth. Doubling would waste too much memory in vectors
+/// that have one element per target.
+pub(crate) fn make_room<T>(entries: &mut Vec<T>, slot: Slot) {
     let needed = slot.index() + 1;
-    if needed > places.capacity() {
+    if needed > entries.capacity() {
         let room = needed + (needed / 8).max(64);
-        places.reserve_exact(room - places.len());
+        entries.reserve_exact(room - entries.len());
     }
 }
 
@@ -43,19 +43,19 @@ impl Rows {
         self.chunks.get(chunk)?[at].as_ref()
     }
 
-    /// How many slots there is room for.
+    /// The number of slots in all chunks.
     pub(crate) const fn room(&self) -> usize {
         self.chunks.len() * CHUNK
     }
 
-    /// Puts a row into a slot, or takes it out; what was there before.
+    /// Sets or removes the row in a slot, and returns the previous one.
     pub(crate) fn set(&mut self, slot: Slot, row: Option<Row>) -> Option<Row> {
         let (chunk, at) = place(slot);
         self.make_room(chunk);
         std::mem::replace(&mut Arc::make_mut(&mut self.chunks[chunk])[at], row)
     }
 
-    /// Takes another's chunk as it is.
+    /// Shares one chunk of `from`.
     pub(crate) fn take_chunk(&mut self, chunk: usize, from: &Self) {
         self.make_room(chunk);
         self.chunks[chunk] = Arc::clone(&from.chunks[chunk]);
@@ -72,14 +72,14 @@ impl Rows {
         }
     }
 
-    /// Every row with its slot, in the order of the slots.
+    /// Every row with its slot, in slot order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Slot, &Row)> {
-        let places = self.chunks.iter().flat_map(|chunk| chunk.iter());
-        let slots = (0..).map(Slot).zip(places);
+        let entries = self.chunks.iter().flat_map(|chunk| chunk.iter());
+        let slots = (0..).map(Slot).zip(entries);
         slots.filter_map(|(slot, row)| Some((slot, row.as_ref()?)))
     }
 
-    /// How many chunks lie in memory once for both.
+    /// How many chunks both share.
     #[cfg(test)]
     pub(crate) fn shared_with(&self, other: &Self) -> usize {
         let both = self.chunks.iter().zip(&other.chunks);
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_is_where_it_was_put_until_it_is_taken_out() {
+    fn a_row_stays_in_its_slot_until_it_is_removed() {
         let mut rows = Rows::default();
         assert_eq!(rows.get(Slot(99)), None);
         assert_eq!(rows.set(Slot(99), row(99, "b")), None);
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chunk_that_was_taken_is_shared_until_one_side_changes_it() {
+    fn a_chunk_is_shared_until_one_side_changes_it() {
         let (mut mine, mut theirs) = (Rows::default(), Rows::default());
         mine.set(Slot(0), row(0, "a"));
         mine.set(Slot(40), row(40, "b"));

@@ -1,8 +1,8 @@
-//! Persist before view: what has changed but must not be seen before the disk has it.
+//! Holds changes back from readers until they are on disk.
 //!
-//! Changes are collected into a batch with its writes; once the disk has the batch they become
-//! visible in this order: the view, then the events, then the answers, so that whoever hears of
-//! a change also finds it. Does not know why anything changed.
+//! Changes are collected into a batch with its writes. Once the batch is on disk, the view is
+//! published, then the events, then the responses, so that a client that is notified of a change
+//! also finds it in the view.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use crate::row::Row;
 use crate::rows::{Rows, place};
 use crate::view::View;
 
-/// A target's row as it shall be; `None` when the target is gone.
+/// A target's new row; `None` if the target was removed.
 type Change = (Slot, Option<Row>);
 
-/// What becomes visible together.
+/// Changes that become visible together.
 #[derive(Debug, Default)]
 pub(crate) struct Stage {
     changes: Vec<Change>,
@@ -58,7 +58,7 @@ impl Stage {
             && writes.is_empty()
     }
 
-    /// Whether somebody waits for it, so that the view must not be held back.
+    /// Whether a request is waiting for it, so that the view must not be delayed.
     pub(crate) fn is_awaited(&self) -> bool {
         !self.answers.is_empty() || !self.loaded.is_empty()
     }
@@ -75,80 +75,79 @@ impl Stage {
     }
 }
 
-/// Everything between a change and its being seen.
+/// The changes that readers cannot see yet.
 #[derive(Debug)]
 pub(crate) struct Staging {
-    /// Changes of the input in hand.
+    /// The changes of the current input.
     pub(crate) open: Stage,
     /// Batches that the disk has not confirmed.
-    at_disk: VecDeque<(Batch, Version, Stage)>,
+    unpersisted: VecDeque<(Batch, Version, Stage)>,
     /// Confirmed, and waiting for the next view.
     ready: Stage,
-    /// Whether there is anything in it: asked for after every input.
+    /// Whether `ready` is non-empty; cached because it is tested after every input.
     is_ready: bool,
     ready_version: Version,
     last_batch: Batch,
     view: Arc<View>,
-    /// Owners that the view does not show yet: the newest, and how many changes are on their way.
-    ahead: BTreeMap<Slot, (Owned, u32)>,
-    /// How many changes are on their way to readers, by chunk of the rows.
-    unseen: BTreeMap<usize, u32>,
+    /// Owners that the view does not show yet: the newest, and the number of pending changes.
+    pending_owners: BTreeMap<Slot, (Owned, u32)>,
+    /// The number of pending changes in each chunk of rows.
+    pending_by_chunk: BTreeMap<usize, u32>,
 }
 
 impl Staging {
     pub(crate) fn new() -> Self {
         Self {
             open: Stage::default(),
-            at_disk: VecDeque::new(),
+            unpersisted: VecDeque::new(),
             ready: Stage::default(),
             is_ready: false,
             ready_version: Version::default(),
             last_batch: Batch(0),
             view: Arc::new(View::empty()),
-            ahead: BTreeMap::new(),
-            unseen: BTreeMap::new(),
+            pending_owners: BTreeMap::new(),
+            pending_by_chunk: BTreeMap::new(),
         }
     }
 
-    /// A row has been put into the node's rows, or taken out; readers see it after all that is
-    /// written so far.
+    /// Stages a change of the node's rows. Readers see it once all earlier writes are on disk.
     pub(crate) fn change(&mut self, slot: Slot, row: Option<Row>) {
         self.open.changes.push((slot, row));
-        *self.unseen.entry(place(slot).0).or_default() += 1;
+        *self.pending_by_chunk.entry(place(slot).0).or_default() += 1;
     }
 
     /// Counts these changes as shown, and returns the chunks that have no unshown change left.
-    fn seen_whole(&mut self, changes: &[Change]) -> BTreeSet<usize> {
-        let mut whole = BTreeSet::new();
+    fn mark_shown(&mut self, changes: &[Change]) -> BTreeSet<usize> {
+        let mut complete = BTreeSet::new();
         for (slot, _) in changes {
             let chunk = place(*slot).0;
-            let unseen = self
-                .unseen
+            let pending_by_chunk = self
+                .pending_by_chunk
                 .get_mut(&chunk)
                 .expect("every change was counted");
-            *unseen -= 1;
-            if *unseen == 0 {
-                self.unseen.remove(&chunk);
-                whole.insert(chunk);
+            *pending_by_chunk -= 1;
+            if *pending_by_chunk == 0 {
+                self.pending_by_chunk.remove(&chunk);
+                complete.insert(chunk);
             }
         }
-        whole
+        complete
     }
 
-    /// Who owns a target, as this node knows; readers may not yet.
+    /// A target's current owners, which the view may not show yet.
     pub(crate) fn owned(&self, slot: Slot) -> Owned {
-        let ahead = self.ahead.get(&slot);
-        ahead.map_or_else(|| self.view.owned(slot), |(owned, _)| *owned)
+        let pending_owners = self.pending_owners.get(&slot);
+        pending_owners.map_or_else(|| self.view.owned(slot), |(owned, _)| *owned)
     }
 
-    /// A target is owned so from now on; readers see it after all that is written so far.
+    /// Stages a change of a target's owners. Readers see it once all earlier writes are on disk.
     pub(crate) fn own(&mut self, slot: Slot, owned: Owned) {
         self.open.owners.push((slot, owned));
-        let ahead = self.ahead.entry(slot).or_insert((owned, 0));
-        *ahead = (owned, ahead.1 + 1);
+        let pending_owners = self.pending_owners.entry(slot).or_insert((owned, 0));
+        *pending_owners = (owned, pending_owners.1 + 1);
     }
 
-    /// Closes what is open: gives its writes to the disk, or passes it on if there are none.
+    /// Closes the open stage and returns its disk writes, if it has any.
     pub(crate) fn seal(&mut self, version: Version) -> Option<Output> {
         if self.open.is_empty() {
             return None;
@@ -156,28 +155,28 @@ impl Staging {
         let mut stage = std::mem::take(&mut self.open);
         if stage.writes.is_empty() {
             // Nothing to write, but it must not become visible ahead of earlier batches.
-            match self.at_disk.back_mut() {
+            match self.unpersisted.back_mut() {
                 Some((_, _, last)) => last.append(stage),
-                None => self.pass(version, stage),
+                None => self.make_ready(version, stage),
             }
             return None;
         }
         self.last_batch.0 += 1;
         let (batch, writes) = (self.last_batch, std::mem::take(&mut stage.writes));
-        self.at_disk.push_back((batch, version, stage));
+        self.unpersisted.push_back((batch, version, stage));
         Some(Output::Persist { batch, writes })
     }
 
-    /// The disk has `batch` and all before it.
+    /// Reports that `batch` and all earlier ones are on disk.
     pub(crate) fn persisted(&mut self, batch: Batch) {
         while let Some((_, version, stage)) =
-            self.at_disk.pop_front_if(|(first, ..)| *first <= batch)
+            self.unpersisted.pop_front_if(|(first, ..)| *first <= batch)
         {
-            self.pass(version, stage);
+            self.make_ready(version, stage);
         }
     }
 
-    fn pass(&mut self, version: Version, stage: Stage) {
+    fn make_ready(&mut self, version: Version, stage: Stage) {
         self.ready_version = version;
         self.ready.append(stage);
         self.is_ready = !self.ready.is_empty();
@@ -188,31 +187,34 @@ impl Staging {
         self.is_ready
     }
 
-    /// Whether somebody waits for the next view.
+    /// Whether a request is waiting for the next view.
     pub(crate) fn is_awaited(&self) -> bool {
         self.ready.is_awaited()
     }
 
-    /// Makes what is ready visible; `rows` are the node's.
+    /// Publishes the changes that are on disk. `rows` are the node's.
     pub(crate) fn show(&mut self, rows: &Rows, outputs: &mut VecDeque<Output>) {
         let ready = std::mem::take(&mut self.ready);
         self.is_ready = false;
-        let is_other = !ready.changes.is_empty()
+        let has_changed = !ready.changes.is_empty()
             || !ready.owners.is_empty()
             || ready.pauses.is_some()
             || ready.fleet.is_some()
             || ready.announcements.is_some()
             || self.view.version != self.ready_version;
-        if is_other {
-            let whole = self.seen_whole(&ready.changes);
+        if has_changed {
+            let complete = self.mark_shown(&ready.changes);
             let version = self.ready_version;
-            let view = self.view.settled(version, ready.changes, rows, &whole);
+            let view = self.view.settled(version, ready.changes, rows, &complete);
             for (slot, _) in &ready.owners {
-                let waiting = self.ahead.get_mut(slot).map(|(_, waiting)| waiting);
+                let waiting = self
+                    .pending_owners
+                    .get_mut(slot)
+                    .map(|(_, waiting)| waiting);
                 let waiting = waiting.expect("every change was counted");
                 *waiting -= 1;
                 if *waiting == 0 {
-                    self.ahead.remove(slot);
+                    self.pending_owners.remove(slot);
                 }
             }
             let mut view = view.with_owners(ready.owners).with_pauses(ready.pauses);
@@ -220,7 +222,7 @@ impl Staging {
                 view.announcements = announcements;
             }
             self.view = Arc::new(match ready.fleet {
-                Some(fleet) => view.with_fleet(fleet),
+                Some(fleet) => view.with_cluster(fleet),
                 None => view,
             });
             outputs.push_back(Output::View(Arc::clone(&self.view)));
@@ -245,7 +247,7 @@ impl Staging {
         );
     }
 
-    /// What readers see.
+    /// The view that was last published.
     pub(crate) const fn view(&self) -> &Arc<View> {
         &self.view
     }
@@ -284,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_that_was_written_is_seen_before_the_disk_has_it() {
+    fn a_change_is_not_visible_before_it_is_on_disk() {
         let mut staging = Staging::new();
         staging
             .open
@@ -310,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn the_node_knows_owners_before_readers_do_and_the_newest_of_several_changes() {
+    fn the_node_sees_the_newest_owners_before_readers_do() {
         let owned = |epoch| Owned {
             epoch,
             ..Owned::default()
@@ -346,11 +348,11 @@ mod tests {
             ),
             (1, 1)
         );
-        assert!(staging.ahead.is_empty());
+        assert!(staging.pending_owners.is_empty());
     }
 
     #[test]
-    fn readers_take_a_chunk_of_the_nodes_once_nothing_in_it_is_unseen() {
+    fn the_view_shares_a_chunk_once_it_has_no_pending_changes() {
         let (mut staging, mut rows) = (Staging::new(), Rows::default());
         let mut change = |staging: &mut Staging, slot, name| {
             let (origin, status) = ((Source::File, false), Status::new(Wall(0)));
@@ -367,7 +369,7 @@ mod tests {
         staging.persisted(Batch(2));
         let mut outputs = VecDeque::new();
         staging.show(&second, &mut outputs);
-        // "c" is not on disk, and lies in one chunk with "a".
+        // "c" is not on disk yet, and is in the same chunk as "a".
         let names = |staging: &Staging| {
             let rows = staging.view().rows(None).map(|row| row.title());
             rows.collect::<Vec<_>>().join(" ")
@@ -378,11 +380,11 @@ mod tests {
         staging.show(&second, &mut outputs);
         assert_eq!(names(&staging), "a b c");
         assert_eq!(staging.view().shared_with(&second), 2);
-        assert!(staging.unseen.is_empty());
+        assert!(staging.pending_by_chunk.is_empty());
     }
 
     #[test]
-    fn what_needs_no_write_waits_for_the_writes_before_it() {
+    fn a_response_without_writes_waits_for_earlier_writes() {
         let mut staging = Staging::new();
         staging.open.writes.push(Write::Remove(Key::Origin));
         assert!(staging.seal(version(1)).is_some());
@@ -394,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn one_word_from_the_disk_confirms_all_earlier_batches() {
+    fn persisting_a_batch_confirms_all_earlier_batches() {
         let mut staging = Staging::new();
         for seq in 1..=3 {
             staging.open.writes.push(Write::Remove(Key::Origin));
@@ -405,6 +407,6 @@ mod tests {
         assert_eq!(shown(&mut staging).len(), 3, "a view and two answers");
         assert_eq!(staging.view().version, version(2));
         staging.persisted(Batch(3));
-        assert_eq!(staging.at_disk.len(), 0);
+        assert_eq!(staging.unpersisted.len(), 0);
     }
 }

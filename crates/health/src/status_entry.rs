@@ -1,6 +1,4 @@
-//! A status as the store holds it: with its writer and the votes on it.
-//!
-//! Does not know keys or how entries travel.
+//! A status as the store holds it, with its writer and its votes.
 
 use std::sync::Arc;
 
@@ -10,14 +8,14 @@ use crate::fleet::{Vote, Votes};
 use crate::record;
 use crate::status::Status;
 
-/// Votes that are read of one status at most: as many as can be asked for.
+/// The maximum number of votes decoded for one status, which is the most that can be requested.
 const VOTES_MAX: usize = 256;
 
-/// A status as it travels.
+/// A status as it is replicated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StatusEntry {
     pub(crate) status: Status,
-    /// Which node wrote it.
+    /// The node that wrote it.
     pub(crate) by: Arc<str>,
     /// The votes on the last verdict.
     pub(crate) votes: Option<Arc<Votes>>,
@@ -86,7 +84,7 @@ impl StatusEntry {
     }
 
     /// Reads only `by` from a valid encoded entry; `None` if the entry was chosen among siblings.
-    pub(crate) fn finder_in(bytes: &[u8]) -> Option<&str> {
+    pub(crate) fn observer_in(bytes: &[u8]) -> Option<&str> {
         let mut r = Reader::new(bytes);
         let mut by = "";
         while let Some((tag, field)) = r.field().ok().flatten() {
@@ -119,7 +117,7 @@ mod tests {
     use base::Wall;
 
     #[test]
-    fn a_status_travels_whole_with_its_writer() {
+    fn a_status_round_trips_with_its_writer_and_votes() {
         let status = Status::new(Wall(5)).changed(
             State::Down,
             Wall(9),
@@ -142,15 +140,15 @@ mod tests {
             is_chosen: true,
         };
         assert_eq!(
-            StatusEntry::finder_in(&entry.encode()),
+            StatusEntry::observer_in(&entry.encode()),
             None,
-            "it was chosen"
+            "it was chosen among siblings"
         );
         let found = StatusEntry {
             is_chosen: false,
             ..entry.clone()
         };
-        assert_eq!(StatusEntry::finder_in(&found.encode()), Some("n1"));
+        assert_eq!(StatusEntry::observer_in(&found.encode()), Some("n1"));
         for entry in [entry, found] {
             assert_eq!(StatusEntry::decode(&entry.encode()), Ok(entry));
         }

@@ -1,8 +1,8 @@
-//! The immutable read model that API, page and command line see.
+//! The immutable read model behind the API, the web UI and the CLI.
 //!
-//! A view is a list of chunks behind counted pointers; a change replaces only the touched
-//! chunks and swaps the whole. Readers hold a view as long as they like and take no lock.
-//! Figures (latency, last check) are not in it: they change with every outcome.
+//! A view is a list of reference-counted chunks. A change copies only the affected chunks and
+//! publishes a new view. Readers take no lock and may hold a view indefinitely. Statistics
+//! (latency, last check) are not included, because they change with every outcome.
 
 mod census;
 mod index;
@@ -51,7 +51,7 @@ impl Counts {
         }
     }
 
-    /// All of them.
+    /// The number of targets in any state.
     #[must_use]
     pub const fn total(&self) -> usize {
         self.up + self.down + self.unknown + self.paused
@@ -62,7 +62,7 @@ impl Counts {
         *self.of_mut(state) += 1;
     }
 
-    /// Takes one target in `state` out.
+    /// Removes one target in `state` from the counts.
     pub const fn remove(&mut self, state: State) {
         *self.of_mut(state) -= 1;
     }
@@ -91,15 +91,16 @@ impl Placement {
     }
 }
 
-/// How many targets' owners share a counted pointer.
+/// The number of targets whose owners share a chunk.
 const CHUNK: usize = 2 * rows::CHUNK;
 
-/// Everything that can be asked about all targets, at one moment.
+/// A snapshot of all targets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct View {
     /// The last write that this view reflects.
     pub version: Version,
-    /// The incident notices: the open ones first, and each kind most recently updated first.
+    /// The status page notices: open ones first, and within each kind the most recently updated
+    /// first.
     pub announcements: Arc<[Announcement]>,
     rows: Rows,
     by_name: Arc<[Slot]>,
@@ -203,25 +204,25 @@ impl View {
         })
     }
 
-    /// The cluster; `None` on a node alone.
+    /// The cluster; `None` on a standalone node.
     #[must_use]
     pub fn fleet(&self) -> Option<&Arc<Fleet>> {
         self.cluster().filter(|fleet| !fleet.is_alone)
     }
 
-    /// The cluster, perhaps of one; `None` before the node has said anything of it.
+    /// The cluster, even of one node; `None` until the node has published it.
     pub(crate) const fn cluster(&self) -> Option<&Arc<Fleet>> {
         self.fleet.as_ref()
     }
 
-    /// A target's owner and its standbys, best first; empty on a node alone.
+    /// A target's owner and its standbys, best first; empty on a standalone node.
     pub fn owners(&self, slot: Slot) -> impl Iterator<Item = &Arc<str>> {
         let fleet = self.fleet();
         let three = self.owned(slot).three;
         three.into_iter().filter_map(move |at| fleet?.name(at))
     }
 
-    /// How fresh a target's status is; `None` on a lone node, which needs no watermarks.
+    /// How fresh a target's status is; `None` on a standalone node, which needs no watermarks.
     #[must_use]
     pub fn freshness(&self, row: &Row, now: Time) -> Option<Freshness> {
         let fleet = self.fleet()?;
@@ -237,7 +238,7 @@ impl View {
                 is_owned,
             });
         }
-        // A target that has no status yet has not been checked, whatever its owner's watermark says.
+        // A target without a status has not been checked, even if its owner's watermark covers it.
         let is_known = row.transition() > 0;
         let mut checked = fleet
             .checked(owned, row.name(), interval)
@@ -280,7 +281,7 @@ impl View {
         chunk.map_or_else(Owned::default, |chunk| chunk[slot.index() % CHUNK])
     }
 
-    /// This view with other owners. Touched chunks are copied once.
+    /// This view with changed owners. Each affected chunk is copied once.
     pub(crate) fn with_owners(mut self, changes: impl IntoIterator<Item = (Slot, Owned)>) -> Self {
         let mut has_moved = false;
         for (slot, owned) in changes {
@@ -297,8 +298,8 @@ impl View {
         self
     }
 
-    /// This view of another state of the cluster.
-    pub(crate) fn with_fleet(mut self, fleet: Arc<Fleet>) -> Self {
+    /// This view with a new cluster state.
+    pub(crate) fn with_cluster(mut self, fleet: Arc<Fleet>) -> Self {
         let has_same_members = self.fleet.as_ref().is_some_and(|old| {
             Arc::ptr_eq(&old.members, &fleet.members)
                 && Arc::ptr_eq(&old.names, &fleet.names)
@@ -376,7 +377,7 @@ impl View {
         self.row(slot).map(Row::state)
     }
 
-    /// Whether the target in this slot is down, though votes may be lacking.
+    /// Whether the target in this slot is down or failing without a quorum.
     #[must_use]
     pub fn is_outage(&self, slot: Slot) -> bool {
         self.row(slot).is_some_and(Row::is_outage)
@@ -386,7 +387,7 @@ impl View {
         self.rows.get(slot)
     }
 
-    /// This view with `changes` made; `None` takes a row out. Touched chunks are copied once.
+    /// This view with `changes` applied; `None` removes a row. Each affected chunk is copied once.
     pub(crate) fn with(
         &self,
         version: Version,
@@ -408,7 +409,7 @@ impl View {
         next.version = version;
         let mut renamed = Vec::new();
         let mut is_redefined = false;
-        // Of several changes of one slot the last counts.
+        // The last change of each slot wins.
         let changes: BTreeMap<Slot, Option<Row>> = changes.into_iter().collect();
         for (slot, row) in changes {
             let old = self.row(slot);
@@ -447,7 +448,7 @@ impl View {
         self.rows.shared_with(rows)
     }
 
-    /// The list by name, with `renamed` slots where they belong now. O(n + r log r).
+    /// The name index, updated for the `renamed` slots. O(n + r log r).
     fn merged(&self, before: &Self, renamed: &[Slot], of_zones: bool) -> Arc<[Slot]> {
         // Discovery changes a large index in many small batches, so the unchanged runs are found by
         // search and copied without looking at their names.
@@ -509,7 +510,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_come_by_name_and_continue_after_a_name() {
+    fn rows_are_sorted_by_name_and_can_start_after_a_name() {
         let view = View::empty().with(
             Version::default(),
             [
@@ -527,13 +528,13 @@ mod tests {
     }
 
     #[test]
-    fn a_change_copies_only_the_touched_chunk_and_leaves_the_old_view_as_it_was() {
+    fn a_change_copies_only_the_affected_chunk_and_leaves_the_old_view_unchanged() {
         let old = View::empty().with(
             Version::default(),
             [row(0, "a", State::Up), row(64, "b", State::Up)],
         );
         let new = old.with(Version::default(), [row(64, "b", State::Down)]);
-        // Three chunks, of which one is empty and one was touched.
+        // Of the three chunks, one is empty and one has changed.
         assert_eq!(new.shared_with(&old.rows), 2);
         assert!(Arc::ptr_eq(&old.by_name, &new.by_name));
         assert_eq!(old.get("b").map(|r| r.state()), Some(State::Up));
@@ -541,7 +542,7 @@ mod tests {
     }
 
     #[test]
-    fn a_settled_chunk_is_the_nodes_own_and_counts_and_names_follow_it() {
+    fn chunks_shared_with_the_node_update_the_counts_and_the_name_index() {
         let mut rows = Rows::default();
         let old = View::empty().with(Version::default(), [row(0, "a", State::Up)]);
         rows.set(Slot(0), row(0, "b", State::Down).1);

@@ -3,8 +3,7 @@
 //! A checksum sums the hashes of the targets' names and of any statuses that the owner did not
 //! write itself. (The owner's own writes are covered by the watermark's version.) A receiver
 //! accepts a watermark only if its checksum equals a current or recent local one, so both sides
-//! mean the same targets and statuses. An *epoch* counts local changes. O(1) per change. Does not
-//! know watermarks, members, definitions or the wire.
+//! mean the same targets and statuses. An *epoch* counts local changes. O(1) per change.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -13,9 +12,9 @@ use base::{Duration, Slot, Time, hash64};
 
 use crate::fleet::NOBODY;
 
-/// How many former sums of an owner and interval are remembered.
-const FORMER: usize = 16;
-/// The most distinct intervals. Targets with further intervals get no watermark.
+/// How many earlier checksums are kept per owner and interval.
+const HISTORY_MAX: usize = 16;
+/// The maximum number of distinct intervals. Targets with further intervals get no watermark.
 const INTERVALS_MAX: u16 = u16::MAX;
 
 /// An owner's targets of one interval.
@@ -23,8 +22,8 @@ const INTERVALS_MAX: u16 = u16::MAX;
 struct Assignment {
     sum: u64,
     count: usize,
-    /// What the sum has been, and the epoch in which it became so; the newest last.
-    former: VecDeque<(u32, u64)>,
+    /// Recent checksums, each with the epoch in which it began; newest last.
+    history: VecDeque<(u32, u64)>,
     at: Time,
 }
 
@@ -35,33 +34,34 @@ type Class = (u16, u16);
 #[derive(Debug, Default)]
 pub(crate) struct Assignments {
     names: Arc<Vec<Arc<str>>>,
-    places: BTreeMap<Arc<str>, u16>,
+    member_indexes: BTreeMap<Arc<str>, u16>,
     intervals: BTreeMap<Duration, u16>,
     assignments: BTreeMap<Class, Assignment>,
     counted: Vec<Class>,
-    /// The hashes of the statuses that another than the owner wrote.
+    /// The hashes of the statuses that were written by a node other than the owner.
     foreign: BTreeMap<Slot, u64>,
     epoch: u32,
 }
 
-/// Counted for nobody.
+/// The class of a target that has no owner.
 const NONE: Class = (NOBODY, 0);
 
 impl Assignments {
     /// Interns a member's name and returns its index.
     pub(crate) fn place(&mut self, name: &Arc<str>) -> u16 {
-        if let Some(&place) = self.places.get(name) {
-            return place;
+        if let Some(&member_index) = self.member_indexes.get(name) {
+            return member_index;
         }
-        let Some(place) = u16::try_from(self.names.len()).ok().filter(|p| *p < NOBODY) else {
+        let Some(member_index) = u16::try_from(self.names.len()).ok().filter(|p| *p < NOBODY)
+        else {
             return NOBODY;
         };
         Arc::make_mut(&mut self.names).push(Arc::clone(name));
-        self.places.insert(Arc::clone(name), place);
-        place
+        self.member_indexes.insert(Arc::clone(name), member_index);
+        member_index
     }
 
-    /// The names by place.
+    /// The interned member names, by index.
     pub(crate) const fn names(&self) -> &Arc<Vec<Arc<str>>> {
         &self.names
     }
@@ -80,8 +80,8 @@ impl Assignments {
         if self.counted.len() <= slot.index() {
             if self.counted.capacity() <= slot.index() {
                 // Grow by an eighth instead of doubling: there is one entry for every target.
-                let room = slot.index() + 1 - self.counted.len();
-                self.counted.reserve_exact(room + slot.index() / 8);
+                let additional = slot.index() + 1 - self.counted.len();
+                self.counted.reserve_exact(additional + slot.index() / 8);
             }
             self.counted.resize(slot.index() + 1, NONE);
         }
@@ -99,14 +99,16 @@ impl Assignments {
                 .get_mut(&before)
                 .expect("it was counted there");
             assignment.count -= 1;
-            let sum = assignment.sum.wrapping_sub(together(hash, was_foreign));
-            assignment.turn(now, self.epoch, sum);
+            let sum = assignment
+                .sum
+                .wrapping_sub(checksum_term(hash, was_foreign));
+            assignment.set_sum(now, self.epoch, sum);
         }
         if class.0 != NOBODY {
             let assignment = self.assignments.entry(class).or_default();
             assignment.count += 1;
-            let sum = assignment.sum.wrapping_add(together(hash, foreign));
-            assignment.turn(now, self.epoch, sum);
+            let sum = assignment.sum.wrapping_add(checksum_term(hash, foreign));
+            assignment.set_sum(now, self.epoch, sum);
         }
         Some(self.epoch)
     }
@@ -121,7 +123,8 @@ impl Assignments {
     }
 
     fn class(&mut self, of: Option<(u16, Duration)>) -> Class {
-        let Some((place, interval)) = of.filter(|(place, _)| *place != NOBODY) else {
+        let Some((member_index, interval)) = of.filter(|(member_index, _)| *member_index != NOBODY)
+        else {
             return NONE;
         };
         let next = u16::try_from(self.intervals.len()).unwrap_or(INTERVALS_MAX);
@@ -130,46 +133,46 @@ impl Assignments {
             let fits = next < INTERVALS_MAX;
             fits.then(|| *self.intervals.entry(interval).or_insert(next))
         });
-        index.map_or(NONE, |index| (place, index))
+        index.map_or(NONE, |index| (member_index, index))
     }
 
-    /// How many targets of this interval an owner has, and their sum.
+    /// The number and checksum of an owner's targets with this interval.
     pub(crate) fn of(&self, owner: &str, interval: Duration) -> (usize, u64) {
         let assignment = self.assignment(owner, interval);
         assignment.map_or((0, 0), |assignment| (assignment.count, assignment.sum))
     }
 
     fn assignment(&self, owner: &str, interval: Duration) -> Option<&Assignment> {
-        let place = *self.places.get(owner)?;
+        let member_index = *self.member_indexes.get(owner)?;
         self.assignments
-            .get(&(place, *self.intervals.get(&interval)?))
+            .get(&(member_index, *self.intervals.get(&interval)?))
     }
 
     /// The latest epoch at which the local checksum was `sum`, if that is still remembered.
     pub(crate) fn epoch(&self, owner: &str, interval: Duration, sum: u64) -> Option<u32> {
-        let former = &self.assignment(owner, interval)?.former;
-        let known = former.iter().rev().find(|(_, former)| *former == sum);
+        let history = &self.assignment(owner, interval)?.history;
+        let known = history.iter().rev().find(|(_, history)| *history == sum);
         known.map(|(epoch, _)| *epoch)
     }
 }
 
-/// What one target adds to a sum: the hash of its name, and that of a status that belongs to it.
-const fn together(name: u64, foreign: u64) -> u64 {
+/// One target's contribution to a checksum, from the hashes of its name and its status.
+const fn checksum_term(name: u64, foreign: u64) -> u64 {
     // The product ties the status to its name, so swapping two statuses changes the sum.
     name.wrapping_add(foreign.wrapping_mul(name | 1))
 }
 
 impl Assignment {
-    fn turn(&mut self, now: Time, epoch: u32, sum: u64) {
+    fn set_sum(&mut self, now: Time, epoch: u32, sum: u64) {
         self.sum = sum;
         // Changes at the same instant share an entry, so a bulk move does not flush the history.
-        if self.at == now && !self.former.is_empty() {
-            self.former.pop_back();
-        } else if self.former.len() == FORMER {
-            self.former.pop_front();
+        if self.at == now && !self.history.is_empty() {
+            self.history.pop_back();
+        } else if self.history.len() == HISTORY_MAX {
+            self.history.pop_front();
         }
         self.at = now;
-        self.former.push_back((epoch, sum));
+        self.history.push_back((epoch, sum));
     }
 }
 
@@ -180,7 +183,7 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn two() -> (Assignments, u16, u16) {
+    fn with_two_members() -> (Assignments, u16, u16) {
         let mut assignments = Assignments::default();
         let (a, b) = (
             assignments.place(&"a".into()),
@@ -190,10 +193,10 @@ mod tests {
     }
 
     #[test]
-    fn who_believes_the_same_has_the_same_sums_whatever_came_first() {
+    fn checksums_do_not_depend_on_slots_or_the_order_of_changes() {
         for seed in 0..200 {
             let mut rng = Rng::new(seed);
-            let (mut mine, a, b) = two();
+            let (mut mine, a, b) = with_two_members();
             let mut theirs = Assignments::default();
             let (their_b, their_a) = (theirs.place(&"b".into()), theirs.place(&"a".into()));
             for _ in 0..200 {
@@ -201,12 +204,12 @@ mod tests {
                 let interval = SECOND * u32::try_from(1 + rng.below(2)).unwrap();
                 let of = (!rng.chance(20)).then_some((rng.chance(50), interval));
                 let name = format!("t{slot}");
-                let place = |is_a, a, b| if is_a { a } else { b };
-                let here = of.map(|(is_a, i)| (place(is_a, a, b), i));
-                let there = of.map(|(is_a, i)| (place(is_a, their_a, their_b), i));
+                let member_index = |is_a, a, b| if is_a { a } else { b };
+                let here = of.map(|(is_a, i)| (member_index(is_a, a, b), i));
+                let there = of.map(|(is_a, i)| (member_index(is_a, their_a, their_b), i));
                 let now = Time(rng.below(1_000));
                 mine.count(now, Slot(slot), &name, here, 0);
-                // Their slots are others.
+                // The other node uses different slots.
                 theirs.count(now, Slot(19 - slot), &name, there, 0);
             }
             for (owner, interval) in [("a", SECOND), ("b", SECOND), ("a", SECOND * 2)] {
@@ -217,8 +220,8 @@ mod tests {
     }
 
     #[test]
-    fn a_sum_from_before_a_change_has_the_epoch_from_before_it() {
-        let (mut assignments, a, _) = two();
+    fn an_earlier_checksum_maps_to_its_earlier_epoch() {
+        let (mut assignments, a, _) = with_two_members();
         let first = assignments.count(Time(1), Slot(0), "t0", Some((a, SECOND)), 0);
         let (_, before) = assignments.of("a", SECOND);
         let second = assignments.count(Time(2), Slot(1), "t1", Some((a, SECOND)), 0);
@@ -236,8 +239,8 @@ mod tests {
     }
 
     #[test]
-    fn what_moves_to_another_owner_or_interval_leaves_the_former_sum() {
-        let (mut assignments, a, b) = two();
+    fn a_target_that_changes_owner_or_interval_leaves_its_previous_checksum() {
+        let (mut assignments, a, b) = with_two_members();
         assignments.count(Time(1), Slot(0), "t0", Some((a, SECOND)), 0);
         assignments.count(Time(2), Slot(0), "t0", Some((b, SECOND)), 0);
         assert_eq!(assignments.of("a", SECOND), (0, 0));
@@ -249,10 +252,10 @@ mod tests {
     }
 
     #[test]
-    fn a_status_that_another_wrote_is_a_part_of_its_owners_sum_until_the_owner_writes() {
+    fn a_status_from_another_node_is_in_the_checksum_until_the_owner_rewrites_it() {
         for seed in 0..200 {
             let mut rng = Rng::new(seed);
-            let (mut mine, a, b) = two();
+            let (mut mine, a, b) = with_two_members();
             let mut last = BTreeMap::new();
             for n in 0..100 {
                 let slot = u32::try_from(rng.below(6)).unwrap();
@@ -264,8 +267,8 @@ mod tests {
                 let before = last.insert(slot, now).flatten();
                 assert_eq!(epoch.is_some(), before != now, "seed {seed}");
             }
-            // Whoever was told only the end of it believes the same.
-            let (mut theirs, ..) = two();
+            // A node that saw only the final state has the same checksums.
+            let (mut theirs, ..) = with_two_members();
             for (slot, now) in &last {
                 let (of, foreign) = now.map_or((None, 0), |(of, foreign)| (Some(of), foreign));
                 theirs.count(Time(0), Slot(*slot), &format!("t{slot}"), of, foreign);
@@ -280,8 +283,8 @@ mod tests {
     }
 
     #[test]
-    fn only_the_last_changes_are_remembered() {
-        let (mut assignments, a, _) = two();
+    fn only_recent_checksums_are_kept() {
+        let (mut assignments, a, _) = with_two_members();
         assignments.count(Time(0), Slot(0), "t0", Some((a, SECOND)), 0);
         let (_, first) = assignments.of("a", SECOND);
         for n in 1..=40 {
@@ -297,13 +300,13 @@ mod tests {
         }
         assert!(
             assignments.epoch("a", SECOND, first).is_some(),
-            "it is so again"
+            "the checksum has returned to this value"
         );
         for n in 0..20 {
             assignments.count(Time(50 + n), Slot(10 + n as u32), "v", Some((a, SECOND)), 0);
         }
         assert_eq!(assignments.epoch("a", SECOND, first), None);
         let assignment = assignments.assignments.values().next().unwrap();
-        assert!(assignment.former.len() <= FORMER);
+        assert!(assignment.history.len() <= HISTORY_MAX);
     }
 }

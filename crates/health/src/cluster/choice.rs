@@ -2,41 +2,40 @@
 //!
 //! The revision in effect stays as long as a live node's file matches it. A file rolled out by
 //! restarts therefore takes effect with the last node, and one stray or outdated file changes
-//! nothing. `docs/guides/cluster.md` has a table of cases. Does not know how revisions travel or who writes
-//! them.
+//! nothing. `docs/guides/cluster.md` has a table of cases.
 
-use super::reading::Said;
+use super::file_checksums::Said;
 use super::revision::Manifest;
 
 /// In a cluster younger than this, the most common file wins. In milliseconds, like all times here.
-pub(crate) const YOUNG: u64 = 60_000;
+pub(crate) const NEW_CLUSTER_AGE: u64 = 60_000;
 /// How long to wait for an absent node that has the file in effect; it may only be restarting.
-pub(crate) const BACK_SOON: u64 = 600_000;
+pub(crate) const ABSENCE_GRACE: u64 = 600_000;
 
-/// What a living node's file says of a part.
+/// What is known about one part of a live node's config file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Voice {
+pub(crate) enum FileState {
     /// The node has just joined, or its release does not publish file checksums.
     Unknown,
-    /// It has no such part.
-    Silent,
-    Says(Said),
+    /// The file has no such part.
+    Missing,
+    Present(Said),
 }
 
-/// A node that is away: what its file said, and since when it is gone.
+/// A member that is dead or has left: the checksums of its file, and when it went away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Absent {
-    pub(crate) said: Said,
+    pub(crate) checksums: Said,
     pub(crate) since: u64,
 }
 
-/// What the choice is made from.
+/// The inputs of [`choose`].
 #[derive(Debug)]
-pub(crate) struct Scene<'a> {
+pub(crate) struct ChoiceInput<'a> {
     /// The revision in effect.
     pub(crate) manifest: &'a Manifest,
-    pub(crate) living: &'a [Voice],
-    /// The files of those living nodes that have had another version before.
+    pub(crate) living: &'a [FileState],
+    /// The files of the live nodes whose file has been edited.
     pub(crate) edits: &'a [Said],
     pub(crate) absent: &'a [Absent],
     /// More than half of all members are alive, so this is not the minority side of a partition.
@@ -44,50 +43,53 @@ pub(crate) struct Scene<'a> {
     pub(crate) now: u64,
 }
 
-/// What takes effect instead of the revision in effect, if anything does.
-pub(crate) fn choose(scene: &Scene<'_>) -> Option<Said> {
-    let manifest = scene.manifest;
-    let says = |voice: &Voice| match voice {
-        Voice::Says(said) => Some(*said),
-        Voice::Unknown | Voice::Silent => None,
+/// The file that should replace the revision in effect, if any.
+pub(crate) fn choose(input: &ChoiceInput<'_>) -> Option<Said> {
+    let manifest = input.manifest;
+    let to_checksums = |state: &FileState| match state {
+        FileState::Present(checksums) => Some(*checksums),
+        FileState::Unknown | FileState::Missing => None,
     };
-    let said: Vec<Said> = scene.living.iter().filter_map(says).collect();
-    let most = most(&said)?;
+    let files: Vec<Said> = input.living.iter().filter_map(to_checksums).collect();
+    let most_common = most_common(&files)?;
     if manifest.revision == 0 {
-        return Some(most);
+        return Some(most_common);
     }
-    let holders = said.iter().filter(|said| said.is_in(manifest)).count();
-    if manifest.root.is_young(scene.now) {
-        let votes = said.iter().filter(|said| said.is_same(&most)).count();
-        return (!most.is_in(manifest) && votes > holders).then_some(most);
+    let holders = files.iter().filter(|file| file.is_in(manifest)).count();
+    if manifest.root.is_young(input.now) {
+        let votes = files
+            .iter()
+            .filter(|file| file.is_same(&most_common))
+            .count();
+        return (!most_common.is_in(manifest) && votes > holders).then_some(most_common);
     }
-    if holders > 0 || scene.living.contains(&Voice::Unknown) || !scene.is_majority {
+    if holders > 0 || input.living.contains(&FileState::Unknown) || !input.is_majority {
         return None;
     }
     // Only files changed after this revision can replace it; older ones have already lost.
-    let is_news = |said: &&Said| said.since > manifest.revision;
-    let supports = |said: &Said| is_news(&said) && said.is_same(&most);
+    let is_newer = |file: &&Said| file.since > manifest.revision;
+    let supports = |file: &Said| is_newer(&file) && file.is_same(&most_common);
     // A node that joins looks like a new container of a rollout, until the last node is replaced.
-    let is_rolled_out = said
+    let is_rolled_out = files
         .iter()
-        .all(|said| is_news(&said) || said.is_same(&most));
-    if !(scene.edits.iter().any(supports) || is_rolled_out && said.iter().any(supports)) {
+        .all(|file| is_newer(&file) || file.is_same(&most_common));
+    if !(input.edits.iter().any(supports) || is_rolled_out && files.iter().any(supports)) {
         return None;
     }
-    let news = said.iter().filter(is_news).map(|said| said.since).max()?;
+    let newest_change = files.iter().filter(is_newer).map(|file| file.since).max()?;
     let may_come_back = |absent: &Absent| {
-        let is_recent = scene.now.saturating_sub(absent.since) < BACK_SOON;
-        absent.said.is_in(manifest) && is_recent && absent.since > news
+        let is_recent = input.now.saturating_sub(absent.since) < ABSENCE_GRACE;
+        absent.checksums.is_in(manifest) && is_recent && absent.since > newest_change
     };
-    (!scene.absent.iter().any(may_come_back)).then_some(most)
+    (!input.absent.iter().any(may_come_back)).then_some(most_common)
 }
 
 /// The most common content; the newest breaks a tie.
-fn most(said: &[Said]) -> Option<Said> {
-    let votes = |one: &Said| said.iter().filter(|other| other.is_same(one)).count();
-    let ranked = said.iter().map(|one| (votes(one), one.since, one.written));
-    let best = ranked.zip(said).max_by_key(|(rank, _)| *rank);
-    best.map(|(_, said)| *said)
+fn most_common(files: &[Said]) -> Option<Said> {
+    let votes = |one: &Said| files.iter().filter(|other| other.is_same(one)).count();
+    let ranked = files.iter().map(|one| (votes(one), one.since, one.written));
+    let best = ranked.zip(files).max_by_key(|(rank, _)| *rank);
+    best.map(|(_, file)| *file)
 }
 
 #[cfg(test)]
@@ -106,7 +108,7 @@ mod tests {
         }
     }
 
-    /// Content 1, made at `MADE` in a cluster of this age.
+    /// A revision with content 1, created at `MADE` in a cluster of this age.
     fn manifest(age: u64) -> Manifest {
         Manifest {
             revision: MADE,
@@ -115,16 +117,17 @@ mod tests {
             root: Root {
                 id: 7,
                 since: MADE + HOUR - age,
-                size: if age < YOUNG { 0 } else { 3 },
+                size: if age < NEW_CLUSTER_AGE { 0 } else { 3 },
             },
             ..Manifest::default()
         }
     }
 
     fn chosen(age: u64, files: &[(u64, u64)], absent: &[Absent], is_majority: bool) -> Option<u64> {
-        let says = |(content, since): &(u64, u64)| Voice::Says(file(*content, *since));
-        let living: Vec<Voice> = files.iter().map(says).collect();
-        let scene = Scene {
+        let to_checksums =
+            |(content, since): &(u64, u64)| FileState::Present(file(*content, *since));
+        let living: Vec<FileState> = files.iter().map(to_checksums).collect();
+        let input = ChoiceInput {
             manifest: &manifest(age),
             living: &living,
             edits: &[],
@@ -132,16 +135,20 @@ mod tests {
             is_majority,
             now: MADE + HOUR,
         };
-        choose(&scene).map(|said| said.written)
+        choose(&input).map(|file| file.written)
     }
 
     #[test]
-    fn what_is_rolled_out_by_restarts_takes_effect_with_the_last_node() {
+    fn a_file_rolled_out_by_restarts_takes_effect_with_the_last_node() {
         let (old, new) = ((1, MADE - HOUR), (2, MADE + 9));
         assert_eq!(chosen(HOUR, &[new, old, old], &[], true), None);
         assert_eq!(chosen(HOUR, &[new, new, old], &[], true), None);
         assert_eq!(chosen(HOUR, &[new, new, new], &[], true), Some(2));
-        assert_eq!(chosen(HOUR, &[new, new, new], &[], false), None, "cut off");
+        assert_eq!(
+            chosen(HOUR, &[new, new, new], &[], false),
+            None,
+            "minority side of a partition"
+        );
         assert_eq!(
             chosen(HOUR, &[new, new, (3, MADE + 50)], &[], true),
             Some(2)
@@ -149,22 +156,25 @@ mod tests {
     }
 
     #[test]
-    fn a_file_from_before_the_revision_does_not_come_back_when_its_holder_is_away() {
+    fn an_older_file_does_not_take_effect_while_the_node_with_the_current_one_is_away() {
         let before = (2, MADE - HOUR);
         assert_eq!(chosen(HOUR, &[before, before], &[], true), None);
     }
 
     #[test]
-    fn whoever_left_with_the_file_in_effect_is_waited_for_unless_somebody_came_since() {
+    fn an_absent_node_with_the_current_file_is_awaited_until_a_timeout_or_a_newer_file() {
         let away = |since: u64| Absent {
-            said: file(1, MADE - HOUR),
+            checksums: file(1, MADE - HOUR),
             since,
         };
-        let odd = (2, MADE + 9);
+        let different = (2, MADE + 9);
         let now = MADE + HOUR;
-        assert_eq!(chosen(HOUR, &[odd], &[away(now - 60_000)], true), None);
         assert_eq!(
-            chosen(HOUR, &[odd], &[away(now - BACK_SOON)], true),
+            chosen(HOUR, &[different], &[away(now - 60_000)], true),
+            None
+        );
+        assert_eq!(
+            chosen(HOUR, &[different], &[away(now - ABSENCE_GRACE)], true),
             Some(2)
         );
         assert_eq!(
@@ -174,18 +184,24 @@ mod tests {
     }
 
     #[test]
-    fn in_the_first_minute_most_files_count_and_a_tie_changes_nothing() {
+    fn in_the_first_minute_the_most_common_file_wins_and_a_tie_changes_nothing() {
         let (mine, other) = ((1, MADE), (2, MADE + 1));
-        assert_eq!(chosen(YOUNG - 1, &[mine, other, other], &[], true), Some(2));
-        assert_eq!(chosen(YOUNG, &[mine, other, other], &[], true), None);
-        assert_eq!(chosen(YOUNG - 1, &[mine, other], &[], true), None);
+        assert_eq!(
+            chosen(NEW_CLUSTER_AGE - 1, &[mine, other, other], &[], true),
+            Some(2)
+        );
+        assert_eq!(
+            chosen(NEW_CLUSTER_AGE, &[mine, other, other], &[], true),
+            None
+        );
+        assert_eq!(chosen(NEW_CLUSTER_AGE - 1, &[mine, other], &[], true), None);
     }
 
     #[test]
-    fn who_does_not_tell_may_have_the_file_in_effect() {
-        let new = Voice::Says(file(2, MADE + 9));
-        for (other, expected) in [(Voice::Unknown, None), (Voice::Silent, Some(2))] {
-            let scene = Scene {
+    fn a_node_with_unknown_checksums_keeps_the_current_revision_in_effect() {
+        let new = FileState::Present(file(2, MADE + 9));
+        for (other, expected) in [(FileState::Unknown, None), (FileState::Missing, Some(2))] {
+            let input = ChoiceInput {
                 manifest: &manifest(HOUR),
                 living: &[new, other],
                 edits: &[],
@@ -193,7 +209,7 @@ mod tests {
                 is_majority: true,
                 now: MADE + HOUR,
             };
-            assert_eq!(choose(&scene).map(|said| said.written), expected);
+            assert_eq!(choose(&input).map(|file| file.written), expected);
         }
     }
 }

@@ -16,47 +16,47 @@ pub struct ClusterConfig {
     pub name: Arc<str>,
     /// Run as a cluster of one: expect no peers and send nothing.
     pub is_alone: bool,
-    /// The advertised address of the cluster port; unused on a lone node.
+    /// The advertised address of the cluster port; unused on a standalone node.
     pub address: SocketAddr,
     /// The failure zone, or empty. At most 64 bytes.
     pub zone: Arc<str>,
     /// Its share of the targets relative to others; 1 to 1,000.
     pub weight: u16,
-    /// Addresses of possible peers, retried until they answer.
+    /// Addresses of possible peers, retried until they respond.
     pub join: Vec<SocketAddr>,
     /// Expect peers even if `join` is empty, because host names are resolved at run time.
     pub seeks: bool,
     /// Forget a dead member once [`crate::Input::Listed`] has omitted it for this long.
     pub forget_unlisted_after: Option<Duration>,
-    /// All randomness comes from here, fresh origins too: must differ between boots.
+    /// Seeds all randomness, including new store origins. Must differ between boots.
     pub seed: u64,
-    /// The id to take if the disk holds none; random.
+    /// A random id, used if the disk holds none.
     pub fresh_id: NodeId,
-    /// The newest wire version that it speaks and reads: [`super::WIRE`] unless it is being taken
-    /// back to an older release; at least [`super::WIRE_OLDEST`].
+    /// The newest wire version to use: [`super::WIRE`], unless a downgrade is being prepared. At
+    /// least [`super::WIRE_OLDEST`].
     pub wire: u8,
     /// The wall clock at boot in milliseconds: the first incarnation.
     pub wall_ms: u64,
 }
 
-/// A cluster config that no node can work with, or a disk that can't be read. Nothing was made.
+/// The cluster config is invalid, or the stored records cannot be read.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum ClusterError {
-    /// A membership setting is out of its bounds.
+    /// A membership setting is out of range.
     #[error("{0}")]
     Member(#[from] membership::ConfigError),
-    /// A store setting is out of its bounds, or a record is not one of ours.
+    /// A store setting is out of range, or a stored record is malformed.
     #[error("{0}")]
     Store(#[from] store::ConfigError),
 }
 
 impl ClusterConfig {
-    /// The longest name of a node that has others, in bytes.
+    /// The maximum length of a cluster member's name, in bytes.
     pub const NAME_MAX: usize = membership::message::MAX_NAME;
-    /// The longest zone, in bytes.
+    /// The maximum length of a zone name, in bytes.
     pub const ZONE_MAX: usize = membership::message::MAX_ZONE;
 
-    /// A node that is alone, with all its randomness from this seed.
+    /// The config of a standalone node, with all randomness derived from `seed`.
     #[must_use]
     pub fn alone(seed: u64) -> Self {
         Self {

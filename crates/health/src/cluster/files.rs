@@ -1,6 +1,4 @@
-//! The members and their config files, as the choice between files needs them.
-//!
-//! Does not know which file counts (`choice.rs`) or how one takes effect.
+//! Collects the members' config file checksums as input for `choice.rs`.
 
 use std::sync::Arc;
 
@@ -8,30 +6,30 @@ use base::{Duration, NodeId};
 use membership::{Member, State};
 
 use super::Cluster;
-use super::choice::{Absent, BACK_SOON, Scene, Voice, choose};
-use super::reading::Said;
+use super::choice::{ABSENCE_GRACE, Absent, ChoiceInput, FileState, choose};
+use super::file_checksums::Said;
 use super::revision::Manifest;
 use crate::clock::micros;
 use crate::file::TARGETS;
 
-/// Of two members, one that has been away for so long does not keep the other from deciding.
-const PAIR: Duration = Duration::from_secs(10);
+/// In a cluster of two, one member may choose alone once the other has been away this long.
+const PAIR_TIMEOUT: Duration = Duration::from_secs(10);
 
-const fn lives(member: &Member) -> bool {
+const fn is_live(member: &Member) -> bool {
     matches!(member.state, State::Alive | State::Suspect)
 }
 
 impl Cluster {
-    /// What is to take effect of a part instead of this revision of it, if anything.
+    /// The version of a config part that should replace this revision, if any.
     pub(crate) fn chosen(&self, part: &str, manifest: &Manifest, now: u64) -> Option<Said> {
-        let members = || self.membership.members().filter(|member| lives(member));
-        let living: Vec<Voice> = members().map(|it| self.voice(it.id, part)).collect();
+        let members = || self.membership.members().filter(|member| is_live(member));
+        let living: Vec<FileState> = members().map(|it| self.file_state(it.id, part)).collect();
         let files = members().filter_map(|member| self.readings.get(&member.id));
         let edited = files.filter(|file| !file.previous(part).is_empty());
         let edits: Vec<Said> = edited
             .filter_map(|it| it.parts.get(part).copied())
             .collect();
-        choose(&Scene {
+        choose(&ChoiceInput {
             manifest,
             living: &living,
             edits: &edits,
@@ -41,25 +39,27 @@ impl Cluster {
         })
     }
 
-    fn voice(&self, id: NodeId, part: &str) -> Voice {
+    fn file_state(&self, id: NodeId, part: &str) -> FileState {
         let reading = self.readings.get(&id);
-        reading.map_or(Voice::Unknown, |reading| {
-            let said = reading.parts.get(part);
-            said.map_or(Voice::Silent, |said| Voice::Says(*said))
+        reading.map_or(FileState::Unknown, |reading| {
+            let checksums = reading.parts.get(part);
+            checksums.map_or(FileState::Missing, |checksums| {
+                FileState::Present(*checksums)
+            })
         })
     }
 
-    /// Members that are away, and may come back with the file that they had.
+    /// Members that are away and may return with their previous file.
     fn absent(&self, part: &str, now: u64) -> Vec<Absent> {
         let members = self.membership.members();
-        let gone = members.filter(|member| !lives(member) && !self.peers.is_succeeded(member));
+        let gone = members.filter(|member| !is_live(member) && !self.peers.is_replaced(member));
         let unseen = self.peers.unseen(&self.membership).into_iter();
         let away = gone.map(|member| member.id).chain(unseen);
         let absent = away.filter_map(|id| {
-            let said = *self.readings.get(&id)?.parts.get(part)?;
+            let checksums = *self.readings.get(&id)?.parts.get(part)?;
             let since = self.peers.away_since(id).unwrap_or_else(|| self.began());
             let since = now.saturating_sub(micros(self.now.since(since)) / 1_000);
-            Some(Absent { said, since })
+            Some(Absent { checksums, since })
         });
         absent.collect()
     }
@@ -67,10 +67,10 @@ impl Cluster {
     fn is_majority(&self) -> bool {
         let living = self.membership.living();
         let is_long_alone = || {
-            let others = self.membership.members().filter(|member| !lives(member));
+            let others = self.membership.members().filter(|member| !is_live(member));
             let last = others.filter_map(|member| self.peers.away_since(member.id));
             let last = last.max().unwrap_or_default().max(self.began());
-            living == 1 && self.total == 2 && self.now.since(last) >= PAIR
+            living == 1 && self.total == 2 && self.now.since(last) >= PAIR_TIMEOUT
         };
         living * 2 > self.total || is_long_alone()
     }
@@ -80,40 +80,42 @@ impl Cluster {
         if !self.is_ready || manifest.written == 0 {
             return true;
         }
-        let vouches = |member: &Member| match self.voice(member.id, part) {
-            Voice::Says(said) => said.is_in(manifest),
-            Voice::Unknown => true,
-            Voice::Silent => false,
+        let matches_revision = |member: &Member| match self.file_state(member.id, part) {
+            FileState::Present(checksums) => checksums.is_in(manifest),
+            FileState::Unknown => true,
+            FileState::Missing => false,
         };
         let mut members = self.membership.members();
-        members.any(|member| lives(member) && vouches(member))
+        members.any(|member| is_live(member) && matches_revision(member))
     }
 
     /// The revisions of the targets that live peers are still writing.
     pub(crate) fn announced_revisions(&self) -> impl Iterator<Item = &Manifest> {
         self.readings.iter().filter_map(|(&id, reading)| {
             let manifest = reading.publishing.as_ref().filter(|_| id != self.me)?;
-            lives(self.membership.member(id)?).then_some(manifest)
+            is_live(self.membership.member(id)?).then_some(manifest)
         })
     }
 
-    /// How many other nodes are to write this part before this one, in the order of their names.
-    pub(crate) fn before_me(&self, part: &str, said: &Said) -> u32 {
-        let may_write = |member: &Member| match self.voice(member.id, part) {
-            Voice::Says(theirs) => theirs.is_same(said),
-            Voice::Unknown => true,
-            Voice::Silent => false,
+    /// How many nodes precede this one, in name order, among those that may publish this part.
+    pub(crate) fn before_me(&self, part: &str, checksums: &Said) -> u32 {
+        let may_write = |member: &Member| match self.file_state(member.id, part) {
+            FileState::Present(theirs) => theirs.is_same(checksums),
+            FileState::Unknown => true,
+            FileState::Missing => false,
         };
         let members = self.membership.members();
-        let before = members.filter(|m| lives(m) && m.name < self.name && may_write(m));
+        let before = members.filter(|m| is_live(m) && m.name < self.name && may_write(m));
         u32::try_from(before.count()).unwrap_or(u32::MAX)
     }
 
-    /// Whether a member's file says what a revision does; `None` if it says nothing, or nobody knows.
+    /// Whether a member's file matches a revision; `None` if it lacks the part or is unknown.
     pub(crate) fn agrees(&self, id: NodeId, part: &str, manifest: &Manifest) -> Option<bool> {
-        match self.voice(id, part) {
-            Voice::Says(said) if manifest.revision > 0 => Some(said.is_in(manifest)),
-            Voice::Says(_) | Voice::Silent | Voice::Unknown => None,
+        match self.file_state(id, part) {
+            FileState::Present(checksums) if manifest.revision > 0 => {
+                Some(checksums.is_in(manifest))
+            }
+            FileState::Present(_) | FileState::Missing | FileState::Unknown => None,
         }
     }
 
@@ -138,26 +140,26 @@ impl Cluster {
                 .peers
                 .away_since(member.id)
                 .unwrap_or_else(|| self.began());
-            let is_long_away = self.now.since(since) >= Duration::from_millis(BACK_SOON);
-            self.peers.is_succeeded(member) || member.state == State::Left && is_long_away
+            let is_long_away = self.now.since(since) >= Duration::from_millis(ABSENCE_GRACE);
+            self.peers.is_replaced(member) || member.state == State::Left && is_long_away
         };
         let members = self.membership.members();
-        let peers = members.filter(|m| m.id != self.me && (lives(m) || !is_gone(m)));
+        let peers = members.filter(|m| m.id != self.me && (is_live(m) || !is_gone(m)));
         let unseen = self.peers.unseen(&self.membership).into_iter();
         peers
-            .map(|m| (m.id, lives(m)))
+            .map(|m| (m.id, is_live(m)))
             .chain(unseen.map(|id| (id, false)))
             .collect()
     }
 
-    /// Identities that this disk had before.
+    /// The node ids that this data directory had before.
     pub(crate) fn former_ids(&self) -> impl Iterator<Item = &NodeId> {
         self.peers.former()
     }
 
-    /// Members whose file says what a revision does.
+    /// The live members whose file matches a revision.
     pub(crate) fn holders(&self, part: &str, manifest: &Manifest) -> Vec<Arc<str>> {
-        let members = self.membership.members().filter(|member| lives(member));
+        let members = self.membership.members().filter(|member| is_live(member));
         let holders = members.filter(|m| self.agrees(m.id, part, manifest) == Some(true));
         holders.map(|member| Arc::clone(&member.name)).collect()
     }

@@ -1,9 +1,8 @@
 //! Decides when a new data directory has seen enough of the cluster to choose a config.
 //!
-//! Until then a missing or incomplete manifest says nothing, so the node must neither publish a
-//! revision nor delete what looks unused. Only a node that no peer has ever contacted may give up
-//! waiting after a timeout. Start reading at [`Cluster::advance_first_sync`]. Does not know which
-//! file is chosen (`choice.rs`).
+//! Until then a missing or incomplete manifest proves nothing, so the node must neither publish a
+//! revision nor delete entries that look unused. Only a node that no peer has ever contacted may
+//! stop waiting after a timeout. Start reading at [`Cluster::advance_first_sync`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,7 +34,7 @@ pub(super) enum Source {
     Starting,
     /// It may have a config.
     Serving,
-    /// Everything that it had is on this node's disk.
+    /// All its data is on this node's disk.
     Synced,
 }
 
@@ -57,7 +56,7 @@ impl Cluster {
 
     /// Whether this node expects peers and has never had contact with one.
     pub(crate) fn awaits_contact(&self) -> bool {
-        self.has_company && self.first_sync() == FirstSync::NoContact
+        self.expects_peers && self.first_sync() == FirstSync::NoContact
     }
 
     /// Whether this node may publish a revision.
@@ -77,13 +76,13 @@ impl Cluster {
             || self.store.is_catching_up() && !Defect::ChoosesBeforeSync.is_in(self.defect)
     }
 
-    /// Whether no manifest can still be on its way. The first sync ends only after the revision
-    /// has taken effect, so the repair of that revision must not wait for the end.
+    /// Whether no manifest can still be in transit. The first sync ends only after the revision has
+    /// taken effect, so the repair of that revision must not wait for the end.
     pub(crate) fn may_repair(&self) -> bool {
         !self.is_merging() && (!self.is_syncing() || self.has_all_sources())
     }
 
-    /// Whether this node is the one to delete what belongs to no target, and knows all targets.
+    /// Whether this node is responsible for deleting orphaned entries, and knows all targets.
     pub(crate) fn may_sweep(&self) -> bool {
         self.is_first() && !self.is_store_partial() && !self.revisions.is_pending()
     }
@@ -96,7 +95,7 @@ impl Cluster {
         self.effects.push_back(Effect::FirstSync);
     }
 
-    /// A peer's packet is about to be processed.
+    /// Starts the first sync when the first packet from a peer arrives.
     pub(super) fn note_contact(&mut self) {
         if self.first_sync() == FirstSync::NoContact {
             self.set_first_sync(FirstSync::Running);
@@ -145,7 +144,8 @@ impl Cluster {
             self.set_first_sync(FirstSync::Done);
             self.set_ready();
         } else if is_alone && self.has_own_config() {
-            // The peer is gone and has left nothing behind; this node had chosen before it came.
+            // The peer left without delivering a config, and this node had already published its
+            // own.
             self.set_first_sync(FirstSync::NoContact);
         } else if has_live_sources && self.has_waited() && self.revisions.manifest().revision > 0 {
             // Check the targets that have arrived while waiting for the rest.
@@ -174,7 +174,7 @@ impl Cluster {
         self.sources.extend(synced);
         let pending = self.pending_source();
         if let Some(peer) = pending.filter(|_| self.membership.living() > SOURCES_MAX + 1) {
-            // In a large cluster its regular turn may be minutes away.
+            // In a large cluster, the next regular sync with this peer may be minutes away.
             self.store.pull_next_from(peer);
         }
         pending.is_none()
@@ -183,7 +183,7 @@ impl Cluster {
     /// The next peer to sync with, among the live ones that are the most likely to have a config.
     fn pending_source(&self) -> Option<NodeId> {
         let mut peers = Vec::from_iter(self.living_members().filter(|it| it.id != self.me));
-        // An incarnation starts as the time of the boot.
+        // Incarnations start at the boot time, so this prefers the longest-running peers.
         peers.sort_by_key(|peer| (peer.meta.standing == Standing::Draining, peer.incarnation));
         let is_pending = |peer: &&Member| self.sources.get(&peer.name) != Some(&Source::Synced);
         let pending = peers.into_iter().take(SOURCES_MAX).find(is_pending);

@@ -1,11 +1,10 @@
 //! Publishes this node's watermarks, and accepts and relays those of others.
 //!
-//! See `docs/internals/freshness.md`. Does not know how a watermark is computed (`rounds.rs`) or who reads
-//! it.
+//! See `docs/internals/freshness.md`. `rounds.rs` computes the watermarks.
 
 use base::{Duration, NodeId, Origin, Rng, Time, Version};
 
-use super::watermarks::Look;
+use super::watermarks::Scan;
 use super::{Cluster, DIRECT_MAX, Effect, Watermark, packet};
 use crate::defect::Defect;
 use crate::fleet::{Basis, Dated};
@@ -13,7 +12,7 @@ use crate::fleet::{Basis, Dated};
 /// In a large cluster, each node relays a watermark to `FAN_OUT` peers, `COPIES` times.
 const FAN_OUT: usize = 2;
 const COPIES: u8 = 3;
-/// The most watermarks per relay step and peer: two or three datagrams.
+/// The maximum number of watermarks per relay step and peer: two or three datagrams.
 const WATERMARKS_AT_ONCE: usize = 64;
 /// This node's watermark for one interval, before checksum and version are added.
 #[derive(Clone, Debug)]
@@ -22,14 +21,14 @@ pub(crate) struct OwnWatermark {
     pub(crate) basis: Basis,
     /// All targets were checked at or after this time.
     pub(crate) at: Dated,
-    /// How many they are, exceptions included.
+    /// The number of targets, including exceptions.
     pub(crate) total: usize,
     /// Name hashes of the targets that are not covered.
     pub(crate) except: Vec<u64>,
 }
 
 impl Cluster {
-    pub(super) fn settle_watermarks(&mut self, look: Look) {
+    pub(super) fn accept_watermarks(&mut self, scan: Scan) {
         let (store, assignments, membership) = (&self.store, &self.assignments, &self.membership);
         // Only writes on disk count, because readers do not see the others yet.
         let defect = Defect::of(self.defect);
@@ -53,34 +52,34 @@ impl Cluster {
             Some(Defect::WatermarkOfOthers) => Some(u32::MAX),
             _ => assignments.epoch(&membership.member(owner)?.name, interval, sum),
         };
-        if self.watermarks.settle(look, is_seen, epoch_of) {
+        if self.watermarks.settle(scan, is_seen, epoch_of) {
             self.effects.push_back(Effect::Watermarks);
         }
     }
 
     /// Sends new watermarks to all peers in a small cluster, else to a few at random.
-    pub(super) fn pass_watermarks_on(&mut self) {
+    pub(super) fn send_watermarks(&mut self) {
         let living = self.membership.others();
         if living.is_empty() || !self.watermarks.has_news() {
             return;
         }
-        let few = living.len() <= DIRECT_MAX;
-        let chosen = if few {
+        let is_small = living.len() <= DIRECT_MAX;
+        let chosen = if is_small {
             living.to_vec()
         } else {
-            some_of(living, FAN_OUT, &mut self.rng)
+            sample(living, FAN_OUT, &mut self.rng)
         };
-        let (times, most) = if few {
+        let (times, limit) = if is_small {
             (1, usize::MAX)
         } else {
             (COPIES, WATERMARKS_AT_ONCE)
         };
-        let mut news = self.watermarks.news(self.now, times, most);
-        if few {
+        let mut outgoing = self.watermarks.news(self.now, times, limit);
+        if is_small {
             // No relaying is needed: every owner reaches all peers itself.
-            news.retain(|watermark| watermark.owner == self.me);
+            outgoing.retain(|watermark| watermark.owner == self.me);
         }
-        for section in packet::watermarks_in_sections(news) {
+        for section in packet::watermarks_in_sections(outgoing) {
             for &to in &chosen {
                 self.say(to, &section);
             }
@@ -95,7 +94,7 @@ impl Cluster {
         }
     }
 
-    /// How far apart owners offer their watermarks.
+    /// The minimum time between two watermarks that an owner sends.
     pub(crate) fn spacing(&self) -> Duration {
         let others = self.membership.living().saturating_sub(1);
         self.watermarks
@@ -130,7 +129,7 @@ impl Cluster {
             };
             self.watermarks.offer(now, watermark, spacing);
         }
-        self.settle_watermarks(Look::All);
+        self.accept_watermarks(Scan::All);
     }
 
     /// Whether `origin` is the named node's current origin, judging by its watermarks.
@@ -144,13 +143,13 @@ impl Cluster {
 }
 
 /// Up to `count` distinct random elements.
-fn some_of(all: &[NodeId], count: usize, rng: &mut Rng) -> Vec<NodeId> {
-    let mut some = Vec::new();
-    while some.len() < count.min(all.len()) {
+fn sample(all: &[NodeId], count: usize, rng: &mut Rng) -> Vec<NodeId> {
+    let mut sampled = Vec::new();
+    while sampled.len() < count.min(all.len()) {
         let at = usize::try_from(rng.below(all.len() as u64)).expect("an index");
-        if !some.contains(&all[at]) {
-            some.push(all[at]);
+        if !sampled.contains(&all[at]) {
+            sampled.push(all[at]);
         }
     }
-    some
+    sampled
 }

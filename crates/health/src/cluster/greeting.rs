@@ -1,9 +1,9 @@
 //! Keeps separate clusters from merging by accident.
 //!
 //! Membership messages to an address without a live member carry a greeting with the cluster's id.
-//! A configured address where no member was ever met may lead to any cluster, so that halves which
-//! started apart can merge. The address of a former member may have been reused, so only the same
-//! cluster is accepted there. A single node without an established config accepts any cluster.
+//! A configured address where no member has ever responded may lead to any cluster, so that halves
+//! which started apart can merge. The address of a former member may have been reused, so only the
+//! same cluster is accepted there. A single node without an established config accepts any cluster.
 
 use std::net::SocketAddr;
 
@@ -14,10 +14,10 @@ use crate::cluster::Effect;
 
 /// A node that once had peers and is alone this long after boot accepts any cluster.
 const LONG_ALONE: Duration = Duration::from_secs(10);
-/// The least time between two joins triggered by greetings.
+/// The minimum time between two joins triggered by greetings.
 const GREETED_EVERY: Duration = Duration::from_secs(1);
 /// How many foreign addresses are remembered, so that each is logged once.
-const APART_MAX: usize = 64;
+const FOREIGN_MAX: usize = 64;
 /// How many join addresses are remembered as this node's own.
 const OWN_MAX: usize = 16;
 
@@ -27,35 +27,35 @@ impl Cluster {
         self.revisions.manifest().root.id
     }
 
-    /// What to say first at an address, unless a member lives there.
+    /// The greeting to send to an address, unless a live member is known there.
     pub(super) fn greeting(&self, to: SocketAddr) -> Option<Section> {
         let greeting = Greeting {
             cluster: self.root(),
             is_open: self.is_open_to(to),
             to,
         };
-        (!self.places.contains_key(&to)).then_some(Section::Greeting(greeting))
+        (!self.live_addresses.contains_key(&to)).then_some(Section::Greeting(greeting))
     }
 
     fn is_open_to(&self, address: SocketAddr) -> bool {
         let is_alone = self.membership.living() == 1;
         let has_nothing = self.revisions.manifest().root.size == 0;
         let is_long_alone = self.now.since(self.began()) >= LONG_ALONE;
-        let has_lost_all = self.peers.has_met_somebody() && is_long_alone;
+        let has_lost_all = self.peers.has_had_peers() && is_long_alone;
         is_alone && (has_nothing || has_lost_all) || self.unmet.contains(&address)
     }
 
     /// Whether to process a packet, or drop it as coming from another cluster.
-    pub(super) fn is_welcome(
+    pub(super) fn accepts_packet(
         &mut self,
         sender: NodeId,
         from: SocketAddr,
-        said: &[Section],
+        sections: &[Section],
     ) -> bool {
         if self.membership.member(sender).is_some() {
             return true;
         }
-        let greetings = said.iter().find_map(|section| match section {
+        let greetings = sections.iter().find_map(|section| match section {
             Section::Greeting(greeting) => Some(*greeting),
             _ => None,
         });
@@ -66,13 +66,13 @@ impl Cluster {
             return true;
         }
         if greeting.cluster == ours {
-            self.meet_again(from);
+            self.rejoin_through(from);
             return true;
         }
         if self.is_open_to(from) {
             return true;
         }
-        if self.apart.len() < APART_MAX && self.apart.insert(from) {
+        if self.foreign_addresses.len() < FOREIGN_MAX && self.foreign_addresses.insert(from) {
             let notice = Notice::Apart { at: from };
             self.effects.push_back(Effect::Notice(notice));
         }
@@ -80,7 +80,7 @@ impl Cluster {
     }
 
     /// Joins through an unknown sender that belongs to this cluster.
-    fn meet_again(&mut self, from: SocketAddr) {
+    fn rejoin_through(&mut self, from: SocketAddr) {
         if self.now.since(self.greeted_at) >= GREETED_EVERY && !self.is_leaving {
             self.greeted_at = self.now;
             let join = membership::Input::Join(vec![from]);
@@ -89,11 +89,11 @@ impl Cluster {
     }
 
     /// Drops a join address that turned out to be this node's own.
-    pub(super) fn heard_myself(&mut self, said: &[Section]) {
-        for section in said {
+    pub(super) fn handle_own_packet(&mut self, sections: &[Section]) {
+        for section in sections {
             if let Section::Greeting(greeting) = section {
                 self.join.retain(|address| *address != greeting.to);
-                self.is_count_old |= self.unmet.remove(&greeting.to);
+                self.needs_recount |= self.unmet.remove(&greeting.to);
                 if !self.own_addresses.contains(&greeting.to) {
                     if self.own_addresses.len() == OWN_MAX {
                         self.own_addresses.remove(0);
@@ -107,17 +107,17 @@ impl Cluster {
     }
 
     /// Updates the map of live members' addresses.
-    pub(super) fn note_place(&mut self, member: &membership::Member, lives: bool) {
+    pub(super) fn update_live_address(&mut self, member: &membership::Member, is_live: bool) {
         if member.id == self.me {
             return;
         }
-        if lives {
-            self.places.insert(member.address, member.id);
+        if is_live {
+            self.live_addresses.insert(member.address, member.id);
             if self.unmet.remove(&member.address) {
                 self.peers.met_at(member.address);
             }
-        } else if self.places.get(&member.address) == Some(&member.id) {
-            self.places.remove(&member.address);
+        } else if self.live_addresses.get(&member.address) == Some(&member.id) {
+            self.live_addresses.remove(&member.address);
         }
     }
 }

@@ -1,20 +1,20 @@
-//! Under which keys the store holds what, and the values that no other room encodes.
+//! The store's keys, and the values that no other module encodes.
 //!
 //! | key | value |
 //! |---|---|
-//! | `f`, name | a definition of the config file |
+//! | `f`, name | a definition from the config file |
 //! | `a`, name | a definition made through the API |
-//! | `s`, name | a status, and who wrote it |
+//! | `s`, name | a status and its writer |
 //! | `mfile` | the manifest of the config file's targets |
 //! | `m`, section | the manifest of another section of the config file |
 //! | `d`, hash, index | a chunk of a section's content |
-//! | `i`, update id, announcement id | an update of an incident notice |
-//! | `c`, node id | what this node's config file says, in sums, as it was read last |
-//! | `u`, node, 0, name | nothing: this node can't probe this target |
-//! | `o`, node id | the origins that this node writes and wrote under, as far as they are open; and the last statuses that it found in former lives |
-//! | `x`, node id | the same, of a node that is gone for good: everybody retires them |
+//! | `i`, update id, notice id | an update of a status page notice |
+//! | `c`, node id | the checksums of that node's config file, as it last read it |
+//! | `u`, node, 0, name | empty: that node cannot probe this target |
+//! | `o`, node id | that node's open origins, and its last status writes under earlier ones |
+//! | `x`, node id | the same for a forgotten node, whose origins all nodes then retire |
 //! | `p`, selector | a pause that an operator has set (`pause.rs`) |
-//! | `n` … | what concerns alerts (`alerts/key.rs`) |
+//! | `n` … | alert state (`alerts/key.rs`) |
 //!
 //! A status never keeps a definition alive: they are separate keys.
 
@@ -28,16 +28,16 @@ use crate::definition::Source;
 use crate::file::TARGETS;
 use crate::pause::Selector;
 
-/// What a key stands for.
+/// A parsed store key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Definition(Source, Arc<str>),
     Status(Arc<str>),
-    /// Of this part of the config file.
+    /// The manifest of this part of the config file.
     Manifest(Arc<str>),
-    /// Of the section content with this hash.
+    /// A chunk of the section content with this hash.
     Chunk(u64, u16),
-    /// Of the announcement with this ID.
+    /// An update of the status page notice with this ID.
     Update(Arc<str>, u64),
     Reading(NodeId),
     Pause(Selector),
@@ -59,7 +59,7 @@ pub(crate) fn status_key(name: &str) -> Vec<u8> {
     [b"s", name.as_bytes()].concat()
 }
 
-/// What the key of the targets' manifest has been called since the first release.
+/// The name in the key of the targets' manifest, unchanged since the first release.
 const TARGETS_KEY: &str = "file";
 
 pub(crate) fn manifest_key(part: &str) -> Vec<u8> {
@@ -98,11 +98,11 @@ pub(crate) struct NodeOrigins {
     pub(crate) origins: Vec<Origin>,
     /// This node's last status write under each earlier origin.
     pub(crate) found: Vec<Version>,
-    /// Identities that its disk has given up.
+    /// The node ids that its data directory had before.
     pub(crate) former: Vec<NodeId>,
 }
 
-/// Entries of each list of [`NodeOrigins`] at most; more are not written and not read.
+/// The maximum length of each list in [`NodeOrigins`], when encoding and decoding.
 const ORIGINS_MAX: usize = 64;
 
 impl NodeOrigins {
@@ -125,7 +125,7 @@ impl NodeOrigins {
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
-        let mut lives = Self::default();
+        let mut node_origins = Self::default();
         while let Some((tag, mut field)) = r.field()? {
             if !matches!(tag, 1..=3) {
                 continue;
@@ -133,22 +133,22 @@ impl NodeOrigins {
             let number = field.raw(8)?.try_into().expect("eight bytes");
             let number = u64::from_be_bytes(number);
             let origin = Origin(number);
-            if tag == 3 && lives.former.len() < ORIGINS_MAX {
-                lives.former.push(NodeId(number));
+            if tag == 3 && node_origins.former.len() < ORIGINS_MAX {
+                node_origins.former.push(NodeId(number));
             }
-            if tag == 1 && lives.origins.len() < ORIGINS_MAX {
-                lives.origins.push(origin);
+            if tag == 1 && node_origins.origins.len() < ORIGINS_MAX {
+                node_origins.origins.push(origin);
             }
-            if tag == 2 && lives.found.len() < ORIGINS_MAX {
+            if tag == 2 && node_origins.found.len() < ORIGINS_MAX {
                 let seq = field.number()?;
-                lives.found.push(Version { origin, seq });
+                node_origins.found.push(Version { origin, seq });
             }
         }
-        Ok(lives)
+        Ok(node_origins)
     }
 }
 
-/// What a key stands for; `None` for one of a newer version.
+/// Parses a store key; `None` for a key from a newer release.
 pub(crate) fn kind_of(key: &[u8]) -> Option<Kind> {
     let (kind, rest) = key.split_first()?;
     let name = || std::str::from_utf8(rest).ok().map(Arc::from);
@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_key_is_read_as_it_was_made() {
+    fn every_key_round_trips() {
         let table = [
             (
                 definition_key(Source::File, "a b"),
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn lives_come_back_up_to_a_bound() {
+    fn node_origins_round_trip_up_to_the_limit() {
         let origins: Vec<Origin> = (1..=100).map(Origin).collect();
         let version = |origin: &Origin| Version {
             origin: *origin,
@@ -230,15 +230,15 @@ mod tests {
         };
         let found: Vec<Version> = origins.iter().map(version).collect();
         let former = vec![NodeId(1 << 63), NodeId(2)];
-        let lives = NodeOrigins {
+        let node_origins = NodeOrigins {
             origins,
             found,
             former,
         };
-        let read = NodeOrigins::decode(&lives.encode()).unwrap();
-        assert_eq!(read.origins, lives.origins[..ORIGINS_MAX]);
-        assert_eq!(read.found, lives.found[..ORIGINS_MAX]);
-        assert_eq!(read.former, lives.former);
+        let read = NodeOrigins::decode(&node_origins.encode()).unwrap();
+        assert_eq!(read.origins, node_origins.origins[..ORIGINS_MAX]);
+        assert_eq!(read.found, node_origins.found[..ORIGINS_MAX]);
+        assert_eq!(read.former, node_origins.former);
         assert!(NodeOrigins::decode(&[1, 3, 0, 0, 0]).is_err());
         let of_a_later_release = [NodeOrigins::default().encode(), vec![9, 1, 7]].concat();
         assert_eq!(

@@ -1,7 +1,6 @@
 //! Joining, leaving and rejoining.
 //!
-//! Translates membership changes into owners, quorum members and store peers. Does not know targets
-//! or watermarks.
+//! Translates membership changes into owners, quorum members and store peers.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -14,23 +13,23 @@ use super::{Cluster, DIRECT_MAX, Effect, Notice, Section, state_name};
 use crate::defect::Defect;
 use crate::fleet::Accusation;
 
-/// A node that should join others goes on alone after this, if nobody answers.
+/// A joining node proceeds alone if no peer responds within this time.
 pub(super) const ALONE_AFTER: Duration = Duration::from_secs(5);
 /// How often to contact members remembered on disk but not seen since boot. This is how a node that
 /// booted during a partition notices its end.
 pub(super) const SEEK_EVERY: Duration = Duration::from_secs(2);
-/// The same among more than a dozen members.
+/// Replaces [`SEEK_EVERY`] in a cluster of more than a dozen members.
 const SEEK_SLOWLY: Duration = Duration::from_secs(30);
-/// How long after the start the members that had left are remembered; membership keeps them as long.
+/// How long after boot the members that had left are remembered; membership keeps them as long.
 const DEPARTED_FOR: Duration = Duration::from_hours(24);
-/// The most join addresses kept for retries; further ones are only passed to membership.
+/// The maximum number of join addresses kept for retries; others are only passed to membership.
 const JOIN_MAX: usize = 1_024;
-/// Accusations that are remembered at most.
+/// The maximum number of accusations kept.
 const ACCUSATIONS_MAX: usize = 64;
-/// How long a dead member holds up the store's garbage collection.
-const FRONTIER: Duration = Duration::from_mins(10);
-/// How often silent members are called while a quorum is needed.
-const CALL_EVERY: Duration = Duration::from_millis(200);
+/// How long a dead member delays the store's garbage collection.
+const GC_WAIT_FOR_DEAD: Duration = Duration::from_mins(10);
+/// How often silent members are pinged while a quorum is needed.
+const PING_EVERY: Duration = Duration::from_millis(200);
 /// How long the members of a new cluster wait for each other, for each entry of the store. A small
 /// cluster moves its targets in less than the minimum, and does not wait.
 const START_PER_ENTRY: Duration = Duration::from_micros(200);
@@ -43,7 +42,7 @@ impl Cluster {
             return;
         }
         if self.now.since(self.began()) >= DEPARTED_FOR && self.peers.forget_departed() {
-            self.is_count_old = true;
+            self.needs_recount = true;
             self.effects.push_back(Effect::Members);
         }
         let living = self.membership.living();
@@ -63,22 +62,22 @@ impl Cluster {
     /// Takes the addresses that the join list resolves to now, in place of the previous ones.
     pub(crate) fn join(&mut self, now: Time, mut addresses: Vec<SocketAddr>) {
         let before = std::mem::replace(&mut self.resolved, addresses.iter().copied().collect());
-        // A withdrawn record must stop counting as a member that has yet to be met.
+        // A removed DNS record must stop counting as a member that has yet to respond.
         for gone in before.difference(&self.resolved) {
             self.join.retain(|address| address != gone);
-            self.is_count_old |= self.unmet.remove(gone);
+            self.needs_recount |= self.unmet.remove(gone);
         }
         let mine = self.membership.me().address;
-        addresses.retain(|address| *address != mine && !self.places.contains_key(address));
-        // Every name reports after each of its lookups; unchanged results are retried rarely.
+        addresses.retain(|address| *address != mine && !self.live_addresses.contains_key(address));
+        // This runs after every DNS lookup of every name, so unchanged results are retried rarely.
         let is_due = before != self.resolved || now >= self.rejoin_at;
         if addresses.is_empty() || self.is_leaving || !is_due {
             return;
         }
         self.rejoin_at = now + SEEK_SLOWLY;
-        self.has_company = true;
+        self.expects_peers = true;
         for &address in &addresses {
-            self.find_at(address);
+            self.add_join_address(address);
         }
         self.membership
             .handle(now, membership::Input::Join(addresses));
@@ -90,32 +89,32 @@ impl Cluster {
     pub(crate) fn move_to(&mut self, now: Time, address: SocketAddr) {
         self.now = now;
         self.join.retain(|other| *other != address);
-        self.is_count_old |= self.unmet.remove(&address);
+        self.needs_recount |= self.unmet.remove(&address);
         self.membership
             .handle(now, membership::Input::Moved(address));
         self.drain();
     }
 
     /// Adds an address to retry while this node is alone.
-    pub(super) fn find_at(&mut self, address: SocketAddr) {
+    pub(super) fn add_join_address(&mut self, address: SocketAddr) {
         if self.join.len() < JOIN_MAX && !self.join.contains(&address) {
             self.join.push(address);
             if !self.own_addresses.contains(&address) {
                 self.unmet.insert(address);
             }
-            self.is_count_old = true;
+            self.needs_recount = true;
         }
     }
 
     /// Records a node's former identities, which stop counting as members.
     pub(crate) fn gives_up(&mut self, node: NodeId, former: Vec<NodeId>) {
         self.peers.gives_up(node, former);
-        self.is_count_old = true;
+        self.needs_recount = true;
     }
 
-    /// Members that are dead because their disk lives on under another identity are forgotten.
+    /// Forgets dead members whose data directory is now used under another node id.
     pub(crate) fn forget_the_succeeded(&mut self, now: Time) {
-        let is_over = |m: &&Member| m.state == State::Dead && self.peers.is_given_up(m.id);
+        let is_over = |m: &&Member| m.state == State::Dead && self.peers.is_former_id(m.id);
         let over = self.membership.members().filter(is_over);
         let over: Vec<NodeId> = over.map(|member| member.id).collect();
         for id in over {
@@ -124,11 +123,11 @@ impl Cluster {
         self.drain();
     }
 
-    /// Gives all targets away; others take them while this node goes on.
+    /// Hands all targets over to other members while this node keeps running.
     pub(crate) fn drain_away(&mut self, now: Time) {
         self.now = now;
         self.is_draining = true;
-        self.describe();
+        self.advertise_standing();
         self.drain();
     }
 
@@ -148,11 +147,12 @@ impl Cluster {
 
     /// Forgets the dead or departed members with this name and returns their ids.
     pub(crate) fn forget(&mut self, now: Time, name: &str) -> Vec<NodeId> {
-        let is_it = |m: &&Member| &*m.name == name && matches!(m.state, State::Dead | State::Left);
+        let is_match =
+            |m: &&Member| &*m.name == name && matches!(m.state, State::Dead | State::Left);
         let mut ids: Vec<NodeId> = self
             .membership
             .members()
-            .filter(is_it)
+            .filter(is_match)
             .map(|m| m.id)
             .collect();
         for &id in &ids {
@@ -171,13 +171,13 @@ impl Cluster {
     /// Membership spreads this only for members that it knows.
     pub(crate) fn forget_remembered(&mut self, id: NodeId) {
         if self.peers.forget_remembered(id) {
-            self.is_count_old = true;
+            self.needs_recount = true;
             self.effects.push_back(Effect::Members);
         }
     }
 
     /// Advertises whether this node accepts targets, if that has changed.
-    pub(super) fn describe(&mut self) {
+    pub(super) fn advertise_standing(&mut self) {
         let mut meta = self.membership.me().meta.clone();
         meta.standing = if self.is_ready && !self.is_draining {
             Standing::Usable
@@ -190,8 +190,8 @@ impl Cluster {
         }
     }
 
-    /// Starts accepting targets once the store has synced with a peer, or no peer has turned up.
-    /// The first sync of a data directory has stricter rules: see `first_sync.rs`.
+    /// Starts accepting targets once the store has synced with a peer, or no peer has appeared. The
+    /// first sync of a data directory has stricter rules: see `first_sync.rs`.
     pub(super) fn become_ready(&mut self) {
         if self.is_ready || self.is_syncing() {
             return;
@@ -204,20 +204,20 @@ impl Cluster {
         };
         let is_alone = self.now.since(began) >= ALONE_AFTER && self.membership.living() == 1;
         // Peers must not hand over targets that this node does not have yet.
-        if has_met && !self.revisions.lacks_targets() || is_alone || !self.has_company {
+        if has_met && !self.revisions.lacks_targets() || is_alone || !self.expects_peers {
             self.set_ready();
         }
     }
 
     pub(super) fn set_ready(&mut self) {
         if !std::mem::replace(&mut self.is_ready, true) {
-            self.describe();
+            self.advertise_standing();
             self.drain();
             self.effects.push_back(Effect::Ready);
         }
     }
 
-    pub(super) fn member_says(&mut self, output: membership::Output) {
+    pub(super) fn handle_membership_output(&mut self, output: membership::Output) {
         use membership::Output;
         match output {
             Output::Send(to, way, bytes) => {
@@ -235,12 +235,12 @@ impl Cluster {
                 let of = self.peers.name(id);
                 let dropped = of.clone().filter(|_| !self.membership.is_forgotten(id));
                 self.effects.extend(dropped.map(Effect::Dropped));
-                if let Some((name, bearer)) = self.peers.gone(id) {
-                    self.seat(name, bearer);
+                if let Some((name, holder)) = self.peers.gone(id) {
+                    self.update_holder(name, holder);
                 }
                 self.watermarks.forget(id);
-                self.places.retain(|_, lives| *lives != id);
-                self.is_count_old = true;
+                self.live_addresses.retain(|_, holder| *holder != id);
+                self.needs_recount = true;
                 self.effects.push_back(Effect::Members);
                 let forgotten = of.map(|name| Effect::Forgotten(id, name));
                 self.effects.extend(forgotten);
@@ -283,16 +283,16 @@ impl Cluster {
         self.note_source(member);
         let change = self.peers.changed(self.now, member);
         if let Some(before) = change.moved_from
-            && self.places.get(&before) == Some(&member.id)
+            && self.live_addresses.get(&before) == Some(&member.id)
         {
-            self.places.remove(&before);
+            self.live_addresses.remove(&before);
         }
-        self.note_place(member, matches!(state, State::Alive | State::Suspect));
+        self.update_live_address(member, matches!(state, State::Alive | State::Suspect));
         // Gossip about a previous holder of the name may carry another release's versions.
-        if change.bearer == Some(member.id) {
+        if change.holder == Some(member.id) {
             let members = self.membership.known();
             let (peers, membership) = (&self.peers, &self.membership);
-            let lives_there = |other: NodeId| {
+            let is_live_there = |other: NodeId| {
                 let other = membership.member(other);
                 other.is_some_and(|other| {
                     other.address == member.address && peers.living(&other.name) == Some(other.id)
@@ -300,16 +300,16 @@ impl Cluster {
             };
             let at = (member.address, member.id);
             self.peer_versions
-                .learn(at, member.meta.wire, members, lives_there);
+                .learn(at, member.meta.wire, members, is_live_there);
         }
-        if change.is_other || change.bearer == Some(member.id) {
-            self.seat(Arc::clone(&member.name), change.bearer);
+        if change.holder_changed || change.holder == Some(member.id) {
+            self.update_holder(Arc::clone(&member.name), change.holder);
         }
         if state == State::Alive && member.meta.standing == Standing::Usable && member.id != self.me
         {
             self.repeat_watermarks(member.id);
         }
-        self.is_count_old = true;
+        self.needs_recount = true;
         self.effects.push_back(Effect::Members);
         if change.state {
             let notice = Notice::Member {
@@ -321,9 +321,10 @@ impl Cluster {
         }
     }
 
-    /// Once a second. The author of a new cluster's first revision is ready long before the members
-    /// that wait for it. It would take all targets and hand most back a moment later, which costs a
-    /// large cluster much time and memory. Until all are ready, none is therefore preferred.
+    /// Runs once a second. The author of a new cluster's first revision is ready long before the
+    /// members that wait for it. It would take all targets and hand most back a moment later, which
+    /// costs a large cluster much time and memory. All members therefore count as draining until
+    /// all are ready.
     pub(super) fn review_joint_start(&mut self) {
         let wait = START_PER_ENTRY * u32::try_from(self.store.len()).unwrap_or(u32::MAX);
         let is_first = self.revisions.manifest().revision == 0
@@ -339,17 +340,17 @@ impl Cluster {
         }
         let names = self.ownership.members().map(|it| Arc::clone(&it.name));
         for name in names.collect::<Vec<_>>() {
-            let bearer = self.living(&name).and_then(|id| self.membership.member(id));
-            if let Some(member) = bearer {
+            let holder = self.living(&name).and_then(|id| self.membership.member(id));
+            if let Some(member) = holder {
                 self.joining.push(self.as_owner(name, member));
             }
         }
         self.drain();
     }
 
-    /// Tells ownership who bears a name now, if anybody does.
-    pub(super) fn seat(&mut self, name: Arc<str>, bearer: Option<NodeId>) {
-        let member = bearer.and_then(|id| self.membership.member(id));
+    /// Reports to ownership which member now has this name, if any.
+    pub(super) fn update_holder(&mut self, name: Arc<str>, holder: Option<NodeId>) {
+        let member = holder.and_then(|id| self.membership.member(id));
         let is_suspect = member.is_some_and(|member| member.state == State::Suspect);
         // Always emitted, to clear a suspicion of the name's previous holder.
         let suspicion = Effect::Suspect(Arc::clone(&name), is_suspect);
@@ -361,7 +362,7 @@ impl Cluster {
             Some(member) => self.joining.push(self.as_owner(name, member)),
             None => {
                 // Flush the batch first, so that ownership sees joins and leaves in order.
-                self.seat_the_joining();
+                self.flush_joining();
                 self.own(ownership::Input::Left(name));
             }
         }
@@ -380,7 +381,7 @@ impl Cluster {
         }
     }
 
-    pub(super) fn seat_the_joining(&mut self) {
+    pub(super) fn flush_joining(&mut self) {
         let joining = std::mem::take(&mut self.joining);
         self.own(ownership::Input::AllJoined(joining));
     }
@@ -391,7 +392,7 @@ impl Cluster {
 
     /// Whether a member counts towards the quorum. A node that lost its disk is one node, not two.
     pub(super) fn counts(&self, member: &Member) -> bool {
-        let is_over = member.state == State::Dead && self.peers.is_succeeded(member);
+        let is_over = member.state == State::Dead && self.peers.is_replaced(member);
         member.state != State::Left && !is_over
     }
 
@@ -408,7 +409,7 @@ impl Cluster {
             .filter(|(name, _)| self.living(name).is_none())
     }
 
-    /// Tells the quorum and the store who counts.
+    /// Passes the current members to the quorum and the store.
     pub(super) fn count_members(&mut self) {
         let known: Vec<NodeId> = self
             .membership
@@ -421,7 +422,7 @@ impl Cluster {
         self.count_zones(known.iter().chain(&unseen).copied());
         let is_alone = known.iter().all(|id| *id == self.me);
         // A node on a fresh disk counts its join addresses, or it would be a quorum by itself.
-        let unmet = if self.peers.has_met_nobody(is_alone) {
+        let unmet = if self.peers.has_never_had_peers(is_alone) {
             self.unmet.len()
         } else {
             0
@@ -430,22 +431,22 @@ impl Cluster {
             .count(self.me, known.into_iter().chain(unseen), unmet);
         let (live, frontier) =
             self.peers
-                .store_peers(self.me, self.now, &self.membership, FRONTIER);
+                .store_peers(self.me, self.now, &self.membership, GC_WAIT_FOR_DEAD);
         if self.peers.have_store_peers_changed(&live, &frontier) {
             let input = store::Input::Peers { live, frontier };
             self.store.handle(self.now, input);
         }
     }
 
-    /// Calls silent members while a quorum is needed and not met.
-    pub(super) fn call_the_silent(&mut self) {
+    /// Pings silent members while a quorum is needed and not met.
+    pub(super) fn ping_silent_members(&mut self) {
         let Some(since) = self.vote_rounds.quorum_needed_since() else {
             return;
         };
-        if self.now < self.call_at {
+        if self.now < self.ping_at {
             return;
         }
-        self.call_at = self.now + CALL_EVERY;
+        self.ping_at = self.now + PING_EVERY;
         let mut silent = BTreeSet::new();
         for zones in self.vote_rounds.electorates().chain([None]) {
             let quorum = self.quorum_in(zones);

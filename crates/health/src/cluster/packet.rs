@@ -1,10 +1,9 @@
-//! What nodes say to each other: one packet, several sections, each with a budget of its own.
+//! The packet format between nodes: one packet holds several sections.
 //!
-//! A packet is a version byte, the sender's id and tagged sections; membership and store put their
-//! own bytes into theirs. Unknown sections are skipped, a newer version byte is refused (`wire.rs`
-//! has what is spoken to whom).
-//! Sealing is the shell's. Every length is bounded by the bytes that came.
-//! Does not know what any section does.
+//! A packet is a version byte, the sender's id and tagged sections; membership and store encode
+//! their own. Unknown sections are skipped, and a newer version byte is rejected (`wire.rs`
+//! negotiates versions). The transport authenticates packets. Every decoded length is bounded by
+//! the size of the input.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,41 +15,41 @@ use super::wire::{GROUPED, WIRE_OLDEST, get_groups, put_groups};
 use crate::fleet::Basis;
 use crate::outcome::{Doubt, Finding, Reason};
 
-/// Bytes of one datagram at most, before it is sealed.
+/// The maximum size of a datagram in bytes, before the transport seals it.
 pub(crate) const DATAGRAM_MAX: usize = 1_300;
-/// What a version byte and the sender's id take.
-const HEAD: usize = 9;
-/// The section of grouped watermarks.
+/// The size of the version byte and the sender's id.
+const HEADER_LEN: usize = 9;
+/// The section tag of grouped watermarks.
 const GROUPS: u64 = 16;
-/// The section of history messages.
+/// The section tag of history messages.
 const HISTORY: u64 = 17;
-/// The section of grouped watermarks with [`Basis::Progress`], which older releases skip.
+/// The section tag of grouped watermarks with [`Basis::Progress`], which older releases skip.
 const PROGRESS: u64 = 18;
-/// Exceptions that one watermark lists at most; with more there is no watermark.
+/// The maximum number of exceptions in a watermark; with more, no watermark is sent.
 pub(crate) const EXCEPTIONS_MAX: usize = 32;
 
 /// One part of a packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Section {
-    /// Of the membership room.
+    /// A message of the `membership` crate.
     Membership(Vec<u8>),
-    /// Of the store room.
+    /// A message of the `store` crate.
     Store(Vec<u8>),
-    /// Probe this once and say what you find.
+    /// A request to probe a target once and vote on it.
     Ask(Ask),
-    /// A vote: the answer to an `Ask`.
+    /// The response to a vote request.
     VoteReply(VoteReply),
-    /// A request for a sign of life, for the quorum.
+    /// A ping, to establish a quorum.
     Call,
-    /// The answer to a `Call`.
+    /// The response to a ping.
     Here,
     /// An owner's counters, for the standbys.
     Streak(Streak),
-    /// What owners have checked, and when. All have the same basis.
+    /// Owners' watermarks, all with the same basis.
     Watermarks(Vec<Watermark>),
-    /// A request for the owner's account of a target.
+    /// A request for the owner statistics of a target.
     Inquire(Inquire),
-    /// The answer to an `Inquire`.
+    /// The response to a statistics request.
     Tell(Tell),
     /// The sender's cluster, sent to addresses without a known live member.
     Greeting(Greeting),
@@ -58,7 +57,7 @@ pub(crate) enum Section {
     History(Vec<u8>),
 }
 
-/// What goes to an address before it is known who is there.
+/// Identifies the sender's cluster to an address that has no known live member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Greeting {
     /// The sender's cluster; 0 if it has none yet.
@@ -69,15 +68,15 @@ pub(crate) struct Greeting {
     pub(crate) to: SocketAddr,
 }
 
-/// A question for an owner's account.
+/// A request for the owner statistics of a target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Inquire {
-    /// Comes back with the account.
+    /// Echoed in the response.
     pub(crate) number: u64,
     pub(crate) target: Arc<str>,
 }
 
-/// An owner's account, as [`crate::Account`] encodes it; `None` from who does not own the target.
+/// A response with an encoded [`crate::Account`]; `None` if the sender does not own the target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Tell {
     pub(crate) number: u64,
@@ -103,7 +102,7 @@ pub(crate) struct VoteReply {
     pub(crate) members: u16,
 }
 
-/// Counters that are not at rest. Lost ones delay a verdict and never invent one.
+/// A target's streak counters. Losing this message can delay a verdict but never causes one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Streak {
     pub(crate) target: Arc<str>,
@@ -121,13 +120,13 @@ impl Streak {
     }
 }
 
-/// An owner's statement: all its targets of this interval were checked at or after a moment.
+/// An owner's statement that all its targets of this interval were checked at or after some time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Watermark {
     pub(crate) owner: NodeId,
     pub(crate) interval: Duration,
     pub(crate) basis: Basis,
-    /// How long ago that moment is, relays included.
+    /// How long ago that time is, including delays at relays.
     pub(crate) age: Duration,
     /// The assignment checksum of the targets covered.
     pub(crate) sum: u64,
@@ -137,12 +136,12 @@ pub(crate) struct Watermark {
     pub(crate) except: Vec<u64>,
 }
 
-/// Why a packet was not read. Nothing was taken from it.
+/// Why a packet was rejected. None of its sections is processed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PacketError {
-    /// Its version, this one, is newer than ours.
+    /// Its wire version is newer than this node supports.
     TooNew(u8),
-    /// It is not a packet.
+    /// It cannot be decoded.
     Malformed,
 }
 
@@ -153,7 +152,7 @@ impl From<DecodeError> for PacketError {
 }
 
 impl Section {
-    /// The section as it stands in a packet of this version.
+    /// Encodes the section for this wire version.
     pub(crate) fn encode_for(&self, wire: u8) -> Vec<u8> {
         match self {
             Self::Watermarks(watermarks) if wire >= GROUPED && !is_progress(watermarks) => {
@@ -165,7 +164,7 @@ impl Section {
         }
     }
 
-    /// The section as every version reads it.
+    /// Encodes the section in the format that all wire versions accept.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
         match self {
@@ -224,7 +223,7 @@ fn is_progress(watermarks: &[Watermark]) -> bool {
 
 /// A packet of this version with these encoded sections.
 pub(crate) fn pack(wire: u8, sender: NodeId, sections: &[u8]) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(HEAD + sections.len());
+    let mut bytes = Vec::with_capacity(HEADER_LEN + sections.len());
     bytes.push(wire);
     bytes.extend_from_slice(&sender.0.to_le_bytes());
     bytes.extend_from_slice(sections);
@@ -232,9 +231,9 @@ pub(crate) fn pack(wire: u8, sender: NodeId, sections: &[u8]) -> Vec<u8> {
 }
 
 /// How many bytes of sections fit into a datagram.
-pub(crate) const ROOM: usize = DATAGRAM_MAX - HEAD;
+pub(crate) const PAYLOAD_MAX: usize = DATAGRAM_MAX - HEADER_LEN;
 
-/// The sender and the sections of a packet; `newest` is the newest version that is read.
+/// Decodes the sender and sections of a packet; `newest` is the newest version to accept.
 pub(crate) fn unpack(newest: u8, bytes: &[u8]) -> Result<(NodeId, Vec<Section>), PacketError> {
     let (version, rest) = bytes.split_first().ok_or(PacketError::Malformed)?;
     if *version > newest {
@@ -261,7 +260,7 @@ pub(crate) fn unpack(newest: u8, bytes: &[u8]) -> Result<(NodeId, Vec<Section>),
 /// (watermarks), `accounts`, `history` and `other` (from a newer version). Stops at undecodable
 /// bytes.
 pub fn contents(packet: &[u8]) -> impl Iterator<Item = (&'static str, usize)> {
-    let mut r = Reader::new(packet.get(HEAD..).unwrap_or_default());
+    let mut r = Reader::new(packet.get(HEADER_LEN..).unwrap_or_default());
     std::iter::from_fn(move || {
         let before = r.left();
         let (tag, _) = r.field().ok()??;
@@ -341,7 +340,7 @@ fn section(tag: u64, mut r: Reader<'_>) -> Result<Option<Section>, PacketError> 
 }
 
 pub(super) fn fixed(r: &mut Reader<'_>) -> Result<u64, DecodeError> {
-    let bytes = r.raw(8)?.try_into().expect("eight bytes were asked for");
+    let bytes = r.raw(8)?.try_into().expect("the slice has eight bytes");
     Ok(u64::from_le_bytes(bytes))
 }
 
@@ -378,7 +377,7 @@ pub(crate) fn put_watermark(w: &mut Writer, watermark: &Watermark) {
     }
 }
 
-/// Watermarks in sections of which each fits a datagram, whatever exceptions they list.
+/// Splits watermarks into sections that each fit a datagram, including their exceptions.
 pub(crate) fn watermarks_in_sections(mut watermarks: Vec<Watermark>) -> Vec<Section> {
     watermarks.sort_by_key(|it| it.basis);
     let mut sections: Vec<Vec<Watermark>> = Vec::new();
@@ -391,17 +390,17 @@ pub(crate) fn watermarks_in_sections(mut watermarks: Vec<Watermark>) -> Vec<Sect
         let previous = sections.last().and_then(|it| it.last());
         if size > left || previous.is_some_and(|it| it.basis != watermark.basis) {
             sections.push(Vec::new());
-            left = ROOM - SECTION_HEAD;
+            left = PAYLOAD_MAX - SECTION_HEADER_LEN;
         }
         left -= size;
-        let last = sections.last_mut().expect("one was just begun");
+        let last = sections.last_mut().expect("a section was just pushed");
         last.push(watermark);
     }
     sections.into_iter().map(Section::Watermarks).collect()
 }
 
-/// A section's tag and length.
-const SECTION_HEAD: usize = 4;
+/// The size of a section's tag and length.
+const SECTION_HEADER_LEN: usize = 4;
 
 fn get_watermark(r: &mut Reader<'_>) -> Result<Watermark, DecodeError> {
     let owner = NodeId(fixed(r)?);
@@ -447,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn every_section_of_watermarks_fits_a_datagram_and_holds_them_all() {
+    fn watermarks_are_split_into_datagram_sized_sections_without_loss() {
         for exceptions in [0, 1, 5, EXCEPTIONS_MAX as u64] {
             let sections = watermarks_in_sections(vec![watermark(exceptions); 100]);
             let mut count = 0;
@@ -467,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_packet_carries_adds_up_to_its_length_without_the_head() {
+    fn section_sizes_add_up_to_the_packet_length_without_the_header() {
         let sections = [
             Section::Membership(vec![1; 200]),
             Section::Call,
@@ -480,7 +479,7 @@ mod tests {
         let names: Vec<&str> = kinds.iter().map(|(kind, _)| *kind).collect();
         assert_eq!(names, ["membership", "votes", "store", "marks"]);
         let total: usize = kinds.iter().map(|(_, bytes)| bytes).sum();
-        assert_eq!(total, packet.len() - HEAD);
+        assert_eq!(total, packet.len() - HEADER_LEN);
         assert_eq!(contents(&packet[..packet.len() - 1]).count(), 3);
         assert_eq!(contents(&[]).count(), 0);
     }

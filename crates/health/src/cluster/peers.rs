@@ -1,6 +1,4 @@
-//! The members by name, and what of them survives a restart.
-//!
-//! Does not know how a member was found or what it does.
+//! Tracks the members by name, and persists them across restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -13,29 +11,29 @@ use membership::{Incarnation, Member, Membership, State};
 use super::first_sync::FirstSync;
 use super::zones::zone_of;
 
-/// What the disk remembers of the members.
+/// The member list as it is stored on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Known {
     pub(crate) me: NodeId,
     /// The name and address that this id was last used with; `None` from older releases.
-    pub(crate) home: Option<Other>,
-    pub(crate) others: BTreeMap<NodeId, Other>,
+    pub(crate) home: Option<StoredMember>,
+    pub(crate) others: BTreeMap<NodeId, StoredMember>,
     /// Ids that this data directory had before its node changed name or address.
-    pub(crate) former: BTreeMap<NodeId, Other>,
+    pub(crate) former: BTreeMap<NodeId, StoredMember>,
     /// Members from before the node ran alone. They stay on disk but are not counted or contacted.
-    pub(crate) aside: BTreeMap<NodeId, Other>,
+    pub(crate) aside: BTreeMap<NodeId, StoredMember>,
     /// Members that have left. They matter only because `each: all` still includes their zones.
-    pub(crate) departed: BTreeMap<NodeId, Other>,
-    /// Addresses of the config where a member has been met.
+    pub(crate) departed: BTreeMap<NodeId, StoredMember>,
+    /// Join addresses at which a member has responded.
     pub(crate) met: BTreeSet<SocketAddr>,
     /// This data directory has never seen another member.
-    pub(crate) met_nobody: bool,
+    pub(crate) never_had_peers: bool,
     pub(crate) first_sync: FirstSync,
 }
 
 /// A member as remembered on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Other {
+pub(crate) struct StoredMember {
     pub(crate) name: Arc<str>,
     pub(crate) address: SocketAddr,
     /// The zone whose quorum it counts for; `None` if its release has no restricted targets.
@@ -43,7 +41,7 @@ pub(crate) struct Other {
 }
 
 impl Known {
-    /// A node that remembers nobody.
+    /// The state of a new data directory, which knows no members.
     pub(crate) const fn nobody(me: NodeId) -> Self {
         Self {
             me,
@@ -53,7 +51,7 @@ impl Known {
             aside: BTreeMap::new(),
             departed: BTreeMap::new(),
             met: BTreeSet::new(),
-            met_nobody: true,
+            never_had_peers: true,
             first_sync: FirstSync::NoContact,
         }
     }
@@ -69,9 +67,9 @@ impl Known {
         name: &str,
         address: SocketAddr,
         fresh: NodeId,
-    ) -> (Self, Option<Other>) {
-        let is_at_home = |home: &Other| *home.name == *name && home.address == address;
-        let Some(home) = self.home.take_if(|home| !is_at_home(home)) else {
+    ) -> (Self, Option<StoredMember>) {
+        let is_unchanged = |home: &StoredMember| *home.name == *name && home.address == address;
+        let Some(home) = self.home.take_if(|home| !is_unchanged(home)) else {
             return (self, None);
         };
         self.former.insert(self.me, home.clone());
@@ -84,9 +82,9 @@ impl Known {
     }
 
     /// Whether this data directory has never been used with a cluster config.
-    pub(crate) fn is_nobody(&self) -> bool {
+    pub(crate) fn is_never_clustered(&self) -> bool {
         let is_empty = self.others.is_empty() && self.former.is_empty() && self.aside.is_empty();
-        is_empty && self.home.is_none() && self.met_nobody
+        is_empty && self.home.is_none() && self.never_had_peers
     }
 
     /// Sets the remembered members aside, for a node that now runs alone.
@@ -96,7 +94,7 @@ impl Known {
         self
     }
 
-    /// Whether a member has been met at an address.
+    /// Whether a member is known to have used this address.
     pub(crate) fn has_met_at(&self, address: SocketAddr) -> bool {
         let mut others = self.others.values();
         self.met.contains(&address) || others.any(|other| other.address == address)
@@ -105,7 +103,7 @@ impl Known {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
         let mut known = Self::nobody(NodeId(0));
-        (known.met_nobody, known.first_sync) = (false, FirstSync::Done);
+        (known.never_had_peers, known.first_sync) = (false, FirstSync::Done);
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => known.me = NodeId(field.number()?),
@@ -117,14 +115,14 @@ impl Known {
                     let name = field.text()?.into();
                     let address = field.text()?.parse().map_err(|_| DecodeError::NotText)?;
                     let zone = None;
-                    known.home = Some(Other {
+                    known.home = Some(StoredMember {
                         name,
                         address,
                         zone,
                     });
                 }
                 // Older releases write only this field, not 7 and 8, which follow it.
-                4 => (known.met_nobody, known.first_sync) = (true, FirstSync::NoContact),
+                4 => (known.never_had_peers, known.first_sync) = (true, FirstSync::NoContact),
                 7 => known.first_sync = FirstSync::NoContact,
                 8 => known.first_sync = FirstSync::Running,
                 5 => {
@@ -149,10 +147,10 @@ impl Known {
     }
 }
 
-/// Identities of earlier names and addresses that are remembered.
+/// The maximum number of former node ids kept.
 const FORMER_MAX: usize = 8;
 
-fn remembered(field: &mut Reader<'_>) -> Result<(NodeId, Other), DecodeError> {
+fn remembered(field: &mut Reader<'_>) -> Result<(NodeId, StoredMember), DecodeError> {
     let id = NodeId(field.number()?);
     let name = field.text()?.into();
     let address = field.text()?.parse().map_err(|_| DecodeError::NotText)?;
@@ -161,7 +159,7 @@ fn remembered(field: &mut Reader<'_>) -> Result<(NodeId, Other), DecodeError> {
         .transpose()?;
     Ok((
         id,
-        Other {
+        StoredMember {
             name,
             address,
             zone,
@@ -169,20 +167,20 @@ fn remembered(field: &mut Reader<'_>) -> Result<(NodeId, Other), DecodeError> {
     ))
 }
 
-/// What a change of one member means.
+/// The consequences of an update to one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Changed {
-    /// It is another state than before.
+    /// Its state has changed.
     pub(super) state: bool,
     /// The current holder of its name: the live member with the highest incarnation.
-    pub(super) bearer: Option<NodeId>,
+    pub(super) holder: Option<NodeId>,
     /// The holder of the name has changed.
-    pub(super) is_other: bool,
+    pub(super) holder_changed: bool,
     /// Its previous address, if that has changed.
     pub(super) moved_from: Option<SocketAddr>,
 }
 
-/// The members as this room knows them.
+/// The known members, including those remembered from before the boot.
 #[derive(Debug)]
 pub(super) struct Peers {
     by_name: BTreeMap<Arc<str>, NodeId>,
@@ -190,21 +188,21 @@ pub(super) struct Peers {
     names: BTreeMap<NodeId, Arc<str>>,
     addresses: BTreeMap<NodeId, SocketAddr>,
     /// All node ids known under each name.
-    lives: BTreeMap<Arc<str>, BTreeSet<NodeId>>,
+    ids_by_name: BTreeMap<Arc<str>, BTreeSet<NodeId>>,
     dead_since: BTreeMap<NodeId, Time>,
-    /// When something last came from each.
-    heard: BTreeMap<NodeId, Time>,
-    remembered: BTreeMap<NodeId, Other>,
-    /// This node's former ids; `given_up` has those that each node has published.
-    former: BTreeMap<NodeId, Other>,
-    given_up: BTreeMap<NodeId, Vec<NodeId>>,
-    aside: BTreeMap<NodeId, Other>,
+    /// When the last packet arrived from each member.
+    last_packet: BTreeMap<NodeId, Time>,
+    remembered: BTreeMap<NodeId, StoredMember>,
+    /// This node's former ids; `former_ids_by_node` has those that each node has published.
+    former: BTreeMap<NodeId, StoredMember>,
+    former_ids_by_node: BTreeMap<NodeId, Vec<NodeId>>,
+    aside: BTreeMap<NodeId, StoredMember>,
     /// Members that had left before this process started, and that membership does not know.
-    departed: BTreeMap<NodeId, Other>,
+    departed: BTreeMap<NodeId, StoredMember>,
     met: BTreeSet<SocketAddr>,
-    met_nobody: bool,
+    never_had_peers: bool,
     pub(super) first_sync: FirstSync,
-    told: (Vec<NodeId>, Vec<NodeId>),
+    last_store_peers: (Vec<NodeId>, Vec<NodeId>),
 }
 
 impl Peers {
@@ -214,18 +212,18 @@ impl Peers {
             states: BTreeMap::new(),
             names: BTreeMap::new(),
             addresses: BTreeMap::new(),
-            lives: BTreeMap::new(),
+            ids_by_name: BTreeMap::new(),
             dead_since: BTreeMap::new(),
-            heard: BTreeMap::new(),
-            met_nobody: known.met_nobody && known.others.is_empty(),
+            last_packet: BTreeMap::new(),
+            never_had_peers: known.never_had_peers && known.others.is_empty(),
             remembered: known.others,
             former: known.former,
-            given_up: BTreeMap::new(),
+            former_ids_by_node: BTreeMap::new(),
             aside: known.aside,
             departed: known.departed,
             met: known.met,
             first_sync: known.first_sync,
-            told: (Vec::new(), Vec::new()),
+            last_store_peers: (Vec::new(), Vec::new()),
         }
     }
 
@@ -235,10 +233,13 @@ impl Peers {
         let before = self.states.insert(id, state).map(|(state, _)| state);
         let former = self.names.insert(id, Arc::clone(&member.name));
         if let Some(former) = former.filter(|former| *former != member.name) {
-            self.end_life(&former, id);
+            self.remove_id(&former, id);
         }
-        let lives = self.lives.entry(Arc::clone(&member.name)).or_default();
-        lives.insert(id);
+        let ids = self
+            .ids_by_name
+            .entry(Arc::clone(&member.name))
+            .or_default();
+        ids.insert(id);
         self.remembered.remove(&id);
         if is_living(member.state) {
             // If a former id of ours is alive, this disk is a copy and the original still runs.
@@ -253,99 +254,99 @@ impl Peers {
         } else {
             self.dead_since.entry(id).or_insert(now);
         }
-        let (bearer, is_other) = self.bear(&member.name);
+        let (holder, holder_changed) = self.choose_holder(&member.name);
         let address = self.addresses.insert(id, member.address);
         Changed {
             moved_from: address.filter(|address| *address != member.address),
             state: before != Some(member.state),
-            bearer,
-            is_other,
+            holder,
+            holder_changed,
         }
     }
 
-    /// A member lives at an address that the config names.
+    /// Records that a member responded at this join address.
     pub(super) fn met_at(&mut self, address: SocketAddr) {
         self.met.insert(address);
     }
 
-    /// Whether a member has been met at this address of the join list.
+    /// Whether a member has responded at this join address.
     pub(super) fn was_met_at(&self, address: SocketAddr) -> bool {
         self.met.contains(&address)
     }
 
-    /// Replaces those addresses, which would accumulate as pods are replaced. Returns whether they
-    /// have changed.
+    /// Replaces the join addresses at which members have responded, which would otherwise
+    /// accumulate as pods are replaced. Returns whether they have changed.
     pub(super) fn replace_met(&mut self, met: BTreeSet<SocketAddr>) -> bool {
         std::mem::replace(&mut self.met, met) != self.met
     }
 
     /// A remembered member that has not been seen since boot.
-    pub(super) fn remembered_as(&self, id: NodeId) -> Option<&Other> {
+    pub(super) fn remembered_as(&self, id: NodeId) -> Option<&StoredMember> {
         self.remembered.get(&id)
     }
 
     /// Records the time of a packet from a known member.
     pub(super) fn hear(&mut self, now: Time, id: NodeId) {
         if self.states.contains_key(&id) {
-            self.heard.insert(id, now);
+            self.last_packet.insert(id, now);
         }
     }
 
-    /// Whether this disk has never met another member: it is as good as empty. `is_alone`: there
-    /// is still nobody else.
-    pub(super) const fn has_met_nobody(&mut self, is_alone: bool) -> bool {
-        self.met_nobody &= is_alone;
-        self.met_nobody
+    /// Whether this data directory has never seen another member. `is_alone` is whether this node
+    /// is currently the only member.
+    pub(super) const fn has_never_had_peers(&mut self, is_alone: bool) -> bool {
+        self.never_had_peers &= is_alone;
+        self.never_had_peers
     }
 
-    /// When something last came from a member.
-    pub(super) fn heard_from(&self, id: NodeId) -> Option<Time> {
-        self.heard.get(&id).copied()
+    /// When the last packet arrived from a member.
+    pub(super) fn last_packet_from(&self, id: NodeId) -> Option<Time> {
+        self.last_packet.get(&id).copied()
     }
 
-    /// When something last came from a node of this name, in any life that is still remembered.
+    /// When the last packet arrived from any known node id with this name.
     pub(super) fn heard(&self, name: &str) -> Option<Time> {
-        let lives = self.lives.get(name).into_iter().flatten();
-        lives.filter_map(|id| self.heard.get(id).copied()).max()
+        let ids = self.ids_by_name.get(name).into_iter().flatten();
+        ids.filter_map(|id| self.last_packet.get(id).copied()).max()
     }
 
-    fn end_life(&mut self, name: &Arc<str>, id: NodeId) {
-        if let Some(lives) = self.lives.get_mut(name) {
-            lives.remove(&id);
-            if lives.is_empty() {
-                self.lives.remove(name);
+    fn remove_id(&mut self, name: &Arc<str>, id: NodeId) {
+        if let Some(ids) = self.ids_by_name.get_mut(name) {
+            ids.remove(&id);
+            if ids.is_empty() {
+                self.ids_by_name.remove(name);
             }
         }
     }
 
     /// Picks the live member with the highest incarnation as a name's holder, so that gossip about
     /// a predecessor cannot displace it. Also returns whether the holder changed.
-    fn bear(&mut self, name: &Arc<str>) -> (Option<NodeId>, bool) {
-        let lives = |id: &NodeId| {
+    fn choose_holder(&mut self, name: &Arc<str>) -> (Option<NodeId>, bool) {
+        let if_live = |id: &NodeId| {
             let (state, incarnation) = self.states.get(id)?;
             is_living(*state).then_some((*incarnation, *id))
         };
-        let of_name = self.lives.get(name).into_iter().flatten();
-        let newest = of_name.filter_map(lives).max();
-        let bearer = newest.map(|(_, id)| id);
-        let before = match bearer {
+        let of_name = self.ids_by_name.get(name).into_iter().flatten();
+        let newest = of_name.filter_map(if_live).max();
+        let holder = newest.map(|(_, id)| id);
+        let before = match holder {
             Some(id) => self.by_name.insert(Arc::clone(name), id),
             None => self.by_name.remove(name),
         };
-        (bearer, bearer != before)
+        (holder, holder != before)
     }
 
     /// Whether this data directory has ever seen another member.
-    pub(super) const fn has_met_somebody(&self) -> bool {
-        !self.met_nobody
+    pub(super) const fn has_had_peers(&self) -> bool {
+        !self.never_had_peers
     }
 
-    /// Since when a member is dead or has left.
+    /// When a member died or left.
     pub(super) fn away_since(&self, id: NodeId) -> Option<Time> {
         self.dead_since.get(&id).copied()
     }
 
-    /// What people call a member, dead or alive.
+    /// A member's name, whether it is alive or dead.
     pub(super) fn name(&self, id: NodeId) -> Option<Arc<str>> {
         self.names.get(&id).cloned()
     }
@@ -356,10 +357,10 @@ impl Peers {
         Some(Arc::clone(&other.name))
     }
 
-    /// Whether anybody of this name is known, in whatever life and state.
+    /// Whether any member has this name, in any state.
     pub(super) fn knows(&self, name: &str) -> bool {
         let mut remembered = self.remembered.values();
-        self.lives.contains_key(name) || remembered.any(|other| *other.name == *name)
+        self.ids_by_name.contains_key(name) || remembered.any(|other| *other.name == *name)
     }
 
     /// Removes a forgotten member. If it held its name, returns the name and the new holder.
@@ -367,36 +368,36 @@ impl Peers {
         self.states.remove(&id);
         self.addresses.remove(&id);
         self.dead_since.remove(&id);
-        self.heard.remove(&id);
+        self.last_packet.remove(&id);
         let name = self.names.remove(&id)?;
-        self.end_life(&name, id);
-        let (bearer, is_other) = self.bear(&name);
-        is_other.then_some((name, bearer))
+        self.remove_id(&name, id);
+        let (holder, holder_changed) = self.choose_holder(&name);
+        holder_changed.then_some((name, holder))
     }
 
     /// Whether another node id has taken over this member's name or data directory.
-    pub(super) fn is_succeeded(&self, member: &Member) -> bool {
-        let bearer = self.by_name.get(&member.name);
-        bearer.is_some_and(|bearer| *bearer != member.id) || self.is_given_up(member.id)
+    pub(super) fn is_replaced(&self, member: &Member) -> bool {
+        let holder = self.by_name.get(&member.name);
+        holder.is_some_and(|holder| *holder != member.id) || self.is_former_id(member.id)
     }
 
-    /// Identities that this disk has given up.
+    /// The node ids that this data directory had before.
     pub(super) fn former(&self) -> impl Iterator<Item = &NodeId> {
         self.former.keys()
     }
 
-    /// A node says which identities its disk has given up.
+    /// Records the former ids that a node has published.
     pub(super) fn gives_up(&mut self, node: NodeId, former: Vec<NodeId>) {
         for id in &former {
             self.remembered.remove(id);
         }
-        self.given_up.insert(node, former);
+        self.former_ids_by_node.insert(node, former);
     }
 
-    /// Whether somebody has the disk of this node, and another identity.
-    pub(super) fn is_given_up(&self, id: NodeId) -> bool {
-        let mut said = self.given_up.values().flatten();
-        self.former.contains_key(&id) || said.any(|former| *former == id)
+    /// Whether this id's data directory is now used under another id.
+    pub(super) fn is_former_id(&self, id: NodeId) -> bool {
+        let mut published = self.former_ids_by_node.values().flatten();
+        self.former.contains_key(&id) || published.any(|former| *former == id)
     }
 
     pub(super) fn living(&self, name: &str) -> Option<NodeId> {
@@ -423,7 +424,7 @@ impl Peers {
     }
 
     /// Names and addresses of the remembered members not seen since boot.
-    pub(super) fn remembered(&self) -> impl Iterator<Item = &Other> {
+    pub(super) fn remembered(&self) -> impl Iterator<Item = &StoredMember> {
         self.remembered.values()
     }
 
@@ -455,10 +456,15 @@ impl Peers {
         !std::mem::take(&mut self.departed).is_empty()
     }
 
-    /// Everybody alive but this node.
+    /// The live members other than this node.
     pub(super) fn others(&self, me: NodeId, membership: &Membership) -> Vec<NodeId> {
-        let lives = |m: &&Member| m.id != me && matches!(m.state, State::Alive | State::Suspect);
-        membership.members().filter(lives).map(|m| m.id).collect()
+        let is_live_peer =
+            |m: &&Member| m.id != me && matches!(m.state, State::Alive | State::Suspect);
+        membership
+            .members()
+            .filter(is_live_peer)
+            .map(|m| m.id)
+            .collect()
     }
 
     /// The store's live peers, and its frontier: the members that garbage collection waits for.
@@ -467,15 +473,15 @@ impl Peers {
         me: NodeId,
         now: Time,
         membership: &Membership,
-        patience: Duration,
+        timeout: Duration,
     ) -> (Vec<NodeId>, Vec<NodeId>) {
         let live = self.others(me, membership);
         let recent = |id: &NodeId| {
             let since = self.dead_since.get(id);
-            since.is_none_or(|since| now.since(*since) < patience)
+            since.is_none_or(|since| now.since(*since) < timeout)
         };
         let waits = |m: &&Member| {
-            let is_over = m.state == State::Left || !is_living(m.state) && self.is_given_up(m.id);
+            let is_over = m.state == State::Left || !is_living(m.state) && self.is_former_id(m.id);
             m.id != me && !is_over && recent(&m.id)
         };
         let frontier = membership.members().filter(waits).map(|m| m.id);
@@ -489,21 +495,21 @@ impl Peers {
         live: &[NodeId],
         frontier: &[NodeId],
     ) -> bool {
-        if self.told.0 == live && self.told.1 == frontier {
+        if self.last_store_peers.0 == live && self.last_store_peers.1 == frontier {
             return false;
         }
-        self.told = (live.to_vec(), frontier.to_vec());
+        self.last_store_peers = (live.to_vec(), frontier.to_vec());
         true
     }
 
-    /// What a restart needs.
+    /// Encodes the member list for the disk.
     pub(super) fn encode<'a>(
         &self,
         me: NodeId,
-        home: &Other,
+        home: &StoredMember,
         members: impl Iterator<Item = &'a Member>,
     ) -> Vec<u8> {
-        let mut others: BTreeMap<NodeId, Other> = self.remembered.clone();
+        let mut others: BTreeMap<NodeId, StoredMember> = self.remembered.clone();
         others.extend(self.aside.clone());
         let mut departed = self.departed.clone();
         for member in members.filter(|m| m.id != me) {
@@ -517,7 +523,7 @@ impl Peers {
             let zone = zone_of(member).cloned();
             list.insert(
                 member.id,
-                Other {
+                StoredMember {
                     name,
                     address,
                     zone,
@@ -530,7 +536,7 @@ impl Peers {
             w.bytes(home.name.as_bytes());
             w.bytes(home.address.to_string().as_bytes());
         });
-        if self.met_nobody {
+        if self.never_had_peers {
             w.field_bytes(4, &[]);
         }
         match self.first_sync {
@@ -568,15 +574,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_remembered_comes_back() {
+    fn the_stored_member_list_round_trips() {
         let mut known = Known::nobody(NodeId(7));
-        let other = Other {
+        let other = StoredMember {
             name: "n2".into(),
             address: "10.0.0.2:7718".parse().unwrap(),
             zone: Some("eu".into()),
         };
         known.others.insert(NodeId(9), other);
-        let home = Other {
+        let home = StoredMember {
             name: "n1".into(),
             address: "10.0.0.1:7718".parse().unwrap(),
             zone: None,
@@ -584,7 +590,7 @@ mod tests {
         known.home = Some(home.clone());
         known.former.insert(NodeId(5), home.clone());
         known.met.insert(home.address);
-        known.met_nobody = false;
+        known.never_had_peers = false;
         let peers = Peers::new(known.clone());
         let bytes = peers.encode(NodeId(7), &home, std::iter::empty());
         assert_eq!(Known::decode(&bytes), Ok(known));
@@ -592,27 +598,27 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_has_met_nobody_remembers_that_until_it_meets_somebody() {
-        let home = Other {
+    fn never_having_seen_a_peer_is_remembered_across_restarts_until_one_is_seen() {
+        let home = StoredMember {
             name: "n1".into(),
             address: "10.0.0.1:7718".parse().unwrap(),
             zone: None,
         };
         let mut peers = Peers::new(Known::nobody(NodeId(7)));
         for _ in 0..3 {
-            assert!(peers.has_met_nobody(true));
+            assert!(peers.has_never_had_peers(true));
             let bytes = peers.encode(NodeId(7), &home, std::iter::empty());
             peers = Peers::new(Known::decode(&bytes).unwrap());
         }
-        assert!(!peers.has_met_nobody(false));
+        assert!(!peers.has_never_had_peers(false));
         let bytes = peers.encode(NodeId(7), &home, std::iter::empty());
         let mut peers = Peers::new(Known::decode(&bytes).unwrap());
-        assert!(!peers.has_met_nobody(true));
+        assert!(!peers.has_never_had_peers(true));
     }
 
     #[test]
-    fn a_copied_disk_gives_nobody_a_second_life() {
-        let other = |name: &str, host: u8| Other {
+    fn a_node_on_a_copied_data_directory_takes_a_new_id() {
+        let other = |name: &str, host: u8| StoredMember {
             name: name.into(),
             address: SocketAddr::from(([10, 0, 0, host], 7718)),
             zone: None,
@@ -621,23 +627,23 @@ mod tests {
         let mut known = Known::nobody(NodeId(7));
         known.home = Some(ann.clone());
         known.others.insert(NodeId(9), bob.clone());
-        let at = |name: &str, home: &Other| {
+        let at = |name: &str, home: &StoredMember| {
             let known = known.clone();
             known.at_home(name, home.address, NodeId(99))
         };
         assert_eq!(at("ann", &ann), (known.clone(), None));
-        // Bob starts on a copy of Ann's disk: it looks for Ann, and is nobody that was there.
+        // Bob starts on a copy of Ann's disk: he takes a new id and still contacts Ann.
         let (bobs, of) = at("bob", &bob);
         assert_eq!((bobs.me, of.as_ref()), (NodeId(99), Some(&ann)));
         assert_eq!(bobs.former, [(NodeId(7), ann.clone())].into());
-        assert!(bobs.others.is_empty(), "nobody is missed");
-        // A second Ann elsewhere has an id of its own, so that the name is contested.
+        assert!(bobs.others.is_empty(), "no member counts as missing");
+        // A second Ann at another address gets its own id, so the name conflict is detected.
         let (twin, of) = at("ann", &bob);
         assert_eq!((twin.me, of.as_ref()), (NodeId(99), Some(&ann)));
         assert!(!twin.others.contains_key(&NodeId(7)));
     }
 
-    fn member(id: u64, state: State, life: u64) -> Member {
+    fn member(id: u64, state: State, incarnation: u64) -> Member {
         let meta = membership::Meta {
             zone: "".into(),
             weight: 1,
@@ -649,16 +655,16 @@ mod tests {
             name: "a".into(),
             address: "10.0.0.2:7718".parse().unwrap(),
             state,
-            incarnation: Incarnation(life),
+            incarnation: Incarnation(incarnation),
             meta,
         }
     }
 
     #[test]
-    fn a_name_was_last_heard_when_any_of_its_lives_was() {
+    fn the_last_packet_time_of_a_name_covers_all_its_node_ids() {
         let mut peers = Peers::new(Known::nobody(NodeId(1)));
         peers.hear(Time(1), NodeId(7));
-        assert_eq!(peers.heard("a"), None, "a stranger");
+        assert_eq!(peers.heard("a"), None, "not a known member");
         peers.changed(Time(2), &member(7, State::Alive, 10));
         peers.hear(Time(3), NodeId(7));
         peers.changed(Time(4), &member(7, State::Dead, 10));
@@ -671,17 +677,23 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_of_an_earlier_life_takes_the_name_from_no_newer_one() {
+    fn gossip_about_an_older_node_id_does_not_take_the_name_from_a_newer_one() {
         let mut peers = Peers::new(Known::nobody(NodeId(1)));
         peers.changed(Time(1), &member(7, State::Alive, 10));
         let newer = peers.changed(Time(2), &member(8, State::Alive, 20));
-        assert_eq!((newer.bearer, newer.is_other), (Some(NodeId(8)), true));
+        assert_eq!(
+            (newer.holder, newer.holder_changed),
+            (Some(NodeId(8)), true)
+        );
         for state in [State::Suspect, State::Dead] {
             let older = peers.changed(Time(3), &member(7, state, 10));
-            assert_eq!((older.bearer, older.is_other), (Some(NodeId(8)), false));
+            assert_eq!(
+                (older.holder, older.holder_changed),
+                (Some(NodeId(8)), false)
+            );
         }
-        assert!(peers.is_succeeded(&member(7, State::Dead, 10)));
+        assert!(peers.is_replaced(&member(7, State::Dead, 10)));
         let gone = peers.changed(Time(4), &member(8, State::Dead, 20));
-        assert_eq!((gone.bearer, gone.is_other), (None, true));
+        assert_eq!((gone.holder, gone.holder_changed), (None, true));
     }
 }

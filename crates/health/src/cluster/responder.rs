@@ -1,6 +1,6 @@
 //! Keeps failure detection independent of bulk work.
 //!
-//! Whoever drives a node handles [urgent](is_urgent) packets before all other inputs, and lets a
+//! A node's driver handles [urgent](is_urgent) packets before all other inputs, and lets a
 //! [`Responder`] acknowledge pings while one input takes long.
 
 use base::{Duration, NodeId};
@@ -8,9 +8,9 @@ use base::{Duration, NodeId};
 use super::Cluster;
 use super::packet::{DATAGRAM_MAX, Section, contents, pack, unpack};
 
-/// A shorter turn of the event loop responds in time by itself.
+/// An event loop that has been busy for less than this responds in time by itself.
 const BUSY: Duration = Duration::from_millis(20);
-/// After this long in one turn the loop counts as stuck, and its targets must go to other nodes.
+/// After this long on one input the loop counts as stuck, and its targets must move to other nodes.
 const STUCK: Duration = Duration::from_secs(30);
 
 /// Whether failure detection may depend on this packet.
@@ -42,7 +42,7 @@ impl Responder {
         let acks: Vec<u8> = acks
             .flat_map(|ack| Section::Membership(ack).encode())
             .collect();
-        // The sender reads the version that it writes.
+        // Respond in the sender's wire version, which it must support.
         (sender != self.me && !acks.is_empty()).then(|| pack(packet[0], self.me, &acks))
     }
 }

@@ -3,7 +3,7 @@
 //! A revision is a manifest (a timestamp and the sum of its definitions' hashes) plus one store
 //! entry per definition. Entries arrive in any order and take effect together once they add up to
 //! the manifest's sum. The later revision wins; when two clusters merge, the larger cluster's does.
-//! `choice.rs` decides when a revision is made. Does not know definitions, files or the store.
+//! `choice.rs` decides when a revision is made.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Time, hash64};
 
-use super::choice::YOUNG;
+use super::choice::NEW_CLUSTER_AGE;
 use crate::definition::{self, Definition};
 use crate::scheduler::phase;
 
@@ -22,7 +22,7 @@ const PAST: usize = 100;
 /// How many replaced contents of a section are remembered.
 const REPLACED_MAX: usize = 1_000;
 /// An incomplete revision takes effect anyway after this long without progress.
-const PATIENCE: Duration = Duration::from_secs(10);
+const INCOMPLETE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The header of a revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,13 +33,13 @@ pub(crate) struct Manifest {
     /// The sum of its entries' hashes.
     pub(crate) sum: u64,
     pub(crate) count: u64,
-    /// Which node wrote it.
+    /// The node that wrote it.
     pub(crate) by: Arc<str>,
     /// The sums of earlier revisions, newest last; kept for older releases.
     pub(crate) past: VecDeque<u64>,
-    /// The hash of the text as written; 0 from a release before this one.
+    /// The hash of the text as written; 0 from older releases.
     pub(crate) written: u64,
-    /// Which cluster made it.
+    /// The cluster that created it.
     pub(crate) root: Root,
     /// For a section: the sum of each replaced content and of its latest version, newest last.
     /// Files that differ per node each have their own latest version.
@@ -49,7 +49,7 @@ pub(crate) struct Manifest {
 /// A cluster's identity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Root {
-    /// Random; 0 where a release before this one wrote.
+    /// Random; 0 from older releases.
     pub(crate) id: u64,
     /// When its first file took effect, in milliseconds of the wall clock. See [`Root::PROVISIONAL`].
     pub(crate) since: u64,
@@ -64,10 +64,10 @@ impl Root {
 
     /// Whether the cluster is too new to have an established config.
     pub(crate) const fn is_young(&self, now: u64) -> bool {
-        self.id != 0 && self.size == 0 && now.saturating_sub(self.since) < YOUNG
+        self.id != 0 && self.size == 0 && now.saturating_sub(self.since) < NEW_CLUSTER_AGE
     }
 
-    /// Of two clusters the larger keeps its file, then the older.
+    /// When two clusters merge, the larger one keeps its file; the older one breaks a tie.
     fn rank(&self) -> (u64, Reverse<u64>, u64) {
         (self.size, Reverse(self.since), self.id)
     }
@@ -108,10 +108,7 @@ impl Manifest {
                 4 => manifest.by = field.rest_text()?.into(),
                 5 => {
                     while !field.is_empty() && manifest.past.len() < PAST {
-                        let bytes = field
-                            .raw(8)?
-                            .try_into()
-                            .expect("eight bytes were asked for");
+                        let bytes = field.raw(8)?.try_into().expect("the slice has eight bytes");
                         manifest.past.push_back(u64::from_le_bytes(bytes));
                     }
                 }
@@ -148,17 +145,17 @@ impl Manifest {
         all.sort_unstable_by_key(Self::rank);
         let root = all.iter().map(|one| one.root).filter(|root| root.id != 0);
         let root = root.max_by_key(Root::rank).unwrap_or_default();
-        let is_of_it = |one: &Self| one.root.id == root.id || one.root.id == 0;
-        let mut counts = all.remove(all.iter().rposition(is_of_it)?);
-        counts.root = root;
+        let is_of_root = |one: &Self| one.root.id == root.id || one.root.id == 0;
+        let mut winner = all.remove(all.iter().rposition(is_of_root)?);
+        winner.root = root;
         let earlier = all.iter().flat_map(|other| {
             [other.sum]
                 .into_iter()
                 .chain(other.past.iter().rev().copied())
         });
         for sum in earlier {
-            if !counts.knows(sum) && counts.past.len() < PAST {
-                counts.past.push_front(sum);
+            if !winner.knows(sum) && winner.past.len() < PAST {
+                winner.past.push_front(sum);
             }
         }
         for other in all {
@@ -167,12 +164,12 @@ impl Manifest {
             // Of two edits of the same file, the later one replaces the earlier.
             let later = edited
                 .iter()
-                .map(|old| counts.latest(*old))
-                .find(|latest| *latest == counts.sum || !edited.contains(latest));
+                .map(|old| winner.latest(*old))
+                .find(|latest| *latest == winner.sum || !edited.contains(latest));
             edited.extend(later.map(|_| other.sum));
-            counts.replace(&edited, later.unwrap_or(other.sum));
+            winner.replace(&edited, later.unwrap_or(other.sum));
         }
-        Some(counts)
+        Some(winner)
     }
 
     /// The latest version of a section's content: `sum` itself unless it was replaced.
@@ -223,7 +220,7 @@ impl Manifest {
     }
 }
 
-/// What the entries of a whole content add up to.
+/// The checksum and number of these entries.
 #[cfg(test)]
 pub(crate) fn sum_of<'a>(entries: impl Iterator<Item = &'a [u8]>) -> (u64, u64) {
     entries.fold((0, 0), |(sum, count), entry| {
@@ -243,20 +240,20 @@ pub(crate) struct RevisionTracker {
     announced: Option<Manifest>,
     /// Hashes of stored entries that differ from their rows, being pending or unreadable; `None`
     /// for a deleted entry. All other hashes are computed from the rows.
-    aside: BTreeMap<Arc<str>, Option<u64>>,
-    /// How many entries are here, and what their hashes add up to.
+    unapplied: BTreeMap<Arc<str>, Option<u64>>,
+    /// The number of stored entries, and the sum of their hashes.
     count: u64,
     sum: u64,
-    /// What came since the last revision took effect.
+    /// The entries that have changed since the last revision took effect.
     changed: BTreeSet<Entry>,
-    /// What the revision in effect has changed, and is not applied to the targets yet.
+    /// The entries of the revision in effect that have yet to be applied to the targets.
     applying: BTreeSet<Entry>,
-    /// The rank of what is in effect.
+    /// The rank of the revision in effect.
     effective: (u64, u64),
     waiting_since: Option<Time>,
 }
 
-/// What takes effect.
+/// A revision that takes effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Effective {
     pub(crate) manifest: Manifest,
@@ -264,7 +261,7 @@ pub(crate) struct Effective {
 }
 
 impl RevisionTracker {
-    /// The newest manifest that was heard of.
+    /// The newest known manifest.
     pub(crate) const fn manifest(&self) -> &Manifest {
         &self.manifest
     }
@@ -281,13 +278,13 @@ impl RevisionTracker {
 
     /// The next name whose stored entry may differ from its row.
     pub(crate) fn next_unsettled(&self, after: Bound<&str>) -> Option<&Arc<str>> {
-        let mut rest = self.aside.range::<str, _>((after, Bound::Unbounded));
+        let mut rest = self.unapplied.range::<str, _>((after, Bound::Unbounded));
         rest.next().map(|(name, _)| name)
     }
 
     /// Whether the stored entry of this name may differ from its row.
     pub(crate) fn is_unsettled(&self, name: &str) -> bool {
-        self.aside.contains_key(name)
+        self.unapplied.contains_key(name)
     }
 
     /// Records a changed entry. `row` is the hash of the file definition in effect for the name.
@@ -300,7 +297,7 @@ impl RevisionTracker {
     ) {
         let old = self.hash(name, row);
         let new = content.map(hash64);
-        self.aside.insert(Arc::clone(name), new);
+        self.unapplied.insert(Arc::clone(name), new);
         self.sum = self.sum.wrapping_sub(old.unwrap_or(0));
         self.sum = self.sum.wrapping_add(new.unwrap_or(0));
         self.count = self.count + u64::from(new.is_some()) - u64::from(old.is_some());
@@ -313,14 +310,14 @@ impl RevisionTracker {
         self.waiting_since = Some(now);
     }
 
-    /// An entry has taken effect; `row` is the hash of what its row keeps of the file now.
+    /// Records that an entry took effect. `row` is the hash of the file definition now in its row.
     pub(crate) fn settle(&mut self, name: &str, row: Option<u64>) {
-        if self.aside.get(name) == Some(&row) {
-            self.aside.remove(name);
+        if self.unapplied.get(name) == Some(&row) {
+            self.unapplied.remove(name);
         }
     }
 
-    /// A manifest has come.
+    /// Records a manifest, unless the current one outranks it.
     pub(crate) fn hear(&mut self, now: Time, manifest: Manifest) {
         if !self.manifest.outranks(&manifest) {
             self.manifest = manifest;
@@ -328,7 +325,7 @@ impl RevisionTracker {
         }
     }
 
-    /// Whether the newest revision is here whole, and has taken effect.
+    /// Whether the newest revision is complete and fully applied.
     pub(crate) fn is_in_effect(&self) -> bool {
         let is_all = self.manifest.rank() == self.effective && self.changed.is_empty();
         is_all && self.is_complete() && !self.is_applying()
@@ -354,10 +351,10 @@ impl RevisionTracker {
         self.applying.pop_first().map(|(_, name)| name)
     }
 
-    /// Whether something has come that has not taken effect.
+    /// Whether a manifest or entries have arrived that have not taken effect.
     pub(crate) fn has_news(&self) -> bool {
-        let is_news = self.manifest.rank() != self.effective || !self.changed.is_empty();
-        is_news && self.manifest.revision > 0
+        let has_changed = self.manifest.rank() != self.effective || !self.changed.is_empty();
+        has_changed && self.manifest.revision > 0
     }
 
     /// The revision that takes effect now, if any. One that matches no live node's file
@@ -372,7 +369,7 @@ impl RevisionTracker {
             self.waiting_since = Some(now);
         }
         let since = self.waiting_since.get_or_insert(now);
-        if !(complete && is_vouched) && now.since(*since) < PATIENCE {
+        if !(complete && is_vouched) && now.since(*since) < INCOMPLETE_TIMEOUT {
             return None;
         }
         self.waiting_since = None;
@@ -384,24 +381,24 @@ impl RevisionTracker {
         })
     }
 
-    /// Whether the entries that are here are the manifest's.
+    /// Whether the stored entries match the manifest's checksum and count.
     pub(crate) fn is_complete(&self) -> bool {
         self.sum == self.manifest.sum && self.count == self.manifest.count
     }
 
-    /// When [`Self::take`] should be asked again.
+    /// When to call [`Self::take`] again.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.waiting_since
             .filter(|_| self.has_news())
-            .map(|since| since + PATIENCE)
+            .map(|since| since + INCOMPLETE_TIMEOUT)
     }
 
-    /// The hash of an entry that is here; `row` is the hash of what its row keeps of the file.
+    /// The hash of a stored entry. `row` is the hash of the file definition in its row.
     pub(crate) fn hash(&self, name: &str, row: Option<u64>) -> Option<u64> {
-        self.aside.get(name).copied().unwrap_or(row)
+        self.unapplied.get(name).copied().unwrap_or(row)
     }
 
-    /// How many entries are here.
+    /// The number of stored entries.
     #[cfg(test)]
     pub(crate) const fn count(&self) -> u64 {
         self.count
@@ -422,13 +419,13 @@ mod tests {
         Manifest::default().next(revision, sum.0, sum, "n1".into())
     }
 
-    fn give(tracker: &mut RevisionTracker, name: &str, content: &str) {
+    fn put_entry(tracker: &mut RevisionTracker, name: &str, content: &str) {
         tracker.entry(Time(0), &name.into(), Some(content.as_bytes()), None);
     }
 
-    /// Broken once: a node that lost its disk brought back a file that had lost to another.
+    /// Regression test: a node that had lost its disk restored a file that had been superseded.
     #[test]
-    fn what_lost_to_a_revision_of_the_same_time_is_a_part_of_its_past() {
+    fn the_winner_of_concurrent_revisions_lists_the_losers_as_earlier_revisions() {
         let first = manifest(1, &["A1"]);
         let next = |base: &Manifest, content: &str| {
             let sum = sum_of([content.as_bytes()].into_iter());
@@ -436,35 +433,35 @@ mod tests {
         };
         let mine = next(&next(&first, "B1"), "B2");
         let theirs = next(&first, "C1");
-        let counts = Manifest::of_siblings(vec![mine.clone(), theirs]).expect("two were given");
-        assert_eq!(counts.rank(), mine.rank());
+        let winner = Manifest::of_siblings(vec![mine.clone(), theirs]).expect("two were given");
+        assert_eq!(winner.rank(), mine.rank());
         let held = |content: &str| hash64(content.as_bytes());
         for content in ["A1", "B1", "B2", "C1"] {
-            assert!(counts.knows(held(content)), "{content}");
+            assert!(winner.knows(held(content)), "{content}");
         }
-        assert_eq!(counts.past.len(), 3);
-        assert_eq!(counts.past.back(), Some(&held("B1")), "the newest is last");
+        assert_eq!(winner.past.len(), 3);
+        assert_eq!(winner.past.back(), Some(&held("B1")), "the newest is last");
         assert_eq!(Manifest::of_siblings(vec![]), None);
-        // However many there were, a hundred are remembered.
+        // At most a hundred earlier revisions are kept.
         let many = (0..300_u64).map(|n| next(&manifest(n, &["D"]), &n.to_string()));
-        let counts = Manifest::of_siblings(many.collect()).expect("many were given");
-        assert_eq!(counts.past.len(), PAST);
+        let winner = Manifest::of_siblings(many.collect()).expect("many were given");
+        assert_eq!(winner.past.len(), PAST);
     }
 
     #[test]
-    fn what_is_in_effect_is_kept_by_the_rows_alone_and_counts_all_the_same() {
+    fn applied_entries_are_kept_only_in_the_rows_and_still_count_in_the_checksum() {
         let hash = |content: &str| Some(hash64(content.as_bytes()));
         let mut tracker = RevisionTracker::default();
-        give(&mut tracker, "a", "A1");
-        give(&mut tracker, "b", "B1");
+        put_entry(&mut tracker, "a", "A1");
+        put_entry(&mut tracker, "b", "B1");
         tracker.hear(Time(0), manifest(1, &["A1", "B1"]));
         assert!(tracker.take(Time(1), true).unwrap().complete);
         assert!(!tracker.is_in_effect());
         while tracker.next_entry().is_some() {}
         tracker.settle("a", hash("A1"));
-        // This one can't be read: its row says otherwise.
+        // This entry cannot be decoded, so its row differs from it.
         tracker.settle("b", None);
-        assert_eq!(tracker.aside.len(), 1);
+        assert_eq!(tracker.unapplied.len(), 1);
         assert_eq!(tracker.hash("a", hash("A1")), hash("A1"));
         assert_eq!(tracker.hash("b", None), hash("B1"));
         assert!(tracker.is_in_effect());
@@ -476,17 +473,17 @@ mod tests {
         assert!(tracker.take(Time(2), true).unwrap().complete);
         tracker.settle("a", hash("A2"));
         tracker.settle("b", None);
-        assert!(tracker.aside.is_empty() && tracker.is_complete());
+        assert!(tracker.unapplied.is_empty() && tracker.is_complete());
     }
 
     #[test]
-    fn entries_that_are_not_applied_yet_wait_for_a_later_revision_that_has_begun_to_arrive() {
+    fn unapplied_entries_wait_for_a_later_revision_that_has_begun_to_arrive() {
         let mut tracker = RevisionTracker::default();
-        give(&mut tracker, "a", "A1");
-        give(&mut tracker, "b", "B1");
+        put_entry(&mut tracker, "a", "A1");
+        put_entry(&mut tracker, "b", "B1");
         tracker.hear(Time(0), manifest(1, &["A1", "B1"]));
         assert!(tracker.take(Time(1), true).is_some());
-        give(&mut tracker, "b", "B2");
+        put_entry(&mut tracker, "b", "B2");
         assert_eq!(
             (tracker.take(Time(2), true), tracker.next_entry()),
             (None, None)
@@ -498,17 +495,17 @@ mod tests {
     }
 
     #[test]
-    fn a_revision_takes_effect_when_all_of_it_is_there_and_not_before() {
+    fn a_revision_takes_effect_only_when_all_its_entries_have_arrived() {
         let mut tracker = RevisionTracker::default();
-        give(&mut tracker, "a", "A1");
+        put_entry(&mut tracker, "a", "A1");
         tracker.hear(Time(0), manifest(1, &["A1", "B1"]));
         assert_eq!(tracker.take(Time(1), true), None);
-        give(&mut tracker, "b", "B1");
+        put_entry(&mut tracker, "b", "B1");
         let effective = tracker.take(Time(2), true).unwrap();
         assert!(effective.complete);
         assert_eq!(std::iter::from_fn(|| tracker.next_entry()).count(), 2);
         assert_eq!(tracker.take(Time(3), true), None);
-        // The next one comes in another order: first the entry that goes.
+        // The next revision arrives in the opposite order: the deletion before the manifest.
         tracker.entry(Time(4), &"b".into(), None, None);
         assert_eq!(
             tracker.take(Time(4), true),
@@ -524,9 +521,9 @@ mod tests {
     }
 
     #[test]
-    fn what_never_becomes_complete_is_used_as_it_stands_and_says_so() {
+    fn an_incomplete_revision_takes_effect_after_a_timeout_and_is_flagged() {
         let mut tracker = RevisionTracker::default();
-        give(&mut tracker, "a", "A1");
+        put_entry(&mut tracker, "a", "A1");
         tracker.hear(Time(0), manifest(1, &["A1", "B1"]));
         let due = tracker.deadline().unwrap();
         assert_eq!(tracker.take(Time(due.0 - 1), true), None);
@@ -534,7 +531,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_revisions_with_one_number_all_nodes_take_the_same() {
+    fn revisions_with_equal_numbers_have_the_same_winner_in_any_arrival_order() {
         let (a, b) = (manifest(3, &["A"]), manifest(3, &["B"]));
         let (mut one, mut other) = (RevisionTracker::default(), RevisionTracker::default());
         one.hear(Time(0), a.clone());
@@ -545,7 +542,7 @@ mod tests {
     }
 
     #[test]
-    fn a_manifest_knows_its_past_and_comes_back_from_bytes() {
+    fn a_manifest_keeps_the_last_hundred_checksums_and_round_trips() {
         let mut manifest = Manifest::default();
         assert!(!manifest.knows(0));
         for sum in 1..=150 {

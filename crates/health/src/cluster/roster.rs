@@ -18,7 +18,7 @@ pub(super) struct Roster {
     /// How long a member must be unlisted; `None` disables forgetting.
     after: Option<Duration>,
     unlisted_since: BTreeMap<NodeId, Time>,
-    /// Members that lived without ever being listed, so the list is no evidence about them.
+    /// Members that were alive without ever being listed, so the list is no evidence about them.
     external: BTreeSet<NodeId>,
 }
 
@@ -66,7 +66,8 @@ impl Cluster {
             self.roster.unlisted_since.insert(member.id, since);
             let is_due = now.since(since) >= after;
             let is_dead = member.state == State::Dead;
-            // A member may have died before this node started; its zone then has to suffice.
+            // A member may have died before this node started; being in the same zone must then
+            // suffice.
             let is_sibling = member.is_in_own_zone && !self.roster.external.contains(&member.id);
             if self.peers.was_met_at(member.address) || is_dead && is_sibling {
                 listed_once.insert(member.address);
@@ -125,7 +126,7 @@ impl Cluster {
                 .handle(self.now, membership::Input::Forget(id));
         } else {
             self.peers.forget(&name);
-            self.is_count_old = true;
+            self.needs_recount = true;
             self.effects.push_back(Effect::Members);
             self.effects
                 .push_back(Effect::Forgotten(id, Arc::clone(&name)));

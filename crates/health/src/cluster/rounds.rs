@@ -1,10 +1,9 @@
 //! Computes an owner's watermarks, one per interval.
 //!
 //! The targets of an interval go through rounds. A target is done once a check that started within
-//! the round leaves it *at rest*: passed or failed, with no verdict pending. When all are done, the
+//! the round leaves it *settled*: passed or failed, with no verdict pending. When all are done, the
 //! round's start becomes the watermark. O(1) per outcome. A few hanging targets are listed as
-//! exceptions; with too many the watermark stops advancing. Does not know targets, other nodes or
-//! the wire.
+//! exceptions; with too many the watermark stops advancing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,17 +18,17 @@ pub(crate) struct Stamp(pub(crate) u32);
 /// The targets of one interval.
 #[derive(Debug)]
 struct Class {
-    /// Never 0: a slot that is new is not done.
+    /// Never 0, which is the stamp of a new slot.
     round: u32,
     began: Time,
     /// When the latest target was added.
     joined: Time,
     total: usize,
-    /// Neither done in this round nor behind.
+    /// The number of targets that are neither done in this round nor exceptions.
     remaining: usize,
-    /// The beginning of the last round that was completed.
+    /// The start of the last completed round.
     watermark: Option<Time>,
-    /// The exceptions: targets that have not been at rest since the watermark.
+    /// The exceptions: targets that have not settled since the watermark.
     behind: BTreeSet<Slot>,
 }
 
@@ -40,7 +39,7 @@ pub(crate) struct Rounds {
 }
 
 impl Rounds {
-    /// A target is checked here from now on; what its first check finds is not known yet.
+    /// Adds a target that this node now checks and has no result for yet.
     pub(crate) fn join(&mut self, now: Time, slot: Slot, interval: Duration) {
         let class = self.classes.entry(interval).or_insert(Class {
             round: 1,
@@ -58,7 +57,7 @@ impl Rounds {
         }
     }
 
-    /// A target is not checked here any more.
+    /// Removes a target that this node no longer checks.
     pub(crate) fn leave(&mut self, now: Time, slot: Slot, interval: Duration, stamp: Stamp) {
         let Some(class) = self.classes.get_mut(&interval) else {
             return;
@@ -74,7 +73,7 @@ impl Rounds {
         }
     }
 
-    /// A check that began at `began` has left a target at rest; its new stamp.
+    /// Records that a check that started at `began` settled a target. Returns its new stamp.
     pub(crate) fn rested(
         &mut self,
         now: Time,
@@ -109,7 +108,7 @@ impl Rounds {
         done
     }
 
-    /// Intervals whose round takes too long: their hanging targets are to be left behind.
+    /// Intervals whose round is overdue, so that their hanging targets should become exceptions.
     pub(crate) fn overdue(&self, now: Time) -> Vec<(Duration, Stamp)> {
         let is_late = |(interval, class): &(&Duration, &Class)| {
             class.remaining > 0 && now.since(class.began) > **interval * 2 + Duration::from_secs(1)
@@ -119,7 +118,7 @@ impl Rounds {
             .collect()
     }
 
-    /// Intervals whose watermark will soon be stale although every target has had its turn.
+    /// Intervals whose watermark will soon be stale although every target has been due once.
     pub(crate) fn expiring(&self, now: Time) -> Vec<(Duration, Stamp)> {
         let is_expiring = |(interval, class): &(&Duration, &Class)| {
             let is_old = |at| now.since(at) > **interval * 2 + Duration::from_secs(2);
@@ -149,7 +148,7 @@ impl Rounds {
         self.classes.get(&interval).map_or(&NONE, |it| &it.behind)
     }
 
-    /// These targets hang; the others' round goes on without them, unless they are too many.
+    /// Makes these hanging targets exceptions so that the round can end, unless they are too many.
     pub(crate) fn leave_behind(&mut self, now: Time, interval: Duration, slots: &[Slot]) {
         let Some(class) = self.classes.get_mut(&interval) else {
             return;
@@ -190,7 +189,7 @@ impl Rounds {
         lagging.map(|(interval, class)| (*interval, class.total))
     }
 
-    /// The greatest age of a watermark while all checks are quick and on time.
+    /// The maximum age of a watermark while all checks are quick and on time.
     pub(crate) fn age_max(interval: Duration) -> Duration {
         interval * 2 + Duration::from_secs(1)
     }
@@ -226,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watermark_is_the_beginning_of_a_round_in_which_all_came_to_rest() {
+    fn a_watermark_is_the_start_of_a_round_in_which_all_targets_settled() {
         let mut rounds = Rounds::default();
         rounds.join(at(0), Slot(0), SECOND);
         rounds.join(at(0), Slot(1), SECOND);
@@ -239,18 +238,18 @@ mod tests {
         rounds.rested(at(1_600), Slot(1), SECOND, at(1_590), b);
         let (second, behind) = watermark(&rounds).expect("both are done again");
         assert!(second > first && second <= at(1_090) && behind == 0);
-        // A check that began before the round says nothing of it.
+        // A check that started before the round does not count for it.
         let before = watermark(&rounds);
         rounds.rested(at(1_700), Slot(0), SECOND, at(1_000), a);
         assert_eq!(watermark(&rounds), before);
     }
 
     #[test]
-    fn a_watermark_never_claims_more_than_each_target_had() {
+    fn a_watermark_is_never_later_than_the_last_check_of_a_covered_target() {
         for seed in 0..500 {
             let mut rng = Rng::new(seed);
             let mut rounds = Rounds::default();
-            // Per slot: its stamp, and when the last check that left it at rest began.
+            // Per slot: its stamp, and the start of the last check that settled it.
             let mut slots: BTreeMap<Slot, (Stamp, Option<Time>)> = BTreeMap::new();
             let mut now = Time(0);
             for _ in 0..400 {

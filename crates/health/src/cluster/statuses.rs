@@ -6,8 +6,7 @@ use super::{Cluster, status_key};
 use crate::status_entry::StatusEntry;
 
 impl Cluster {
-    /// What the store holds of a target's status: the sibling that all nodes choose, and how many
-    /// there are.
+    /// A target's stored status, as the sibling that all nodes choose, and the number of siblings.
     pub(crate) fn held_status(&self, name: &str) -> (Option<StatusEntry>, usize) {
         let (best, siblings) = self.held_write(name);
         (best.map(|(entry, _)| entry), siblings)

@@ -1,14 +1,14 @@
 //! Vote rounds and the quorum that must precede a `down`.
 //!
-//! A round opens at the failure that would make a target down. Its ruling is:
+//! A round opens at the failure that would make a target down. Its decision is:
 //!
-//! - *Down* if a strict majority of the voters and the owner saw a failure, and more than half of
-//!   all members were heard since the first failure.
+//! - *Down* if a strict majority of the voters and the owner saw a failure, and more than half
+//!   of all members have sent a packet since the first failure.
 //! - *Outvoted* if a strict majority saw the target pass.
 //! - *Unconfirmed* at the deadline. The round then stays open for late votes.
 //!
 //! A missing vote does not lower the majority. One member of a pair may have to decide alone
-//! ([`Quorum::lost`]). Does not know how voters are asked.
+//! ([`Quorum::lost`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,19 +20,19 @@ use crate::definition::Zones;
 use crate::fleet::Vote;
 use crate::outcome::{Finding, Reason};
 
-/// The most open rounds. Beyond that none is opened, and the target's next failure tries again.
+/// The maximum number of open rounds. Beyond it, the target's next failure tries again.
 const VOTE_ROUNDS_MAX: usize = 100_000;
 
-/// What a vote round ended with.
+/// The decision of a vote round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ruling {
-    /// A majority failed, and enough members were heard.
+    /// A majority saw a failure, and a quorum of members responded.
     Down,
-    /// A majority passed.
+    /// A majority saw the target pass.
     Outvoted,
-    /// Neither, and the deadline has passed.
+    /// The deadline passed without either majority.
     Unconfirmed,
-    /// The other member of a pair is gone.
+    /// The owner decided alone, because the only other member is gone.
     Alone,
 }
 
@@ -62,7 +62,7 @@ pub fn votes_in_words(votes: &[Vote]) -> String {
     words.collect::<Vec<_>>().join(", ")
 }
 
-/// One verdict that waits for others.
+/// A verdict that is waiting for votes.
 #[derive(Clone, Debug)]
 pub(crate) struct VoteRound {
     pub(crate) id: u64,
@@ -75,7 +75,7 @@ pub(crate) struct VoteRound {
     pub(crate) until: Time,
     pub(crate) reason: Reason,
     pub(crate) detail: Option<Arc<str>>,
-    /// Who was asked, what they found, and when that was heard.
+    /// Each voter, with its result and the time it arrived.
     pub(crate) voters: BTreeMap<NodeId, Option<(Finding, Time)>>,
     /// The number of voters there should be, even if fewer are alive.
     pub(crate) seats: usize,
@@ -87,12 +87,12 @@ pub(crate) struct VoteRound {
     pub(crate) stage: Stage,
 }
 
-/// How far a vote round is.
+/// The progress of a vote round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// Everybody was asked.
+    /// The requests were sent.
     Asked,
-    /// The request was repeated to voters that had not answered.
+    /// The request was repeated to voters that had not responded.
     Reminded,
     /// The deadline has passed. Late votes still count, because in a mass outage confirmation
     /// probes queue for longer than the deadline.
@@ -104,9 +104,9 @@ pub(crate) enum Stage {
 pub(crate) struct VoteRounds {
     open: BTreeMap<u64, VoteRound>,
     of_slot: BTreeMap<Slot, u64>,
-    /// When the next thing is due of each vote round that is not overdue.
+    /// The next reminder or expiry of each round that is not overdue.
     due: BTreeSet<(Time, u64)>,
-    /// The first failures of the same vote rounds.
+    /// The first failure of each round that is not overdue.
     since: BTreeSet<(Time, u64)>,
     /// Rounds that were opened or got a vote since they were last evaluated.
     fresh: BTreeSet<u64>,
@@ -134,10 +134,10 @@ impl VoteRounds {
             Some(old) if old.stage != Stage::Overdue => return None,
             Some(old) => {
                 for (voter, reply) in &mut vote_round.voters {
-                    let said = old.voters.get(voter).copied().flatten();
-                    *reply = said.filter(|(_, heard)| *heard > vote_round.since);
+                    let earlier = old.voters.get(voter).copied().flatten();
+                    *reply = earlier.filter(|(_, last_packet)| *last_packet > vote_round.since);
                 }
-                // Keep the id, so that votes still on their way match.
+                // Keep the id, so that votes still in transit match.
                 (vote_round.id, vote_round.members) = (old.id, old.members);
                 self.drop(vote_round.slot);
             }
@@ -156,7 +156,7 @@ impl VoteRounds {
         Some(id)
     }
 
-    /// The target has answered, or is not ours any more.
+    /// Closes a slot's round, because the target has recovered or moved to another owner.
     pub(crate) fn drop(&mut self, slot: Slot) -> Option<VoteRound> {
         let id = self.of_slot.remove(&slot)?;
         let vote_round = self.open.remove(&id)?;
@@ -181,7 +181,7 @@ impl VoteRounds {
         self.awaiting_quorum.keys().map(Option::as_ref)
     }
 
-    /// Whether a vote round is open for a slot.
+    /// The open round of a slot.
     pub(crate) fn of(&self, slot: Slot) -> Option<&VoteRound> {
         self.open.get(self.of_slot.get(&slot)?)
     }
@@ -196,7 +196,7 @@ impl VoteRounds {
         !self.fresh.is_empty()
     }
 
-    /// Records a vote. Duplicates and votes from nodes that were not asked are ignored.
+    /// Records a vote. Duplicates and votes from nodes that are not voters are ignored.
     pub(crate) fn record(&mut self, now: Time, from: NodeId, reply: VoteReply) {
         self.received.push((from, reply.clone()));
         let Some(vote_round) = self.open.get_mut(&reply.vote_round) else {
@@ -212,7 +212,7 @@ impl VoteRounds {
         }
     }
 
-    /// Returns the rounds that can be ruled now, oldest first. Decided ones are removed; expired
+    /// Returns the rounds that can be decided now, oldest first. Decided ones are removed; expired
     /// ones are reported once and stay open.
     pub(crate) fn rule(
         &mut self,
@@ -222,16 +222,16 @@ impl VoteRounds {
         if self.open.is_empty() {
             return Vec::new();
         }
-        let mut look = std::mem::take(&mut self.fresh);
+        let mut candidates = std::mem::take(&mut self.fresh);
         let expired = self.due.iter().take_while(|(due, _)| *due <= now);
-        look.extend(expired.map(|(_, id)| *id));
+        candidates.extend(expired.map(|(_, id)| *id));
         // A quorum since T is also one since any earlier time, so stop at the first miss.
         for (zones, rounds) in &self.awaiting_quorum {
             let is_met = |(since, _): &&(Time, u64)| is_quorate(zones.as_ref(), *since, 0);
-            look.extend(rounds.iter().take_while(is_met).map(|(_, id)| *id));
+            candidates.extend(rounds.iter().take_while(is_met).map(|(_, id)| *id));
         }
         let mut ruled = Vec::new();
-        for id in look {
+        for id in candidates {
             let Some(vote_round) = self.open.get_mut(&id) else {
                 continue;
             };
@@ -246,11 +246,11 @@ impl VoteRounds {
                 }
                 Some(ruling) => {
                     let slot = vote_round.slot;
-                    let vote_round = self.drop(slot).expect("it was just looked at");
+                    let vote_round = self.drop(slot).expect("the round is open");
                     ruled.push((vote_round, ruling));
                 }
                 // An overdue round needs a new vote, not just a regained quorum: its voters may
-                // have been cut off together with this node.
+                // have been partitioned together with this node.
                 None if vote_round.stage != Stage::Overdue && vote_round.has_enough_failures() => {
                     let rounds = self.awaiting_quorum.entry(vote_round.zones.clone());
                     rounds.or_default().insert((vote_round.since, id));
@@ -271,7 +271,10 @@ impl VoteRounds {
         let mut reminded = Vec::new();
         let due = self.due.iter().take_while(|(due, _)| *due <= now);
         for (at, id) in due.copied().collect::<Vec<_>>() {
-            let vote_round = self.open.get_mut(&id).expect("what is due is open");
+            let vote_round = self
+                .open
+                .get_mut(&id)
+                .expect("a round with a timer is open");
             if vote_round.stage == Stage::Asked {
                 vote_round.stage = Stage::Reminded;
                 self.due.remove(&(at, id));
@@ -282,7 +285,7 @@ impl VoteRounds {
         reminded
     }
 
-    /// The latest first failure of all vote rounds under way: since when members must be heard.
+    /// The latest first failure of all running rounds. A quorum must respond after this time.
     pub(crate) fn quorum_needed_since(&self) -> Option<Time> {
         self.since.last().map(|(since, _)| *since)
     }
@@ -312,18 +315,18 @@ impl VoteRound {
         self.voters.values().filter(same).count()
     }
 
-    /// Whether any of the others saw it pass.
+    /// Whether any voter saw the target pass.
     pub(crate) fn passes_elsewhere(&self) -> bool {
         self.count(true) > 0
     }
 
-    /// Whether more of the others saw it pass than fail.
+    /// Whether more voters saw the target pass than fail.
     pub(crate) fn rather_passes(&self) -> bool {
         self.count(true) > self.count(false)
     }
 
     fn has_enough_failures(&self) -> bool {
-        // The owner adds one failure and one seat.
+        // The owner counts as one more voter that saw a failure.
         (self.count(false) + 1) * 2 > self.seats + 1
     }
 
@@ -346,32 +349,33 @@ impl VoteRound {
     }
 }
 
-/// Whether more than half of the members were heard since a moment, this node included.
+/// Tracks whether more than half of the members, including this node, have sent a packet since a
+/// given time.
 ///
-/// Of more than fifty members, the fifty whose ids hash lowest stand for all.
+/// In a cluster of more than fifty, only the fifty members whose ids hash lowest count.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Quorum {
-    heard: BTreeMap<NodeId, Time>,
-    /// Everybody who counts, this node not included: alive, suspect and dead.
+    last_packet: BTreeMap<NodeId, Time>,
+    /// The other members that count: alive, suspect and dead ones.
     known: BTreeSet<NodeId>,
-    /// Join addresses that count as members although none has been met there.
+    /// The number of join addresses that count as members although they never responded.
     unmet: usize,
 }
 
 /// In a pair, the peer counts as gone after this much silence. It normally sends every second.
 const GONE_AFTER: Duration = Duration::from_secs(10);
-/// The most members that the quorum is computed over.
+/// The maximum number of members that the quorum is computed over.
 const QUORUM_MEMBERS_MAX: usize = 50;
 
 impl Quorum {
-    /// Something came from a node.
+    /// Records a packet from a node.
     pub(crate) fn hear(&mut self, from: NodeId, now: Time) {
         if self.known.contains(&from) {
-            self.heard.insert(from, now);
+            self.last_packet.insert(from, now);
         }
     }
 
-    /// Sets the members that count, and the number of unmet join addresses.
+    /// Sets the members that count, and the number of join addresses that never responded.
     pub(crate) fn count(&mut self, me: NodeId, all: impl Iterator<Item = NodeId>, unmet: usize) {
         self.unmet = unmet.min(QUORUM_MEMBERS_MAX - 1);
         let mut all: Vec<NodeId> = all.filter(|id| *id != me).collect();
@@ -381,10 +385,10 @@ impl Quorum {
             all.truncate(QUORUM_MEMBERS_MAX - 1);
         }
         self.known = all.into_iter().collect();
-        self.heard.retain(|id, _| self.known.contains(id));
+        self.last_packet.retain(|id, _| self.known.contains(id));
     }
 
-    /// The number of unmet join addresses that count as members.
+    /// The number of join addresses that count as members although they never responded.
     pub(crate) const fn unmet(&self) -> usize {
         self.unmet
     }
@@ -394,36 +398,36 @@ impl Quorum {
         self.known.iter().copied()
     }
 
-    /// How many others count.
+    /// The number of other members that count.
     pub(crate) fn others(&self) -> usize {
         self.known.len() + self.unmet
     }
 
-    /// How many count, this node included.
+    /// The number of members that count, including this node.
     pub(crate) fn members(&self) -> usize {
         self.others() + 1
     }
 
-    /// Whether a majority was heard after `since`. `members` is the count that voters report, which
-    /// may be higher if this node has lost its disk.
+    /// Whether a majority has sent a packet after `since`. `members` is the count that voters
+    /// report, which may be higher if this node has lost its disk.
     pub(crate) fn is_met(&self, since: Time, members: usize) -> bool {
-        let heard = self.heard.values().filter(|at| **at > since).count();
-        (heard + 1) * 2 > self.members().max(members.min(QUORUM_MEMBERS_MAX))
+        let last_packet = self.last_packet.values().filter(|at| **at > since).count();
+        (last_packet + 1) * 2 > self.members().max(members.min(QUORUM_MEMBERS_MAX))
     }
 
-    /// Of exactly two members that have met, the other, if nothing has come from it for so long that it
-    /// counts as gone. `awake`: since when this node could have heard it.
-    pub(crate) fn lost(&self, now: Time, awake: Time) -> Option<NodeId> {
+    /// In a cluster of exactly two known members, the other one if it has been silent long enough
+    /// to count as gone. `stall_ended_at` is the end of this node's last stall.
+    pub(crate) fn lost(&self, now: Time, stall_ended_at: Time) -> Option<NodeId> {
         let other = *self.known.first()?;
-        let heard = self.heard.get(&other).copied().unwrap_or_default();
+        let last_packet = self.last_packet.get(&other).copied().unwrap_or_default();
         // Silence during this node's own stall does not count.
-        let is_gone = now.since(heard.max(awake)) >= GONE_AFTER;
+        let is_gone = now.since(last_packet.max(stall_ended_at)) >= GONE_AFTER;
         (self.others() == 1 && is_gone).then_some(other)
     }
 
-    /// Who has not been heard after `since`.
+    /// The members that have sent no packet after `since`.
     pub(crate) fn silent(&self, since: Time) -> impl Iterator<Item = NodeId> {
-        let is_silent = move |id: &&NodeId| self.heard.get(id).is_none_or(|at| *at <= since);
+        let is_silent = move |id: &&NodeId| self.last_packet.get(id).is_none_or(|at| *at <= since);
         self.known.iter().filter(is_silent).copied()
     }
 }
@@ -462,7 +466,13 @@ mod tests {
         ruled.first().map(|(_, ruling)| *ruling)
     }
 
-    fn say(vote_rounds: &mut VoteRounds, now: u64, from: u64, vote_round: u64, finding: Finding) {
+    fn cast_vote(
+        vote_rounds: &mut VoteRounds,
+        now: u64,
+        from: u64,
+        vote_round: u64,
+        finding: Finding,
+    ) {
         let reply = VoteReply {
             vote_round,
             finding,
@@ -472,32 +482,28 @@ mod tests {
     }
 
     #[test]
-    fn down_needs_a_strict_majority_of_all_seats_and_a_quorum() {
+    fn down_needs_a_strict_majority_of_the_expected_voters_and_a_quorum() {
         let mut vote_rounds = VoteRounds::default();
         let id = vote_rounds.open(vote_round(&[1, 2], 2)).unwrap();
         assert_eq!(rule(&mut vote_rounds, 10, true), None, "one of three");
-        say(&mut vote_rounds, 5, 1, id, FAILED);
-        assert_eq!(
-            rule(&mut vote_rounds, 10, false),
-            None,
-            "nobody else was heard"
-        );
+        cast_vote(&mut vote_rounds, 5, 1, id, FAILED);
+        assert_eq!(rule(&mut vote_rounds, 10, false), None, "no quorum");
         assert_eq!(rule(&mut vote_rounds, 10, true), Some(Ruling::Down));
         assert!(vote_rounds.is_empty());
     }
 
     #[test]
-    fn silence_and_doubt_abstain_and_shrink_nothing() {
+    fn missing_and_inconclusive_votes_abstain_without_lowering_the_majority() {
         let mut vote_rounds = VoteRounds::default();
         let id = vote_rounds.open(vote_round(&[1, 2], 2)).unwrap();
         let unable = Finding::Inconclusive(crate::outcome::Doubt::Unable);
-        say(&mut vote_rounds, 5, 1, id, unable);
+        cast_vote(&mut vote_rounds, 5, 1, id, unable);
         assert_eq!(rule(&mut vote_rounds, 999, true), None);
         assert_eq!(
             rule(&mut vote_rounds, 1_000, true),
             Some(Ruling::Unconfirmed)
         );
-        // Nobody could be asked, and two should have been.
+        // Two voters are expected, but none is available.
         vote_rounds.open(vote_round(&[], 2)).unwrap();
         assert_eq!(rule(&mut vote_rounds, 999, true), None);
         assert_eq!(
@@ -507,7 +513,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_wakes_at_the_deadline_finds_the_reminder_due() {
+    fn the_reminder_is_due_exactly_at_the_reported_deadline() {
         for span in 1..100 {
             let mut vote_rounds = VoteRounds::default();
             let mut vote_round = vote_round(&[1], 1);
@@ -526,57 +532,57 @@ mod tests {
             rule(&mut vote_rounds, 1_000, true),
             Some(Ruling::Unconfirmed)
         );
-        assert_eq!(rule(&mut vote_rounds, 1_001, true), None, "it is said once");
+        assert_eq!(
+            rule(&mut vote_rounds, 1_001, true),
+            None,
+            "reported only once"
+        );
         assert!(vote_rounds.is_empty() && vote_rounds.deadline().is_none());
         assert_eq!(vote_rounds.quorum_needed_since(), None);
-        say(&mut vote_rounds, 2_000, 1, id, FAILED);
-        assert_eq!(
-            rule(&mut vote_rounds, 2_000, false),
-            None,
-            "nobody else was heard"
-        );
+        cast_vote(&mut vote_rounds, 2_000, 1, id, FAILED);
+        assert_eq!(rule(&mut vote_rounds, 2_000, false), None, "no quorum");
         assert_eq!(
             rule(&mut vote_rounds, 2_001, true),
             None,
-            "heard of again later"
+            "the quorum returned without a new vote"
         );
-        say(&mut vote_rounds, 2_002, 2, id, FAILED);
+        cast_vote(&mut vote_rounds, 2_002, 2, id, FAILED);
         assert_eq!(rule(&mut vote_rounds, 2_002, true), Some(Ruling::Down));
         assert!(vote_rounds.of(Slot(1)).is_none());
     }
 
     #[test]
-    fn a_vote_round_that_is_asked_anew_keeps_the_vote_that_is_newer_than_its_first_failure() {
+    fn a_reopened_round_keeps_the_votes_newer_than_its_first_failure() {
         let mut vote_rounds = VoteRounds::default();
         let id = vote_rounds.open(vote_round(&[1, 2, 3, 4], 4)).unwrap();
-        say(&mut vote_rounds, 900, 1, id, FAILED);
-        say(&mut vote_rounds, 990, 2, id, FAILED);
+        cast_vote(&mut vote_rounds, 900, 1, id, FAILED);
+        cast_vote(&mut vote_rounds, 990, 2, id, FAILED);
         assert_eq!(
             vote_rounds.open(vote_round(&[1], 1)),
             None,
-            "it is under way"
+            "the round is still running"
         );
         assert_eq!(
             rule(&mut vote_rounds, 1_000, false),
             Some(Ruling::Unconfirmed)
         );
-        let mut anew = vote_round(&[2, 3, 1, 4], 4);
-        (anew.since, anew.opened, anew.until) = (Time(950), Time(1_500), Time(2_500));
-        assert_eq!(vote_rounds.open(anew), Some(id));
-        let said = |id: u64| vote_rounds.of(Slot(1)).unwrap().voters[&NodeId(id)].is_some();
-        assert_eq!([said(1), said(2), said(3)], [false, true, false]);
-        say(&mut vote_rounds, 1_600, 4, id, FAILED);
+        let mut reopened = vote_round(&[2, 3, 1, 4], 4);
+        (reopened.since, reopened.opened, reopened.until) = (Time(950), Time(1_500), Time(2_500));
+        assert_eq!(vote_rounds.open(reopened), Some(id));
+        let earlier = |id: u64| vote_rounds.of(Slot(1)).unwrap().voters[&NodeId(id)].is_some();
+        assert_eq!([earlier(1), earlier(2), earlier(3)], [false, true, false]);
+        cast_vote(&mut vote_rounds, 1_600, 4, id, FAILED);
         assert_eq!(rule(&mut vote_rounds, 1_600, true), Some(Ruling::Down));
     }
 
     #[test]
-    fn a_quorum_that_is_heard_later_rules_all_vote_rounds_under_way_that_are_ripe() {
+    fn a_late_quorum_decides_all_waiting_rounds_that_it_covers() {
         let mut vote_rounds = VoteRounds::default();
         for slot in 0..10_u32 {
             let mut vote_round = vote_round(&[1], 1);
             (vote_round.slot, vote_round.since) = (Slot(slot), Time(u64::from(slot)));
             let id = vote_rounds.open(vote_round).unwrap();
-            say(&mut vote_rounds, 5, 1, id, FAILED);
+            cast_vote(&mut vote_rounds, 5, 1, id, FAILED);
         }
         assert_eq!(rule(&mut vote_rounds, 6, false), None);
         let ruled = vote_rounds.rule(Time(7), |_, since, _| since < Time(4));
@@ -586,30 +592,30 @@ mod tests {
     }
 
     #[test]
-    fn two_who_see_it_answer_outvote_the_owner() {
+    fn two_passing_votes_outvote_the_owner() {
         let mut vote_rounds = VoteRounds::default();
         let id = vote_rounds.open(vote_round(&[1, 2], 2)).unwrap();
-        say(&mut vote_rounds, 5, 1, id, Finding::Passed);
-        say(&mut vote_rounds, 5, 1, id, FAILED);
-        say(&mut vote_rounds, 5, 9, id, FAILED);
+        cast_vote(&mut vote_rounds, 5, 1, id, Finding::Passed);
+        cast_vote(&mut vote_rounds, 5, 1, id, FAILED);
+        cast_vote(&mut vote_rounds, 5, 9, id, FAILED);
         assert_eq!(rule(&mut vote_rounds, 10, true), None);
-        say(&mut vote_rounds, 5, 2, id, Finding::Passed);
+        cast_vote(&mut vote_rounds, 5, 2, id, Finding::Passed);
         assert_eq!(rule(&mut vote_rounds, 10, true), Some(Ruling::Outvoted));
     }
 
     #[test]
-    fn one_slot_has_one_vote_round_and_a_dropped_one_hears_nothing() {
+    fn a_slot_has_at_most_one_round_and_a_closed_round_ignores_votes() {
         let mut vote_rounds = VoteRounds::default();
         let id = vote_rounds.open(vote_round(&[1], 1)).unwrap();
         assert_eq!(vote_rounds.open(vote_round(&[1], 1)), None);
         assert!(vote_rounds.drop(Slot(1)).is_some());
-        say(&mut vote_rounds, 5, 1, id, FAILED);
+        cast_vote(&mut vote_rounds, 5, 1, id, FAILED);
         assert_eq!(rule(&mut vote_rounds, 2_000, true), None);
         assert!(vote_rounds.open(vote_round(&[1], 1)).is_some());
     }
 
     #[test]
-    fn more_than_half_of_all_members_must_be_heard_after_the_first_failure() {
+    fn a_quorum_needs_packets_from_a_majority_after_the_first_failure() {
         let mut quorum = Quorum::default();
         quorum.count(NodeId(0), (0..5).map(NodeId), 0);
         assert_eq!(quorum.others(), 4);
@@ -628,7 +634,7 @@ mod tests {
     }
 
     #[test]
-    fn two_nodes_need_both_and_one_alone_needs_nobody() {
+    fn a_quorum_is_both_nodes_of_a_pair_or_a_standalone_node_itself() {
         let mut quorum = Quorum::default();
         assert!(quorum.is_met(Time(0), 0));
         quorum.count(NodeId(0), [NodeId(1)].into_iter(), 0);
@@ -638,7 +644,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_new_here_counts_those_whom_others_know_or_who_should_be_there() {
+    fn the_quorum_counts_members_known_only_to_voters_and_silent_join_addresses() {
         let mut quorum = Quorum::default();
         quorum.count(NodeId(0), [NodeId(1)].into_iter(), 0);
         quorum.hear(NodeId(1), Time(10));
@@ -651,14 +657,14 @@ mod tests {
         assert!(!alone.is_met(Time(5), 0), "one of three");
         let mut vote_rounds = VoteRounds::default();
         let id = vote_rounds.open(vote_round(&[1], 1)).unwrap();
-        say(&mut vote_rounds, 5, 1, id, FAILED);
+        cast_vote(&mut vote_rounds, 5, 1, id, FAILED);
         let ruled = |members| move |_: Option<&Zones>, _, of| of <= members;
         assert!(vote_rounds.rule(Time(6), ruled(2)).is_empty());
         assert_eq!(vote_rounds.rule(Time(7), ruled(3)).len(), 1);
     }
 
     #[test]
-    fn fifty_stand_for_a_thousand_and_every_node_chooses_the_same() {
+    fn a_large_cluster_samples_the_same_fifty_quorum_members_on_every_node() {
         let mut quorum = Quorum::default();
         quorum.count(NodeId(0), (0..1_000).map(NodeId), 0);
         assert_eq!(quorum.others(), 49);

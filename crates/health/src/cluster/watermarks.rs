@@ -2,7 +2,7 @@
 //!
 //! A watermark is accepted once this node has the owner's writes up to its version and a matching
 //! assignment checksum. Until then it is pending and the previous one stays valid. Each hop adds to
-//! its age, so clocks are never compared (docs/internals/freshness.md). Does not know targets or the wire.
+//! its age, so clocks are never compared (docs/internals/freshness.md).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -11,7 +11,7 @@ use base::{Duration, NodeId, Origin, Time, Version};
 use super::packet::Watermark;
 use crate::fleet::{Basis, Dated};
 
-/// Owners and intervals that are remembered at most; more are counted and dropped.
+/// The maximum number of watermarks kept; further ones are counted and dropped.
 const WATERMARKS_MAX: usize = 16_384;
 
 /// An accepted watermark.
@@ -24,20 +24,20 @@ pub(crate) struct Held {
 }
 
 #[derive(Clone, Debug)]
-struct Waiting {
+struct Received {
     at: Dated,
     /// The assignment checksum.
     sum: u64,
     version: Version,
     except: Vec<u64>,
-    /// How often it was passed on.
+    /// How many times it has been sent.
     sent: u8,
-    /// It stands in the queue.
+    /// Whether it is in the send queue.
     queued: bool,
 }
 
-impl Waiting {
-    fn to_watermark(&self, (owner, interval, basis): Place, now: Time) -> Watermark {
+impl Received {
+    fn to_watermark(&self, (owner, interval, basis): WatermarkKey, now: Time) -> Watermark {
         Watermark {
             owner,
             interval,
@@ -53,36 +53,36 @@ impl Waiting {
 /// Which pending watermarks to evaluate. With a thousand owners, evaluating all of them on every
 /// packet would saturate the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Look {
+pub(crate) enum Scan {
     /// All of them; used once or twice a second.
     All,
     /// Only new arrivals, or all if few are pending.
     New,
 }
 
-/// An owner, an interval and a kind of watermark.
-pub(crate) type Place = (NodeId, Duration, Basis);
+/// Identifies a watermark by its owner, interval and basis.
+pub(crate) type WatermarkKey = (NodeId, Duration, Basis);
 
 /// All watermarks.
 #[derive(Debug, Default)]
 pub(crate) struct Watermarks {
-    newest: BTreeMap<Place, Waiting>,
-    held: BTreeMap<Place, Held>,
+    newest: BTreeMap<WatermarkKey, Received>,
+    held: BTreeMap<WatermarkKey, Held>,
     /// Accepted since the last call of `fresh`.
-    fresh: BTreeSet<Place>,
-    /// Pending.
-    unsettled: BTreeSet<Place>,
+    fresh: BTreeSet<WatermarkKey>,
+    /// Received but not yet accepted.
+    pending: BTreeSet<WatermarkKey>,
     /// Pending and not yet evaluated.
-    unseen: Vec<Place>,
-    /// What is to be passed on, in turn.
-    queue: VecDeque<Place>,
-    /// When this node's own were last offered to others.
-    offered: BTreeMap<Place, Time>,
+    unevaluated: Vec<WatermarkKey>,
+    /// The watermarks to send, in order.
+    queue: VecDeque<WatermarkKey>,
+    /// When each of this node's own watermarks was last queued.
+    offered: BTreeMap<WatermarkKey, Time>,
     dropped: u64,
 }
 
 impl Watermarks {
-    /// How many were dropped for want of room.
+    /// How many watermarks were dropped because the table was full.
     pub(crate) const fn dropped(&self) -> u64 {
         self.dropped
     }
@@ -92,8 +92,8 @@ impl Watermarks {
     /// watermarks. Zero if that is at most a second.
     pub(crate) fn spacing(&self, listeners: Option<usize>) -> Duration {
         let (each, count) = match listeners {
-            Some(listeners) => (FOR_A_LISTENER, listeners),
-            None => (FOR_A_ROOT, self.newest.len().isqrt()),
+            Some(listeners) => (SPACING_PER_PEER, listeners),
+            None => (SPACING_PER_SQRT, self.newest.len().isqrt()),
         };
         let span = each * u32::try_from(count).unwrap_or(u32::MAX);
         if span > SECOND { span } else { Duration::ZERO }
@@ -102,57 +102,58 @@ impl Watermarks {
     /// Records this node's own watermark, and queues it if the last was sent at least `spacing`
     /// ago.
     pub(crate) fn offer(&mut self, now: Time, watermark: Watermark, spacing: Duration) {
-        let place = (watermark.owner, watermark.interval, watermark.basis);
+        let key = (watermark.owner, watermark.interval, watermark.basis);
         self.take(now, watermark);
-        let offered = self.offered.entry(place).or_default();
-        let waits = self.newest.get(&place).is_some_and(|w| w.sent == 0);
+        let offered = self.offered.entry(key).or_default();
+        let waits = self.newest.get(&key).is_some_and(|w| w.sent == 0);
         if waits && now >= *offered + spacing {
-            self.offered.insert(place, now);
-            self.enqueue(place);
+            self.offered.insert(key, now);
+            self.enqueue(key);
         }
     }
 
-    /// Somebody's watermark came.
+    /// Records a watermark from a peer, and queues it for relaying if it is new.
     pub(crate) fn hear(&mut self, now: Time, watermark: Watermark) {
-        let place = (watermark.owner, watermark.interval, watermark.basis);
+        let key = (watermark.owner, watermark.interval, watermark.basis);
         if self.take(now, watermark) {
-            self.enqueue(place);
+            self.enqueue(key);
         }
     }
 
-    fn enqueue(&mut self, place: Place) {
-        let waiting = self.newest.get_mut(&place);
-        if let Some(waiting) = waiting.filter(|waiting| !waiting.queued) {
-            waiting.queued = true;
-            self.queue.push_back(place);
+    fn enqueue(&mut self, key: WatermarkKey) {
+        let received = self.newest.get_mut(&key);
+        if let Some(received) = received.filter(|received| !received.queued) {
+            received.queued = true;
+            self.queue.push_back(key);
         }
     }
 
-    /// Whether anything is to be passed on.
+    /// Whether any watermark is queued for sending.
     pub(crate) fn has_news(&self) -> bool {
         !self.queue.is_empty()
     }
 
-    /// Takes a watermark in; whether it was news.
+    /// Stores a watermark unless a newer one is known, and returns whether it did.
     fn take(&mut self, now: Time, watermark: Watermark) -> bool {
-        let place = (watermark.owner, watermark.interval, watermark.basis);
+        let key = (watermark.owner, watermark.interval, watermark.basis);
         let at = Dated::ago(now, watermark.age);
-        let known = self.newest.get(&place);
-        let has_newer_version = |known: &Waiting| {
+        let known = self.newest.get(&key);
+        let has_newer_version = |known: &Received| {
             let (old, new) = (known.version, watermark.version);
             old.origin == new.origin && old.seq < new.seq
         };
-        let is_news = |known: &Waiting| match known.sum == watermark.sum
-            && at <= known.at.plus(SLACK)
-        {
-            // Same round: news only with fewer exceptions. A newly checked target must not wait for
-            // the next round, which may take an hour.
-            true => at.plus(SLACK) >= known.at && holds_of_more(&watermark.except, &known.except),
-            // The targets may change within a round, and jitter can make its second watermark look
-            // older than its first. The version orders them.
-            false => at >= known.at || at.plus(SLACK) >= known.at && has_newer_version(known),
-        };
-        if !known.is_none_or(is_news) {
+        let is_newer =
+            |known: &Received| match known.sum == watermark.sum && at <= known.at.plus(SLACK) {
+                // Same round: newer only with fewer exceptions. A newly checked target must not wait
+                // for the next round, which may take an hour.
+                true => {
+                    at.plus(SLACK) >= known.at && is_strict_subset(&watermark.except, &known.except)
+                }
+                // The targets may change within a round, and jitter can make its second watermark look
+                // older than its first. The version orders them.
+                false => at >= known.at || at.plus(SLACK) >= known.at && has_newer_version(known),
+            };
+        if !known.is_none_or(is_newer) {
             return false;
         }
         let (known_queued, is_new) = (known.is_some_and(|known| known.queued), known.is_none());
@@ -163,7 +164,7 @@ impl Watermarks {
             self.dropped += 1;
             return false;
         }
-        let waiting = Waiting {
+        let received = Received {
             at,
             sum: watermark.sum,
             version: watermark.version,
@@ -171,85 +172,86 @@ impl Watermarks {
             sent: 0,
             queued: known_queued,
         };
-        self.newest.insert(place, waiting);
-        self.unsettled.insert(place);
-        self.unseen.push(place);
+        self.newest.insert(key, received);
+        self.pending.insert(key);
+        self.unevaluated.push(key);
         true
     }
 
     /// Evicts watermarks that are no longer renewed because the owner has no targets at that
     /// interval.
     fn sweep(&mut self, now: Time) {
-        let is_over = |at: Dated, (_, interval, _): &Place| at.age(now) > *interval * 4 + FORSAKEN;
+        let is_expired =
+            |at: Dated, (_, interval, _): &WatermarkKey| at.age(now) > *interval * 4 + EVICT_AFTER;
         self.newest
-            .retain(|place, watermark| !is_over(watermark.at, place));
+            .retain(|key, watermark| !is_expired(watermark.at, key));
         self.held
-            .retain(|place, watermark| !is_over(watermark.at, place));
+            .retain(|key, watermark| !is_expired(watermark.at, key));
         let newest = &self.newest;
-        self.unsettled.retain(|place| newest.contains_key(place));
+        self.pending.retain(|key| newest.contains_key(key));
     }
 
     /// Accepts the pending watermarks whose conditions hold, and returns whether there were any.
     /// `epoch_of` finds the local epoch with a matching checksum.
     pub(crate) fn settle(
         &mut self,
-        look: Look,
+        scan: Scan,
         is_seen: impl Fn(NodeId, Version) -> bool,
         mut epoch_of: impl FnMut(NodeId, Duration, u64) -> Option<u32>,
     ) -> bool {
         let mut any = false;
-        let mut places = std::mem::take(&mut self.unseen);
-        if look == Look::All || self.unsettled.len() <= FEW {
-            places = self.unsettled.iter().copied().collect();
+        let mut keys = std::mem::take(&mut self.unevaluated);
+        if scan == Scan::All || self.pending.len() <= FEW {
+            keys = self.pending.iter().copied().collect();
         }
-        for place in &places {
-            // `unseen` may list a key twice.
-            let is_open = self.unsettled.contains(place);
-            let Some(waiting) = self.newest.get_mut(place).filter(|_| is_open) else {
+        for key in &keys {
+            // `unevaluated` may list a key twice.
+            let is_open = self.pending.contains(key);
+            let Some(received) = self.newest.get_mut(key).filter(|_| is_open) else {
                 continue;
             };
-            let Some(epoch) = epoch_of(place.0, place.1, waiting.sum) else {
+            let Some(epoch) = epoch_of(key.0, key.1, received.sum) else {
                 continue;
             };
-            if !is_seen(place.0, waiting.version) {
+            if !is_seen(key.0, received.version) {
                 continue;
             }
-            self.unsettled.remove(place);
-            self.fresh.insert(*place);
+            self.pending.remove(key);
+            self.fresh.insert(*key);
             any = true;
             let held = Held {
-                at: waiting.at,
+                at: received.at,
                 epoch,
-                except: waiting.except.clone(),
+                except: received.except.clone(),
             };
-            self.held.insert(*place, held);
+            self.held.insert(*key, held);
         }
         any
     }
 
-    /// An owner is gone for good.
+    /// Removes the watermarks of a forgotten member.
     pub(crate) fn forget(&mut self, owner: NodeId) {
         self.newest.retain(|(of, ..), _| *of != owner);
         self.held.retain(|(of, ..), _| *of != owner);
-        self.unsettled.retain(|(of, ..)| *of != owner);
+        self.pending.retain(|(of, ..)| *of != owner);
     }
 
     /// The watermarks accepted since the last call.
-    pub(crate) fn fresh(&mut self) -> impl Iterator<Item = (Place, &Held)> {
+    pub(crate) fn fresh(&mut self) -> impl Iterator<Item = (WatermarkKey, &Held)> {
         let fresh = std::mem::take(&mut self.fresh).into_iter();
-        fresh.filter_map(|place| Some((place, self.held.get(&place)?)))
+        fresh.filter_map(|key| Some((key, self.held.get(&key)?)))
     }
 
     /// All accepted watermarks.
-    pub(crate) fn held(&self) -> impl Iterator<Item = (&Place, &Held)> {
+    pub(crate) fn held(&self) -> impl Iterator<Item = (&WatermarkKey, &Held)> {
         self.held.iter()
     }
 
-    pub(crate) fn get(&self, place: Place) -> Option<&Held> {
-        self.held.get(&place)
+    pub(crate) fn get(&self, key: WatermarkKey) -> Option<&Held> {
+        self.held.get(&key)
     }
 
-    /// Whether an owner writes under this origin now, as its watermarks say.
+    /// Whether an owner's newest watermarks carry this origin.
     pub(crate) fn writes_as(&self, owner: NodeId, origin: Origin) -> bool {
         self.newest_of(owner)
             .any(|(_, watermark)| watermark.version.origin == origin)
@@ -258,7 +260,7 @@ impl Watermarks {
     /// Whether any watermark of an owner has been accepted.
     pub(crate) fn holds_any(&self, owner: NodeId) -> bool {
         self.newest_of(owner)
-            .any(|(place, _)| self.held.contains_key(place))
+            .any(|(key, _)| self.held.contains_key(key))
     }
 
     /// An owner's newest watermarks, whether or not they have been sent.
@@ -267,25 +269,25 @@ impl Watermarks {
         newest.map(|(at, it)| it.to_watermark(*at, now)).collect()
     }
 
-    fn newest_of(&self, owner: NodeId) -> impl Iterator<Item = (&Place, &Waiting)> {
+    fn newest_of(&self, owner: NodeId) -> impl Iterator<Item = (&WatermarkKey, &Received)> {
         let watermarks = self.newest.range((owner, Duration::ZERO, Basis::Settled)..);
         watermarks.take_while(move |((of, ..), _)| *of == owner)
     }
 
-    /// Up to `most` watermarks to send now. Each is requeued until it has been sent `times` times.
-    pub(crate) fn news(&mut self, now: Time, times: u8, most: usize) -> Vec<Watermark> {
+    /// Up to `limit` watermarks to send now. Each is requeued until it has been sent `times` times.
+    pub(crate) fn news(&mut self, now: Time, times: u8, limit: usize) -> Vec<Watermark> {
         let mut news = Vec::new();
-        for _ in 0..most.min(self.queue.len()) {
-            let place = self.queue.pop_front().expect("so many are queued");
-            let Some(waiting) = self.newest.get_mut(&place) else {
+        for _ in 0..limit.min(self.queue.len()) {
+            let key = self.queue.pop_front().expect("bounded by the queue length");
+            let Some(received) = self.newest.get_mut(&key) else {
                 continue;
             };
-            waiting.sent += 1;
-            waiting.queued = waiting.sent < times;
-            if waiting.queued {
-                self.queue.push_back(place);
+            received.sent += 1;
+            received.queued = received.sent < times;
+            if received.queued {
+                self.queue.push_back(key);
             }
-            news.push(waiting.to_watermark(place, now));
+            news.push(received.to_watermark(key, now));
         }
         news
     }
@@ -293,7 +295,7 @@ impl Watermarks {
 
 /// Whether `except` is a strict subset of `before`. This orders the watermarks of one round, so
 /// none is relayed for ever.
-fn holds_of_more(except: &[u64], before: &[u64]) -> bool {
+fn is_strict_subset(except: &[u64], before: &[u64]) -> bool {
     except.len() < before.len() && except.iter().all(|hash| before.contains(hash))
 }
 
@@ -302,12 +304,12 @@ fn holds_of_more(except: &[u64], before: &[u64]) -> bool {
 /// start at least half a second apart.
 const SLACK: Duration = Duration::from_millis(400);
 /// A watermark older than this plus four intervals may be evicted.
-const FORSAKEN: Duration = Duration::from_mins(10);
+const EVICT_AFTER: Duration = Duration::from_mins(10);
 /// Up to this many pending watermarks are all evaluated on every packet.
 const FEW: usize = 32;
 /// See [`Watermarks::spacing`].
-const FOR_A_ROOT: Duration = Duration::from_millis(300);
-const FOR_A_LISTENER: Duration = Duration::from_millis(125);
+const SPACING_PER_SQRT: Duration = Duration::from_millis(300);
+const SPACING_PER_PEER: Duration = Duration::from_millis(125);
 const SECOND: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
@@ -338,13 +340,13 @@ mod tests {
             .map(|(_, held)| (held.at.time().unwrap_or_default(), held.epoch))
     }
 
-    /// Sums below 10 are what this node believes, each since the epoch of its own number.
-    fn believed(_: NodeId, _: Duration, sum: u64) -> Option<u32> {
+    /// Accepts checksums below 10, and uses each as its own epoch.
+    fn epoch_of_sum(_: NodeId, _: Duration, sum: u64) -> Option<u32> {
         u32::try_from(sum).ok().filter(|sum| *sum < 10)
     }
 
     #[test]
-    fn where_there_is_no_room_watermarks_that_nobody_renews_go_first() {
+    fn a_full_table_evicts_expired_watermarks_to_admit_a_new_one() {
         let mut watermarks = Watermarks::default();
         let now = Time(10_000_000_000);
         let of = |interval_ms: usize| Watermark {
@@ -359,9 +361,9 @@ mod tests {
             (watermarks.newest.len(), watermarks.dropped()),
             (WATERMARKS_MAX, 1)
         );
-        watermarks.settle(Look::All, |_, _| true, believed);
-        // Those of less than ten seconds are over by now.
-        let later = now + FORSAKEN + Duration::from_secs(39);
+        watermarks.settle(Scan::All, |_, _| true, epoch_of_sum);
+        // The watermarks with intervals below ten seconds have expired by now.
+        let later = now + EVICT_AFTER + Duration::from_secs(39);
         watermarks.hear(later, of(WATERMARKS_MAX + 1));
         assert_eq!(watermarks.newest.len(), WATERMARKS_MAX - 9_999 + 1);
         assert_eq!(watermarks.held().count(), WATERMARKS_MAX - 9_999);
@@ -369,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn of_one_round_the_watermark_with_fewer_exceptions_is_news_and_no_other() {
+    fn within_a_round_only_a_watermark_with_fewer_exceptions_is_newer() {
         let with = |except: &[u64], age_ms| Watermark {
             except: except.to_vec(),
             ..watermark(age_ms, 1, 9)
@@ -377,7 +379,7 @@ mod tests {
         let mut watermarks = Watermarks::default();
         let now = Time(5_000_000);
         assert!(watermarks.take(now, with(&[3, 4], 1_000)));
-        // It was longer on its way, or came another way.
+        // It looks older because it was delayed or took another path.
         assert!(watermarks.take(now, with(&[4], 1_100)));
         for except in [&[4][..], &[3, 4], &[3], &[5]] {
             assert!(!watermarks.take(now, with(except, 990)), "{except:?}");
@@ -391,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_writes_as_its_newest_watermark_of_any_interval_says() {
+    fn an_owners_origin_is_taken_from_its_newest_watermark_of_each_interval() {
         let mut watermarks = Watermarks::default();
         assert!(!watermarks.writes_as(OWNER, Origin(1)));
         watermarks.hear(Time(5_000_000), watermark(1_000, 1, 9));
@@ -403,22 +405,25 @@ mod tests {
         let mut later = watermark(1_000, 1, 1);
         later.version.origin = Origin(2);
         watermarks.hear(Time(7_000_000), later);
-        assert!(!watermarks.writes_as(OWNER, Origin(1)), "that life is over");
+        assert!(
+            !watermarks.writes_as(OWNER, Origin(1)),
+            "that origin was replaced"
+        );
     }
 
     #[test]
-    fn a_watermark_waits_for_what_its_owner_had_written() {
+    fn a_watermark_is_accepted_only_after_the_owners_writes_have_arrived() {
         let mut watermarks = Watermarks::default();
         watermarks.hear(Time(5_000_000), watermark(1_000, 1, 9));
-        assert!(!watermarks.settle(Look::All, |_, version| version.seq < 9, believed));
+        assert!(!watermarks.settle(Scan::All, |_, version| version.seq < 9, epoch_of_sum));
         assert_eq!(held(&watermarks), None);
-        assert!(watermarks.settle(Look::All, |_, version| version.seq <= 9, believed));
+        assert!(watermarks.settle(Scan::All, |_, version| version.seq <= 9, epoch_of_sum));
         assert_eq!(held(&watermarks), Some((Time(4_000_000), 1)));
     }
 
-    /// Broken once: what was looked at in vain was never looked at again.
+    /// Regression test: a watermark that failed its first evaluation was never evaluated again.
     #[test]
-    fn of_many_what_was_looked_at_in_vain_is_looked_at_again_when_all_are() {
+    fn with_many_pending_watermarks_only_a_full_pass_retries_the_rejected_ones() {
         let mut watermarks = Watermarks::default();
         let many = FEW as u64 + 2;
         for owner in 0..many {
@@ -426,42 +431,42 @@ mod tests {
             let watermark = watermark(1_000, 1, 9);
             watermarks.hear(Time(5_000_000), Watermark { owner, ..watermark });
         }
-        let settle = |watermarks: &mut Watermarks, look, is_seen| {
-            let mut looked = 0;
+        let settle = |watermarks: &mut Watermarks, scan, is_seen| {
+            let mut evaluated = 0;
             let epoch = |_, _, _| {
-                looked += 1;
+                evaluated += 1;
                 Some(1)
             };
-            let any = watermarks.settle(look, |_, _| is_seen, epoch);
-            (any, looked)
+            let any = watermarks.settle(scan, |_, _| is_seen, epoch);
+            (any, evaluated)
         };
-        assert_eq!(settle(&mut watermarks, Look::New, false), (false, many));
-        assert_eq!(settle(&mut watermarks, Look::New, true), (false, 0));
+        assert_eq!(settle(&mut watermarks, Scan::New, false), (false, many));
+        assert_eq!(settle(&mut watermarks, Scan::New, true), (false, 0));
         watermarks.hear(Time(6_000_000), watermark(1_000, 1, 9));
-        assert_eq!(settle(&mut watermarks, Look::New, true), (true, 1));
-        assert_eq!(settle(&mut watermarks, Look::All, true), (true, many - 1));
+        assert_eq!(settle(&mut watermarks, Scan::New, true), (true, 1));
+        assert_eq!(settle(&mut watermarks, Scan::All, true), (true, many - 1));
     }
 
     #[test]
-    fn a_watermark_of_other_targets_waits_until_they_are_known() {
+    fn a_watermark_stays_pending_until_its_checksum_matches() {
         let mut watermarks = Watermarks::default();
         watermarks.hear(Time(5_000_000), watermark(1_000, 1, 0));
-        assert!(watermarks.settle(Look::All, |_, _| true, believed));
+        assert!(watermarks.settle(Scan::All, |_, _| true, epoch_of_sum));
         watermarks.hear(Time(6_000_000), watermark(1_000, 77, 0));
         assert!(
-            !watermarks.settle(Look::All, |_, _| true, believed),
+            !watermarks.settle(Scan::All, |_, _| true, epoch_of_sum),
             "other targets"
         );
         assert_eq!(held(&watermarks), Some((Time(4_000_000), 1)));
-        assert!(watermarks.settle(Look::All, |_, _| true, |_, _, sum| (sum == 77).then_some(8)));
+        assert!(watermarks.settle(Scan::All, |_, _| true, |_, _, sum| (sum == 77).then_some(8)));
         assert_eq!(held(&watermarks), Some((Time(5_000_000), 8)));
     }
 
     #[test]
-    fn a_watermark_from_before_this_process_began_is_not_taken_for_a_younger_one() {
+    fn a_watermark_from_before_this_process_started_keeps_its_age() {
         let mut watermarks = Watermarks::default();
         watermarks.hear(Time(500_000), watermark(1_000, 1, 0));
-        watermarks.settle(Look::All, |_, _| true, believed);
+        watermarks.settle(Scan::All, |_, _| true, epoch_of_sum);
         let age = watermarks
             .held()
             .next()
@@ -470,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn ages_add_up_along_the_way_and_an_older_watermark_changes_nothing() {
+    fn ages_add_up_across_relays_and_an_older_watermark_is_ignored() {
         let (mut a, mut b) = (Watermarks::default(), Watermarks::default());
         a.hear(Time(10_000_000), watermark(300, 1, 0));
         let relayed = a.news(Time(10_500_000), 1, 9).remove(0);
@@ -478,12 +483,12 @@ mod tests {
         assert_eq!(a.news(Time(10_600_000), 1, 9), []);
         b.hear(Time(77_000_000), relayed);
         b.hear(Time(77_100_000), watermark(5_000, 1, 0));
-        b.settle(Look::All, |_, _| true, believed);
+        b.settle(Scan::All, |_, _| true, epoch_of_sum);
         assert_eq!(held(&b), Some((Time(76_200_000), 1)));
     }
 
     #[test]
-    fn every_watermark_is_passed_on_so_often_and_no_more_at_a_time_than_there_is_room() {
+    fn each_watermark_is_sent_the_given_number_of_times_in_bounded_batches() {
         let mut watermarks = Watermarks::default();
         for owner in 0..10 {
             let watermark = Watermark {
@@ -506,7 +511,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watermark_that_comes_back_younger_over_many_wires_is_no_news() {
+    fn a_relayed_copy_that_looks_slightly_younger_is_not_relayed_again() {
         let mut watermarks = Watermarks::default();
         watermarks.hear(Time(5_000_000), watermark(1_000, 1, 0));
         assert_eq!(watermarks.news(Time(5_000_000), 1, 9).len(), 1);
@@ -517,7 +522,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_watermark_takes_the_place_of_the_one_that_waits_to_be_passed_on() {
+    fn a_newer_watermark_replaces_the_queued_one() {
         let mut watermarks = Watermarks::default();
         watermarks.hear(Time(5_000_000), watermark(0, 1, 0));
         watermarks.hear(Time(6_000_000), watermark(0, 1, 0));
@@ -528,7 +533,7 @@ mod tests {
     }
 
     #[test]
-    fn among_many_owners_each_offers_its_watermark_less_often_and_the_newest_it_has() {
+    fn in_a_large_cluster_an_owner_sends_its_newest_watermark_less_often() {
         let mut watermarks = Watermarks::default();
         for owner in 100..1_188 {
             let watermark = Watermark {
@@ -546,7 +551,7 @@ mod tests {
             let now = Time(second * 1_000_000);
             let spacing = watermarks.spacing(None);
             watermarks.offer(now, watermark(0, 1, 0), spacing);
-            watermarks.settle(Look::All, |_, _| true, believed);
+            watermarks.settle(Scan::All, |_, _| true, epoch_of_sum);
             let news = watermarks.news(now, 1, 9);
             offers.extend(
                 news.iter()
@@ -557,7 +562,7 @@ mod tests {
     }
 
     #[test]
-    fn few_are_told_every_second_and_more_less_often() {
+    fn watermark_spacing_is_zero_for_few_peers_and_grows_with_more() {
         let watermarks = Watermarks::default();
         assert_eq!(watermarks.spacing(Some(6)), Duration::ZERO);
         assert_eq!(watermarks.spacing(Some(8)), Duration::ZERO);

@@ -1,18 +1,16 @@
-//! Which wire version is spoken to whom, and what the versions differ in.
+//! Negotiates the wire version with each peer, and encodes the parts that differ by version.
 //!
-//! Every member says the oldest and the newest version that it reads (in what membership spreads of
-//! it); two members speak the newest that both read, and whoever is not known yet is spoken to in
-//! the oldest. So a cluster is upgraded one node after the other, and back with
-//! [`super::ClusterConfig::wire`]. What nobody can agree on is refused, counted and said.
+//! Every member gossips the oldest and the newest version that it supports. Two members use the
+//! newest common version, and an unknown peer gets the oldest. A cluster can therefore be upgraded
+//! one node at a time, and downgraded with [`super::ClusterConfig::wire`]. Packets of an
+//! unsupported version are rejected, counted and logged.
 //!
 //! | version | packets |
 //! |---|---|
-//! | 1 | watermarks stand by themselves, each with its owner and write |
-//! | 2 | watermarks of one owner share them: 16 bytes and more less for each further interval of an owner |
-//! | 3 | as 2; a node that reads it knows more probes than plain `http` and `tcp` |
-//! | 4 | sent as 3; a node that reads it knows the probe tags 400 to 499 |
-//!
-//! Does not know what else is in a packet.
+//! | 1 | each watermark carries its owner and version |
+//! | 2 | an owner's watermarks share those, which saves at least 16 bytes per further interval |
+//! | 3 | as 2; signals support for probes other than plain `http` and `tcp` |
+//! | 4 | sent as 3; signals support for the probe tags 400 to 499 |
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -24,11 +22,11 @@ use super::packet::{AGE_MAX_MS, EXCEPTIONS_MAX, Watermark, fixed};
 use crate::clock::micros;
 use crate::fleet::Basis;
 
-/// The newest version that this build speaks and reads.
+/// The newest wire version that this build supports.
 pub const WIRE: u8 = 4;
 /// The newest version written in packets. Later ones only signal support for more probes.
 const PACKETS: u8 = 3;
-/// The oldest that it still speaks and reads.
+/// The oldest wire version that this build supports.
 pub const WIRE_OLDEST: u8 = 1;
 /// Watermarks are grouped from this version on.
 pub(super) const GROUPED: u8 = 2;
@@ -36,19 +34,19 @@ pub(super) const GROUPED: u8 = 2;
 /// How long too-new packets must persist before they are logged. After a downgrade, peers use the
 /// newer version until gossip reaches them.
 const TOO_NEW_FOR: Duration = Duration::from_secs(3);
-/// How often that is logged again.
-const SAID_AGAIN: Duration = Duration::from_secs(3_600);
-/// The most addresses tracked for it.
+/// How often the warning about too-new packets is repeated.
+const LOG_AGAIN_AFTER: Duration = Duration::from_secs(3_600);
+/// The maximum number of addresses tracked for that warning.
 const REFUSED_MAX: usize = 256;
 
 /// The wire version to use for each address.
 #[derive(Debug)]
 pub(super) struct PeerVersions {
-    /// The newest that this node speaks and reads.
+    /// The newest version that this node supports.
     newest: u8,
-    /// Who was last learned of at an address, and what is spoken there.
+    /// The member last seen at each address, and the version to use for it.
     others: BTreeMap<SocketAddr, (NodeId, u8)>,
-    /// Whose packets were too new: since when, and when people were told.
+    /// The senders of too-new packets: when the first arrived, and when it was last logged.
     refused: BTreeMap<SocketAddr, (Time, Option<Time>)>,
 }
 
@@ -70,7 +68,7 @@ impl PeerVersions {
         self.newest
     }
 
-    /// What is spoken to whoever is at this address.
+    /// The version to use for this address.
     pub(super) fn to(&self, address: SocketAddr) -> u8 {
         let known = self.others.get(&address);
         known.map_or(WIRE_OLDEST, |(_, common)| *common)
@@ -84,7 +82,7 @@ impl PeerVersions {
         (address, id): (SocketAddr, NodeId),
         reads: (u8, u8),
         members: usize,
-        lives_there: impl Fn(NodeId) -> bool,
+        is_live_there: impl Fn(NodeId) -> bool,
     ) {
         if self.others.len() >= members * 2 + 64 {
             self.others.clear();
@@ -92,41 +90,41 @@ impl PeerVersions {
         // Without a common version any choice fails, and the peer logs it.
         let mut common = self.newest.min(reads.1).clamp(WIRE_OLDEST, PACKETS);
         let other = self.others.get(&address);
-        if let Some((_, theirs)) = other.filter(|(of, _)| *of != id && lives_there(*of)) {
+        if let Some((_, theirs)) = other.filter(|(of, _)| *of != id && is_live_there(*of)) {
             common = common.min(*theirs);
         }
         self.others.insert(address, (id, common));
     }
 
-    /// Who is at this address is not known any more: it is spoken to in the oldest version.
+    /// Reverts to the oldest version for an address whose member is no longer known.
     pub(super) fn forget(&mut self, address: SocketAddr) {
         self.others.remove(&address);
     }
 
-    /// A packet of a version that this node does not read came; whether to say so now.
+    /// Records a packet of an unsupported version, and returns whether to log it now.
     pub(super) fn refuse(&mut self, now: Time, from: SocketAddr) -> bool {
         if self.refused.len() >= REFUSED_MAX && !self.refused.contains_key(&from) {
             return false;
         }
-        let (since, said) = self.refused.entry(from).or_insert((now, None));
+        let (since, logged_at) = self.refused.entry(from).or_insert((now, None));
         let is_lasting = now.since(*since) >= TOO_NEW_FOR;
-        let is_said = said.is_some_and(|at| now.since(at) < SAID_AGAIN);
-        let says = is_lasting && !is_said;
-        if says {
-            *said = Some(now);
+        let was_logged = logged_at.is_some_and(|at| now.since(at) < LOG_AGAIN_AFTER);
+        let should_log = is_lasting && !was_logged;
+        if should_log {
+            *logged_at = Some(now);
         }
-        says
+        should_log
     }
 
-    /// A packet that this node reads came from there.
-    pub(super) fn understood(&mut self, from: SocketAddr) {
+    /// Records a packet of a supported version, which resets the warning for its sender.
+    pub(super) fn note_supported(&mut self, from: SocketAddr) {
         if !self.refused.is_empty() {
             self.refused.remove(&from);
         }
     }
 }
 
-/// Watermarks in groups of one owner and write.
+/// Encodes watermarks in groups that share an owner and a version.
 pub(super) fn put_groups(w: &mut Writer, watermarks: &[Watermark]) {
     let is_one = |a: &Watermark, b: &Watermark| (a.owner, a.version) == (b.owner, b.version);
     for group in watermarks.chunk_by(is_one) {
@@ -148,7 +146,7 @@ pub(super) fn put_groups(w: &mut Writer, watermarks: &[Watermark]) {
     }
 }
 
-/// What [`put_groups`] wrote. Every length is bounded by the bytes that came.
+/// The inverse of [`put_groups`]. Every length is bounded by the size of the input.
 pub(super) fn get_groups(r: &mut Reader<'_>, basis: Basis) -> Result<Vec<Watermark>, DecodeError> {
     let mut watermarks = Vec::new();
     while !r.is_empty() {
@@ -206,25 +204,25 @@ mod tests {
     }
 
     #[test]
-    fn two_speak_the_newest_that_both_read_and_the_oldest_before_they_know() {
+    fn peers_use_the_newest_common_version_and_the_oldest_until_it_is_known() {
         let mut ours = PeerVersions::new(WIRE);
         assert_eq!(ours.to(address(1)), WIRE_OLDEST);
-        for (reads, spoken) in [
+        for (reads, expected) in [
             ((1, 1), 1),
             ((1, WIRE), PACKETS),
             ((1, 9), PACKETS),
             ((8, 9), PACKETS),
         ] {
             ours.learn((address(1), NodeId(1)), reads, 5, |_| false);
-            assert_eq!(ours.to(address(1)), spoken, "{reads:?}");
+            assert_eq!(ours.to(address(1)), expected, "{reads:?}");
         }
-        let mut taken_back = PeerVersions::new(1);
-        taken_back.learn((address(1), NodeId(1)), (1, WIRE), 5, |_| false);
-        assert_eq!(taken_back.to(address(1)), 1);
+        let mut downgraded = PeerVersions::new(1);
+        downgraded.learn((address(1), NodeId(1)), (1, WIRE), 5, |_| false);
+        assert_eq!(downgraded.to(address(1)), 1);
     }
 
     #[test]
-    fn a_stranger_at_a_known_address_is_spoken_to_in_the_oldest() {
+    fn an_unknown_node_at_a_known_address_gets_the_oldest_version() {
         let mut ours = PeerVersions::new(WIRE);
         ours.learn((address(1), NodeId(1)), (1, WIRE), 5, |_| false);
         ours.forget(address(1));
@@ -232,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn where_two_are_taken_to_live_both_can_read_what_goes_there() {
+    fn an_address_claimed_by_two_live_members_gets_a_version_that_both_support() {
         let (old, new) = ((address(1), NodeId(1)), (address(1), NodeId(2)));
         for (first, second) in [(old, new), (new, old)] {
             let mut ours = PeerVersions::new(WIRE);
@@ -240,14 +238,14 @@ mod tests {
             ours.learn(first, reads(first), 5, |_| true);
             ours.learn(second, reads(second), 5, |of| of == first.1);
             assert_eq!(ours.to(address(1)), 1);
-            // Only the second is left.
+            // Only the second member is still alive.
             ours.learn(second, reads(second), 5, |_| false);
             assert_eq!(ours.to(address(1)), reads(second).1.min(PACKETS));
         }
     }
 
     #[test]
-    fn what_is_known_of_addresses_is_bounded() {
+    fn the_address_tables_are_bounded() {
         let mut ours = PeerVersions::new(WIRE);
         for nth in 0..10_000_u32 {
             let address = SocketAddr::from((nth.to_be_bytes(), 1));
@@ -259,11 +257,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_new_for_long_is_said_once_an_hour_and_a_moment_of_it_never() {
+    fn too_new_packets_are_logged_hourly_and_only_if_they_persist() {
         let mut ours = PeerVersions::new(1);
         let at = |seconds: u64| Time(seconds * 1_000_000);
         assert!(!ours.refuse(at(10), address(1)));
-        ours.understood(address(1));
+        ours.note_supported(address(1));
         assert!(!ours.refuse(at(14), address(1)));
         assert!(ours.refuse(at(17), address(1)));
         assert!(!ours.refuse(at(18), address(1)));
@@ -272,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn every_version_carries_watermarks_and_the_newer_one_in_fewer_bytes() {
+    fn watermarks_round_trip_in_every_version_and_grouping_saves_bytes() {
         let watermarks = vec![
             watermark(1, 1),
             watermark(1, 2),
@@ -296,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_version_is_refused_by_name_and_no_version_at_all_makes_no_sense() {
+    fn a_newer_version_is_rejected_as_too_new_and_version_zero_as_malformed() {
         let packet = pack(2, NodeId(9), &Section::Here.encode_for(2));
         assert_eq!(unpack(1, &packet), Err(PacketError::TooNew(2)));
         assert!(unpack(2, &packet).is_ok());
@@ -305,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_that_are_cut_or_claim_too_much_are_refused() {
+    fn truncated_or_oversized_watermark_groups_are_rejected() {
         let whole = Section::Watermarks(vec![watermark(1, 1), watermark(1, 2)]).encode_for(2);
         let packet = pack(2, NodeId(9), &whole);
         for len in 9..packet.len() {

@@ -14,7 +14,7 @@ use crate::definition::{Locations, Zones};
 use crate::uplink::Witness;
 
 /// How many members one test of the uplink contacts.
-const CALLED_MAX: usize = 3;
+const PINGED_MAX: usize = 3;
 
 /// Every known zone with the members that count for its quorum: alive, suspect and dead ones. A
 /// zone whose members have all left stays, without members, until they are forgotten.
@@ -50,7 +50,7 @@ impl Cluster {
         let mut quorum = Quorum::default();
         quorum.count(self.me, members.clone().flatten().copied(), 0);
         for &id in members.flatten() {
-            if let Some(at) = self.peers.heard_from(id) {
+            if let Some(at) = self.peers.last_packet_from(id) {
                 quorum.hear(id, at);
             }
         }
@@ -69,7 +69,7 @@ impl Cluster {
         members.filter(|member| member.is_eligible(zones)).count()
     }
 
-    /// The members, dead ones included, that a kind of witness stands for.
+    /// The members, including dead ones, that belong to this kind of uplink witness.
     pub(crate) fn witnesses(&self, kind: &Witness) -> impl Iterator<Item = NodeId> {
         let (mine, is_any) = (&self.membership.me().meta.zone, *kind != Witness::OtherZone);
         let others = self
@@ -80,21 +80,21 @@ impl Cluster {
         others.chain(self.quorum.known().filter(move |_| is_any))
     }
 
-    /// Whether a packet has arrived from such a member since then.
+    /// Whether a packet has arrived from such a witness since `since`.
     pub(crate) fn has_heard(&self, kind: &Witness, since: Time) -> bool {
         if *kind == Witness::Quorum {
             return self.quorum.is_met(since, 0);
         }
         let mut members = self.witnesses(kind);
-        members.any(|id| self.peers.heard_from(id) >= Some(since))
+        members.any(|id| self.peers.last_packet_from(id) >= Some(since))
     }
 
-    /// Requests a response from enough such members, starting with those heard last.
+    /// Pings enough such witnesses, starting with those that sent a packet most recently.
     pub(crate) fn call(&mut self, kind: &Witness) {
         let mut members: Vec<NodeId> = self.witnesses(kind).collect();
-        members.sort_by_key(|id| Reverse(self.peers.heard_from(*id)));
+        members.sort_by_key(|id| Reverse(self.peers.last_packet_from(*id)));
         let more = usize::from(*kind == Witness::Quorum) * self.quorum.others() / 2;
-        for id in members.into_iter().take(CALLED_MAX + more) {
+        for id in members.into_iter().take(PINGED_MAX + more) {
             self.say(id, &Section::Call);
         }
     }

@@ -1,7 +1,7 @@
 //! The bytes of the history file, format 2: a header page, then blocks of 1 KiB in any order.
 //!
 //! Every block names its content and carries its own checksum, so it is readable without the header
-//! or any other block. Does not know what an entry means.
+//! or any other block.
 
 use base::{Wall, hash64};
 
@@ -11,7 +11,7 @@ use super::ring::Ring;
 pub(super) const MAGIC: &[u8; 16] = b"roundsman hist 2";
 pub(super) const HEADER: usize = 64;
 pub(super) const BLOCK: usize = 1_024;
-/// Targets that share a block.
+/// The number of targets that share a block.
 pub(super) const GROUP: usize = 83;
 
 /// One entry for each target of a group.
@@ -42,7 +42,7 @@ pub(super) fn encode(key: Key, entries: &Entries) -> [u8; BLOCK] {
     };
     let mut block = [0; BLOCK];
     block[..12].copy_from_slice(numbers.map(u32::to_le_bytes).as_flattened());
-    // The key has its own checksum: if only the entries are damaged, it says which period is lost.
+    // The key has its own checksum: if only the entries are damaged, it identifies the lost period.
     seal(&mut block[..20]);
     block[20..BLOCK - 8].copy_from_slice(entries.as_flattened());
     seal(&mut block);
@@ -65,7 +65,7 @@ pub(super) fn entries(block: &[u8; BLOCK]) -> Option<&Entries> {
     unseal(block)?[20..].as_chunks().0.try_into().ok()
 }
 
-/// What the blocks cannot say themselves: what is missing.
+/// The file header, which records missing data because the remaining blocks cannot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Header {
     /// How many blocks were written. A shorter file was truncated.

@@ -1,24 +1,24 @@
-//! What was seen of one target in one period: twelve bytes.
+//! The observations of one target in one period, stored in twelve bytes.
 //!
-//! Two copies of a period are joined by taking the larger observed time and the larger downtime. The
-//! join can be repeated in any order, counts nothing twice and never drops an outage.
+//! Two copies of a period are joined by taking the larger observed time and the larger downtime.
+//! The join can be repeated in any order, counts nothing twice and never drops an outage.
 
 use super::ring::Ring;
 use super::step::Step;
 
-/// Shares of the checks, in percent, whose slowest response time is kept.
+/// The response time percentiles that a cell stores.
 pub const RANKS: [u64; 5] = [5, 50, 95, 99, 100];
 
-/// What was seen of one target in one period.
+/// The observations of one target in one period.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cell {
     /// How long it was up, in milliseconds.
     pub up_ms: u32,
     /// How long it was down.
     pub down_ms: u32,
-    /// How content its users were, from 1 to 255; 0: nobody can say.
+    /// The Apdex score, scaled from 1 to 255; 0 if unknown.
     pub score: u8,
-    /// Response times by [`RANKS`]; of the time while it was up.
+    /// The response times at [`RANKS`], measured while the target was up.
     pub steps: [Step; 5],
     /// Results of this period are known to be missing.
     pub is_partial: bool,
@@ -26,18 +26,18 @@ pub struct Cell {
     pub has_exclusion: bool,
 }
 
-/// Bytes of a stored cell.
+/// The size of a stored cell.
 pub(crate) const BYTES: usize = 12;
-const TWENTY: u64 = (1 << 20) - 1;
+const MASK_20_BITS: u64 = (1 << 20) - 1;
 
 impl Cell {
-    /// How much of the period was seen.
+    /// The observed time, up or down.
     #[must_use]
     pub const fn seen_ms(&self) -> u64 {
         self.up_ms as u64 + self.down_ms as u64
     }
 
-    /// Whether nothing was seen.
+    /// Whether no time was observed.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.up_ms == 0 && self.down_ms == 0
@@ -93,9 +93,9 @@ impl Cell {
     /// The cell as it is stored.
     pub(super) fn pack(&self, ring: Ring) -> [u8; BYTES] {
         let unit = ring.unit_ms();
-        // An outage never rounds to nothing, and up time never makes up for it.
-        let down = u64::from(self.down_ms.div_ceil(unit)).min(TWENTY);
-        let up = u64::from(self.up_ms / unit).min(TWENTY);
+        // Round downtime up and uptime down, so that a short outage never disappears.
+        let down = u64::from(self.down_ms.div_ceil(unit)).min(MASK_20_BITS);
+        let up = u64::from(self.up_ms / unit).min(MASK_20_BITS);
         let spans = (up | down << 20).to_le_bytes();
         let mut bytes = [0; BYTES];
         bytes[0] = self.flags();
@@ -111,7 +111,7 @@ impl Cell {
         let mut spans = [0; 8];
         spans[..5].copy_from_slice(&bytes[1..6]);
         let spans = u64::from_le_bytes(spans);
-        let millis = |units: u64| (units & TWENTY) as u32 * ring.unit_ms();
+        let millis = |units: u64| (units & MASK_20_BITS) as u32 * ring.unit_ms();
         let period = ring.period_ms() as u32;
         let down_ms = millis(spans >> 20).min(period);
         let cell = Self {
@@ -129,7 +129,7 @@ fn tag(ring: Ring, period: u32) -> u8 {
     (period / ring.count()) as u8
 }
 
-/// Several periods together.
+/// The aggregate of several periods.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sum {
     /// How long the target was up, in milliseconds.
@@ -139,14 +139,14 @@ pub struct Sum {
     /// Results of some period are known to be missing.
     pub is_partial: bool,
     has_exclusion: bool,
-    /// Scores by the time that they stand for, and that time.
+    /// The sum of the scores weighted by observed time, and the sum of the weights.
     score: (u64, u64),
-    /// How much of the up time had which response time.
-    spread: Option<Box<[u64; 256]>>,
+    /// A histogram of response times, weighted by uptime.
+    histogram: Option<Box<[u64; 256]>>,
 }
 
 impl Sum {
-    /// What these periods add up to.
+    /// Aggregates these cells.
     pub fn of(cells: impl IntoIterator<Item = Cell>) -> Self {
         let mut sum = Self::default();
         for cell in cells {
@@ -165,41 +165,41 @@ impl Sum {
             self.score.1 += cell.seen_ms();
         }
         if cell.steps[0] != Step::NONE && cell.up_ms > 0 {
-            let spread = self.spread.get_or_insert_with(|| Box::new([0; 256]));
-            lay(spread, cell.steps, cell.up_ms.into());
+            let histogram = self.histogram.get_or_insert_with(|| Box::new([0; 256]));
+            add_to_histogram(histogram, cell.steps, cell.up_ms.into());
         }
     }
 
-    /// The slowest response time of the fastest `rank` percent, in microseconds.
+    /// The response time at percentile `rank`, in microseconds.
     #[must_use]
     pub fn latency(&self, rank: u64) -> Option<u64> {
         self.steps([rank])[0].micros()
     }
 
-    /// The response times at these ascending ranks.
+    /// The response times at these ascending percentiles.
     fn steps<const N: usize>(&self, ranks: [u64; N]) -> [Step; N] {
-        let Some(spread) = &self.spread else {
+        let Some(histogram) = &self.histogram else {
             return [Step::NONE; N];
         };
-        let (all, mut at, mut below) = (spread.iter().sum::<u64>(), 0, 0);
+        let (all, mut at, mut below) = (histogram.iter().sum::<u64>(), 0, 0);
         ranks.map(|rank| {
             while below == 0 || below * 100 < all * rank.min(100) {
-                below += spread[at];
+                below += histogram[at];
                 at += 1;
             }
             Step((at - 1) as u8)
         })
     }
 
-    /// Apdex: 1 when every check was answered in time, 0 when none was.
+    /// The Apdex score: 1 if every check was fast enough, 0 if none was.
     #[must_use]
     pub fn apdex(&self) -> Option<f64> {
         let (score, seen) = self.score;
         (seen > 0).then(|| (score as f64 / seen as f64 - 1.0) / 254.0)
     }
 
-    /// The same as one cell of a ring: no more than its period long, of which an outage has the
-    /// first claim.
+    /// Converts the sum to one cell of a ring. If it exceeds the period, uptime is reduced before
+    /// downtime.
     pub(crate) fn within(&self, ring: Ring) -> Cell {
         let period = ring.period_ms().unsigned_abs();
         let down = self.down_ms.min(period);
@@ -216,17 +216,17 @@ impl Sum {
     }
 }
 
-/// Spreads a cell's up time over its response times: evenly between two that are known.
-fn lay(spread: &mut [u64; 256], steps: [Step; 5], weight: u64) {
+/// Adds a cell's uptime to the histogram, spread evenly between its known percentiles.
+fn add_to_histogram(histogram: &mut [u64; 256], steps: [Step; 5], weight: u64) {
     let (mut at, mut below) = (usize::from(steps[0].0), 0);
     for (step, rank) in steps.into_iter().zip(RANKS) {
         let (to, share) = (usize::from(step.0), weight * (rank - below));
         let width = to.saturating_sub(at) as u64;
         if let Some(each) = share.checked_div(width) {
-            spread[at + 1..=to].iter_mut().for_each(|w| *w += each);
-            spread[to] += share - each * width;
+            histogram[at + 1..=to].iter_mut().for_each(|w| *w += each);
+            histogram[to] += share - each * width;
         } else {
-            spread[at] += share;
+            histogram[at] += share;
         }
         (at, below) = (to.max(at), rank);
     }
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cell_comes_back_from_its_twelve_bytes_in_every_ring() {
+    fn a_cell_round_trips_in_every_ring() {
         for ring in Ring::ALL {
             let whole = cell(200, 99, [900, 1_000, 4_000, 9_000, 80_000]);
             let bytes = whole.encode(ring, 29_333_333);
@@ -258,9 +258,9 @@ mod tests {
         }
     }
 
-    /// cdnjs #381 and others: "100 %" beside an outage.
+    /// Other checkers show 100 % uptime despite an outage (cdnjs #381).
     #[test]
-    fn an_outage_of_a_millisecond_is_still_there_in_a_week() {
+    fn a_one_millisecond_outage_survives_rounding_in_a_weekly_cell() {
         let almost = Cell {
             up_ms: 604_799_999,
             down_ms: 1,
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn many_equal_periods_add_up_to_what_each_of_them_says() {
+    fn aggregating_equal_periods_preserves_their_percentiles_and_uptime() {
         let one = cell(300, 0, [900, 1_000, 4_000, 9_000, 80_000]);
         let mut level = one;
         for ring in [Ring::Hours, Ring::Days, Ring::Weeks] {
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn joining_copies_gives_the_same_in_any_order_however_often() {
+    fn joining_cells_is_commutative_associative_and_idempotent() {
         let mut rng = Rng::new(3);
         for _ in 0..2_000 {
             let mut copy = || cell(rng.below(9) as u32, rng.below(3) as u32, [60; 5]);
@@ -302,7 +302,7 @@ mod tests {
         let mut rng = Rng::new(11);
         let (mut all, mut hours) = (Vec::<u32>::new(), Vec::new());
         for hour in 0..720_u64 {
-            // Slower by day, with a tail.
+            // Response times vary with the time of day and have a long tail.
             let base = 20_000 + 15_000 * (hour % 24).abs_diff(12);
             let mut times: Vec<u32> = (0..360)
                 .map(|_| (base + rng.below(base) + base * 10 * u64::from(rng.chance(2))) as u32)
@@ -325,14 +325,17 @@ mod tests {
         let month = Sum::of(days);
         for rank in [50, 95, 99] {
             let exact = f64::from(all[all.len() * rank / 100]);
-            let told = month.latency(rank as u64).unwrap() as f64;
-            let off = told / exact;
-            assert!((0.85..1.15).contains(&off), "p{rank}: {told} for {exact}");
+            let estimate = month.latency(rank as u64).unwrap() as f64;
+            let off = estimate / exact;
+            assert!(
+                (0.85..1.15).contains(&off),
+                "p{rank}: {estimate} for {exact}"
+            );
         }
     }
 
     #[test]
-    fn no_bytes_whatever_make_a_cell_that_breaks_a_sum() {
+    fn cells_decoded_from_arbitrary_bytes_stay_in_range_and_can_be_summed() {
         let mut rng = Rng::new(5);
         let mut cells = Vec::new();
         for _ in 0..20_000 {

@@ -1,7 +1,7 @@
 //! The time by which history is recorded: the local wall clock, unless most nodes disagree with it.
 //!
-//! Each clock is kept as its distance from this node's monotonic time, so a jump of the local clock is
-//! corrected at once. Does not know how peers are asked.
+//! Each clock is kept as its distance from this node's monotonic time, so a jump of the local clock
+//! is corrected at once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,15 +1,16 @@
 //! Marks the periods in which a target had no valid result.
 //!
-//! A *gap* begins when an owner's last result expires. A window always ends now, so it is enough to
-//! mark a period that the gap ends in. An owner that was stopped, asleep or disconnected does not know
-//! yet whether another node checked the target meanwhile. Its gap is therefore *pending*: reads report
-//! it, but it is stored only after the other replicas have had time to send what they recorded.
+//! A *gap* begins when an owner's last result expires. A queried window always ends now, so it is
+//! enough to mark a period that the gap ends in. An owner that was stopped, asleep or disconnected
+//! does not know yet whether another node checked the target meanwhile. Its gap is therefore
+//! *pending*: reads report it, but it is stored only after the other replicas have had time to send
+//! what they recorded.
 
 use std::collections::BTreeMap;
 
 use base::{Duration, Slot, Time, Wall};
 
-use super::shelf::Place;
+use super::cell_store::Location;
 use super::{Cell, History, LastRun, Record, Ring, Terms};
 
 /// The time that peers have to send their history, and this node to take over its targets.
@@ -52,7 +53,7 @@ pub(super) struct Gaps {
     returned_at: Wall,
     /// The period in which this node, with a new file, began to record without any peer.
     began_alone: Option<u32>,
-    /// The file is new, and this node has had neither a peer nor a result.
+    /// The file is new, and this node has not yet seen a peer or a result.
     is_new: bool,
 }
 
@@ -74,14 +75,14 @@ impl Gaps {
         (self.returned_at, self.is_new) = (at, false);
     }
 
-    /// Waits again for peers, because they have changed.
+    /// Restarts the wait for peers' history, because the peers have changed.
     pub(super) fn unsettle(&mut self, now: Time) {
         self.settled_at = now + SETTLE;
     }
 
-    /// When the previous owner of a target last checked it, as far as this node can tell. `at` is the
-    /// time of the takeover, and `good_for` how long a result is valid.
-    pub(super) fn last_watched(&self, at: Wall, good_for: Duration) -> Wall {
+    /// Estimates when the previous owner of a target last checked it. `at` is the time of the
+    /// takeover, and `good_for` how long a result is valid.
+    pub(super) fn estimate_last_check(&self, at: Wall, good_for: Duration) -> Wall {
         let absent_ms = self.absence.map_or(0, |(from, until)| until.0 - from.0);
         // The last check was up to an interval before a long absence.
         let interval_ms = if absent_ms > TAKEOVER {
@@ -113,7 +114,7 @@ impl Gaps {
         is_covered
     }
 
-    /// Notes the cells that go to a peer.
+    /// Remembers the cells that are sent to a peer.
     pub(super) fn note_sent(&mut self, records: &[Record]) {
         for record in records.iter().filter(|it| it.ring == Ring::Minutes) {
             if let Some(gap) = self.pending.get_mut(&record.name)
@@ -125,7 +126,7 @@ impl Gaps {
         }
     }
 
-    /// Notes a valid result. Only what peers record from now on can cover a later gap.
+    /// Records a valid result. Only time that peers record from now on can cover a later gap.
     pub(super) fn checked(&mut self, name: u64, period: u32) {
         if std::mem::take(&mut self.is_new) {
             self.began_alone = Some(period);
@@ -158,8 +159,11 @@ impl History {
 
     /// Opens or extends a target's gap if its last result has expired by `at`.
     pub(super) fn find_gap(&mut self, slot: Slot, at: Wall) {
-        let Some(running) = self.at(slot) else { return };
-        let (Terms { name, good_for, .. }, Some(checked)) = (running.terms, running.expired(at))
+        let Some(accumulator) = self.at(slot) else {
+            return;
+        };
+        let (Terms { name, good_for, .. }, Some(checked)) =
+            (accumulator.terms, accumulator.expired(at))
         else {
             return;
         };
@@ -176,12 +180,12 @@ impl History {
 
     fn close_gap_if_covered(&mut self, name: u64) {
         let wall = self.wall;
-        let is_owner = self.running_of(name).is_some_and(|it| it.is_owner());
+        let is_owner = self.accumulator_of(name).is_some_and(|it| it.is_owner());
         let (first, now) = (self.period.saturating_sub(1), (!is_owner).then_some(wall));
         if self.gaps.close_if_covered(name, first, now)
-            && let Some(running) = self.running_of(name)
+            && let Some(accumulator) = self.accumulator_of(name)
         {
-            running.renew(wall);
+            accumulator.renew(wall);
         }
     }
 
@@ -194,9 +198,9 @@ impl History {
     }
 
     /// Counts the time that a peer has recorded. Call it before the record is stored.
-    pub(super) fn note_recorded_elsewhere(&mut self, place: Place, record: &Record) {
+    pub(super) fn note_recorded_elsewhere(&mut self, location: Location, record: &Record) {
         let (name, period) = (record.name, record.period);
-        // The target was new to this node, so nobody has marked the time since its previous owner.
+        // The target was new to this node, so no node has marked the time since its previous owner.
         let began = self.gaps.began_alone;
         if let Some(began) = began.filter(|it| record.ring == Ring::Minutes && period < *it) {
             self.mark_gap(name, began);
@@ -210,8 +214,9 @@ impl History {
             return;
         }
         // A disconnected owner goes on saving, so the stored cell may have more than peers received.
-        let shared = self.running_of(name).and_then(|it| it.shared(period));
-        let shared = shared.unwrap_or_else(|| self.shelf.get(place, record.ring, period).seen_ms());
+        let shared = self.accumulator_of(name).and_then(|it| it.shared(period));
+        let shared =
+            shared.unwrap_or_else(|| self.cell_store.get(location, record.ring, period).seen_ms());
         let growth = &mut self.gaps.elsewhere.entry(name).or_default()[period as usize % 2];
         let known = growth.filter(|it| it.period == period);
         *growth = Some(Growth {
@@ -241,7 +246,7 @@ impl History {
                 until: from,
                 was_current: false,
             };
-            self.last_run.insert(last_run).write(&mut self.shelf);
+            self.last_run.insert(last_run).write(&mut self.cell_store);
         }
     }
 
@@ -285,10 +290,10 @@ impl History {
             is_partial: true,
             ..Cell::default()
         };
-        if let Some(place) = self.shelf.place(name)
-            && self.shelf.put(place, Ring::Minutes, period, mark)
+        if let Some(location) = self.cell_store.location(name)
+            && self.cell_store.put(location, Ring::Minutes, period, mark)
         {
-            self.replicate(place, name, period);
+            self.replicate(location, name, period);
         }
     }
 }

@@ -1,13 +1,13 @@
 //! Remembers until when a node was running, so that it knows after a crash how long it was stopped.
 //!
 //! The time is stored as the history of a reserved name, whose up time in a period is the offset of
-//! the last report. It therefore shares a disk page with the cells that are saved anyway, is part of
-//! backups, and means nothing to older releases. No peer is a replica of it.
+//! the last report. It therefore shares a disk page with the cells that are saved anyway, is part
+//! of backups, and is ignored by older releases. No peer is a replica of it.
 
 use base::Wall;
 
 use super::block::Key;
-use super::shelf::Shelf;
+use super::cell_store::CellStore;
 use super::{Cell, Ring};
 
 /// The key of the reserved name.
@@ -23,36 +23,36 @@ pub struct LastRun {
 }
 
 impl LastRun {
-    pub(super) fn read(shelf: &mut Shelf, now: Wall) -> Option<Self> {
-        let (place, ring) = (shelf.find(NAME)?, Ring::Minutes);
-        let cells = shelf.cells(place, (ring, 0, ring.period_at(now)), None);
+    pub(super) fn read(cell_store: &mut CellStore, now: Wall) -> Option<Self> {
+        let (location, ring) = (cell_store.find(NAME)?, Ring::Minutes);
+        let cells = cell_store.cells(location, (ring, 0, ring.period_at(now)), None);
         cells.last().map(|(period, cell)| Self {
             until: Wall(ring.start(*period).0 + i64::from(cell.up_ms)).min(now),
             was_current: cell.score > 0,
         })
     }
 
-    pub(super) fn write(self, shelf: &mut Shelf) {
+    pub(super) fn write(self, cell_store: &mut CellStore) {
         let period = Ring::Minutes.period_at(self.until);
         let cell = Cell {
             up_ms: (self.until.0 - Ring::Minutes.start(period).0).max(1) as u32,
             score: self.was_current.into(),
             ..Cell::default()
         };
-        if let Some(place) = shelf.place(NAME) {
-            shelf.put(place, Ring::Minutes, period, cell);
+        if let Some(location) = cell_store.location(NAME) {
+            cell_store.put(location, Ring::Minutes, period, cell);
         }
     }
 }
 
 /// The latest time at which the previous process can have stopped. The file of an older release
 /// shows only in which period that was, and a new file shows nothing.
-pub(super) fn stopped_at(last_run: Option<LastRun>, shelf: &Shelf, now: Wall) -> Wall {
+pub(super) fn stopped_at(last_run: Option<LastRun>, cell_store: &CellStore, now: Wall) -> Wall {
     let end = |key: &Key| match *key {
         Key::Cells(_, Ring::Minutes, period) => Some(Ring::Minutes.start(period.saturating_add(1))),
         Key::Cells(..) | Key::Names(..) | Key::Free => None,
     };
-    let recorded = || shelf.pager.index.keys().filter_map(end).max();
+    let recorded = || cell_store.pager.index.keys().filter_map(end).max();
     let stopped = last_run.map(|it| it.until).or_else(recorded);
     stopped.unwrap_or_default().min(now)
 }

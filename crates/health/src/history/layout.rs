@@ -1,4 +1,4 @@
-//! Which nodes keep the history of which target. Does not know how owners are chosen.
+//! The nodes that keep the history of each target.
 
 use std::sync::Arc;
 
@@ -15,12 +15,12 @@ pub struct Layout {
     targets: Vec<(u64, [u16; 3])>,
 }
 
-const NOBODY: u16 = u16::MAX;
+const NO_NODE: u16 = u16::MAX;
 const ME: u16 = u16::MAX - 1;
 
 impl Layout {
-    /// `targets` holds the hash of each name with the target's owner and standbys. A target without
-    /// a live replica stays on this node.
+    /// Builds the layout of node `me`. `targets` holds the hash of each name with the target's
+    /// owner and standbys. A target without a live replica stays on this node.
     pub fn new<'a>(
         me: &str,
         mut peers: Vec<Arc<str>>,
@@ -39,7 +39,7 @@ impl Layout {
                 let mut replicas = replicas.filter_map(index);
                 (
                     name,
-                    [ME, NOBODY, NOBODY].map(|none| replicas.next().unwrap_or(none)),
+                    [ME, NO_NODE, NO_NODE].map(|none| replicas.next().unwrap_or(none)),
                 )
             })
             .collect();
@@ -58,7 +58,7 @@ impl Layout {
 
     fn replicas(&self, name: u64) -> [u16; 3] {
         let at = self.targets.binary_search_by_key(&name, |(name, _)| *name);
-        at.map_or([NOBODY; 3], |at| self.targets[at].1)
+        at.map_or([NO_NODE; 3], |at| self.targets[at].1)
     }
 
     /// Whether this node is a replica of the target.

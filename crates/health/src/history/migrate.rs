@@ -15,7 +15,7 @@ const MAGIC_1: &[u8; 16] = b"roundsman hist 1";
 const GROUP: usize = 256;
 const GROUP_BYTES: usize = 1 << 20;
 
-/// What a file contains.
+/// The format of a history file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     /// Format 2, possibly damaged or empty.
@@ -61,7 +61,7 @@ impl History {
         let mut header = [0; 20];
         old.read(0, &mut header)?;
         let hour = u32::from_le_bytes([header[16], header[17], header[18], header[19]]);
-        self.shelf.pager.damaged += u64::from(!header.starts_with(MAGIC_1));
+        self.cell_store.pager.damaged += u64::from(!header.starts_with(MAGIC_1));
         let hour = Some(hour).filter(|hour| *hour > 0 && header.starts_with(MAGIC_1));
         // The header was updated a few minutes into each hour.
         let written = hour.map_or(self.wall, |hour| Ring::Hours.start(hour.saturating_add(1)));
@@ -74,13 +74,13 @@ impl History {
                     let slots: Vec<_> = entries[GROUP + index..].iter().step_by(GROUP).collect();
                     self.import_target(name, &slots, written);
                 } else if *entry != [0; BYTES] && *entry != [0xff; BYTES] {
-                    self.shelf.pager.damaged += 1;
-                    self.shelf.pager.lose(None);
+                    self.cell_store.pager.damaged += 1;
+                    self.cell_store.pager.lose(None);
                 }
             }
         }
-        self.shelf.pager.flush();
-        if self.shelf.pager.refused == 0 {
+        self.cell_store.pager.flush();
+        if self.cell_store.pager.refused == 0 {
             Ok(())
         } else {
             Err(Broken)
@@ -88,7 +88,7 @@ impl History {
     }
 
     fn import_target(&mut self, name: u64, mut slots: &[&[u8; BYTES]], written: Wall) {
-        let Some(place) = self.shelf.place(name) else {
+        let Some(location) = self.cell_store.location(name) else {
             return;
         };
         // The node stopped some time in the hour before `written`.
@@ -106,10 +106,10 @@ impl History {
                     let mut cell =
                         Cell::decode(ring, period, slots[(period % ring.count()) as usize]);
                     has_begun |= !cell.is_empty();
-                    // Format 1 does not say where maintenance excluded an outage.
+                    // Format 1 does not record where maintenance excluded an outage.
                     cell.has_exclusion =
                         has_begun && (!cell.is_empty() || ring.start(period) <= stopped);
-                    self.shelf.put(place, ring, period, cell);
+                    self.cell_store.put(location, ring, period, cell);
                 }
             }
             slots = &slots[ring.count() as usize..];

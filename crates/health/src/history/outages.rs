@@ -1,7 +1,7 @@
 //! Compares a target's history with the transitions in its status.
 //!
-//! Statuses are synced to disk before anyone sees them and are held by every node, so they survive
-//! losses that history does not. Does not know why history is missing.
+//! Statuses are synced to disk before they become visible and are held by every node, so they
+//! survive losses that history does not.
 
 use base::Wall;
 
@@ -13,15 +13,15 @@ use crate::status::{State, Transition};
 /// How many milliseconds of an outage may be unrecorded, as during a restart, before it is partial.
 const SLACK: i64 = 5_000;
 
-/// Marks outages that `past` holds only in part, and adds those that it lacks entirely.
-pub fn reconcile(past: &mut Past, slice: Slice, transitions: &[Transition], now: Wall) {
+/// Marks outages that `history` holds only in part, and adds those that it lacks entirely.
+pub fn reconcile(history: &mut Past, slice: Slice, transitions: &[Transition], now: Wall) {
     let (ring, first, last) = slice;
     for (index, begin) in transitions.iter().enumerate() {
         if begin.to != State::Down && begin.reason != Reason::Unconfirmed {
             continue;
         }
         let end = transitions.get(index + 1).map_or(now, |next| next.at);
-        // An end in the future was written under a wrong clock and says nothing about the length.
+        // An end in the future was written under a wrong clock and does not give the length.
         let end = if end.0 > now.0.saturating_add_unsigned(TOLERANCE) {
             begin.at
         } else {
@@ -35,7 +35,7 @@ pub fn reconcile(past: &mut Past, slice: Slice, transitions: &[Transition], now:
         };
         let cells = periods
             .clone()
-            .filter_map(|period| past.get(&(ring, period)));
+            .filter_map(|period| history.get(&(ring, period)));
         if cells.clone().any(|cell| cell.has_exclusion) {
             continue;
         }
@@ -44,7 +44,7 @@ pub fn reconcile(past: &mut Past, slice: Slice, transitions: &[Transition], now:
             continue;
         }
         for period in periods {
-            let cell = past.entry((ring, period)).or_default();
+            let cell = history.entry((ring, period)).or_default();
             cell.is_partial = true;
             if recorded == 0 {
                 let unseen = ring.period_ms() - i64::from(cell.up_ms);
@@ -55,8 +55,8 @@ pub fn reconcile(past: &mut Past, slice: Slice, transitions: &[Transition], now:
 }
 
 /// Marks every window that ends with one of these slices as incomplete.
-pub fn mark_partial(past: &mut Past, slices: &[Slice]) {
+pub fn mark_partial(history: &mut Past, slices: &[Slice]) {
     for (ring, _, last) in slices {
-        past.entry((*ring, *last)).or_default().is_partial = true;
+        history.entry((*ring, *last)).or_default().is_partial = true;
     }
 }

@@ -1,7 +1,7 @@
 //! Finds, verifies, caches and writes the blocks of the history file.
 //!
-//! A block that the disk refuses stays in memory until it can be written. A damaged block is counted
-//! and dropped, and its time span is remembered as a gap. Does not know targets or retention.
+//! A block whose write fails stays in memory until it can be written. A damaged block is counted
+//! and dropped, and its time span is remembered as a gap.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -11,7 +11,7 @@ use base::Wall;
 use super::block::{self, BLOCK, EMPTY, Entries, GROUP, HEADER, Header, Key, offset};
 use super::{Defect, Past};
 
-/// Bytes that outlive the process. Bytes that were never written read as zeros.
+/// Persistent storage with random access. Bytes that were never written read as zeros.
 pub trait Pages: std::fmt::Debug + Send {
     /// Reads bytes at this offset.
     fn read(&mut self, at: u64, into: &mut [u8]) -> Result<(), Broken>;
@@ -27,7 +27,7 @@ pub struct Broken;
 
 /// Unchanged blocks kept in memory: a year of 900 targets.
 const CACHED_MAX: usize = 4_096;
-/// Changed blocks kept in memory while the disk refuses them: 32 MiB.
+/// Changed blocks kept in memory while writes fail: 32 MiB.
 const DIRTY_MAX: usize = 32_768;
 /// Blocks that one call of [`Pager::verify`] or [`Pager::export`] reads.
 const BATCH: usize = 512;
@@ -49,7 +49,7 @@ pub(super) struct Pager {
     pub(super) now: Wall,
     pub(super) failures: u64,
     pub(super) damaged: u64,
-    /// Changes that fit neither the disk nor the memory.
+    /// The number of changes that were lost because both disk and memory were full.
     pub(super) refused: u64,
     defect: Option<Defect>,
 }
@@ -113,7 +113,7 @@ impl Pager {
         self.header_on_disk = self.read_header();
         let Some(header) = self.header_on_disk else {
             self.header.blocks = self.end;
-            // The header holds no history, but a file without blocks was cut off.
+            // The header holds no history, but a file without blocks was truncated.
             return self.damage((self.end > 0).then_some(Key::Free));
         };
         self.header = header;
@@ -348,7 +348,7 @@ impl Pager {
     }
 }
 
-/// How far a copy of the history file has come.
+/// The progress of an export of the history file.
 #[derive(Clone, Copy, Debug)]
 pub struct Export {
     after: Option<Key>,
@@ -357,7 +357,7 @@ pub struct Export {
 }
 
 impl Export {
-    /// Nothing is copied yet.
+    /// The state before anything is copied.
     pub const START: Self = Self {
         after: Some(Key::Free),
         blocks: 0,

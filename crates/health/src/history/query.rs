@@ -1,20 +1,20 @@
 //! Reads: joins the local history of some targets with that of their other replicas.
 //!
 //! A result is partial if a replica does not respond, if no replica has a complete copy, or if the
-//! clocks disagree. Does not know who reads.
+//! clocks disagree.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, Time};
 
-use super::talk::{Extension, NAMES_MAX, RECORDS_MAX};
+use super::message::{Extension, NAMES_MAX, RECORDS_MAX};
 use super::{Cell, History, Message, Output, Record, Ring, Slice, mark_partial};
 
 /// How long peers have to respond.
 const TIMEOUT: Duration = Duration::from_millis(400);
 
-/// What is known of one target, by period.
+/// One target's uptime history, by period.
 pub type Past = BTreeMap<(Ring, u32), Cell>;
 
 /// A request for the history of some targets.
@@ -24,7 +24,7 @@ pub struct Question {
     pub number: u64,
     /// The hashes of their names, each with the peers to query; see [`Question::targets_max`].
     pub targets: Vec<(u64, Vec<Arc<str>>)>,
-    /// Which periods.
+    /// The periods to read.
     pub slices: Vec<Slice>,
 }
 
@@ -38,11 +38,11 @@ impl Question {
     }
 }
 
-/// A question that waits for peers.
+/// A query that is waiting for peers.
 #[derive(Debug)]
-pub(super) struct Waiting {
-    question: Question,
-    pasts: Vec<Past>,
+pub(super) struct PendingQuery {
+    query: Question,
+    histories: Vec<Past>,
     /// By target: whether any copy so far was complete.
     complete: Vec<bool>,
     silent: BTreeSet<Arc<str>>,
@@ -51,52 +51,57 @@ pub(super) struct Waiting {
 
 impl History {
     /// The local history of a target, including the period in progress.
-    pub(super) fn look(&mut self, name: u64, slices: &[Slice]) -> Vec<Record> {
+    pub(super) fn read_local(&mut self, name: u64, slices: &[Slice]) -> Vec<Record> {
         let (wall, period) = (self.wall, self.period);
         let slot = self.by_name.get(&name).copied();
-        let running = slot
+        let accumulator = slot
             .and_then(|slot| self.at(slot))
-            .map(|running| running.as_of(wall));
-        let running = running.filter(|running| running.is_unsaved());
-        let place = match running {
-            Some(_) => self.shelf.place(name),
-            None => self.shelf.find(name),
+            .map(|accumulator| accumulator.as_of(wall));
+        let accumulator = accumulator.filter(|accumulator| accumulator.is_unsaved());
+        let location = match accumulator {
+            Some(_) => self.cell_store.location(name),
+            None => self.cell_store.find(name),
         };
-        let Some(place) = place else {
+        let Some(location) = location else {
             return Vec::new();
         };
-        let running = running.map(|running| {
+        let accumulator = accumulator.map(|accumulator| {
             (
                 period,
-                running.added_to(self.shelf.get(place, Ring::Minutes, period), period),
+                accumulator.added_to(self.cell_store.get(location, Ring::Minutes, period), period),
             )
         });
-        let of =
-            |slice: &Slice| Record::all(name, slice.0, self.shelf.cells(place, *slice, running));
+        let of = |slice: &Slice| {
+            Record::all(
+                name,
+                slice.0,
+                self.cell_store.cells(location, *slice, accumulator),
+            )
+        };
         slices.iter().flat_map(of).collect()
     }
 
-    /// Like [`Self::look`], but a pending gap marks the last period of each slice.
+    /// Like [`Self::read_local`], but a pending gap marks the last period of each slice.
     fn read(&mut self, name: u64, slices: &[Slice]) -> Vec<Record> {
-        let records = self.look(name, slices);
+        let records = self.read_local(name, slices);
         if !self.has_pending_gap(name) {
             return records;
         }
         let cells = records.iter().map(|it| ((it.ring, it.period), it.cell));
-        let mut past: Past = cells.collect();
-        mark_partial(&mut past, slices);
+        let mut history: Past = cells.collect();
+        mark_partial(&mut history, slices);
         let record = |((ring, period), cell)| Record {
             name,
             ring,
             period,
             cell,
         };
-        past.into_iter().map(record).collect()
+        history.into_iter().map(record).collect()
     }
 
     fn is_complete(&self, name: u64, slices: &[Slice]) -> bool {
         let is_lost = |(ring, first, _): &Slice| {
-            self.shelf
+            self.cell_store
                 .pager
                 .header
                 .gap
@@ -105,17 +110,17 @@ impl History {
         self.has_copy(name) && !slices.iter().any(is_lost)
     }
 
-    pub(super) fn ask(&mut self, question: Question) {
+    pub(super) fn start_query(&mut self, query: Question) {
         let mut peers: BTreeMap<Arc<str>, Vec<u64>> = BTreeMap::new();
-        let (mut pasts, mut complete) = (Vec::new(), Vec::new());
-        for (name, replicas) in &question.targets {
-            let records = self.read(*name, &question.slices).into_iter();
-            pasts.push(
+        let (mut histories, mut complete) = (Vec::new(), Vec::new());
+        for (name, replicas) in &query.targets {
+            let records = self.read(*name, &query.slices).into_iter();
+            histories.push(
                 records
                     .map(|record| ((record.ring, record.period), record.cell))
                     .collect(),
             );
-            complete.push(self.is_complete(*name, &question.slices));
+            complete.push(self.is_complete(*name, &query.slices));
             for peer in replicas {
                 peers.entry(Arc::clone(peer)).or_default().push(*name);
             }
@@ -123,15 +128,15 @@ impl History {
         let number = self.next_number();
         let silent: BTreeSet<Arc<str>> = peers.keys().cloned().collect();
         for (peer, names) in peers {
-            let request = Message::Ask(number, question.slices.clone(), names);
+            let request = Message::Ask(number, query.slices.clone(), names);
             self.outputs.push_back(Output::Send(peer, request.encode()));
         }
         let until = self.now + TIMEOUT;
-        self.waiting.insert(
+        self.pending_queries.insert(
             number,
-            Waiting {
-                question,
-                pasts,
+            PendingQuery {
+                query,
+                histories,
                 complete,
                 silent,
                 until,
@@ -151,7 +156,7 @@ impl History {
         self.send(peer, &Message::Told(number, records), &extension);
     }
 
-    /// Joins a peer's response with what is known so far.
+    /// Joins a peer's response with the results so far.
     pub(super) fn collect(
         &mut self,
         peer: &Arc<str>,
@@ -160,24 +165,27 @@ impl History {
         extension: Option<&Extension>,
     ) {
         let is_skewed = extension.is_some_and(|extension| extension.is_skewed(self.wall));
-        let Some(waiting) = self.waiting.get_mut(&number) else {
+        let Some(pending_queries) = self.pending_queries.get_mut(&number) else {
             return;
         };
-        waiting.silent.remove(peer);
+        pending_queries.silent.remove(peer);
         let mut indexes = BTreeMap::new();
-        for (at, (name, replicas)) in waiting.question.targets.iter().enumerate() {
+        for (at, (name, replicas)) in pending_queries.query.targets.iter().enumerate() {
             if replicas.contains(peer) {
                 indexes.insert(*name, at);
-                waiting.complete[at] |=
+                pending_queries.complete[at] |=
                     extension.is_none_or(|extension| !extension.incomplete.contains(name));
                 if is_skewed {
-                    mark_partial(&mut waiting.pasts[at], &waiting.question.slices);
+                    mark_partial(
+                        &mut pending_queries.histories[at],
+                        &pending_queries.query.slices,
+                    );
                 }
             }
         }
         for record in records {
             if let Some(at) = indexes.get(&record.name) {
-                let cell = waiting.pasts[*at]
+                let cell = pending_queries.histories[*at]
                     .entry((record.ring, record.period))
                     .or_default();
                 *cell = cell.or(record.cell);
@@ -185,35 +193,35 @@ impl History {
         }
     }
 
-    /// Returns the results of questions that are complete or have timed out.
-    pub(super) fn finish_questions(&mut self) {
+    /// Emits the results of queries that are complete or have timed out.
+    pub(super) fn finish_queries(&mut self) {
         let now = self.now;
-        let over = self.waiting.extract_if(.., |_, waiting| {
-            waiting.silent.is_empty() || waiting.until <= now
+        let over = self.pending_queries.extract_if(.., |_, pending_queries| {
+            pending_queries.silent.is_empty() || pending_queries.until <= now
         });
         for (
             _,
-            Waiting {
-                question,
-                mut pasts,
+            PendingQuery {
+                query,
+                mut histories,
                 complete,
                 silent,
                 ..
             },
         ) in over
         {
-            for (at, (_, replicas)) in question.targets.iter().enumerate() {
+            for (at, (_, replicas)) in query.targets.iter().enumerate() {
                 // With an offset, the reader has chosen its window by a wrong clock.
                 if !complete[at]
                     || self.clock.offset != 0
                     || replicas.iter().any(|peer| silent.contains(peer))
                 {
-                    mark_partial(&mut pasts[at], &question.slices);
+                    mark_partial(&mut histories[at], &query.slices);
                 }
             }
             self.outputs.push_back(Output::Told(
-                question.number,
-                pasts,
+                query.number,
+                histories,
                 silent.into_iter().collect(),
             ));
         }

@@ -1,18 +1,18 @@
 //! Turns the check results of owned targets into stored cells.
 //!
-//! The period in progress is saved and replicated every minute, at each change of state and when the
-//! target moves, so a crash cannot lose an outage. Does not know who the replicas are.
+//! The period in progress is saved and replicated every minute, at each change of state and when
+//! the target moves, so a crash cannot lose an outage.
 
 use base::{Duration, Slot, Wall};
 
-use super::running::{Running, Seen, Terms, is_set_back};
+use super::accumulator::{Accumulator, Seen, Terms, is_set_back};
 use super::{Defect, History, Ring};
 use crate::status::State;
 
-/// Something that happened to a target on this node.
+/// An event of a target on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Note {
-    /// From now on this slot means this target.
+    /// The slot now holds this target.
     Terms(Slot, Terms),
     /// This node has checked a target that it owns.
     Seen(Slot, Seen),
@@ -33,7 +33,7 @@ pub enum Note {
     /// The previous owners of the target have had no valid result for some time.
     Unchecked(Slot),
     /// The target with this name's hash changed its state.
-    Turned(u64, Wall, State),
+    StateChanged(u64, Wall, State),
     /// This node no longer owns the target.
     Left(Slot),
     /// The slot is unused.
@@ -47,11 +47,13 @@ impl History {
         match note {
             Note::Terms(slot, terms) => self.define(slot, terms),
             Note::Seen(slot, seen) => {
-                let at = self.date(seen.at);
-                if let Some(running) = self.at(slot).filter(|_| !seen.is_excused) {
-                    running.end_excuse();
+                let at = self.corrected_time(seen.at);
+                if let Some(accumulator) = self.at(slot).filter(|_| !seen.is_excused) {
+                    accumulator.expect_results();
                 }
-                self.update(slot, at, |running| running.seen(&Seen { at, ..seen }));
+                self.update(slot, at, |accumulator| {
+                    accumulator.seen(&Seen { at, ..seen })
+                });
                 if let Some(name) = self
                     .at(slot)
                     .filter(|_| seen.counts)
@@ -66,14 +68,18 @@ impl History {
                 since,
                 is_excused,
             } => {
-                let at = self.date(at);
+                let at = self.corrected_time(at);
                 let good_for = self
                     .at(slot)
                     .map(|it| it.terms.good_for)
                     .unwrap_or_default();
-                let checked = self.gaps.last_watched(at, good_for).max(since).min(at);
-                if let Some(running) = self.at(slot) {
-                    running.resume(checked, is_excused);
+                let checked = self
+                    .gaps
+                    .estimate_last_check(at, good_for)
+                    .max(since)
+                    .min(at);
+                if let Some(accumulator) = self.at(slot) {
+                    accumulator.resume(checked, is_excused);
                 }
                 self.find_gap(slot, at);
             }
@@ -83,45 +89,49 @@ impl History {
                 }
             }
             Note::Trusted(slot, at, state, span) => {
-                let at = self.date(at);
-                self.update(slot, at, |running| running.inherit(at, state, span));
+                let at = self.corrected_time(at);
+                self.update(slot, at, |accumulator| accumulator.inherit(at, state, span));
                 self.trust(slot);
             }
-            Note::Turned(name, at, to) => {
+            Note::StateChanged(name, at, to) => {
                 // The transition may be old, or dated by another node's clock.
                 let at = self
-                    .date(at)
+                    .corrected_time(at)
                     .max(Ring::Minutes.start(self.period))
                     .min(self.wall);
                 if let Some(slot) = self.by_name.get(&name) {
-                    self.update(*slot, at, |running| running.turned(at, to));
+                    self.update(*slot, at, |accumulator| accumulator.turned(at, to));
                 }
             }
             Note::Left(slot) => {
                 let at = self.wall;
-                self.update(slot, at, |running| running.leave(at));
+                self.update(slot, at, |accumulator| accumulator.leave(at));
                 if !Defect::NoCheckpoint.is_in(self.defect) {
                     self.save(slot);
                 }
             }
             Note::Gone(slot) => {
                 self.note(Note::Left(slot));
-                if let Some(running) = self.running.get_mut(slot.index()).and_then(Option::take)
-                    && self.by_name.get(&running.terms.name) == Some(&slot)
+                if let Some(accumulator) = self
+                    .accumulators
+                    .get_mut(slot.index())
+                    .and_then(Option::take)
+                    && self.by_name.get(&accumulator.terms.name) == Some(&slot)
                 {
-                    self.by_name.remove(&running.terms.name);
+                    self.by_name.remove(&accumulator.terms.name);
                 }
             }
             Note::Dropped => self
-                .running
+                .accumulators
                 .iter_mut()
                 .flatten()
-                .for_each(|running| running.interrupt()),
+                .for_each(|accumulator| accumulator.interrupt()),
         }
     }
 
-    /// The time of a note. Right after a jump, it may have been read from the clock as it was before.
-    fn date(&self, local: Wall) -> Wall {
+    /// Corrects a note's timestamp. Right after a clock jump it may predate the jump, so the
+    /// current time is used instead.
+    fn corrected_time(&self, local: Wall) -> Wall {
         match self
             .jumped_at
             .is_some_and(|at| self.now.since(at) < Duration::from_secs(2))
@@ -133,29 +143,31 @@ impl History {
 
     /// Continues at the current time after the clock jumped from `from`. Nothing in between is counted.
     pub(super) fn jump(&mut self, from: Wall) {
-        self.turn(from);
+        self.close_ended_periods(from);
         self.close(from);
         self.period = Ring::Minutes.period_at(self.wall);
-        self.running
+        self.accumulators
             .iter_mut()
             .flatten()
-            .for_each(|running| running.move_to(self.wall));
+            .for_each(|accumulator| accumulator.move_to(self.wall));
     }
 
-    pub(super) fn at(&mut self, slot: Slot) -> Option<&mut Running> {
-        self.running.get_mut(slot.index())?.as_deref_mut()
+    pub(super) fn at(&mut self, slot: Slot) -> Option<&mut Accumulator> {
+        self.accumulators.get_mut(slot.index())?.as_deref_mut()
     }
 
-    pub(super) fn running_of(&mut self, name: u64) -> Option<&mut Running> {
+    pub(super) fn accumulator_of(&mut self, name: u64) -> Option<&mut Accumulator> {
         self.at(*self.by_name.get(&name)?)
     }
 
-    fn update(&mut self, slot: Slot, at: Wall, change: impl FnOnce(&mut Running)) {
-        self.turn(at);
+    fn update(&mut self, slot: Slot, at: Wall, change: impl FnOnce(&mut Accumulator)) {
+        self.close_ended_periods(at);
         self.find_gap(slot, at);
-        let Some(running) = self.at(slot) else { return };
-        change(running);
-        if running.is_urgent() && !Defect::NoCheckpoint.is_in(self.defect) {
+        let Some(accumulator) = self.at(slot) else {
+            return;
+        };
+        change(accumulator);
+        if accumulator.is_urgent() && !Defect::NoCheckpoint.is_in(self.defect) {
             self.save(slot);
         }
     }
@@ -168,14 +180,14 @@ impl History {
         {
             self.note(Note::Gone(slot));
         }
-        if self.running.len() <= slot.index() {
-            self.running.resize_with(slot.index() + 1, || None);
+        if self.accumulators.len() <= slot.index() {
+            self.accumulators.resize_with(slot.index() + 1, || None);
         }
-        let fresh = || Box::new(Running::new(terms, wall));
+        let fresh = || Box::new(Accumulator::new(terms, wall));
         self.find_gap(slot, wall);
-        let running = self.running[slot.index()].get_or_insert_with(fresh);
-        if std::mem::replace(&mut running.terms, terms).good_for != terms.good_for {
-            running.renew(wall);
+        let accumulator = self.accumulators[slot.index()].get_or_insert_with(fresh);
+        if std::mem::replace(&mut accumulator.terms, terms).good_for != terms.good_for {
+            accumulator.renew(wall);
         }
         self.by_name.insert(terms.name, slot);
     }
@@ -184,21 +196,25 @@ impl History {
     pub(super) fn trust(&mut self, slot: Slot) {
         let name = self
             .at(slot)
-            .filter(|running| running.is_waiting())
-            .map(|running| running.terms.name);
-        let Some(place) = name.and_then(|name| self.shelf.find(name)) else {
+            .filter(|accumulator| accumulator.is_waiting())
+            .map(|accumulator| accumulator.terms.name);
+        let Some(location) = name.and_then(|name| self.cell_store.find(name)) else {
             return;
         };
         let mut recent = self.period.saturating_sub(1)..=self.period;
-        if recent.any(|period| !self.shelf.get(place, Ring::Minutes, period).is_empty())
-            && let Some(running) = self.at(slot)
+        if recent.any(|period| {
+            !self
+                .cell_store
+                .get(location, Ring::Minutes, period)
+                .is_empty()
+        }) && let Some(accumulator) = self.at(slot)
         {
-            running.trust();
+            accumulator.trust();
         }
     }
 
     /// Closes the periods that have ended by `wall`.
-    pub(super) fn turn(&mut self, wall: Wall) {
+    pub(super) fn close_ended_periods(&mut self, wall: Wall) {
         let period = Ring::Minutes.period_at(wall);
         if is_set_back(Ring::Minutes.start(self.period), wall) {
             self.close(wall);
@@ -213,13 +229,13 @@ impl History {
     /// Ends the period in progress and returns whether any time was counted in it.
     fn close(&mut self, end: Wall) -> bool {
         self.checkpoint(end);
-        self.running
+        self.accumulators
             .iter_mut()
             .flatten()
-            .fold(false, |any, running| running.reset() | any)
+            .fold(false, |any, accumulator| accumulator.reset() | any)
     }
 
-    /// Saves what all targets have counted until `at`.
+    /// Saves the time that all targets have accumulated until `at`.
     pub(super) fn checkpoint(&mut self, at: Wall) {
         self.save_all(at, |_, _| true);
     }
@@ -231,10 +247,10 @@ impl History {
     }
 
     fn save_all(&mut self, at: Wall, is_saved: impl Fn(&Self, u64) -> bool) {
-        for slot in (0..).map(Slot).take(self.running.len()) {
-            if let Some(running) = self.at(slot) {
-                running.account(at);
-                let name = running.terms.name;
+        for slot in (0..).map(Slot).take(self.accumulators.len()) {
+            if let Some(accumulator) = self.at(slot) {
+                accumulator.advance(at);
+                let name = accumulator.terms.name;
                 self.find_gap(slot, at);
                 if is_saved(self, name) {
                     self.save(slot);
@@ -244,23 +260,24 @@ impl History {
     }
 
     fn save(&mut self, slot: Slot) {
-        let running = self
-            .running
+        let accumulator = self
+            .accumulators
             .get_mut(slot.index())
             .and_then(Option::as_deref_mut);
-        let Some(running) = running.filter(|running| running.is_unsaved()) else {
+        let Some(accumulator) = accumulator.filter(|accumulator| accumulator.is_unsaved()) else {
             return;
         };
-        let (name, period) = (running.terms.name, self.period);
-        let Some(place) = self.shelf.place(name) else {
+        let (name, period) = (accumulator.terms.name, self.period);
+        let Some(location) = self.cell_store.location(name) else {
             return;
         };
-        let cell = running.added_to(self.shelf.get(place, Ring::Minutes, period), period);
+        let cell =
+            accumulator.added_to(self.cell_store.get(location, Ring::Minutes, period), period);
         if !Defect::CheckpointsAddUp.is_in(self.defect) {
-            running.saved(self.wall, period, cell);
+            accumulator.saved(self.wall, period, cell);
         }
-        if self.shelf.put(place, Ring::Minutes, period, cell) {
-            self.replicate(place, name, period);
+        if self.cell_store.put(location, Ring::Minutes, period, cell) {
+            self.replicate(location, name, period);
         }
     }
 }

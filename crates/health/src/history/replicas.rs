@@ -25,19 +25,19 @@ impl<'a> Replicas<'a> {
     /// O(n) in members.
     #[must_use]
     pub fn new(view: &'a View) -> Self {
-        let seats = view
+        let all_members = view
             .fleet()
             .into_iter()
             .flat_map(|fleet| fleet.members.iter());
-        let live = seats.filter(|seat| matches!(seat.state, "alive" | "suspect"));
+        let live = all_members.filter(|member| matches!(member.state, "alive" | "suspect"));
         let members = live
-            .filter(|seat| seat.wire >= Locations::WIRE)
-            .map(|seat| Member {
-                name: Arc::clone(&seat.name),
-                zone: Arc::clone(&seat.zone),
-                weight: u32::from(seat.weight),
+            .filter(|member| member.wire >= Locations::WIRE)
+            .map(|member| Member {
+                name: Arc::clone(&member.name),
+                zone: Arc::clone(&member.zone),
+                weight: u32::from(member.weight),
                 supports_zones: true,
-                standing: if seat.is_draining {
+                standing: if member.is_draining {
                     Standing::Draining
                 } else {
                     Standing::Usable
@@ -47,14 +47,15 @@ impl<'a> Replicas<'a> {
             view,
             members: members.collect(),
             may_be_lost: view.fleet().is_some_and(|fleet| {
-                let seats = fleet.members.iter();
-                let dead = seats.filter(|seat| seat.state == "dead" && !fleet.lives(&seat.name));
+                let all_members = fleet.members.iter();
+                let dead = all_members
+                    .filter(|member| member.state == "dead" && !fleet.lives(&member.name));
                 dead.count() >= TOP
             }),
         }
     }
 
-    /// Up to three nodes; none on a lone node.
+    /// A target's replicas: up to three nodes, and none on a standalone node.
     pub fn of(&self, row: &Row) -> impl Iterator<Item = &Arc<str>> + use<'_, 'a> {
         let mut owners = self.view.owners(row.slot);
         let first = [owners.next(), owners.next()];
@@ -77,9 +78,9 @@ impl<'a> Replicas<'a> {
     #[must_use]
     pub fn layout(&self, me: &str, is_checking: bool) -> Layout {
         let fleet = self.view.fleet();
-        let seats = fleet.into_iter().flat_map(|fleet| fleet.members.iter());
-        let live = seats.filter(|seat| matches!(seat.state, "alive" | "suspect"));
-        let peers = live.map(|seat| Arc::clone(&seat.name)).collect();
+        let all_members = fleet.into_iter().flat_map(|fleet| fleet.members.iter());
+        let live = all_members.filter(|member| matches!(member.state, "alive" | "suspect"));
+        let peers = live.map(|member| Arc::clone(&member.name)).collect();
         let is_joined = is_checking && fleet.is_none_or(|fleet| fleet.is_ready);
         let rows = self.view.all_rows();
         let targets = rows.map(|row| (name_of(row.name()), self.of(row)));
@@ -89,11 +90,11 @@ impl<'a> Replicas<'a> {
         layout
     }
 
-    /// Marks the data that is missing from what node `me` has read of a target, and checks it
+    /// Marks the data that is missing from the history that node `me` has read, and checks it
     /// against the outages in the target's status. `silent` are the nodes that did not respond.
     pub fn complete(
         &self,
-        (row, past): (&Row, &mut Past),
+        (row, history): (&Row, &mut Past),
         slices: &[Slice],
         (me, silent): (&Arc<str>, &[Arc<str>]),
         now: Option<Wall>,
@@ -103,15 +104,15 @@ impl<'a> Replicas<'a> {
             || self.view.fleet().is_some()
                 && row.locations().is_some()
                 && self.view.owners(row.slot).next().is_none();
-        let mut asked = self.of(row).chain([me]);
-        if self.may_be_lost || is_unreachable || asked.any(|node| silent.contains(node)) {
-            mark_partial(past, slices);
+        let mut queried = self.of(row).chain([me]);
+        if self.may_be_lost || is_unreachable || queried.any(|node| silent.contains(node)) {
+            mark_partial(history, slices);
         }
         // Without any history, the outages alone would read as 0 %.
         if let Some(now) = now.filter(|_| !is_unreachable && !silent.contains(me)) {
             let status = row.status();
             for slice in slices {
-                reconcile(past, *slice, &status.recent, now);
+                reconcile(history, *slice, &status.recent, now);
             }
         }
     }

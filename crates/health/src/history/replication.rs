@@ -1,10 +1,10 @@
 //! Keeps the history of each target on its owner and standbys.
 //!
-//! Whoever holds history pushes it. When a target's replicas change or one of them restarts, each
-//! holder offers a digest per ring, and sends the rings that the replica requests. New cells are sent
-//! without an offer. One request per peer is in flight and is repeated until it is acknowledged, which
-//! also paces a large copy. Each response says how much its sender has left to copy, so a new replica
-//! knows when it is complete. Does not know why replicas change.
+//! Each node that holds history pushes it. When a target's replicas change or one of them restarts,
+//! each holder offers a digest per ring, and sends the rings that the replica requests. New cells
+//! are sent without an offer. One request per peer is in flight and is repeated until it is
+//! acknowledged, which also paces a large copy. Each response reports how much its sender has left
+//! to copy, so a new replica knows when it is complete.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use std::sync::Arc;
 use base::{Duration, Time, Wall, hash64};
 
 use super::block::GROUP;
-use super::shelf::Place;
-use super::talk::{Extension, NAMES_MAX, RECORDS_MAX};
+use super::cell_store::Location;
+use super::message::{Extension, NAMES_MAX, RECORDS_MAX};
 use super::{Defect, History, Layout, Message, Output, Record, Ring, Slice};
 
 /// The first and the longest wait before a request is repeated.
@@ -51,10 +51,10 @@ struct Link {
     /// A checksum of the targets of which the peer is a replica.
     share: u64,
     /// Targets to offer, in file order so that neighbours share their blocks.
-    offers: BTreeSet<(Place, u64)>,
+    offers: BTreeSet<(Location, u64)>,
     wanted: Vec<(u64, Ring)>,
     /// Targets with new cells, and the earliest of those periods.
-    recent: BTreeMap<(Place, u64), u32>,
+    recent: BTreeMap<(Location, u64), u32>,
     request: Option<Request>,
     has_just_offered: bool,
     /// The peer has confirmed that it has nothing left to copy here.
@@ -136,10 +136,10 @@ impl Replication {
         }
     }
 
-    fn offer(&mut self, place: Place, name: u64, only: Option<&Arc<str>>) {
+    fn offer(&mut self, location: Location, name: u64, only: Option<&Arc<str>>) {
         self.for_replicas(name, |peer, link| {
             if only.is_none_or(|only| only == peer) {
-                link.offers.insert((place, name));
+                link.offers.insert((location, name));
             }
         });
     }
@@ -156,7 +156,7 @@ impl History {
             self.gaps.unsettle(self.now);
         }
         if this.layout.peers.len() > old.peers.len() {
-            // A peer that returns needs the period in progress to judge its gaps.
+            // A peer that returns needs the period in progress to evaluate its gaps.
             self.checkpoint_at = self.now;
             self.gaps.peer_returned(self.wall);
         }
@@ -167,7 +167,8 @@ impl History {
             this.links.entry(Arc::clone(peer)).or_default().share = 0;
         }
         let mut has_gained = this.layout.is_joined && !old.is_joined;
-        // A starting node takes the targets of its own config before it has met those who hold their history.
+        // A starting node takes the targets of its own config before it has met the peers that hold
+        // their history.
         let was_apart = old.peers.is_empty() || this.joined_at.is_none();
         this.share = 0;
         this.incoming.retain(|name| this.layout.is_mine(*name));
@@ -179,11 +180,11 @@ impl History {
                     has_gained |= this.incoming.insert(name);
                 }
             }
-            if let Some(place) = self.shelf.find(name)
+            if let Some(location) = self.cell_store.find(name)
                 && !old.peers_of(name).eq(this.layout.peers_of(name))
                 && !Defect::NoCopy.is_in(self.defect)
             {
-                this.offer(place, name, None);
+                this.offer(location, name, None);
             }
         }
         if has_gained {
@@ -215,20 +216,20 @@ impl History {
             }
         }
         if !Defect::NoCopy.is_in(self.defect) {
-            for (name, place) in &self.shelf.places {
-                self.replication.offer(*place, *name, only);
+            for (name, location) in &self.cell_store.locations {
+                self.replication.offer(*location, *name, only);
             }
         }
     }
 
     /// Queues a changed five-minute cell for the target's other replicas.
-    pub(super) fn replicate(&mut self, place: Place, name: u64, period: u32) {
+    pub(super) fn replicate(&mut self, location: Location, name: u64, period: u32) {
         self.replication.for_replicas(name, |_, link| {
-            let first = link.recent.entry((place, name)).or_insert(period);
+            let first = link.recent.entry((location, name)).or_insert(period);
             *first = period.min(*first);
             // The peer has been unreachable for so long that only the longer periods are left.
             if period - *first >= Ring::Minutes.count() {
-                link.offers.insert((place, name));
+                link.offers.insert((location, name));
             }
         });
     }
@@ -241,7 +242,7 @@ impl History {
             .links
             .iter()
             .filter(|(_, link)| link.deadline().is_some_and(|due| due <= now));
-        // A few at a time, so that recording and reads get their turn.
+        // Only a few peers per call, so that recording and reads are not delayed.
         for peer in due
             .map(|(peer, _)| Arc::clone(peer))
             .take(8)
@@ -265,7 +266,7 @@ impl History {
         if is_settled && !Defect::NeverComplete.is_in(self.defect) {
             this.incoming.clear();
             if !is_repair_pending && this.layout.is_joined && !this.links.is_empty() {
-                let pager = &mut self.shelf.pager;
+                let pager = &mut self.cell_store.pager;
                 if this.links.values().any(|link| link.can_repair) {
                     pager.header.gap = None;
                 } else if !pager.header.is_replica {
@@ -289,7 +290,7 @@ impl History {
     ) -> Request {
         let number = self.next_number();
         let is_poll = link.backlog() == 0;
-        // Offers and new cells take turns. The first request finds out which release the peer runs.
+        // Offers and new cells alternate. The first request detects which release the peer runs.
         let is_offer = link.session.is_none()
             || link.wanted.is_empty()
                 && (link.recent.is_empty() || !link.offers.is_empty() && !link.has_just_offered);
@@ -351,9 +352,9 @@ impl History {
 
     fn stored(&mut self, name: u64, slice: Slice) -> impl Iterator<Item = Record> + use<> {
         let cells = self
-            .shelf
+            .cell_store
             .find(name)
-            .map(|place| self.shelf.cells(place, slice, None));
+            .map(|location| self.cell_store.cells(location, slice, None));
         Record::all(name, slice.0, cells.unwrap_or_default())
     }
 
@@ -370,7 +371,7 @@ impl History {
     /// This node's state, as it is attached to messages for this peer.
     pub(super) fn extension(&self, peer: &Arc<str>) -> Extension {
         let link = self.replication.links.get(peer);
-        let header = self.shelf.pager.header;
+        let header = self.cell_store.pager.header;
         Extension {
             session: self.replication.session,
             wall: self.local_wall,
@@ -418,12 +419,12 @@ impl History {
                 self.collect(peer, number, records, extension.as_ref());
                 self.acknowledged(peer, number, extension);
             }
-            (Message::Lack(names), _) => {
+            (Message::Pull(names), _) => {
                 if let Some(link) = self.replication.links.get_mut(peer) {
                     link.offers.extend(
                         names
                             .into_iter()
-                            .filter_map(|(name, _)| Some((self.shelf.find(name)?, name))),
+                            .filter_map(|(name, _)| Some((self.cell_store.find(name)?, name))),
                     );
                 }
             }
@@ -443,19 +444,20 @@ impl History {
     fn store(&mut self, records: Vec<Record>) {
         for records in records.chunk_by(|a, b| a.name == b.name) {
             let name = records[0].name;
-            let Some(place) = self.shelf.place(name) else {
+            let Some(location) = self.cell_store.location(name) else {
                 continue;
             };
             let mut is_changed = false;
             for record in records {
-                self.note_recorded_elsewhere(place, record);
-                is_changed |= self
-                    .shelf
-                    .put(place, record.ring, record.period, record.cell);
+                self.note_recorded_elsewhere(location, record);
+                is_changed |=
+                    self.cell_store
+                        .put(location, record.ring, record.period, record.cell);
             }
-            // The sender takes this node for a replica, so the real ones may not get these cells.
+            // The sender mistakes this node for a replica, so the real ones may not get these
+            // cells.
             if is_changed && !self.replication.layout.is_mine(name) {
-                self.replication.offer(place, name, None);
+                self.replication.offer(location, name, None);
             }
             if let Some(slot) = self.by_name.get(&name) {
                 self.trust(*slot);
@@ -492,7 +494,7 @@ impl History {
                 .extend(response.wanted.into_iter().take(4 * GROUP).rev());
             link.is_settled |= response.copied == Some(this.share);
             (link.gap, link.can_repair) = (response.gap, response.can_repair);
-            // A late response carries an old reading.
+            // A late response carries an outdated clock reading.
             if now.since(request.sent_at) < RETRY_MAX
                 && !Defect::TrustsLocalClock.is_in(self.defect)
             {
@@ -517,7 +519,7 @@ impl History {
             (link.pull_from, this.progress_at) = (last.saturating_add(1), now);
             self.outputs.push_back(Output::Send(
                 Arc::clone(peer),
-                Message::Lack(lacking).encode(),
+                Message::Pull(lacking).encode(),
             ));
         }
         self.set_session(peer, None);

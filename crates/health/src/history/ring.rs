@@ -1,22 +1,22 @@
-//! The four rings of a target's memory: how long their periods are and how many they hold.
+//! The four resolutions (rings) of uptime history: their period lengths and retention.
 
 use base::{Duration, Wall};
 
-/// Periods of one length. All begin with the epoch, in UTC, so that every node means the same.
+/// Periods of one length. All are aligned to the Unix epoch, so that all nodes agree on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Ring {
-    /// Five minutes each, for two hours.
+    /// Five-minute periods, kept for two hours.
     Minutes,
-    /// For a week.
+    /// Hours, kept for a week.
     Hours,
-    /// For three months.
+    /// Days, kept for three months.
     Days,
-    /// For a year.
+    /// Weeks, kept for a year.
     Weeks,
 }
 
 impl Ring {
-    /// From the finest on.
+    /// All rings, finest first.
     pub const ALL: [Self; 4] = [Self::Minutes, Self::Hours, Self::Days, Self::Weeks];
 
     /// How long one period is, in milliseconds.
@@ -30,7 +30,7 @@ impl Ring {
         }
     }
 
-    /// How many periods are kept, the running one included.
+    /// How many periods are kept, including the one in progress.
     #[must_use]
     pub const fn count(self) -> u32 {
         match self {
@@ -41,7 +41,7 @@ impl Ring {
         }
     }
 
-    /// What one unit of a stored span is: 1/300,000 of the period or finer than a second.
+    /// The precision of stored durations, in milliseconds. A whole period must fit in 20 bits.
     pub(crate) const fn unit_ms(self) -> u32 {
         match self {
             Self::Minutes => 1,
@@ -51,7 +51,7 @@ impl Ring {
         }
     }
 
-    /// The ring whose periods this one's are made of.
+    /// The next finer ring.
     pub(crate) const fn finer(self) -> Option<Self> {
         match self {
             Self::Minutes => None,
@@ -61,7 +61,7 @@ impl Ring {
         }
     }
 
-    /// The periods of the finer ring that one of this ring is made of.
+    /// The periods of the next finer ring that make up this period.
     pub(crate) const fn parts(self, period: u32) -> std::ops::Range<u32> {
         let count = match self {
             Self::Minutes => return 0..0,
@@ -73,7 +73,7 @@ impl Ring {
         first..first.saturating_add(count)
     }
 
-    /// The period that a moment lies in.
+    /// The period that contains `at`.
     #[must_use]
     pub fn period_at(self, at: Wall) -> u32 {
         u32::try_from(at.0 / self.period_ms()).unwrap_or(0)
@@ -85,7 +85,7 @@ impl Ring {
         Wall(i64::from(period) * self.period_ms())
     }
 
-    /// The ring that says most finely how the last `over` were, and its first period of them.
+    /// The finest ring that covers the last `over`, and its first period in that window.
     #[must_use]
     pub fn for_the_last(over: Duration, now: Wall) -> (Self, u32) {
         let millis = i64::try_from(over.as_millis()).unwrap_or(i64::MAX);
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_window_that_is_offered_fits_its_ring() {
+    fn every_supported_window_fits_its_ring() {
         let now = Wall(1_760_000_123_456);
         let day = 86_400;
         for (secs, ring) in [
@@ -121,7 +121,7 @@ mod tests {
             assert_eq!(found, ring, "{secs} s");
             let span = (now.0 - ring.start(from).0) / 1_000;
             let most = i64::try_from(secs).unwrap() + ring.period_ms() / 1_000;
-            // A year reaches into a 54th week; what is left out of it is less than a week.
+            // A year reaches into a 54th week, so less than a week of it is omitted.
             let least = i64::try_from(secs).unwrap() - 7 * 86_400 * i64::from(ring == Ring::Weeks);
             assert!((least..=most).contains(&span), "{secs} s: {span}");
         }

@@ -1,13 +1,13 @@
-//! Response times on a scale of semitones: twelve steps to a doubling, so that each is known to 3 %.
+//! Response times on a logarithmic scale: twelve steps per doubling, for a precision of 3 %.
 
-/// A response time between 50 µs and two minutes; longer ones count as that.
+/// A response time between 50 µs and two minutes; values outside that range are clamped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Step(pub(crate) u8);
 
-/// Where the scale begins.
+/// The lower end of the scale.
 const FIRST_MICROS: u64 = 50;
 /// The twelve steps of one doubling, in 65,536ths.
-const OCTAVE: [u64; 12] = [
+const STEP_BOUNDS: [u64; 12] = [
     65_536, 69_433, 73_562, 77_936, 82_570, 87_480, 92_682, 98_193, 104_032, 110_218, 116_772,
     123_715,
 ];
@@ -22,12 +22,12 @@ impl Step {
         let ratio = (u64::from(micros).max(FIRST_MICROS) << 16) / FIRST_MICROS;
         let doublings = ratio.ilog2() - 16;
         let rest = ratio >> doublings;
-        let semitones = OCTAVE.partition_point(|bound| *bound <= rest);
-        let step = u64::from(doublings) * 12 + semitones as u64;
+        let substeps = STEP_BOUNDS.partition_point(|bound| *bound <= rest);
+        let step = u64::from(doublings) * 12 + substeps as u64;
         Self(u8::try_from(step).unwrap_or(u8::MAX))
     }
 
-    /// The time in its middle, in microseconds; `None` where nothing was measured.
+    /// The midpoint of the step, in microseconds; `None` if nothing was measured.
     #[must_use]
     pub fn micros(self) -> Option<u64> {
         let above = f64::from(self.0.checked_sub(1)?) + 0.5;
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_time_comes_back_within_three_percent() {
+    fn response_times_round_trip_within_three_percent() {
         for micros in (50..2_000_000_u32).step_by(37) {
             let back = Step::of(micros).micros().unwrap() as f64;
             let off = back / f64::from(micros);
@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn the_scale_never_falls_and_holds_whatever_comes() {
+    fn the_scale_is_monotonic_and_accepts_any_value() {
         let mut last = Step::NONE;
         for micros in [0, 49, 50, 51, 900, 1_000, 59_000_000, 150_000_000, u32::MAX] {
             let step = Step::of(micros);

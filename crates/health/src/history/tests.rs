@@ -1,4 +1,5 @@
-//! One node and its file, and pairs of nodes. Larger clusters are in `sim_protocols::history`.
+//! Tests of one node with its file, and of pairs of nodes. Larger clusters are in
+//! `sim_protocols::history`.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -7,7 +8,7 @@ use super::*;
 use crate::outcome::Reason;
 use crate::status::{State, Status};
 
-/// A full hour.
+/// A time on the hour.
 const BEGIN: i64 = 1_760_000_400_000;
 const DAY: i64 = 86_400_000;
 
@@ -88,16 +89,16 @@ impl Node {
     /// Every ring of target 0 is full, with a second of downtime in each period that has ended.
     fn after_a_year() -> Self {
         let mut node = Self::new();
-        let place = node.history.shelf.place(0).unwrap();
+        let location = node.history.cell_store.location(0).unwrap();
         for ring in Ring::ALL {
             let now = ring.period_at(node.wall);
             for period in now - 2 * ring.count()..now {
                 node.history
-                    .shelf
-                    .put(place, ring, period, cell(9_000, 1_000));
+                    .cell_store
+                    .put(location, ring, period, cell(9_000, 1_000));
             }
         }
-        node.give(Input::Checkpoint);
+        node.handle(Input::Checkpoint);
         node
     }
 
@@ -106,19 +107,19 @@ impl Node {
         Self::open(self.file.clone(), Wall(self.wall.0 + by))
     }
 
-    fn give(&mut self, input: Input) {
+    fn handle(&mut self, input: Input) {
         self.history.handle(self.now, self.wall, input);
         while self.history.deadline().is_some_and(|due| due <= self.now) {
             self.history.handle(self.now, self.wall, Input::Tick);
         }
     }
 
-    fn pass(&mut self, millis: u64) {
+    fn advance(&mut self, millis: u64) {
         (self.now, self.wall) = (
             self.now + Duration::from_millis(millis),
             Wall(self.wall.0 + millis.cast_signed()),
         );
-        self.give(Input::Tick);
+        self.handle(Input::Tick);
     }
 
     /// Checks targets once, then lets time pass.
@@ -130,30 +131,30 @@ impl Node {
             counts: true,
             is_excused: false,
         };
-        self.give(Input::Notes(
+        self.handle(Input::Notes(
             targets
                 .flat_map(|target| [terms(target), Note::Seen(Slot(target), seen)])
                 .collect(),
         ));
-        self.pass(seconds * 1_000);
+        self.advance(seconds * 1_000);
     }
 
     /// Reports that the node runs, and checks target 0 (valid for 10 s), once a second.
-    fn watch(&mut self, seconds: u64, seen: Seen) {
+    fn run_checks(&mut self, seconds: u64, seen: Seen) {
         for _ in 0..seconds {
             let seen = Seen {
                 at: self.wall,
                 ..seen
             };
-            self.give(Input::Notes(vec![Note::Seen(Slot(0), seen)]));
-            self.give(Input::Running(true));
-            self.pass(1_000);
+            self.handle(Input::Notes(vec![Note::Seen(Slot(0), seen)]));
+            self.handle(Input::Running(true));
+            self.advance(1_000);
         }
     }
 
     /// Takes over target 0 as one of `nodes`, which is up since `BEGIN`.
     fn take_over(mut self, me: &str, nodes: &[&str]) -> Self {
-        self.lay_out(me, nodes, 0..1);
+        self.set_layout(me, nodes, 0..1);
         let terms = Terms {
             name: 0,
             good_for: Duration::from_secs(10),
@@ -166,13 +167,13 @@ impl Node {
             since,
             is_excused: false,
         };
-        self.give(Input::Notes(vec![Note::Terms(slot, terms), resumed]));
+        self.handle(Input::Notes(vec![Note::Terms(slot, terms), resumed]));
         self
     }
 
-    fn lay_out(&mut self, me: &str, nodes: &[&str], targets: std::ops::Range<u64>) {
+    fn set_layout(&mut self, me: &str, nodes: &[&str], targets: std::ops::Range<u64>) {
         let nodes: Vec<Arc<str>> = nodes.iter().map(|node| Arc::from(*node)).collect();
-        self.give(Input::Layout(Layout::new(
+        self.handle(Input::Layout(Layout::new(
             me,
             nodes.clone(),
             true,
@@ -180,7 +181,7 @@ impl Node {
         )));
     }
 
-    fn past(&mut self, name: u64, rings: &[Ring]) -> Past {
+    fn read_history(&mut self, name: u64, rings: &[Ring]) -> Past {
         let slice = |ring: &Ring| {
             (
                 *ring,
@@ -188,20 +189,20 @@ impl Node {
                 ring.period_at(self.wall),
             )
         };
-        self.give(Input::Ask(Question {
+        self.handle(Input::Ask(Question {
             number: 1,
             targets: vec![(name, Vec::new())],
             slices: rings.iter().map(slice).collect(),
         }));
-        let Some(Output::Told(_, mut pasts, _)) = self.history.outputs.pop_back() else {
+        let Some(Output::Told(_, mut histories, _)) = self.history.outputs.pop_back() else {
             panic!("no result")
         };
-        pasts.remove(0)
+        histories.remove(0)
     }
 
     /// Seconds up and down, and whether that is partial.
     fn sum(&mut self, name: u64, ring: Ring) -> (u64, u64, bool) {
-        let sum = Sum::of(self.past(name, &[ring]).into_values());
+        let sum = Sum::of(self.read_history(name, &[ring]).into_values());
         (sum.up_ms / 1_000, sum.down_ms / 1_000, sum.is_partial)
     }
 
@@ -238,17 +239,17 @@ fn cell(up_ms: u32, down_ms: u32) -> Cell {
     }
 }
 
-/// Lets nodes `a` and `b` exchange messages for two seconds, and returns their bytes.
+/// Lets nodes `a` and `b` exchange messages for two seconds, and returns the bytes sent.
 fn exchange(a: &mut Node, b: &mut Node, targets: u64) -> usize {
-    a.lay_out("a", &["a", "b"], 0..targets);
-    b.lay_out("b", &["a", "b"], 0..targets);
+    a.set_layout("a", &["a", "b"], 0..targets);
+    b.set_layout("b", &["a", "b"], 0..targets);
     let mut total = 0;
     let mut deliver = |from: &mut Node, name: &str, to: &mut Node| {
-        from.pass(10);
+        from.advance(10);
         while let Some(bytes) = from.sent() {
             assert!(bytes.len() < 1 << 20);
             total += bytes.len();
-            to.give(Input::Heard(name.into(), bytes));
+            to.handle(Input::Heard(name.into(), bytes));
         }
     };
     for _ in 0..200 {
@@ -265,11 +266,11 @@ fn an_outage_survives_a_kill_from_its_first_moment_in_every_ring() {
     node.check(0..1, State::Down, 0);
     assert!(
         node.restarted(0)
-            .past(0, &[Ring::Minutes])
+            .read_history(0, &[Ring::Minutes])
             .values()
             .any(|cell| cell.down_ms > 0)
     );
-    node.pass(12_000);
+    node.advance(12_000);
     node.check(0..1, State::Up, 0);
     for ring in [Ring::Hours, Ring::Days, Ring::Weeks] {
         assert_eq!(node.restarted(2 * DAY).sum(0, ring), (20, 12, false));
@@ -281,17 +282,17 @@ fn a_wrong_clock_deletes_nothing_from_full_rings_and_recording_resumes() {
     for days in [1, 93, 371, 3_650, -1, -93, -371, -20_000] {
         for is_restart in [false, true] {
             let mut node = Node::after_a_year();
-            let before = node.past(0, &Ring::ALL);
+            let before = node.read_history(0, &Ring::ALL);
             node.check(0..1, State::Up, 0);
             for (by, seconds) in [(days * DAY, 600), (-days * DAY - 600_000, 100)] {
-                node.give(Input::Checkpoint);
+                node.handle(Input::Checkpoint);
                 node.wall.0 += by;
                 if is_restart {
                     node = node.restarted(0);
                 }
                 node.check(0..1, State::Up, seconds);
             }
-            let after = node.past(0, &Ring::ALL);
+            let after = node.read_history(0, &Ring::ALL);
             for (key, cell) in before {
                 assert_eq!(
                     after.get(&key).map(|kept| kept.down_ms),
@@ -308,13 +309,13 @@ fn a_wrong_clock_deletes_nothing_from_full_rings_and_recording_resumes() {
 }
 
 #[test]
-fn a_successor_with_a_wrong_clock_still_gets_everything() {
+fn a_new_replica_with_a_wrong_clock_receives_all_history() {
     for skew in [400 * DAY, -400 * DAY] {
         let (mut a, mut b) = (Node::after_a_year(), Node::new().restarted(skew));
         exchange(&mut a, &mut b, 1);
         assert_eq!(
-            b.restarted(-skew).past(0, &Ring::ALL),
-            a.past(0, &Ring::ALL)
+            b.restarted(-skew).read_history(0, &Ring::ALL),
+            a.read_history(0, &Ring::ALL)
         );
     }
 }
@@ -325,12 +326,12 @@ fn a_year_of_one_target_takes_under_five_kibibytes() {
 }
 
 #[test]
-fn damage_anywhere_is_reported_and_costs_at_most_its_own_blocks() {
+fn damage_anywhere_is_reported_and_loses_only_the_damaged_blocks() {
     let mut node = Node::new();
     node.check(0..2, State::Down, 7_000);
-    node.give(Input::Checkpoint);
+    node.handle(Input::Checkpoint);
     let whole = node.file.content().bytes.clone();
-    let before = node.past(1, &Ring::ALL);
+    let before = node.read_history(1, &Ring::ALL);
     let flips = (0..block::HEADER)
         .step_by(5)
         .chain((4_096..whole.len()).step_by(511))
@@ -346,12 +347,12 @@ fn damage_anywhere_is_reported_and_costs_at_most_its_own_blocks() {
         let mut file = File::of(bytes);
         assert_eq!(Format::of(&mut file), Ok(Format::Current));
         let mut damaged = Node::open(file, node.wall);
-        damaged.give(Input::Tick);
+        damaged.handle(Input::Tick);
         assert!(damaged.history.tally().damaged > 0, "{range:?}");
-        // The file is consistent again, and still knows what it has lost.
+        // The file is consistent again, and still records the loss.
         let mut again = damaged.restarted(0);
         assert_eq!(again.history.tally().damaged, 0);
-        let after = again.past(1, &Ring::ALL);
+        let after = again.read_history(1, &Ring::ALL);
         let lost = before
             .iter()
             .filter(|(key, cell)| after.get(key).map(Cell::seen_ms) != Some(cell.seen_ms()))
@@ -369,10 +370,13 @@ fn damage_at_run_time_is_found_and_repaired_from_a_peer() {
     exchange(&mut a, &mut b, 1);
     b = b.restarted(0);
     b.file.content().bytes.truncate(100_000);
-    b.give(Input::Verify);
+    b.handle(Input::Verify);
     assert!(b.history.tally().damaged > 0 && b.sum(0, Ring::Weeks).2);
     exchange(&mut a, &mut b, 1);
-    assert_eq!(b.restarted(0).past(0, &Ring::ALL), a.past(0, &Ring::ALL));
+    assert_eq!(
+        b.restarted(0).read_history(0, &Ring::ALL),
+        a.read_history(0, &Ring::ALL)
+    );
 }
 
 #[test]
@@ -389,15 +393,15 @@ fn thousands_of_targets_are_copied_and_equal_copies_exchange_only_digests() {
 #[test]
 fn a_silent_peer_delays_readiness_for_ten_seconds_and_results_stay_partial() {
     let mut node = Node::new();
-    node.lay_out("a", &["a", "b"], 0..1);
-    node.pass(9_999);
+    node.set_layout("a", &["a", "b"], 0..1);
+    node.advance(9_999);
     assert!(!node.history.tally().is_ready);
-    node.pass(1);
+    node.advance(1);
     assert!(node.history.tally().is_ready && node.sum(0, Ring::Days).2);
 }
 
 #[test]
-fn history_is_copied_to_and_from_a_release_without_offers() {
+fn history_is_copied_to_and_from_an_older_release() {
     let (mut node, mut received) = (Node::after_a_year(), 0);
     let record = Record {
         name: 1,
@@ -405,21 +409,21 @@ fn history_is_copied_to_and_from_a_release_without_offers() {
         period: Ring::Days.period_at(node.wall) - 3,
         cell: cell(5_000, 7_000),
     };
-    node.lay_out("a", &[], 0..2);
-    node.lay_out("a", &["a", "old"], 0..2);
+    node.set_layout("a", &[], 0..2);
+    node.set_layout("a", &["a", "old"], 0..2);
     for _ in 0..10 {
         while let Some(bytes) = node.sent() {
             let response = match Message::decode(&bytes).unwrap().unwrap().0 {
                 Message::Ask(number, ..) => Message::Told(number, Vec::new()),
-                Message::Lack(_) => Message::Told(0, vec![record]),
+                Message::Pull(_) => Message::Told(0, vec![record]),
                 Message::Cells(records) | Message::Told(_, records) => {
                     received += records.len();
                     continue;
                 }
             };
-            node.give(Input::Heard("old".into(), response.encode()));
+            node.handle(Input::Heard("old".into(), response.encode()));
         }
-        node.pass(100);
+        node.advance(100);
     }
     assert!(received >= 340 && node.history.tally().backlog == 0);
     assert_eq!(node.sum(1, Ring::Weeks), (5, 7, false));
@@ -457,9 +461,13 @@ fn format_1_is_imported_whole_even_with_a_wrong_clock_or_a_damaged_header() {
         assert_eq!(Format::of(&mut old), Ok(Format::One));
         let mut node = Node::new().restarted(skew);
         node.history.import(&mut old).unwrap();
-        let past = node.restarted(-skew).past(7, &Ring::ALL).into_iter();
+        let read_history = node
+            .restarted(-skew)
+            .read_history(7, &Ring::ALL)
+            .into_iter();
         assert_eq!(
-            past.map(|(key, cell)| (key, cell.with_flags(0)))
+            read_history
+                .map(|(key, cell)| (key, cell.with_flags(0)))
                 .collect::<Past>(),
             expected
         );
@@ -467,7 +475,7 @@ fn format_1_is_imported_whole_even_with_a_wrong_clock_or_a_damaged_header() {
 }
 
 #[test]
-fn a_full_disk_loses_nothing_unless_the_node_restarts_and_then_says_so() {
+fn a_full_disk_loses_history_only_on_a_restart_which_marks_it_partial() {
     for is_full_from_the_start in [true, false] {
         let mut node = Node::new();
         node.file.content().limit = Some(if is_full_from_the_start { 0 } else { 16_384 });
@@ -477,7 +485,7 @@ fn a_full_disk_loses_nothing_unless_the_node_restarts_and_then_says_so() {
         let mut killed = Node::open(File::of(node.file.content().bytes.clone()), node.wall);
         assert!(is_full_from_the_start || killed.sum(0, Ring::Hours).2);
         node.file.content().limit = None;
-        node.pass(2_000);
+        node.advance(2_000);
         assert_eq!(node.restarted(0).sum(0, Ring::Hours), (0, 10_800, false));
     }
 }
@@ -509,8 +517,8 @@ fn fifty_targets_with_frequent_outages_write_under_15_mb_a_day() {
 fn a_deleted_target_is_forgotten_after_a_week_of_recording_and_not_by_the_clock() {
     let mut node = Node::new();
     node.check(0..3, State::Up, 10);
-    node.give(Input::Notes(vec![Note::Gone(Slot(1)), Note::Gone(Slot(2))]));
-    node.lay_out("a", &[], 0..2);
+    node.handle(Input::Notes(vec![Note::Gone(Slot(1)), Note::Gone(Slot(2))]));
+    node.set_layout("a", &[], 0..2);
     node.wall.0 += 400 * DAY;
     for day in 0..11 {
         assert!(day > 6 || node.history.tally().targets == 3, "day {day}");
@@ -525,13 +533,13 @@ fn an_inherited_state_counts_only_if_it_was_recorded_recently() {
     for (pause, up) in [(0, 3_660), (DAY, 60)] {
         let mut node = Node::new();
         node.check(0..1, State::Up, 60);
-        node.give(Input::Checkpoint);
+        node.handle(Input::Checkpoint);
         node = node.restarted(pause);
-        node.give(Input::Notes(vec![
+        node.handle(Input::Notes(vec![
             terms(0),
             Note::Trusted(Slot(0), node.wall, State::Up, Duration::from_hours(1)),
         ]));
-        node.pass(7_200_000);
+        node.advance(7_200_000);
         assert_eq!(node.sum(0, Ring::Hours), (up, 0, false));
     }
 }
@@ -540,8 +548,8 @@ fn an_inherited_state_counts_only_if_it_was_recorded_recently() {
 fn dropped_results_make_their_period_partial() {
     let mut node = Node::new();
     node.check(0..1, State::Up, 10);
-    node.give(Input::Notes(vec![Note::Dropped]));
-    node.pass(600_000);
+    node.handle(Input::Notes(vec![Note::Dropped]));
+    node.advance(600_000);
     assert!(node.restarted(0).sum(0, Ring::Weeks).2);
 }
 
@@ -563,14 +571,14 @@ fn an_outage_in_the_status_is_never_shown_as_100_percent_unless_it_was_excluded(
         (excluded, hour, (0, false)),
         (cell(9_000, 0), hour + 1, (0, false)),
     ] {
-        let mut past = Past::from([((Ring::Hours, hour), stored)]);
+        let mut read_history = Past::from([((Ring::Hours, hour), stored)]);
         reconcile(
-            &mut past,
+            &mut read_history,
             (Ring::Hours, first, hour + 24),
             &status.recent,
             Wall(BEGIN + DAY),
         );
-        let sum = Sum::of(past.into_values());
+        let sum = Sum::of(read_history.into_values());
         assert_eq!((sum.down_ms, sum.is_partial), expected, "{stored:?}");
     }
 }
@@ -590,10 +598,10 @@ fn a_new_peer_inherits_a_gap_instead_of_clearing_it() {
 
 #[test]
 fn targets_appended_to_an_export_are_restored_and_supersede_stale_copies() {
-    let year = Node::after_a_year().past(0, &Ring::ALL);
+    let year = Node::after_a_year().read_history(0, &Ring::ALL);
     let mut node = Node::new();
     node.check(0..2, State::Down, 7);
-    node.give(Input::Checkpoint);
+    node.handle(Input::Checkpoint);
     let (mut export, mut copy) = (Export::START, File::default());
     while let Some((at, bytes)) = node.history.export(&mut export) {
         copy.write(at, &bytes).unwrap();
@@ -606,7 +614,7 @@ fn targets_appended_to_an_export_are_restored_and_supersede_stale_copies() {
     assert_eq!(restored.sum(0, Ring::Days), (0, 7, false));
     restored = restored.restarted(0);
     for name in [1, 89, 91] {
-        assert_eq!(restored.past(name, &Ring::ALL), year);
+        assert_eq!(restored.read_history(name, &Ring::ALL), year);
     }
 }
 
@@ -616,20 +624,20 @@ fn all_rings_agree_to_the_millisecond_after_a_week_has_ended() {
     let mut node = Node::open(File::default(), Wall(end.0 - 61_237));
     node.check(0..1, State::Up, 3_000);
     for ring in Ring::ALL {
-        let sum = Sum::of(node.past(0, &[ring]).into_values());
+        let sum = Sum::of(node.read_history(0, &[ring]).into_values());
         assert_eq!(sum.up_ms, 3_000_000, "{ring:?}");
     }
 }
 
-/// A lone node that has checked target 0 for 50 s, of which it has saved nothing.
-fn watching() -> Node {
+/// A standalone node that has checked target 0 for 50 s, of which it has saved nothing.
+fn standalone_node() -> Node {
     let mut node = Node::new().take_over("a", &[]);
-    node.watch(50, PASSED);
+    node.run_checks(50, PASSED);
     node
 }
 
 #[test]
-fn a_crash_or_sleep_is_partial_only_if_it_may_outlast_a_result() {
+fn a_crash_or_sleep_marks_history_partial_only_if_a_result_may_have_expired() {
     // A result lasts 10 s. After a crash, the time of the last check is unknown: it may have been
     // a whole interval earlier, so an absence of 8 s may have outlasted the result.
     for (seconds, after_sleep, after_crash) in [
@@ -639,12 +647,12 @@ fn a_crash_or_sleep_is_partial_only_if_it_may_outlast_a_result() {
         (12, true, true),
         (400_000, true, true),
     ] {
-        let mut asleep = watching();
-        asleep.pass(seconds * 1_000);
-        let restarted = watching().restarted(seconds.cast_signed() * 1_000);
+        let mut asleep = standalone_node();
+        asleep.advance(seconds * 1_000);
+        let restarted = standalone_node().restarted(seconds.cast_signed() * 1_000);
         let restarted = restarted.take_over("a", &[]);
         for (mut node, is_partial) in [(asleep, after_sleep), (restarted, after_crash)] {
-            node.watch(5, PASSED);
+            node.run_checks(5, PASSED);
             let mut node = node.restarted(0);
             for ring in Ring::ALL {
                 assert_eq!(node.sum(0, ring).2, is_partial, "{seconds} s, {ring:?}");
@@ -654,7 +662,7 @@ fn a_crash_or_sleep_is_partial_only_if_it_may_outlast_a_result() {
 }
 
 #[test]
-fn inconclusive_checks_are_partial_but_pauses_and_maintenance_are_not() {
+fn inconclusive_checks_mark_history_partial_but_pauses_and_maintenance_do_not() {
     let inconclusive = Seen {
         counts: false,
         ..PASSED
@@ -668,25 +676,27 @@ fn inconclusive_checks_are_partial_but_pauses_and_maintenance_are_not() {
         ..PASSED
     };
     for (seen, is_partial) in [(inconclusive, true), (maintained, false), (paused, false)] {
-        let mut node = watching();
-        node.watch(20, seen);
+        let mut node = standalone_node();
+        node.run_checks(20, seen);
         assert_eq!(node.sum(0, Ring::Hours).2, is_partial, "{seen:?}");
-        node.pass(600_000);
-        node.watch(1, seen);
-        node.watch(4_500, PASSED);
+        node.advance(600_000);
+        node.run_checks(1, seen);
+        node.run_checks(4_500, PASSED);
         assert_eq!(node.sum(0, Ring::Hours).2, is_partial, "{seen:?}");
         let hour_ago = Ring::Minutes.period_at(node.wall) - 12;
         let last_hour = node
-            .past(0, &[Ring::Minutes])
+            .read_history(0, &[Ring::Minutes])
             .split_off(&(Ring::Minutes, hour_ago));
         assert!(!Sum::of(last_hour.into_values()).is_partial);
     }
 }
 
 #[test]
-fn the_downtime_of_a_node_is_not_partial_if_a_peer_took_over() {
+fn a_nodes_downtime_leaves_no_gap_if_a_peer_took_over() {
     for is_covered in [true, false] {
-        let mut a = watching().restarted(100_000).take_over("a", &["a", "b"]);
+        let mut a = standalone_node()
+            .restarted(100_000)
+            .take_over("a", &["a", "b"]);
         let mut b = Node::new().restarted(50_000);
         b.check(
             0..1,
@@ -697,22 +707,22 @@ fn the_downtime_of_a_node_is_not_partial_if_a_peer_took_over() {
             },
             100,
         );
-        b.give(Input::Checkpoint);
+        b.handle(Input::Checkpoint);
         assert!(a.sum(0, Ring::Hours).2);
         exchange(&mut a, &mut b, 1);
-        a.watch(60, PASSED);
+        a.run_checks(60, PASSED);
         assert_eq!(a.restarted(0).sum(0, Ring::Hours).2, !is_covered);
     }
 }
 
 #[test]
-fn an_upgrade_leaves_the_history_of_an_older_release_whole() {
+fn an_upgrade_does_not_mark_the_history_of_an_older_release_partial() {
     let mut old = Node::new();
     old.check(0..1, State::Up, 100);
     old.check(0..1, State::Paused, 4_000);
     old.check(0..1, State::Up, 170);
     let mut node = old.restarted(3_000).take_over("a", &[]);
-    node.watch(5, PASSED);
+    node.run_checks(5, PASSED);
     assert!(!node.sum(0, Ring::Days).2);
     assert_eq!(node.history.tally().targets, 1);
 }

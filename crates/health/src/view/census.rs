@@ -19,14 +19,14 @@ use super::{Observer, Recency, View};
 use crate::definition::split_zone;
 use crate::{Row, State};
 use counters::Counters;
-use evidence::{Evidence, Moment};
+use evidence::{Evidence, UpdateContext};
 
-/// Up to this many stale targets are judged again in every update.
+/// Up to this many stale targets are re-evaluated in every update.
 const FEW_STALE: usize = 1_000;
 /// With more, they stay stale for this long per stale target, unless their rows change.
 const STALE_FOR_EACH: Duration = Duration::from_micros(10);
 
-/// The counts of the last view that a reader asked for. Serves one [`Observer`].
+/// The counts of the view that was last read. Serves one [`Observer`].
 #[derive(Debug)]
 pub struct Census {
     view: Arc<View>,
@@ -36,8 +36,8 @@ pub struct Census {
     evidence: Evidence,
     /// For a target with `each`, the per-zone check that last supported its state.
     supporters: BTreeMap<Slot, Slot>,
-    /// When the stale targets were last judged.
-    judged_at: Time,
+    /// When the stale targets were last evaluated.
+    evaluated_at: Time,
     decoded: usize,
 }
 
@@ -49,7 +49,7 @@ impl Default for Census {
             counters: Counters::default(),
             evidence: Evidence::default(),
             supporters: BTreeMap::new(),
-            judged_at: Time::ZERO,
+            evaluated_at: Time::ZERO,
             decoded: 0,
         }
     }
@@ -61,15 +61,15 @@ impl Census {
     /// Decodes only the rows that have changed since the last call or may be stale. A target is
     /// never counted as up without a recent result.
     pub fn update(&mut self, view: &Arc<View>, observer: &dyn Observer, now: Time) -> Overview {
-        let moment = Moment::new(view, observer, now);
-        // The names decide what each row's list of owners means.
+        let context = UpdateContext::new(view, observer, now);
+        // Each row's owners are indexes into the names, so new names invalidate the counts.
         let names = |view: &View| view.fleet().map(|fleet| Arc::clone(&fleet.names));
-        if names(view) != names(&self.view) || !self.evidence.is_valid(&moment) {
+        if names(view) != names(&self.view) || !self.evidence.is_valid(&context) {
             *self = Self::default();
         }
         self.decoded = 0;
-        self.follow_changes(view, &moment);
-        self.judge(&moment);
+        self.follow_changes(view, &context);
+        self.update_staleness(&context);
         self.counters.overview(view, &self.flags)
     }
 
@@ -79,13 +79,13 @@ impl Census {
         self.decoded
     }
 
-    fn follow_changes(&mut self, view: &Arc<View>, moment: &Moment<'_>) {
+    fn follow_changes(&mut self, view: &Arc<View>, context: &UpdateContext<'_>) {
         let old = std::mem::replace(&mut self.view, Arc::clone(view));
         let slots = view.rows.room().max(self.flags.len());
         self.flags.reserve_exact(slots - self.flags.len());
         self.flags.resize(slots, Flags::default());
-        self.evidence.make_room(slots);
-        let me = moment.observer.identity().0;
+        self.evidence.resize(slots);
+        let me = context.observer.identity().0;
         for slot in view.changed_since(&old) {
             self.decoded += 1;
             let flags = std::mem::take(&mut self.flags[slot.index()]);
@@ -94,10 +94,10 @@ impl Census {
                 self.forget_supporter(&old, row);
             }
             if let Some(row) = view.row(slot) {
-                let flags = flags_of(row, &moment.recency());
+                let flags = flags_of(row, &context.recency());
                 self.flags[slot.index()] = flags;
                 self.counters.add((view, me), row, flags);
-                self.evidence.reset(slot, row, moment);
+                self.evidence.reset(slot, row, context);
             }
         }
     }
@@ -113,52 +113,52 @@ impl Census {
     }
 
     /// Updates which targets are stale.
-    fn judge(&mut self, moment: &Moment<'_>) {
-        let (view, stale) = (moment.view, self.counters.stale());
-        let judges_stale =
-            stale <= FEW_STALE || moment.now >= self.judged_at + STALE_FOR_EACH * stale as u32;
-        if judges_stale {
-            self.judged_at = moment.now;
+    fn update_staleness(&mut self, context: &UpdateContext<'_>) {
+        let (view, stale) = (context.view, self.counters.stale());
+        let rechecks_stale =
+            stale <= FEW_STALE || context.now >= self.evaluated_at + STALE_FOR_EACH * stale as u32;
+        if rechecks_stale {
+            self.evaluated_at = context.now;
         }
-        self.evidence.prepare(moment);
+        self.evidence.prepare(context);
         for slot in (0..self.flags.len() as u32).map(Slot) {
             let flags = self.flags[slot.index()];
-            if !flags.has(Flags::TARGET) || flags.is_stale() && !judges_stale {
+            if !flags.has(Flags::TARGET) || flags.is_stale() && !rechecks_stale {
                 continue;
             }
-            let is_stale = !self.is_proven_recent(slot, flags, moment)
-                && self.decode_and_judge(view.at(slot), moment);
+            let is_stale = !self.is_proven_recent(slot, flags, context)
+                && self.decode_is_stale(view.at(slot), context);
             if is_stale != flags.is_stale() {
-                let judged = flags.with(Flags::STALE, is_stale);
-                self.counters.replace(view.at(slot), flags, judged);
-                self.flags[slot.index()] = judged;
+                let updated = flags.with(Flags::STALE, is_stale);
+                self.counters.replace(view.at(slot), flags, updated);
+                self.flags[slot.index()] = updated;
             }
         }
     }
 
-    fn is_proven_recent(&mut self, slot: Slot, flags: Flags, moment: &Moment<'_>) -> bool {
+    fn is_proven_recent(&mut self, slot: Slot, flags: Flags, context: &UpdateContext<'_>) -> bool {
         if !flags.is_overall() || flags.stored_state() == State::Paused {
-            return self.evidence.is_recent(slot, flags, moment);
+            return self.evidence.is_recent(slot, flags, context);
         }
         let Some(&zone) = self.supporters.get(&slot) else {
             return false;
         };
         let evidence = &mut self.evidence;
-        (flags.is_checked_here() || evidence.is_recent(slot, flags, moment))
-            && evidence.is_recent(zone, self.flags[zone.index()], moment)
+        (flags.is_checked_here() || evidence.is_recent(slot, flags, context))
+            && evidence.is_recent(zone, self.flags[zone.index()], context)
     }
 
-    /// Whether `row` is stale. For a target with `each`, also notes why it is not.
-    fn decode_and_judge(&mut self, row: &Row, moment: &Moment<'_>) -> bool {
+    /// Whether `row` is stale. For a recent target with `each`, also records the supporting zone.
+    fn decode_is_stale(&mut self, row: &Row, context: &UpdateContext<'_>) -> bool {
         self.decoded += 1;
-        if moment.recency().is_stale(row) {
+        if context.recency().is_stale(row) {
             return true;
         }
-        let mut zones = moment.view.zone_rows(row).map(|(_, zone)| zone);
+        let mut zones = context.view.zone_rows(row).map(|(_, zone)| zone);
         let supporter = zones.find(|zone| {
             let flags = self.flags[zone.slot.index()];
             (row.state() != State::Up || zone.state() == State::Up)
-                && self.evidence.is_recent(zone.slot, flags, moment)
+                && self.evidence.is_recent(zone.slot, flags, context)
         });
         if let Some(zone) = supporter {
             self.supporters.insert(row.slot, zone.slot);

@@ -11,7 +11,7 @@ use base::Slot;
 use super::{Counts, View};
 use crate::{Row, State};
 
-/// What is counted of one row, in a byte.
+/// The counted properties of one row, packed into a byte.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Flags(pub(super) u8);
 

@@ -10,7 +10,7 @@ use crate::fleet::{Basis, Dated};
 use crate::history::LastRun;
 use crate::{Locations, Reason, Row, State, Status};
 
-/// What a node knows outside its view.
+/// The state of a node that is not part of its view.
 pub trait Observer {
     /// The node's name and zone.
     fn identity(&self) -> (&str, &str);
@@ -44,7 +44,7 @@ impl std::fmt::Debug for Recency<'_> {
 }
 
 impl<'a> Recency<'a> {
-    /// Judges the rows of `view` at `now`.
+    /// Evaluates the rows of `view` at `now`.
     #[must_use]
     pub const fn new(view: &'a View, observer: &'a dyn Observer, now: Time) -> Self {
         Self {
@@ -119,8 +119,9 @@ impl<'a> Recency<'a> {
             trusts_last_run: false,
             ..*self
         };
-        // A target that is masked as unknown may have a stored status of up.
-        // The next process dates all results to the end of this one, which a gap would outlast.
+        // A target that is shown as unknown may have a stored status of up. The next process
+        // assumes that all results are as recent as the end of this one, which is false during a
+        // gap.
         let has_gap = |row: &Row| {
             row.state() == State::Up
                 && self.observer.is_inconclusive(row.slot)
@@ -165,7 +166,7 @@ impl<'a> Recency<'a> {
 }
 
 impl View {
-    /// The latest time for which the watermark of a target's owner, or of a previous one, vouches.
+    /// The latest check time that a watermark of the target's current or previous owner proves.
     pub(crate) fn vouched(&self, row: &Row) -> Option<Dated> {
         let owned = self.owned(row.slot);
         let covered = |basis| {

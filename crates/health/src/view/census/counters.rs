@@ -117,8 +117,8 @@ impl Counters {
         overview.unowned = match view.fleet() {
             None => overview.count(&Flags::has_no_live_node),
             Some(fleet) => {
-                let lives = |owner| fleet.name(owner).is_some_and(|name| fleet.lives(name));
-                let unowned = self.by_owner.iter().filter(|(owner, _)| !lives(**owner));
+                let is_live = |owner| fleet.name(owner).is_some_and(|name| fleet.lives(name));
+                let unowned = self.by_owner.iter().filter(|(owner, _)| !is_live(**owner));
                 unowned.map(|(_, count)| count).sum()
             }
         };
@@ -128,7 +128,7 @@ impl Counters {
 
 fn shift(count: &mut usize, step: isize) {
     let shifted = count.checked_add_signed(step);
-    *count = shifted.expect("only what was added is removed");
+    *count = shifted.expect("only counted rows are removed");
 }
 
 fn count_in(group: &mut Group, flags: Flags, step: isize) {

@@ -21,7 +21,7 @@ const NO_CLASS: u16 = u16::MAX;
 type Pace = (Duration, Duration);
 
 /// The inputs of one update.
-pub(super) struct Moment<'a> {
+pub(super) struct UpdateContext<'a> {
     pub(super) view: &'a View,
     pub(super) observer: &'a dyn Observer,
     pub(super) now: Time,
@@ -29,7 +29,7 @@ pub(super) struct Moment<'a> {
     wall: Wall,
 }
 
-impl<'a> Moment<'a> {
+impl<'a> UpdateContext<'a> {
     pub(super) fn new(view: &'a Arc<View>, observer: &'a dyn Observer, now: Time) -> Self {
         Self {
             view,
@@ -63,11 +63,11 @@ struct Entry {
     /// The row's status or this node's own check is recent before this second.
     until: u32,
     class: u16,
-    /// The lowest bits of the name's hash, to rule out that a watermark excepts the row.
+    /// The lowest bits of the name's hash, to test that the row is not a watermark's exception.
     name: u16,
 }
 
-/// The evidence that all rows with one pace share.
+/// The evidence shared by all rows with the same interval and timeout.
 #[derive(Debug)]
 struct Class {
     pace: Pace,
@@ -95,24 +95,24 @@ pub(super) struct Evidence {
     entries: Vec<Entry>,
     classes: Vec<Class>,
     by_pace: BTreeMap<Pace, u16>,
-    /// [`Moment::start`] of the first update.
+    /// [`UpdateContext::start`] of the first update.
     start: Option<Wall>,
 }
 
 impl Evidence {
     /// Whether the proofs that were derived from the wall clock still hold.
-    pub(super) fn is_valid(&self, moment: &Moment<'_>) -> bool {
-        let drift = |start: Wall| Duration::from_millis(start.0.abs_diff(moment.start().0));
+    pub(super) fn is_valid(&self, context: &UpdateContext<'_>) -> bool {
+        let drift = |start: Wall| Duration::from_millis(start.0.abs_diff(context.start().0));
         self.start.is_none_or(|start| drift(start) <= DRIFT)
     }
 
-    pub(super) fn make_room(&mut self, slots: usize) {
+    pub(super) fn resize(&mut self, slots: usize) {
         self.entries.reserve_exact(slots - self.entries.len());
         self.entries.resize(slots, Entry::default());
     }
 
-    /// Replaces what is known of a slot whose row or owner has changed.
-    pub(super) fn reset(&mut self, slot: Slot, row: &Row, moment: &Moment<'_>) {
+    /// Recomputes the evidence of a slot whose row or owner has changed.
+    pub(super) fn reset(&mut self, slot: Slot, row: &Row, context: &UpdateContext<'_>) {
         let is_unchecked = || matches!(row.reason(), Reason::NoLiveNode | Reason::Unchecked);
         let (until, class) = match row.state() {
             State::Paused => (u32::MAX, NO_CLASS),
@@ -120,9 +120,9 @@ impl Evidence {
             State::Unknown | State::Up | State::Down => {
                 let pace = row.pace();
                 // The clock may drift from one limit to the other, and times are rounded.
-                let age = moment.age(row.since()) + DRIFT * 3;
+                let age = context.age(row.since()) + DRIFT * 3;
                 let left = fleet::recent_for(pace).saturating_sub(age);
-                (second_of(moment.now + left), self.class_of(pace))
+                (second_of(context.now + left), self.class_of(pace))
             }
         };
         let name = hash64(row.name().as_bytes()) as u16;
@@ -146,23 +146,23 @@ impl Evidence {
         class
     }
 
-    /// Judges the evidence that rows share. Must precede [`Self::is_recent`] in each update.
-    pub(super) fn prepare(&mut self, moment: &Moment<'_>) {
-        self.start.get_or_insert_with(|| moment.start());
-        let last_run = moment.observer.last_run().filter(|it| it.was_current);
-        let last_run = last_run.map(|it| moment.age(it.until));
-        let spacing = moment.view.fleet().map_or(Duration::ZERO, |it| it.spacing);
+    /// Evaluates the evidence that rows share. Must precede [`Self::is_recent`] in each update.
+    pub(super) fn prepare(&mut self, context: &UpdateContext<'_>) {
+        self.start.get_or_insert_with(|| context.start());
+        let last_run = context.observer.last_run().filter(|it| it.was_current);
+        let last_run = last_run.map(|it| context.age(it.until));
+        let spacing = context.view.fleet().map_or(Duration::ZERO, |it| it.spacing);
         for class in &mut self.classes {
             let pace = class.pace;
             let is_recent = |age| !fleet::is_stale(age, pace, spacing);
             class.is_last_run_recent = is_recent(last_run);
             class.watermarks.clear();
-            if let Some(fleet) = moment.view.cluster() {
+            if let Some(fleet) = context.view.cluster() {
                 let recent = (0..fleet.names.len() as u16).map(|owner| {
                     let bases = [Basis::Settled, Basis::Progress].into_iter();
                     let watermarks = bases.filter_map(|it| fleet.watermark_of(owner, pace.0, it));
                     let watermark = watermarks.max_by_key(|it| it.at)?;
-                    is_recent(Some(watermark.at.age(moment.now))).then(|| watermark.clone())
+                    is_recent(Some(watermark.at.age(context.now))).then(|| watermark.clone())
                 });
                 class.watermarks.extend(recent);
             }
@@ -170,16 +170,21 @@ impl Evidence {
     }
 
     /// Whether the check of the row in `slot` is certainly recent.
-    pub(super) fn is_recent(&mut self, slot: Slot, flags: Flags, moment: &Moment<'_>) -> bool {
+    pub(super) fn is_recent(
+        &mut self,
+        slot: Slot,
+        flags: Flags,
+        context: &UpdateContext<'_>,
+    ) -> bool {
         let entry = &mut self.entries[slot.index()];
-        if moment.second < entry.until {
+        if context.second < entry.until {
             return true;
         }
         let Some(class) = self.classes.get(usize::from(entry.class)) else {
             return false;
         };
-        let owned = moment.view.owned(slot);
-        let carried = || owned.carried.get().map(|at| at.age(moment.now));
+        let owned = context.view.owned(slot);
+        let carried = || owned.carried.get().map(|at| at.age(context.now));
         if class.is_last_run_recent
             || class.covers(owned, entry.name)
             || carried().is_some_and(|age| age <= class.recent_for)
@@ -188,10 +193,10 @@ impl Evidence {
         }
         let result = match flags.stored_state() {
             _ if !flags.is_checked_here() => None,
-            State::Up => moment.observer.last_pass(slot),
-            State::Unknown | State::Down | State::Paused => moment.observer.last_check(slot),
+            State::Up => context.observer.last_pass(slot),
+            State::Unknown | State::Down | State::Paused => context.observer.last_check(slot),
         };
         entry.until = result.map_or(0, |at| second_of(at + class.recent_for));
-        moment.second < entry.until
+        context.second < entry.until
     }
 }

@@ -16,7 +16,7 @@ const ZONES: [&str; 2] = ["east", "west"];
 const INTERVALS: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(60)];
 
 /// The node `n0` with its clocks, its results and its view.
-struct Rig {
+struct TestNode {
     view: Arc<View>,
     now: Time,
     wall: Wall,
@@ -26,7 +26,7 @@ struct Rig {
     lookups: Cell<usize>,
 }
 
-impl Observer for Rig {
+impl Observer for TestNode {
     fn identity(&self) -> (&str, &str) {
         (NODES[0], ZONES[0])
     }
@@ -54,7 +54,7 @@ impl Observer for Rig {
     }
 }
 
-impl Rig {
+impl TestNode {
     fn new() -> Self {
         Self {
             view: Arc::new(View::empty()),
@@ -88,12 +88,12 @@ impl Rig {
     }
 
     fn set_fleet(&mut self, fleet: Fleet) {
-        self.view = Arc::new(View::clone(&self.view).with_fleet(Arc::new(fleet)));
+        self.view = Arc::new(View::clone(&self.view).with_cluster(Arc::new(fleet)));
     }
 
     /// Three live nodes whose watermarks cover all their targets now.
     fn fleet(&self) -> Fleet {
-        let seat = |name: &str| Seat {
+        let member = |name: &str| Seat {
             id: NodeId(1),
             name: name.into(),
             address: ([127, 0, 0, 1], 7718).into(),
@@ -114,7 +114,7 @@ impl Rig {
         let keys = (0..3).flat_map(|owner| INTERVALS.map(|interval| (owner, interval)));
         Fleet {
             me: NODES[0].into(),
-            members: NODES.map(seat).into(),
+            members: NODES.map(member).into(),
             names: Arc::new(NODES.map(Arc::from).into()),
             watermarks: keys
                 .map(|(owner, interval)| ((owner, interval, Basis::Settled), watermark.clone()))
@@ -149,7 +149,7 @@ fn any_slot(rng: &mut Rng) -> Slot {
     Slot(rng.below(12) as u32 * 13)
 }
 
-fn change_row(rig: &mut Rig, rng: &mut Rng) {
+fn change_row(node: &mut TestNode, rng: &mut Rng) {
     let target = format!("t{}", rng.below(6));
     let zone = pick(rng, &ZONES);
     let only = Some(Locations::Only(Locations::zones([zone])));
@@ -159,7 +159,7 @@ fn change_row(rig: &mut Rig, rng: &mut Rng) {
         5 => (target, only),
         _ => (target, None),
     };
-    let known = rig.view.find(&name).map(|row| row.slot);
+    let known = node.view.find(&name).map(|row| row.slot);
     let slot = known.unwrap_or_else(|| any_slot(rng));
     let definition = Definition {
         interval: pick(rng, &INTERVALS),
@@ -177,15 +177,15 @@ fn change_row(rig: &mut Rig, rng: &mut Rng) {
         5 => (State::Unknown, Reason::Unchecked),
         _ => (State::Up, Reason::None),
     };
-    let since = Wall(rig.wall.0 + pick(rng, &[0, -20_000, -900_000, -900_000, 30_000]));
+    let since = Wall(node.wall.0 + pick(rng, &[0, -20_000, -900_000, -900_000, 30_000]));
     if rng.chance(30) {
-        rig.checks.remove(&slot);
-        rig.passes.remove(&slot);
+        node.checks.remove(&slot);
+        node.passes.remove(&slot);
     }
-    rig.set_rows([row(slot, definition, (state, reason, since))]);
+    node.set_rows([row(slot, definition, (state, reason, since))]);
 }
 
-fn change_owner(rig: &mut Rig, rng: &mut Rng) {
+fn change_owner(node: &mut TestNode, rng: &mut Rng) {
     let mut owned = Owned {
         three: [rng.below(4) as u16, rng.below(4) as u16, 2],
         is_fallback: rng.chance(10),
@@ -193,13 +193,13 @@ fn change_owner(rig: &mut Rig, rng: &mut Rng) {
         ..Owned::default()
     };
     if rng.chance(20) {
-        owned.carried.raise(Dated::of(rig.now));
+        owned.carried.raise(Dated::of(node.now));
     }
-    rig.set_owners([(any_slot(rng), owned)]);
+    node.set_owners([(any_slot(rng), owned)]);
 }
 
-fn change_fleet(rig: &mut Rig, rng: &mut Rng) {
-    let mut fleet = rig.fleet();
+fn change_fleet(node: &mut TestNode, rng: &mut Rng) {
+    let mut fleet = node.fleet();
     fleet.watermarks.retain(|_| rng.chance(80));
     for ((.., basis), watermark) in &mut fleet.watermarks {
         *basis = if rng.chance(30) {
@@ -207,8 +207,8 @@ fn change_fleet(rig: &mut Rig, rng: &mut Rng) {
         } else {
             Basis::Settled
         };
-        watermark.at = Dated::ago(rig.now, Duration::from_secs(rng.below(40)));
-        let excepted = rig.view.all_rows().filter(|_| rng.chance(15));
+        watermark.at = Dated::ago(node.now, Duration::from_secs(rng.below(40)));
+        let excepted = node.view.all_rows().filter(|_| rng.chance(15));
         watermark.except = excepted.map(|row| hash64(row.name().as_bytes())).collect();
     }
     if rng.chance(30) {
@@ -217,32 +217,32 @@ fn change_fleet(rig: &mut Rig, rng: &mut Rng) {
     if rng.chance(5) {
         Arc::make_mut(&mut fleet.names).truncate(1);
     }
-    let was_alone = rig.view.fleet().is_none();
+    let was_alone = node.view.fleet().is_none();
     fleet.is_alone = was_alone != rng.chance(15);
     fleet.spacing = Duration::from_secs(pick(rng, &[0, 10]));
-    rig.set_fleet(fleet);
+    node.set_fleet(fleet);
 }
 
-fn change_anything(rig: &mut Rig, rng: &mut Rng) {
+fn change_anything(node: &mut TestNode, rng: &mut Rng) {
     match rng.below(100) {
-        0..20 => change_row(rig, rng),
-        20..22 => rig.set_rows([(any_slot(rng), None)]),
-        22..35 => change_owner(rig, rng),
-        35..43 => change_fleet(rig, rng),
-        43..65 => rig.check(any_slot(rng), rng.chance(70)),
-        65 => rig.wall.0 += pick(rng, &[-60_000, -400, 400, 60_000]),
+        0..20 => change_row(node, rng),
+        20..22 => node.set_rows([(any_slot(rng), None)]),
+        22..35 => change_owner(node, rng),
+        35..43 => change_fleet(node, rng),
+        43..65 => node.check(any_slot(rng), rng.chance(70)),
+        65 => node.wall.0 += pick(rng, &[-60_000, -400, 400, 60_000]),
         66 => {
-            let (until, was_current) = (rig.wall, rng.chance(50));
-            rig.last_run = Some(LastRun { until, was_current });
+            let (until, was_current) = (node.wall, rng.chance(50));
+            node.last_run = Some(LastRun { until, was_current });
         }
-        67..85 => rig.wait(rng.below(1_000)),
-        _ => rig.wait(rng.below(15_000)),
+        67..85 => node.wait(rng.below(1_000)),
+        _ => node.wait(rng.below(15_000)),
     }
 }
 
-/// Asserts that `overview` equals what a pass over all rows finds.
-fn assert_exact(rig: &Rig, overview: &Overview, context: &str) {
-    let (view, recency) = (&*rig.view, Recency::new(&rig.view, rig, rig.now));
+/// Asserts that `overview` equals the result of a pass over all rows.
+fn assert_exact(node: &TestNode, overview: &Overview, context: &str) {
+    let (view, recency) = (&*node.view, Recency::new(&node.view, node, node.now));
     let mut groups: BTreeMap<_, Group> = BTreeMap::new();
     let (mut counts, mut unowned) = (Counts::default(), 0);
     for row in view.rows(None) {
@@ -262,7 +262,7 @@ fn assert_exact(rig: &Rig, overview: &Overview, context: &str) {
         group.stale += usize::from(recency.is_stale(row));
         group.unconfirmed += usize::from(row.is_unconfirmed());
         counts.add(recency.state(row));
-        let freshness = view.freshness(row, rig.now);
+        let freshness = view.freshness(row, node.now);
         unowned += usize::from(freshness.map_or(row.has_no_live_node(), |it| !it.is_owned));
     }
     let groups: Vec<Group> = groups.into_values().collect();
@@ -282,8 +282,8 @@ fn assert_exact(rig: &Rig, overview: &Overview, context: &str) {
     }
 }
 
-fn assert_exact_zones(rig: &Rig, overview: &Overview, context: &str) {
-    let (view, recency) = (&*rig.view, Recency::new(&rig.view, rig, rig.now));
+fn assert_exact_zones(node: &TestNode, overview: &Overview, context: &str) {
+    let (view, recency) = (&*node.view, Recency::new(&node.view, node, node.now));
     let mut zone_checks = BTreeMap::new();
     for row in view.zone_checks(None) {
         let owner = match view.fleet() {
@@ -304,13 +304,13 @@ fn assert_exact_zones(rig: &Rig, overview: &Overview, context: &str) {
 #[test]
 fn the_counts_equal_a_pass_over_all_rows_after_any_changes() {
     for seed in world::seeds(200) {
-        let (mut rng, mut rig, mut census) = (Rng::new(seed), Rig::new(), Census::default());
+        let (mut rng, mut node, mut census) = (Rng::new(seed), TestNode::new(), Census::default());
         for step in 0..600 {
-            change_anything(&mut rig, &mut rng);
+            change_anything(&mut node, &mut rng);
             if rng.chance(60) {
-                let (overview, context) = (rig.update(&mut census), format!("{seed}/{step}"));
-                assert_exact(&rig, &overview, &context);
-                assert_exact_zones(&rig, &overview, &context);
+                let (overview, context) = (node.update(&mut census), format!("{seed}/{step}"));
+                assert_exact(&node, &overview, &context);
+                assert_exact_zones(&node, &overview, &context);
             }
         }
     }
@@ -323,51 +323,51 @@ fn numbered(n: u32, state: State) -> (Slot, Option<Row>) {
     row(Slot(n), definition, (state, Reason::None, Wall(0)))
 }
 
-fn spread_over_three_nodes(rig: &mut Rig) {
+fn spread_over_three_nodes(node: &mut TestNode) {
     let owned = |n| Owned {
         three: [(n % 3) as u16; 3],
         ..Owned::default()
     };
-    rig.set_owners((0..TARGETS).map(|n| (Slot(n), owned(n))));
-    rig.set_fleet(rig.fleet());
+    node.set_owners((0..TARGETS).map(|n| (Slot(n), owned(n))));
+    node.set_fleet(node.fleet());
 }
 
 #[test]
 fn in_a_cluster_only_changed_and_stale_rows_are_decoded_however_rarely_it_is_read() {
-    let (mut rig, mut census) = (Rig::new(), Census::default());
-    rig.set_rows((0..TARGETS).map(|n| numbered(n, State::Up)));
-    spread_over_three_nodes(&mut rig);
-    assert_eq!(rig.update(&mut census).counts.up, 3_000);
+    let (mut node, mut census) = (TestNode::new(), Census::default());
+    node.set_rows((0..TARGETS).map(|n| numbered(n, State::Up)));
+    spread_over_three_nodes(&mut node);
+    assert_eq!(node.update(&mut census).counts.up, 3_000);
     for (n, ms) in [(1, 10), (2, 30_000), (3, 3_600_000)] {
-        rig.wait(ms);
-        let mut fleet = rig.fleet();
+        node.wait(ms);
+        let mut fleet = node.fleet();
         fleet.watermarks[2].1.except = vec![hash64(b"t0100")];
-        rig.set_fleet(fleet);
-        rig.set_rows([numbered(n * 700, State::Down)]);
-        let overview = rig.update(&mut census);
+        node.set_fleet(fleet);
+        node.set_rows([numbered(n * 700, State::Down)]);
+        let overview = node.update(&mut census);
         assert_eq!((overview.outages(), overview.stale), (n as usize, 1));
-        assert_eq!((census.decoded(), rig.lookups.get()), (2, 1));
+        assert_eq!((census.decoded(), node.lookups.get()), (2, 1));
     }
 }
 
 #[test]
-fn a_lone_node_decodes_no_row_and_looks_up_its_results_only_when_they_would_expire() {
-    let (mut rig, mut census) = (Rig::new(), Census::default());
-    rig.set_rows((0..TARGETS).map(|n| numbered(n, State::Up)));
-    (0..TARGETS).for_each(|n| rig.check(Slot(n), true));
-    rig.update(&mut census);
+fn a_standalone_node_decodes_no_row_and_looks_up_results_only_when_they_would_expire() {
+    let (mut node, mut census) = (TestNode::new(), Census::default());
+    node.set_rows((0..TARGETS).map(|n| numbered(n, State::Up)));
+    (0..TARGETS).for_each(|n| node.check(Slot(n), true));
+    node.update(&mut census);
     for lookups in [0, 0, 3_000, 0] {
-        rig.wait(10_000);
-        (0..TARGETS).for_each(|n| rig.check(Slot(n), true));
-        assert_eq!(rig.update(&mut census).counts.up, 3_000);
-        assert_eq!((census.decoded(), rig.lookups.get()), (0, lookups));
+        node.wait(10_000);
+        (0..TARGETS).for_each(|n| node.check(Slot(n), true));
+        assert_eq!(node.update(&mut census).counts.up, 3_000);
+        assert_eq!((census.decoded(), node.lookups.get()), (0, lookups));
     }
 }
 
 #[test]
 fn targets_with_several_zones_are_not_decoded_again() {
-    let (mut rig, mut census) = (Rig::new(), Census::default());
-    rig.set_rows((0..TARGETS).map(|n| {
+    let (mut node, mut census) = (TestNode::new(), Census::default());
+    node.set_rows((0..TARGETS).map(|n| {
         let target = format!("t{}", n / 3);
         let definition = match ZONES.get(n as usize % 3) {
             Some(zone) => plain(&crate::zone_check_name(&target, zone)),
@@ -378,57 +378,59 @@ fn targets_with_several_zones_are_not_decoded_again() {
         };
         row(Slot(n), definition, (State::Up, Reason::None, Wall(0)))
     }));
-    spread_over_three_nodes(&mut rig);
-    rig.update(&mut census);
-    rig.wait(60_000);
-    rig.set_fleet(rig.fleet());
-    assert_eq!(rig.update(&mut census).counts.up, 1_000);
+    spread_over_three_nodes(&mut node);
+    node.update(&mut census);
+    node.wait(60_000);
+    node.set_fleet(node.fleet());
+    assert_eq!(node.update(&mut census).counts.up, 1_000);
     assert_eq!(census.decoded(), 0);
 }
 
 #[test]
-fn many_targets_become_stale_at_once_and_are_judged_again_only_after_a_delay() {
-    let (mut rig, mut census) = (Rig::new(), Census::default());
-    rig.set_rows((0..TARGETS).map(|n| numbered(n, State::Up)));
-    spread_over_three_nodes(&mut rig);
-    rig.wait(27_000);
-    assert_eq!(rig.update(&mut census).counts.up, 3_000);
-    rig.wait(1);
-    assert_eq!(rig.update(&mut census).counts.up, 0);
-    rig.set_fleet(rig.fleet());
-    rig.wait(29);
+fn many_targets_become_stale_at_once_and_are_reevaluated_only_after_a_delay() {
+    let (mut node, mut census) = (TestNode::new(), Census::default());
+    node.set_rows((0..TARGETS).map(|n| numbered(n, State::Up)));
+    spread_over_three_nodes(&mut node);
+    node.wait(27_000);
+    assert_eq!(node.update(&mut census).counts.up, 3_000);
+    node.wait(1);
+    assert_eq!(node.update(&mut census).counts.up, 0);
+    node.set_fleet(node.fleet());
+    node.wait(29);
     assert_eq!(
-        (rig.update(&mut census).stale, census.decoded()),
+        (node.update(&mut census).stale, census.decoded()),
         (3_000, 0)
     );
-    rig.wait(1);
-    assert_eq!(rig.update(&mut census).counts.up, 3_000);
+    node.wait(1);
+    assert_eq!(node.update(&mut census).counts.up, 3_000);
 }
 
 #[test]
 fn only_definitions_owners_and_members_change_the_placement() {
-    let mut rig = Rig::new();
-    rig.set_rows([numbered(0, State::Up)]);
-    spread_over_three_nodes(&mut rig);
-    let mut changes_it = |change: &dyn Fn(&mut Rig)| {
-        let before = rig.view.placement().clone();
-        change(&mut rig);
-        !before.is_same(rig.view.placement())
+    let mut node = TestNode::new();
+    node.set_rows([numbered(0, State::Up)]);
+    spread_over_three_nodes(&mut node);
+    let mut changes_it = |change: &dyn Fn(&mut TestNode)| {
+        let before = node.view.placement().clone();
+        change(&mut node);
+        !before.is_same(node.view.placement())
     };
-    let next_watermarks = |rig: &mut Rig| {
-        let fleet = rig.view.fleet().map(|fleet| Fleet::clone(fleet));
+    let next_watermarks = |node: &mut TestNode| {
+        let fleet = node.view.fleet().map(|fleet| Fleet::clone(fleet));
         let watermarks = Vec::new();
-        rig.set_fleet(Fleet {
+        node.set_fleet(Fleet {
             watermarks,
             ..fleet.unwrap_or_default()
         });
     };
-    assert!(!changes_it(&|rig| rig.set_rows([numbered(0, State::Down)])));
-    assert!(!changes_it(&next_watermarks));
-    assert!(changes_it(&|rig| rig.set_rows([numbered(1, State::Up)])));
-    assert!(changes_it(&|rig| rig.set_rows([(Slot(1), None)])));
-    assert!(changes_it(
-        &|rig| rig.set_owners([(Slot(0), Owned::default())])
+    assert!(!changes_it(
+        &|node| node.set_rows([numbered(0, State::Down)])
     ));
-    assert!(changes_it(&|rig| rig.set_fleet(Fleet::default())));
+    assert!(!changes_it(&next_watermarks));
+    assert!(changes_it(&|node| node.set_rows([numbered(1, State::Up)])));
+    assert!(changes_it(&|node| node.set_rows([(Slot(1), None)])));
+    assert!(changes_it(
+        &|node| node.set_owners([(Slot(0), Owned::default())])
+    ));
+    assert!(changes_it(&|node| node.set_fleet(Fleet::default())));
 }

@@ -1,8 +1,9 @@
-//! The stored cells of all targets: their places, their retention, and the roll-up into longer periods.
+//! The stored cells of all targets: their locations, their retention, and the roll-up into longer
+//! periods.
 //!
 //! Retention counts recorded periods, not elapsed time: a period is dropped only to make room for a
-//! new one. A clock jump of any size therefore uses up one spare period per ring and deletes nothing.
-//! Does not know where cells come from.
+//! new one. A clock jump of any size therefore uses up one spare period per ring and deletes
+//! nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,42 +12,44 @@ use base::Wall;
 use super::Defect;
 use super::block::{GROUP, Key, entry_of, name_in};
 use super::cell::{BYTES, Cell, Sum};
+use super::message::Slice;
 use super::pager::{Pager, Pages};
 use super::ring::Ring;
-use super::talk::Slice;
 
 /// Periods that each ring keeps beyond [`Ring::count`].
 const SPARE: usize = 6;
-/// The most targets in one file.
-const PLACES_MAX: usize = 1 << 20;
+/// The maximum number of targets in one file.
+const TARGETS_MAX: usize = 1 << 20;
 
 /// A target's group and its index in that group's blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place(u32, u8);
+pub(super) struct Location(u32, u8);
 
 #[derive(Debug)]
-pub(super) struct Shelf {
+pub(super) struct CellStore {
     pub(super) pager: Pager,
-    pub(super) places: BTreeMap<u64, Place>,
-    free: BTreeSet<Place>,
+    pub(super) locations: BTreeMap<u64, Location>,
+    free: BTreeSet<Location>,
     groups: u32,
     /// By ring, period and group: blocks whose parts have changed since their last roll-up.
     stale: BTreeSet<(Ring, u32, u32)>,
     defect: Option<Defect>,
 }
 
-fn places_of(group: u32) -> impl Iterator<Item = Place> {
-    (0..GROUP as u8).map(move |at| Place(group, at))
+fn locations_of(group: u32) -> impl Iterator<Item = Location> {
+    (0..GROUP as u8).map(move |at| Location(group, at))
 }
 
-impl Shelf {
+impl CellStore {
     pub(super) fn open(pages: Box<dyn Pages>, now: Wall, defect: Option<Defect>) -> Self {
         let (mut names, mut used) = (BTreeMap::new(), BTreeMap::<u32, u128>::new());
         let pager = Pager::open(pages, now, defect, |key, entries| match key {
             Key::Names(group, _) => {
                 used.entry(group).or_default();
-                let named = places_of(group).zip(entries);
-                names.extend(named.filter_map(|(place, entry)| Some((place, name_in(entry)?))));
+                let named = locations_of(group).zip(entries);
+                names.extend(
+                    named.filter_map(|(location, entry)| Some((location, name_in(entry)?))),
+                );
             }
             Key::Cells(group, ..) => {
                 let filled = (0..GROUP).filter(|at| entries[*at] != [0; BYTES]);
@@ -54,41 +57,44 @@ impl Shelf {
             }
             Key::Free => {}
         });
-        let mut shelf = Self {
+        let mut cell_store = Self {
             pager,
-            // A restored backup may hold a name twice; the later place has the newer copy.
-            places: names.iter().map(|(place, name)| (*name, *place)).collect(),
+            // A restored backup may hold a name twice; the later location has the newer copy.
+            locations: names
+                .iter()
+                .map(|(location, name)| (*name, *location))
+                .collect(),
             free: BTreeSet::new(),
             groups: used.keys().last().map_or(0, |last| last.saturating_add(1)),
             stale: BTreeSet::new(),
             defect,
         };
         for (group, used) in used {
-            for place in places_of(group).filter(|place| !names.contains_key(place)) {
-                // The next target in this place must not inherit cells whose name is lost.
-                if used >> place.1 & 1 == 1 {
-                    shelf.clear(place);
-                    if shelf.pager.damaged > 0 {
-                        shelf.pager.lose(None);
+            for location in locations_of(group).filter(|location| !names.contains_key(location)) {
+                // The next target at this location must not inherit cells whose name is lost.
+                if used >> location.1 & 1 == 1 {
+                    cell_store.clear(location);
+                    if cell_store.pager.damaged > 0 {
+                        cell_store.pager.lose(None);
                     }
                 }
-                shelf.free.insert(place);
+                cell_store.free.insert(location);
             }
         }
-        shelf.rebuild();
-        shelf
+        cell_store.rebuild();
+        cell_store
     }
 
-    /// Restores what follows from other blocks: both copies of the names, and the roll-ups.
+    /// Rebuilds the redundant blocks: both copies of the names, and the roll-ups.
     pub(super) fn rebuild(&mut self) {
-        let mut names: Vec<(Place, u64)> = self
-            .places
+        let mut names: Vec<(Location, u64)> = self
+            .locations
             .iter()
-            .map(|(name, place)| (*place, *name))
+            .map(|(name, location)| (*location, *name))
             .collect();
         names.sort_unstable();
-        for (place, name) in names {
-            self.set_name(place, entry_of(name));
+        for (location, name) in names {
+            self.set_name(location, entry_of(name));
         }
         for key in self.pager.index.keys() {
             if let Key::Cells(group, ring, period) = *key {
@@ -97,56 +103,56 @@ impl Shelf {
         }
     }
 
-    pub(super) fn find(&self, name: u64) -> Option<Place> {
-        self.places.get(&name).copied()
+    pub(super) fn find(&self, name: u64) -> Option<Location> {
+        self.locations.get(&name).copied()
     }
 
-    /// The place of a target, assigned if necessary; `None` if the file is at its limit.
-    pub(super) fn place(&mut self, name: u64) -> Option<Place> {
-        if let Some(place) = self.find(name) {
-            return Some(place);
+    /// The location of a target, assigned if necessary; `None` if the file is at its limit.
+    pub(super) fn location(&mut self, name: u64) -> Option<Location> {
+        if let Some(location) = self.find(name) {
+            return Some(location);
         }
-        if self.places.len() >= PLACES_MAX {
+        if self.locations.len() >= TARGETS_MAX {
             self.pager.failures += 1;
             return None;
         }
         if self.free.is_empty() {
-            self.free.extend(places_of(self.groups));
+            self.free.extend(locations_of(self.groups));
             self.groups = self.groups.saturating_add(1);
         }
-        let place = self.free.pop_first()?;
-        self.set_name(place, entry_of(name));
-        self.places.insert(name, place);
-        Some(place)
+        let location = self.free.pop_first()?;
+        self.set_name(location, entry_of(name));
+        self.locations.insert(name, location);
+        Some(location)
     }
 
-    fn set_name(&mut self, place: Place, entry: [u8; BYTES]) {
+    fn set_name(&mut self, location: Location, entry: [u8; BYTES]) {
         for copy in 0..2 {
-            self.set(Key::Names(place.0, copy), place, entry);
+            self.set(Key::Names(location.0, copy), location, entry);
         }
     }
 
-    fn entry(&mut self, key: Key, place: Place) -> [u8; BYTES] {
+    fn entry(&mut self, key: Key, location: Location) -> [u8; BYTES] {
         self.pager
             .get(key)
-            .map_or([0; BYTES], |entries| entries[usize::from(place.1)])
+            .map_or([0; BYTES], |entries| entries[usize::from(location.1)])
     }
 
     /// Returns whether the entry changed.
-    fn set(&mut self, key: Key, place: Place, entry: [u8; BYTES]) -> bool {
-        if self.entry(key, place) == entry {
+    fn set(&mut self, key: Key, location: Location, entry: [u8; BYTES]) -> bool {
+        if self.entry(key, location) == entry {
             return false;
         }
         self.pager
             .edit(key)
-            .map(|entries| entries[usize::from(place.1)] = entry)
+            .map(|entries| entries[usize::from(location.1)] = entry)
             .is_some()
     }
 
-    fn clear(&mut self, place: Place) {
+    fn clear(&mut self, location: Location) {
         for ring in Ring::ALL {
-            for period in self.stored(place.0, (ring, 0, u32::MAX)) {
-                self.set(Key::Cells(place.0, ring, period), place, [0; BYTES]);
+            for period in self.stored(location.0, (ring, 0, u32::MAX)) {
+                self.set(Key::Cells(location.0, ring, period), location, [0; BYTES]);
             }
         }
     }
@@ -160,22 +166,22 @@ impl Shelf {
         let Some(first) = days.into_iter().nth_back(7) else {
             return;
         };
-        // On a full disk, clearing a place could stop halfway.
+        // On a full disk, clearing a location could stop halfway.
         if self.pager.is_failing() {
             return;
         }
         for name in names {
-            let Some(place) = self.find(name) else {
+            let Some(location) = self.find(name) else {
                 continue;
             };
             if self
-                .cells(place, (Ring::Days, first, u32::MAX), None)
+                .cells(location, (Ring::Days, first, u32::MAX), None)
                 .is_empty()
             {
-                self.clear(place);
-                self.set_name(place, [0; BYTES]);
-                self.places.remove(&name);
-                self.free.insert(place);
+                self.clear(location);
+                self.set_name(location, [0; BYTES]);
+                self.locations.remove(&name);
+                self.free.insert(location);
             }
         }
     }
@@ -190,25 +196,32 @@ impl Shelf {
         keys.map_while(period).collect()
     }
 
-    pub(super) fn get(&mut self, place: Place, ring: Ring, period: u32) -> Cell {
-        Cell::unpack(ring, &self.entry(Key::Cells(place.0, ring, period), place))
+    pub(super) fn get(&mut self, location: Location, ring: Ring, period: u32) -> Cell {
+        Cell::unpack(
+            ring,
+            &self.entry(Key::Cells(location.0, ring, period), location),
+        )
     }
 
     /// Joins a cell with the stored one and returns whether that changed.
-    pub(super) fn put(&mut self, place: Place, ring: Ring, period: u32, cell: Cell) -> bool {
-        let stored = self.get(place, ring, period);
+    pub(super) fn put(&mut self, location: Location, ring: Ring, period: u32, cell: Cell) -> bool {
+        let stored = self.get(location, ring, period);
         let joined = stored.or(cell);
         let is_changed = joined != stored
-            && self.make_room(place.0, ring, period)
-            && self.set(Key::Cells(place.0, ring, period), place, joined.pack(ring));
+            && self.evict_if_full(location.0, ring, period)
+            && self.set(
+                Key::Cells(location.0, ring, period),
+                location,
+                joined.pack(ring),
+            );
         if is_changed {
-            self.stale.extend(ancestors(place.0, ring, period));
+            self.stale.extend(ancestors(location.0, ring, period));
         }
         is_changed
     }
 
     /// Drops one period if the ring is full. Returns `false` if that would be `period` itself.
-    fn make_room(&mut self, group: u32, ring: Ring, period: u32) -> bool {
+    fn evict_if_full(&mut self, group: u32, ring: Ring, period: u32) -> bool {
         if self
             .pager
             .index
@@ -226,7 +239,7 @@ impl Shelf {
                 self.pager.remove(Key::Cells(group, ring, *old));
             }
         }
-        // Future periods have room of their own: either they or the current clock may be wrong.
+        // Future periods have their own quota: either they or the current clock may be wrong.
         let is_past = |period: &u32| period.saturating_sub(1) <= now;
         let victim = if is_past(&period) && stored.partition_point(is_past) >= capacity {
             stored[0].min(period)
@@ -245,15 +258,15 @@ impl Shelf {
         true
     }
 
-    /// All that is known of a slice. `running` replaces the stored cell of its five minutes.
+    /// The non-empty cells of a slice. `in_progress` is joined with the stored cell of its period.
     pub(super) fn cells(
         &mut self,
-        place: Place,
+        location: Location,
         slice: Slice,
-        running: Option<(u32, Cell)>,
+        in_progress: Option<(u32, Cell)>,
     ) -> Vec<(u32, Cell)> {
         let (ring, from, to) = slice;
-        let mut periods = self.stored(place.0, slice);
+        let mut periods = self.stored(location.0, slice);
         let mut next = Some(from);
         while let Some(&(_, period, _)) = next
             .and_then(|next| self.stale.range((ring, next, 0)..).next())
@@ -262,44 +275,45 @@ impl Shelf {
             periods.push(period);
             next = period.checked_add(1);
         }
-        let current = running.map(|(period, _)| ring.period_at(Ring::Minutes.start(period)));
+        let current = in_progress.map(|(period, _)| ring.period_at(Ring::Minutes.start(period)));
         periods.extend(current.filter(|period| (from..=to).contains(period)));
         periods.sort_unstable();
         periods.dedup();
         let cells = periods.into_iter().map(|period| {
             (
                 period,
-                self.whole(
-                    place,
+                self.aggregated(
+                    location,
                     ring,
                     period,
-                    running.filter(|_| current == Some(period)),
+                    in_progress.filter(|_| current == Some(period)),
                 ),
             )
         });
         cells.filter(|(_, cell)| *cell != Cell::default()).collect()
     }
 
-    fn whole(
+    fn aggregated(
         &mut self,
-        place: Place,
+        location: Location,
         ring: Ring,
         period: u32,
-        running: Option<(u32, Cell)>,
+        in_progress: Option<(u32, Cell)>,
     ) -> Cell {
-        let stored = self.get(place, ring, period);
+        let stored = self.get(location, ring, period);
         let Some(finer) = ring.finer() else {
-            return running.map_or(stored, |(_, cell)| stored.or(cell));
+            return in_progress.map_or(stored, |(_, cell)| stored.or(cell));
         };
         // Roll-ups are rounded, and all windows must agree on the last hour.
         let now = self.pager.now;
         let hour_ago = Wall(now.0.saturating_sub(Ring::Hours.period_ms()));
         let is_recent = (ring.period_at(hour_ago)..=ring.period_at(now)).contains(&period);
-        if running.is_none() && !is_recent && !self.stale.contains(&(ring, period, place.0)) {
+        if in_progress.is_none() && !is_recent && !self.stale.contains(&(ring, period, location.0))
+        {
             return stored;
         }
         let parts = ring.parts(period);
-        let parts = self.cells(place, (finer, parts.start, parts.end - 1), running);
+        let parts = self.cells(location, (finer, parts.start, parts.end - 1), in_progress);
         let sum = Sum::of(parts.into_iter().map(|(_, cell)| cell)).within(ring);
         // The parts are more precise, so they win unless the stored cell has more than rounding adds.
         match stored.up_ms <= sum.up_ms
@@ -331,10 +345,10 @@ impl Shelf {
         if !self.stale.contains(&block) {
             return;
         }
-        for place in places_of(group) {
-            if !self.free.contains(&place) {
-                let cell = self.whole(place, ring, period, None);
-                self.put(place, ring, period, cell.rounded(ring));
+        for location in locations_of(group) {
+            if !self.free.contains(&location) {
+                let cell = self.aggregated(location, ring, period, None);
+                self.put(location, ring, period, cell.rounded(ring));
             }
         }
         self.stale.remove(&block);

@@ -1,8 +1,7 @@
 //! The checksums of each node's config file, per part, as that node last read it.
 //!
-//! Every node publishes them in the store. They show whose file is in effect, and tell a restarted
-//! node whether its file has changed. Does not know what a part contains, or which file wins
-//! (`choice.rs`).
+//! Every node publishes them in the store. They show whose file is in effect, and let a restarted
+//! node detect that its file has changed. `choice.rs` decides which file wins.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,11 +10,11 @@ use base::wire::{DecodeError, Reader, Writer};
 
 use super::revision::Manifest;
 
-/// Parts of a file that are read at most.
+/// The maximum number of parts that are encoded or decoded.
 const PARTS_MAX: usize = 32;
-/// The most unusable items that a node publishes; they must fit one entry of the store.
+/// The maximum number of unusable items that a node publishes; they must fit one store entry.
 const UNUSABLE_MAX: usize = 4_096;
-/// An empty part of this name stands for `shares_sections`. It is a part, not a field, so that a
+/// An empty part of this name encodes `shares_sections`. It is a part, not a field, so that a
 /// downgraded node sees a difference and overwrites it.
 const SHARES_SECTIONS: &str = "sections";
 
@@ -26,8 +25,8 @@ pub(crate) struct Said {
     pub(crate) written: u64,
     /// The checksum of the parsed content, which older releases compare.
     pub(crate) sum: u64,
-    /// When the node's disk first held it, in milliseconds of the wall clock; later than the
-    /// revision that was in effect then, whatever the clocks say.
+    /// When the node first stored this content, in wall-clock milliseconds. Always later than the
+    /// revision then in effect, even if clocks disagree.
     pub(crate) since: u64,
 }
 
@@ -43,7 +42,7 @@ impl Said {
     }
 }
 
-/// What a node's file says, by the names of its parts.
+/// The checksums of a node's config file, by the names of its parts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Reading {
     pub(crate) parts: BTreeMap<Arc<str>, Said>,
@@ -63,7 +62,7 @@ impl Reading {
     }
 
     pub(crate) fn sum(&self, part: &str) -> Option<u64> {
-        self.parts.get(part).map(|said| said.sum)
+        self.parts.get(part).map(|checksums| checksums.sum)
     }
 
     pub(crate) fn set_unusable(&mut self, items: BTreeSet<u64>) {
@@ -72,16 +71,19 @@ impl Reading {
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
-        let parts = self.parts.iter().map(|(name, said)| (&**name, *said));
+        let parts = self
+            .parts
+            .iter()
+            .map(|(name, checksums)| (&**name, *checksums));
         let marker = self
             .shares_sections
             .then(|| (SHARES_SECTIONS, Said::default()));
-        for (name, said) in parts.chain(marker).take(PARTS_MAX) {
+        for (name, checksums) in parts.chain(marker).take(PARTS_MAX) {
             w.field(1, |w| {
                 w.bytes(name.as_bytes());
-                w.raw(&said.written.to_le_bytes());
-                w.raw(&said.sum.to_le_bytes());
-                w.number(said.since);
+                w.raw(&checksums.written.to_le_bytes());
+                w.raw(&checksums.sum.to_le_bytes());
+                w.number(checksums.since);
                 for previous in self.previous(name) {
                     w.number(*previous);
                 }
@@ -113,7 +115,7 @@ impl Reading {
             let written = super::packet::fixed(&mut field)?;
             let sum = super::packet::fixed(&mut field)?;
             let since = field.number()?;
-            let said = Said {
+            let checksums = Said {
                 written,
                 sum,
                 since,
@@ -122,7 +124,7 @@ impl Reading {
                 let previous = reading.previous.entry(Arc::clone(&name)).or_default();
                 previous.push(field.number()?);
             }
-            reading.parts.insert(name, said);
+            reading.parts.insert(name, checksums);
         }
         reading.shares_sections = reading.parts.remove(SHARES_SECTIONS).is_some();
         Ok(reading)
@@ -134,15 +136,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reading_comes_back_and_what_a_later_release_adds_is_skipped() {
-        let said = |n: u64| Said {
+    fn file_checksums_round_trip_and_unknown_fields_are_skipped() {
+        let checksums = |n: u64| Said {
             written: n,
             sum: n << 40,
             since: 1_700_000_000_000 + n,
         };
         let mut reading = Reading::default();
-        reading.parts.insert("targets".into(), said(1));
-        reading.parts.insert("alerts".into(), said(2));
+        reading.parts.insert("targets".into(), checksums(1));
+        reading.parts.insert("alerts".into(), checksums(2));
         reading.previous.insert("alerts".into(), vec![7, 6]);
         (reading.shares_sections, reading.unusable) = (true, [8, u64::MAX].into());
         reading.publishing = Some(Manifest::default().next(5, 6, (7, 8), "n1".into()));

@@ -1,4 +1,4 @@
-//! The cluster's outputs: effects for the node and notices for the log.
+//! The cluster's outputs: effects for the node and events for the log.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,13 +21,13 @@ pub(crate) enum Effect {
     Stored(Vec<u8>),
     /// This write is on two disks, or on the only one.
     Confirmed(Version),
-    /// A peer requests a vote.
+    /// A peer requested a vote.
     Ask(NodeId, Ask),
-    /// A standby hears of counters.
+    /// This node, as a standby, received an owner's streak counters.
     Streak(Streak),
-    /// Somebody asks for an owner's account.
+    /// A peer requested the owner statistics of a target.
     Inquire(NodeId, Inquire),
-    /// An owner answers an inquiry.
+    /// An owner responded to a request for its statistics.
     Tell(NodeId, Tell),
     /// A peer sent a history message.
     History(NodeId, Vec<u8>),
@@ -35,21 +35,21 @@ pub(crate) enum Effect {
     FirstSync,
     /// This member is alive; its yielded targets must be passed to ownership again.
     Seated(Arc<str>),
-    /// This member is suspected (`true`), or not any more.
+    /// This member is suspected (`true`), or no longer is.
     Suspect(Arc<str>, bool),
-    /// Who is a member, or what is known of them, has changed.
+    /// The member list or a member's state has changed.
     Members,
     /// A newer watermark was accepted.
     Watermarks,
     /// This node may own targets from now on.
     Ready,
-    /// This member, of this name, is out for good.
+    /// The member with this id and name was removed permanently.
     Forgotten(NodeId, Arc<str>),
-    /// This member was forgotten only because it has been dead for long.
+    /// This member was forgotten only because it has been dead for a long time.
     Dropped(Arc<str>),
-    /// Another live node has this name; this one must end.
+    /// Another live node has this name, so this one must exit.
     Refused(Arc<str>, SocketAddr),
-    /// The leave is complete.
+    /// This node has finished leaving the cluster.
     Left,
     /// For the log.
     Notice(Notice),
@@ -58,35 +58,35 @@ pub(crate) enum Effect {
 /// An event for the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// A member says that another does not answer.
+    /// A member reported that another one is unresponsive.
     Accused {
-        /// Who is accused.
+        /// The unresponsive member.
         member: Arc<str>,
-        /// Who accuses.
+        /// The member that reported it.
         by: Arc<str>,
     },
-    /// A member is believed to be in another state.
+    /// A member's state has changed.
     Member {
-        /// Who.
+        /// The member's name.
         member: Arc<str>,
-        /// In which.
+        /// Its new state.
         state: &'static str,
         /// Its incarnation.
         incarnation: u64,
     },
     /// More than a third of the members vanished at once, which suggests a network failure.
     MassLoss {
-        /// How many.
+        /// The number of members lost.
         lost: usize,
-        /// Of how many.
+        /// The total number of members.
         of: usize,
     },
-    /// The data directory is a copy of another node's, or the node has another name or address
-    /// than when it was written: this node has an id of its own now.
+    /// The data directory was written under another name or address, so it may be a copy of another
+    /// node's. This node has taken a new id.
     CopiedDisk {
-        /// Under which name it was written.
+        /// The name under which it was written.
         name: Arc<str>,
-        /// At which address.
+        /// The address under which it was written.
         address: SocketAddr,
     },
     /// A dead member was forgotten because the join list no longer resolves to it.
@@ -96,54 +96,54 @@ pub enum Notice {
         /// Its last address.
         address: SocketAddr,
     },
-    /// Another cluster is where a member of this one was; they stay apart.
+    /// A different cluster responded at a former member's address. The clusters do not merge.
     Apart {
-        /// Where.
+        /// The address.
         at: SocketAddr,
     },
     /// The store has switched to a new origin, for this reason.
     Renamed(&'static str),
-    /// Somebody speaks a wire version that this node does not read, and goes on doing so.
+    /// A peer keeps sending packets in a wire version that this node does not support.
     TooNew {
-        /// Where its packets come from.
+        /// The peer's address.
         from: SocketAddr,
-        /// Which version.
+        /// The peer's wire version.
         version: u8,
-        /// The newest that this node reads.
+        /// The newest version that this node supports.
         ours: u8,
     },
-    /// A newer release defined this target: this node can't read how it is checked.
+    /// This target was defined by a newer release, and this node cannot decode its probe.
     Unread(Arc<str>),
     /// A config source's revision took effect.
     Revision {
-        /// Its number.
+        /// The revision number.
         revision: u64,
-        /// Which node wrote it.
+        /// The node that wrote it.
         by: Arc<str>,
         /// `false` if it took effect after a timeout, with entries missing.
         complete: bool,
     },
-    /// What this node's config file says of a part is not in effect, or is again.
+    /// A part of this node's config file is no longer in effect, or is in effect again.
     File {
-        /// Which part: `targets`, or the name of a section.
+        /// The part: `targets`, or the name of a section.
         part: Arc<str>,
-        /// Whether it is.
+        /// Whether this node's version is in effect.
         is_in_effect: bool,
-        /// Whose file took effect.
+        /// The node whose file took effect.
         by: Arc<str>,
-        /// Members whose file says what is in effect.
+        /// The members whose file matches the revision in effect.
         holders: Vec<Arc<str>>,
     },
-    /// Its owner sees a target fail, and asks others.
+    /// A target failed on its owner, which requested votes.
     Asked {
         /// The target.
         target: Arc<str>,
         /// The round's number on this node.
         vote_round: u64,
-        /// Who is asked.
+        /// The voters.
         of: Vec<Arc<str>>,
     },
-    /// This node was asked what it sees of a target, and said this.
+    /// This node ran a confirmation probe and sent its vote.
     Opinion {
         /// The target.
         target: Arc<str>,
@@ -151,7 +151,7 @@ pub enum Notice {
         vote_round: u64,
         /// The owner.
         to: Arc<str>,
-        /// What it sees.
+        /// The result of the probe.
         finding: Finding,
     },
     /// A vote round was decided.
@@ -162,21 +162,21 @@ pub enum Notice {
         vote_round: u64,
         /// Down, unconfirmed or outvoted.
         ruling: &'static str,
-        /// Who said what.
+        /// Each voter's result.
         votes: Vec<Vote>,
     },
-    /// Targets fail, and too few members answer to confirm it.
+    /// Targets are failing, but too few members respond to confirm it.
     Lacking {
-        /// How many members there are.
+        /// The number of members.
         members: usize,
-        /// Who of them does not answer, by name.
+        /// The names of those that do not respond.
         silent: Vec<Arc<str>>,
-        /// How many are only known as addresses to join, and never answered.
+        /// The number of join addresses that count as members but have never responded.
         unmet: usize,
     },
     /// This node's uplink was lost or restored.
     Uplink {
-        /// No witness beyond it responds.
+        /// Whether no external witness responds.
         is_lost: bool,
     },
     /// Concurrent status writes were collapsed into one.
@@ -184,65 +184,65 @@ pub enum Notice {
         /// The target.
         target: Arc<str>,
     },
-    /// Targets went from one node to another within a second.
+    /// Targets moved between this node and another during the last second.
     Moved {
-        /// To this node, or from it.
+        /// Whether they moved to this node rather than away from it.
         is_taken: bool,
         /// The other node.
         other: Arc<str>,
         /// Why they left their owner.
         why: &'static str,
-        /// How many.
+        /// The number of targets.
         count: usize,
-        /// The first few of them.
+        /// The names of the first few.
         first: Vec<Arc<str>>,
     },
     /// An owner's watermark has become late, which makes its targets stale, or has recovered.
     WatermarkLate {
-        /// Whose.
+        /// The owner's name.
         owner: Arc<str>,
-        /// Which targets.
+        /// The check interval of the targets that it covers.
         interval: Duration,
-        /// How old it is.
+        /// The watermark's age.
         age: Duration,
-        /// Late, or in time again.
+        /// Whether it became late rather than recovered.
         is_late: bool,
     },
     /// This node's own watermark, reported every second.
     WatermarkAdvanced {
-        /// Which targets.
+        /// The check interval of the targets that it covers.
         interval: Duration,
-        /// How long ago the last of them was checked.
+        /// The watermark's age.
         age: Duration,
-        /// How many are left out.
+        /// The number of targets that it does not cover.
         except: usize,
     },
-    /// So many notices were left out in a second, because there were too many.
+    /// Log events were suppressed by the per-second rate limit.
     Untold {
-        /// How many.
+        /// The number of suppressed events.
         count: u32,
     },
 }
 
-/// What was dropped on its way in.
+/// Counters of dropped input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Dropped {
-    /// Packets of a newer version.
+    /// Packets of a newer wire version.
     pub too_new: u64,
     /// Packets that could not be decoded.
     pub malformed: u64,
-    /// Packets that bear this node's own id.
+    /// Packets that carry this node's own id.
     pub from_myself: u64,
-    /// Watermarks of more owners and intervals than are remembered.
+    /// Watermarks beyond the limit on owners and intervals.
     pub watermarks: u64,
-    /// Questions for accounts: of readers here while too many waited, and of other nodes beyond
-    /// what is answered in a second.
+    /// Requests for owner statistics: local ones while too many were pending, and those from peers
+    /// beyond the per-second limit.
     pub inquiries: u64,
-    /// Accounts that nobody waits for (any more), or that can't be read.
+    /// Responses with owner statistics that match no pending request or cannot be decoded.
     pub accounts: u64,
-    /// Members that were not taken in, or forgotten early, because there are too many.
+    /// Members that were rejected, or forgotten early, because there are too many.
     pub members: u64,
-    /// Members that were not taken in because a living one bears their name.
+    /// Members that were rejected because a live member has the same name.
     pub names: u64,
     /// Store messages that would exceed the limit on origins.
     pub origins: u64,

@@ -15,11 +15,11 @@ use super::ring::Ring;
 pub struct Record {
     /// The hash of the target's name.
     pub name: u64,
-    /// Which kind of period.
+    /// The ring of the period.
     pub ring: Ring,
-    /// Which one.
+    /// The period's number.
     pub period: u32,
-    /// What was seen of it.
+    /// The observations in that period.
     pub cell: Cell,
 }
 
@@ -41,13 +41,13 @@ impl Record {
 /// Periods of one ring, both ends included.
 pub type Slice = (Ring, u32, u32);
 
-/// One message.
+/// A history message between nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     /// Cells to store.
     Cells(Vec<Record>),
-    /// Requests all history of these names since an hour. Used only with older releases.
-    Lack(Vec<(u64, u32)>),
+    /// Requests all history of these names from the given hour on. Used only with older releases.
+    Pull(Vec<(u64, u32)>),
     /// A numbered read of these names. With an extension it is an offer.
     Ask(u64, Vec<Slice>, Vec<u64>),
     /// The response to the request with this number.
@@ -63,7 +63,7 @@ pub(super) struct Extension {
     /// The sender's wall clock, and its correction in milliseconds.
     pub(super) wall: Wall,
     pub(super) offset: i64,
-    /// The sender has copied all it holds of the receiver's targets, which have this checksum.
+    /// The sender has sent all its history of the receiver's targets, which have this checksum.
     pub(super) copied: Option<u64>,
     /// The span in which the sender has lost data.
     pub(super) gap: Option<(Wall, Wall)>,
@@ -156,19 +156,19 @@ const EXTENSION: u64 = 5;
 const WALL_MAX: i64 = 1 << 48;
 /// Records per message. They take at most 28 bytes each, and a message may have 1 MiB.
 pub(super) const RECORDS_MAX: usize = 20_000;
-/// Names in one message at most.
+/// The maximum number of names in one message.
 pub(super) const NAMES_MAX: usize = 1_000;
-/// Periods that one question names at most: more than there are.
+/// The maximum number of slices in one query, which is more than there are rings.
 const SLICES_MAX: usize = 8;
 
 impl Message {
-    /// Its bytes.
+    /// Encodes the message without an extension.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
         match self {
             Self::Cells(records) => w.field(1, |w| put_records(w, records)),
-            Self::Lack(names) => w.field(2, |w| {
+            Self::Pull(names) => w.field(2, |w| {
                 for (name, since) in names {
                     w.raw(&name.to_le_bytes());
                     w.number(u64::from(*since));
@@ -195,7 +195,7 @@ impl Message {
     pub(super) fn encode_with(&self, extension: &Extension) -> Vec<u8> {
         let records = match self {
             Self::Cells(records) | Self::Told(_, records) => &records[..],
-            Self::Lack(_) | Self::Ask(..) => &[],
+            Self::Pull(_) | Self::Ask(..) => &[],
         };
         let mut w = Writer::new();
         w.raw(&self.encode());
@@ -223,7 +223,7 @@ impl Message {
                 while !r.is_empty() {
                     names.push((fixed(&mut r)?, r.small("since")?));
                 }
-                Self::Lack(names)
+                Self::Pull(names)
             }
             3 => {
                 let number = fixed(&mut r)?;
@@ -247,10 +247,10 @@ impl Message {
         };
         let records = match &mut message {
             Self::Cells(records) | Self::Told(_, records) => &mut records[..],
-            Self::Lack(_) | Self::Ask(..) => &mut [],
+            Self::Pull(_) | Self::Ask(..) => &mut [],
         };
         let Some((EXTENSION, r)) = fields.field()? else {
-            // Older releases do not say where maintenance excluded an outage.
+            // Older releases do not record where maintenance excluded an outage.
             records
                 .iter_mut()
                 .for_each(|record| record.cell.has_exclusion = true);
@@ -261,7 +261,7 @@ impl Message {
     }
 }
 
-/// Records of one name and ring follow each other, and say both once.
+/// Consecutive records with the same name and ring share one header.
 fn put_records(w: &mut Writer, records: &[Record]) {
     for same in records.chunk_by(|a, b| (a.name, a.ring) == (b.name, b.ring)) {
         w.raw(&same[0].name.to_le_bytes());
@@ -280,7 +280,10 @@ fn get_records(r: &mut Reader<'_>) -> Result<Vec<Record>, DecodeError> {
         let (name, ring) = (fixed(r)?, get_ring(r)?);
         for _ in 0..r.number()? {
             let period = r.small("period")?;
-            let bytes: &[u8; BYTES] = r.raw(BYTES)?.try_into().expect("as many as were asked for");
+            let bytes: &[u8; BYTES] = r
+                .raw(BYTES)?
+                .try_into()
+                .expect("the slice has the size of a cell");
             records.push(Record {
                 name,
                 ring,
@@ -298,7 +301,7 @@ fn get_ring(r: &mut Reader<'_>) -> Result<Ring, DecodeError> {
 }
 
 fn fixed(r: &mut Reader<'_>) -> Result<u64, DecodeError> {
-    let bytes = r.raw(8)?.try_into().expect("eight bytes were asked for");
+    let bytes = r.raw(8)?.try_into().expect("the slice has eight bytes");
     Ok(u64::from_le_bytes(bytes))
 }
 
@@ -340,14 +343,14 @@ mod tests {
         ];
         vec![
             Message::Cells(records.clone()),
-            Message::Lack(vec![(u64::MAX, 3), (4, 0)]),
+            Message::Pull(vec![(u64::MAX, 3), (4, 0)]),
             Message::Ask(9, vec![(Ring::Days, 1, 30)], vec![5, 6]),
             Message::Told(7, records),
         ]
     }
 
     #[test]
-    fn every_message_comes_back_and_a_newer_one_is_skipped() {
+    fn every_message_round_trips_and_an_unknown_kind_is_skipped() {
         for message in messages() {
             let bytes = message.encode_with(&extension());
             assert!(
@@ -365,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn no_bytes_whatever_make_the_reader_panic() {
+    fn decoding_corrupt_bytes_never_panics() {
         let mut rng = base::Rng::new(4);
         for message in messages() {
             let bytes = message.encode_with(&extension());

@@ -1,8 +1,8 @@
-//! The period that is under way, of one target that this node owns.
+//! Accumulates the period in progress for one target that this node owns.
 //!
-//! A state holds until it changes, and only as long as checks confirm it: what lies beyond the time
-//! that the last one is good for was not seen. So a pause, a dead checker or a cut counts neither as
-//! up nor as down. Does not know where a closed period goes.
+//! A state counts until it changes, but only while checks confirm it: time after the last result
+//! has expired is unobserved. A pause, a dead checker or a partition therefore counts neither as up
+//! nor as down.
 
 use base::{Duration, Wall};
 
@@ -11,12 +11,12 @@ use super::ring::Ring;
 use super::step::Step;
 use crate::status::State;
 
-/// What must be known of a target to remember it.
+/// The settings needed to record a target's history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Terms {
     /// The hash of its name.
     pub name: u64,
-    /// How long a check is good for: two intervals, a timeout and some air.
+    /// How long a result is valid: two intervals, the timeout and a margin.
     pub good_for: Duration,
     /// The Apdex threshold. Zero for a target that has no response times of its own.
     pub content: Duration,
@@ -25,21 +25,21 @@ pub struct Terms {
 /// One check of a target by its owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seen {
-    /// When it came back.
+    /// When the result arrived.
     pub at: Wall,
     /// The target's state as it is shown.
     pub state: State,
     /// How long it took if it passed.
     pub passed: Option<Duration>,
-    /// Whether it could tell, outside of maintenance.
+    /// Whether the result was conclusive and outside maintenance.
     pub counts: bool,
     /// No result is expected: the target is in maintenance, or waits for its first heartbeat.
     pub is_excused: bool,
 }
 
-/// What was seen of a target since the period began.
+/// The observations of a target since the period began.
 #[derive(Clone, Debug)]
-pub(super) struct Running {
+pub(super) struct Accumulator {
     pub(super) terms: Terms,
     is_owner: bool,
     /// The last check did not count, as during maintenance.
@@ -61,18 +61,18 @@ pub(super) struct Running {
     /// When the state began, and when it was last saved since.
     since: Wall,
     saved_at: Option<Wall>,
-    /// Up to when time is accounted for.
+    /// The time up to which durations have been counted.
     at: Wall,
-    /// How long the last check is good for.
+    /// When the last result expires.
     until: Wall,
     state: State,
-    /// Two for each check whose users were content, one for those who bore it; and the checks.
+    /// Apdex points (two per satisfied check, one per tolerated check), and the number of checks.
     content: (u32, u32),
-    /// How many passed in which time, fastest first.
+    /// A histogram of the response times of passed checks, fastest first.
     times: Vec<(Step, u16)>,
 }
 
-impl Running {
+impl Accumulator {
     pub(super) fn new(terms: Terms, now: Wall) -> Self {
         Self {
             terms,
@@ -96,8 +96,8 @@ impl Running {
         }
     }
 
-    /// Counts the time since the last call for the state that held.
-    pub(super) fn account(&mut self, now: Wall) {
+    /// Adds the time since the last call to the current state's duration.
+    pub(super) fn advance(&mut self, now: Wall) {
         if now < self.at && !is_set_back(self.at, now) {
             return;
         }
@@ -105,7 +105,7 @@ impl Running {
             self.move_to(now);
         }
         let span = now.0.min(self.until.0) - self.at.0;
-        // At most a period at a time: longer means that a clock was moved.
+        // Count at most one period at a time: a longer span means that the clock jumped.
         let span = u32::try_from(span.clamp(0, 300_000)).unwrap_or(0);
         match self.state {
             State::Up => self.counted.up_ms = self.counted.up_ms.saturating_add(span),
@@ -128,7 +128,7 @@ impl Running {
 
     pub(super) fn seen(&mut self, seen: &Seen) {
         if self.is_owner && self.is_excluded && !self.is_excused && self.state == State::Up {
-            // Several short gaps add up to one that would have outlasted a result.
+            // Several short gaps together can exceed the validity of a result.
             let span = (seen.at.0 - self.until.0).clamp(0, millis(self.terms.good_for));
             self.omitted_ms = self
                 .omitted_ms
@@ -136,10 +136,10 @@ impl Running {
             self.counted.is_partial |=
                 i64::from(self.omitted_ms) > millis(self.terms.good_for) * 3 / 2;
         }
-        self.account(seen.at);
+        self.advance(seen.at);
         (self.is_owner, self.is_excluded, self.inherited) = (true, !seen.counts, None);
         self.enter(seen.state);
-        // Results that lead to no state add nothing to the uptime either.
+        // Results that leave the state unknown add no uptime, so they do not end a gap.
         if seen.counts && seen.state != State::Unknown || seen.is_excused || self.checked.is_none()
         {
             self.expect(seen.at, seen.is_excused);
@@ -168,7 +168,7 @@ impl Running {
         }
     }
 
-    /// Expects the next result within the validity of one from `checked`.
+    /// Expects the next result before one from `checked` would expire.
     fn expect(&mut self, checked: Wall, is_excused: bool) {
         self.checked = (self.state != State::Paused).then_some(checked);
         self.is_excused = is_excused;
@@ -181,13 +181,13 @@ impl Running {
         }
     }
 
-    /// Lets the validity of the last result start again.
+    /// Restarts the validity of the last result at `now`.
     pub(super) fn renew(&mut self, now: Wall) {
         self.checked = self.checked.map(|checked| checked.max(now));
     }
 
-    /// Ends an excuse, so that the time since the last check counts as a gap if it is too long.
-    pub(super) const fn end_excuse(&mut self) {
+    /// Expects results again, so that a long time since the last check counts as a gap.
+    pub(super) const fn expect_results(&mut self) {
         self.is_excused = false;
     }
 
@@ -198,7 +198,7 @@ impl Running {
         (expiry < now).then_some(checked)
     }
 
-    /// The time of a period that peers have from this node, if it has saved any.
+    /// The observed time of a period that peers have received from this node, if it has saved any.
     pub(super) fn shared(&self, period: u32) -> Option<u64> {
         let (last, seen_ms) = self.shared.filter(|(last, _)| *last <= period)?;
         Some(if last == period { seen_ms } else { 0 })
@@ -219,7 +219,7 @@ impl Running {
 
     /// Takes over the previous owner's state. It counts only after [`Self::trust`].
     pub(super) fn inherit(&mut self, at: Wall, state: State, span: Duration) {
-        self.account(at);
+        self.advance(at);
         if !self.is_owner {
             (self.is_owner, self.is_excluded, self.state) = (true, false, state);
             self.inherited = Some(Wall(at.0.saturating_add(millis(span))));
@@ -238,15 +238,15 @@ impl Running {
         self.until = self.inherited.take().unwrap_or(self.until);
     }
 
-    /// The target's state changed.
+    /// Records a change of state.
     pub(super) fn turned(&mut self, at: Wall, to: State) {
-        self.account(at.max(self.at));
+        self.advance(at.max(self.at));
         self.enter(to);
     }
 
     /// Stops counting, because another node owns the target.
     pub(super) fn leave(&mut self, at: Wall) {
-        self.account(at);
+        self.advance(at);
         (self.is_owner, self.until, self.inherited) = (false, self.at, None);
         self.checked = None;
     }
@@ -276,7 +276,7 @@ impl Running {
         })
     }
 
-    /// Notes that `cell` was stored for `period` at `now`.
+    /// Records that `cell` was stored for `period` at `now`.
     pub(super) fn saved(&mut self, now: Wall, period: u32, cell: Cell) {
         if now <= self.until {
             self.shared = Some((period, cell.seen_ms()));
@@ -284,7 +284,7 @@ impl Running {
         (self.saved, self.saved_at) = (self.durations(), Some(self.at));
     }
 
-    /// What this node has counted in this period.
+    /// This node's observations in this period.
     fn cell(&self) -> Cell {
         let (points, checks) = self.content;
         let score = (points * 127 + checks / 2).checked_div(checks);
@@ -327,7 +327,7 @@ impl Running {
     /// A copy that has counted until `now`.
     pub(super) fn as_of(&self, now: Wall) -> Self {
         let mut ahead = self.clone();
-        ahead.account(now.max(self.at));
+        ahead.advance(now.max(self.at));
         ahead
     }
 
@@ -352,7 +352,7 @@ impl Running {
     }
 }
 
-/// Whether a clock was set back, and not only something told a moment late.
+/// Whether the clock was set back, as opposed to an event arriving slightly late.
 pub(super) const fn is_set_back(from: Wall, to: Wall) -> bool {
     to.0 < from.0 - 60_000
 }
@@ -381,86 +381,86 @@ mod tests {
         }
     }
 
-    fn spans(running: &Running, at: i64) -> (u32, u32) {
-        let cell = running.as_of(Wall(at * 1_000)).cell();
+    fn spans(accumulator: &Accumulator, at: i64) -> (u32, u32) {
+        let cell = accumulator.as_of(Wall(at * 1_000)).cell();
         (cell.up_ms / 1_000, cell.down_ms / 1_000)
     }
 
     /// A target that is up since its first check at 0.
-    fn up() -> Running {
-        let mut running = Running::new(TERMS, Wall(0));
-        running.seen(&check(0, State::Unknown, Some(5)));
-        running.turned(Wall(0), State::Up);
-        running
+    fn up() -> Accumulator {
+        let mut accumulator = Accumulator::new(TERMS, Wall(0));
+        accumulator.seen(&check(0, State::Unknown, Some(5)));
+        accumulator.turned(Wall(0), State::Up);
+        accumulator
     }
 
     #[test]
-    fn downtime_is_from_the_verdict_to_the_recovery_as_the_events_say() {
-        let mut running = up();
+    fn downtime_runs_from_the_down_transition_to_the_recovery() {
+        let mut accumulator = up();
         for at in [10, 20, 30] {
-            running.seen(&check(at, State::Up, None));
+            accumulator.seen(&check(at, State::Up, None));
         }
-        running.turned(Wall(30_400), State::Down);
-        running.seen(&check(40, State::Down, Some(5)));
-        running.turned(Wall(50_400), State::Up);
-        let cell = running.as_of(Wall(60_000)).cell();
+        accumulator.turned(Wall(30_400), State::Down);
+        accumulator.seen(&check(40, State::Down, Some(5)));
+        accumulator.turned(Wall(50_400), State::Up);
+        let cell = accumulator.as_of(Wall(60_000)).cell();
         assert_eq!((cell.up_ms, cell.down_ms), (40_000, 20_000));
     }
 
     /// uptime-kuma #5401: 99.92 % without any outage, because single checks had failed.
     #[test]
-    fn a_check_that_fails_alone_costs_no_uptime_but_content() {
-        let mut running = up();
-        running.seen(&check(10, State::Up, Some(5)));
-        running.seen(&check(20, State::Up, None));
-        assert_eq!(spans(&running, 30), (30, 0));
-        assert_eq!(running.cell().score, 1 + 127);
+    fn a_single_failed_check_lowers_the_apdex_but_not_the_uptime() {
+        let mut accumulator = up();
+        accumulator.seen(&check(10, State::Up, Some(5)));
+        accumulator.seen(&check(20, State::Up, None));
+        assert_eq!(spans(&accumulator, 30), (30, 0));
+        assert_eq!(accumulator.cell().score, 1 + 127);
     }
 
     /// uptime-kuma #2401: the checker was down, and the target's uptime fell.
     #[test]
-    fn what_no_check_confirms_counts_neither_as_up_nor_as_down() {
-        let mut running = up();
-        assert_eq!(spans(&running, 3_000), (27, 0));
-        running.seen(&check(3_000, State::Up, Some(5)));
-        assert_eq!(spans(&running, 3_010), (37, 0));
+    fn time_after_a_result_expires_counts_neither_as_up_nor_as_down() {
+        let mut accumulator = up();
+        assert_eq!(spans(&accumulator, 3_000), (27, 0));
+        accumulator.seen(&check(3_000, State::Up, Some(5)));
+        assert_eq!(spans(&accumulator, 3_010), (37, 0));
     }
 
     #[test]
     fn paused_unknown_and_maintenance_count_neither_as_up_nor_as_down() {
-        let mut running = up();
-        running.turned(Wall(10_000), State::Paused);
-        assert_eq!(spans(&running, 20), (10, 0));
-        let mut running = up();
+        let mut accumulator = up();
+        accumulator.turned(Wall(10_000), State::Paused);
+        assert_eq!(spans(&accumulator, 20), (10, 0));
+        let mut accumulator = up();
         let window = Seen {
             counts: false,
             ..check(10, State::Down, None)
         };
-        running.seen(&window);
-        running.turned(Wall(11_000), State::Down);
-        assert_eq!(spans(&running, 20), (10, 0));
+        accumulator.seen(&window);
+        accumulator.turned(Wall(11_000), State::Down);
+        assert_eq!(spans(&accumulator, 20), (10, 0));
     }
 
     #[test]
     fn a_clock_that_jumps_adds_no_time() {
-        let mut running = up();
-        running.seen(&check(7_200, State::Up, Some(5)));
-        assert_eq!(spans(&running, 7_200), (27, 0));
-        running.seen(&check(10, State::Up, Some(5)));
-        assert_eq!(spans(&running, 20), (37, 0));
+        let mut accumulator = up();
+        accumulator.seen(&check(7_200, State::Up, Some(5)));
+        assert_eq!(spans(&accumulator, 7_200), (27, 0));
+        accumulator.seen(&check(10, State::Up, Some(5)));
+        assert_eq!(spans(&accumulator, 20), (37, 0));
     }
 
     #[test]
     fn response_times_are_those_of_checks_that_passed_while_it_was_up() {
-        let mut running = up();
+        let mut accumulator = up();
         for at in 1..=100 {
-            running.seen(&check(at, State::Up, Some(if at > 97 { 900 } else { 10 })));
-            running.seen(&check(at, State::Up, None));
+            accumulator.seen(&check(at, State::Up, Some(if at > 97 { 900 } else { 10 })));
+            accumulator.seen(&check(at, State::Up, None));
         }
-        let steps = running.cell().steps;
+        let steps = accumulator.cell().steps;
         let near = |step: Step, millis: f64| {
-            let told = step.micros().unwrap() as f64 / 1_000.0;
-            (told / millis - 1.0).abs() < 0.031
+            let estimate = step.micros().unwrap() as f64 / 1_000.0;
+            (estimate / millis - 1.0).abs() < 0.031
         };
         assert!(near(steps[1], 10.0) && near(steps[2], 10.0), "{steps:?}");
         assert!(near(steps[3], 900.0) && near(steps[4], 900.0), "{steps:?}");
@@ -474,12 +474,12 @@ mod tests {
             good_for: day * 2,
             ..TERMS
         };
-        let mut running = Running::new(terms, Wall(0));
-        running.seen(&check(0, State::Up, Some(5)));
+        let mut accumulator = Accumulator::new(terms, Wall(0));
+        accumulator.seen(&check(0, State::Up, Some(5)));
         let closed = (1..=288).map(|period| {
-            running.reset();
-            running.account(Wall(period * 300_000));
-            running.cell().up_ms
+            accumulator.reset();
+            accumulator.advance(Wall(period * 300_000));
+            accumulator.cell().up_ms
         });
         assert_eq!(closed.sum::<u32>(), 86_400_000);
     }
