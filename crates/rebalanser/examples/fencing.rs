@@ -35,7 +35,7 @@ impl Ledger {
 /// Blocks its thread without checking for a stop request, like a process that a debugger or
 /// hypervisor has paused.
 #[expect(clippy::disallowed_methods, reason = "the example simulates a stall")]
-fn stands_still(work: &Work, ledger: &Ledger) {
+fn stall(work: &Work, ledger: &Ledger) {
     let _ = ledger.write("ann", work.token());
     println!("ann stalls");
     thread::sleep(Duration::from_secs(3));
@@ -55,7 +55,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let ann = group.join_with(config("ann"), move |work| {
         let ledger = of_ann.clone();
         async move {
-            let _ = tokio::task::spawn_blocking(move || stands_still(&work, &ledger)).await;
+            let _ = tokio::task::spawn_blocking(move || stall(&work, &ledger)).await;
         }
     })?;
     ann.joined().await?;
@@ -69,7 +69,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             }
         }
     })?;
-    // She is to give the ledger away, and doesn't stop.
+    // Dropping the member starts a handover, but ann's work ignores the stop request.
     drop(ann);
     tokio::time::sleep(Duration::from_secs(4)).await;
     Ok(())

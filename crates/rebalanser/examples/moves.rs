@@ -4,43 +4,43 @@
 //! rebalanser --example moves`.
 #![expect(clippy::print_stdout, reason = "it prints a table")]
 
-use rebalanser::protocol::plan::{Door, Seat, Shares, Weights, plan};
+use rebalanser::protocol::plan::{Assignments, Candidate, Eligibility, Weights, plan};
 use tokio::time::Instant;
 
-fn seats(members: impl Iterator<Item = usize>) -> Vec<Seat> {
-    let seat = |at| Seat {
+fn candidates(members: impl Iterator<Item = usize>) -> Vec<Candidate> {
+    let candidate = |at| Candidate {
         name: format!("m{at:04}").into(),
         share: 1,
         most: None,
-        door: Door::Open,
+        door: Eligibility::Open,
     };
-    members.map(seat).collect()
+    members.map(candidate).collect()
 }
 
 /// Assigns the resources in turn, in the order of their names.
-fn round_robin(seats: &[Seat], weights: &Weights) -> Shares {
-    let dealt = weights.keys().zip(seats.iter().cycle());
+fn round_robin(candidates: &[Candidate], weights: &Weights) -> Assignments {
+    let dealt = weights.keys().zip(candidates.iter().cycle());
     dealt
-        .map(|(name, seat)| (name.clone(), seat.name.clone()))
+        .map(|(name, candidate)| (name.clone(), candidate.name.clone()))
         .collect()
 }
 
-fn moved(before: &Shares, after: &Shares) -> usize {
+fn moved(before: &Assignments, after: &Assignments) -> usize {
     let moves = |(name, to): &(_, _)| before.get(*name) != Some(*to);
     after.iter().filter(moves).count()
 }
 
-/// How long the plan takes when a member joins, and how even it is.
+/// Prints how long planning takes when a member joins, and how even the plan is.
 fn planning(resources: u32, members: usize, heaviest: u32) {
     let weights: Weights = (0..resources)
         .map(|at| (format!("r{at:06}").into(), 1 + at * 7_919 % heaviest))
         .collect();
-    let more = seats(0..=members);
+    let more = candidates(0..=members);
     let begin = Instant::now();
-    let first = plan(&more[..members], &weights, &Shares::new());
-    let anew = begin.elapsed();
+    let first = plan(&more[..members], &weights, &Assignments::new());
+    let first_plan = begin.elapsed();
     let next = plan(&more, &weights, &first);
-    let joined = begin.elapsed() - anew;
+    let joined = begin.elapsed() - first_plan;
     let mut loads = Weights::new();
     for (name, member) in next {
         *loads.entry(member).or_default() += weights[&name];
@@ -49,7 +49,7 @@ fn planning(resources: u32, members: usize, heaviest: u32) {
     let most = f64::from(loads.into_values().max().unwrap_or(0)) / mean;
     let bound = 1.05 + f64::from(heaviest) / mean;
     println!(
-        "{resources:>9} x {members:<7} {heaviest:>15} {anew:>12.1?} {joined:>11.1?} {most:>10.3} ({bound:.3})"
+        "{resources:>9} x {members:<7} {heaviest:>15} {first_plan:>12.1?} {joined:>11.1?} {most:>10.3} ({bound:.3})"
     );
 }
 
@@ -61,10 +61,10 @@ fn main() {
         let weights: Weights = (0..resources)
             .map(|at| (format!("r{at:05}").into(), 1))
             .collect();
-        let (now, more) = (seats(0..members), seats(0..=members));
-        let fewer = seats(1..members);
+        let (now, more) = (candidates(0..members), candidates(0..=members));
+        let fewer = candidates(1..members);
         let (ours, dealt) = (
-            plan(&now, &weights, &Shares::new()),
+            plan(&now, &weights, &Assignments::new()),
             round_robin(&now, &weights),
         );
         let held = ours.values().filter(|to| **to == now[0].name).count();

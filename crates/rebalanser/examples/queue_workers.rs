@@ -13,32 +13,33 @@ use std::time::Duration;
 use rebalanser::{Group, Member, Work};
 
 /// The consumer of each queue, for the printed table.
-type Desks = Arc<Mutex<BTreeMap<String, String>>>;
+type Consumers = Arc<Mutex<BTreeMap<String, String>>>;
 
 /// Works on one queue until it is asked to stop.
-async fn consume(worker: String, queue: Work, desks: Desks) {
-    if let Ok(mut desks) = desks.lock() {
-        desks.insert(queue.resource().to_owned(), worker);
+async fn consume(worker: String, queue: Work, consumers: Consumers) {
+    if let Ok(mut consumers) = consumers.lock() {
+        consumers.insert(queue.resource().to_owned(), worker);
     }
     loop {
         tokio::select! {
-            // A real worker takes the next message here, and finishes it before it looks up again.
+            // A real worker takes the next message here, and finishes it before it checks for a
+            // stop.
             () = tokio::time::sleep(Duration::from_millis(20)) => {}
             () = queue.stopped() => return,
         }
     }
 }
 
-fn join(group: &Group, name: &str, desks: &Desks) -> Result<Member, Box<dyn Error>> {
-    let (worker, desks) = (name.to_owned(), desks.clone());
-    let work = move |queue| consume(worker.clone(), queue, desks.clone());
+fn join(group: &Group, name: &str, consumers: &Consumers) -> Result<Member, Box<dyn Error>> {
+    let (worker, consumers) = (name.to_owned(), consumers.clone());
+    let work = move |queue| consume(worker.clone(), queue, consumers.clone());
     Ok(group.join_with(group.config().named(name), work)?)
 }
 
-async fn show(after: &str, desks: &Desks) {
+async fn show(after: &str, consumers: &Consumers) {
     tokio::time::sleep(Duration::from_secs(1)).await;
     let mut queues: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for (queue, worker) in desks
+    for (queue, worker) in consumers
         .lock()
         .expect("no task panics while holding the lock")
         .iter()
@@ -56,19 +57,19 @@ async fn show(after: &str, desks: &Desks) {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let (group, desks) = (Group::in_memory("orders"), Desks::default());
+    let (group, consumers) = (Group::in_memory("orders"), Consumers::default());
     group.add((0..10).map(|queue| format!("q{queue}"))).await?;
-    let ann = join(&group, "ann", &desks)?;
-    let _ben = join(&group, "ben", &desks)?;
-    let _cat = join(&group, "cat", &desks)?;
-    show("ann, ben and cat", &desks).await;
-    let _dan = join(&group, "dan", &desks)?;
+    let ann = join(&group, "ann", &consumers)?;
+    let _ben = join(&group, "ben", &consumers)?;
+    let _cat = join(&group, "cat", &consumers)?;
+    show("ann, ben and cat", &consumers).await;
+    let _dan = join(&group, "dan", &consumers)?;
     show(
         "dan joins: two queues move, eight are not interrupted",
-        &desks,
+        &consumers,
     )
     .await;
     ann.leave().await;
-    show("ann leaves: only her queues move", &desks).await;
+    show("ann leaves: only her queues move", &consumers).await;
     Ok(())
 }

@@ -8,9 +8,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use crate::events::Event;
-use crate::journal::{self, Journal};
 use crate::lease::Lease;
-use crate::protocol::{Answer, Ending, Input, Member, Name, Output, Request, Said, Ticket};
+use crate::logging::{self, WarningLimiter};
+use crate::protocol::{Ending, Input, LogEvent, Member, Name, Output, Request, Response, Ticket};
 use crate::statistics::{Published, Statistics};
 use crate::work::{Preparation, Work};
 
@@ -20,7 +20,7 @@ const IDLE_TURN: Duration = Duration::from_millis(500);
 const WARNINGS_INTERVAL: Duration = Duration::from_secs(60);
 const WARNINGS_RETRY: Duration = Duration::from_secs(5);
 
-/// An input of the core.
+/// An input for the state machine.
 #[derive(Debug)]
 pub(crate) enum Message {
     Input(Input),
@@ -47,9 +47,9 @@ pub(crate) struct Driver {
     messages: mpsc::UnboundedReceiver<Message>,
     events: mpsc::UnboundedSender<Event>,
     published: watch::Sender<Published>,
-    answers: JoinSet<(Ticket, Result<Reply, Error>)>,
+    responses: JoinSet<(Ticket, Result<Reply, Error>)>,
     watch: Option<Watch>,
-    journal: Journal,
+    warnings: WarningLimiter,
     /// When the unserved resources were last counted.
     counted: Duration,
 }
@@ -70,9 +70,9 @@ impl Driver {
             messages,
             events,
             published,
-            answers: JoinSet::new(),
+            responses: JoinSet::new(),
             watch: None,
-            journal: Journal::default(),
+            warnings: WarningLimiter::default(),
             counted: Duration::ZERO,
         }
     }
@@ -84,7 +84,7 @@ impl Driver {
         warnings.spawn(follow_warnings(self.registry.clone(), name, published));
         loop {
             while let Some(output) = self.core.poll() {
-                if let Some(ending) = self.carry_out(output) {
+                if let Some(ending) = self.perform_output(output) {
                     return self.end(&ending);
                 }
             }
@@ -95,7 +95,7 @@ impl Driver {
                 Request::Failed(resource, token) | Request::Completed(resource, token),
             ) = &message
             {
-                journal::has_ended(&self.core, resource, *token);
+                logging::has_ended(&self.core, resource, *token);
             }
             match message {
                 Message::Input(input) => self.core.handle(self.lease.now(), input),
@@ -111,8 +111,8 @@ impl Driver {
             // Responses and timers come first: thousands of ending tasks must not delay the lease's
             // renewal.
             biased;
-            Some(answer) = self.answers.join_next(), if !self.answers.is_empty() => match answer {
-                Ok((ticket, answer)) => Input::Answered(ticket, self.answer(answer)),
+            Some(response) = self.responses.join_next(), if !self.responses.is_empty() => match response {
+                Ok((ticket, response)) => Input::Answered(ticket, self.convert_response(response)),
                 // The backend panicked. The core times the request out.
                 Err(_) => Input::Tick,
             },
@@ -129,7 +129,7 @@ impl Driver {
         input.into()
     }
 
-    fn carry_out(&mut self, output: Output) -> Option<Ending> {
+    fn perform_output(&mut self, output: Output) -> Option<Ending> {
         match output {
             Output::Submit(ticket, op) => self.submit(ticket, op),
             Output::Watch(prefix, after) => self.watch = Some(self.registry.watch(prefix, after)),
@@ -139,7 +139,7 @@ impl Driver {
             }
             Output::Aborted(resource) => self.emit(Event::Aborted(resource)),
             Output::Start { resource, token } => {
-                journal::starts(&self.core, &resource, token);
+                logging::starts(&self.core, &resource, token);
                 self.count(|statistics| statistics.starts += 1);
                 self.emit(Event::Start(Work::new(resource, token, &self.lease)));
             }
@@ -153,13 +153,15 @@ impl Driver {
                 self.count(|statistics| statistics.abandoned += 1);
                 self.lease.release(&(resource, token));
             }
-            Output::Say(said) => {
-                match said {
-                    Said::Silent(_) => self.count(|statistics| statistics.lease_expirations += 1),
-                    Said::Lost { .. } => self.count(|statistics| statistics.evictions += 1),
+            Output::Say(log_event) => {
+                match log_event {
+                    LogEvent::Silent(_) => {
+                        self.count(|statistics| statistics.lease_expirations += 1)
+                    }
+                    LogEvent::Lost { .. } => self.count(|statistics| statistics.evictions += 1),
                     _ => {}
                 }
-                journal::said(&self.core, &said);
+                logging::log_event(&self.core, &log_event);
             }
             // Work that ended in time may still wait in the queue, behind the timer that caused this.
             Output::Exit if self.lease.is_overdue() => self.lease.exit(),
@@ -172,12 +174,12 @@ impl Driver {
     fn submit(&mut self, ticket: Ticket, op: Op) {
         self.count(|statistics| statistics.registry_requests += 1);
         let registry = self.registry.clone();
-        self.answers
+        self.responses
             .spawn(async move { (ticket, registry.submit(op).await) });
     }
 
-    fn answer(&mut self, answer: Result<Reply, Error>) -> Answer {
-        self.count(|statistics| match &answer {
+    fn convert_response(&mut self, response: Result<Reply, Error>) -> Response {
+        self.count(|statistics| match &response {
             Ok(Reply::Written(_)) => statistics.last_error = None,
             Ok(_) => {}
             Err(error) => {
@@ -185,12 +187,12 @@ impl Driver {
                 statistics.last_error = Some(error.to_string());
             }
         });
-        match answer {
-            Ok(reply) => Answer::Reply(reply),
-            Err(Error::Refused(why)) => Answer::Failed(why.to_string()),
+        match response {
+            Ok(reply) => Response::Reply(reply),
+            Err(Error::Refused(why)) => Response::Failed(why.to_string()),
             Err(Error::Unknown(why)) => {
-                self.journal.unknown(&self.core, &why);
-                Answer::Unknown
+                self.warnings.unknown(&self.core, &why);
+                Response::Unknown
             }
         }
     }
@@ -202,7 +204,7 @@ impl Driver {
 
     fn stop(&self, resource: Name, token: u64, by: Duration) {
         if let Some(by) = self.lease.stop(&(resource.clone(), token), by) {
-            journal::must_stop(&self.core, &resource, token);
+            logging::must_stop(&self.core, &resource, token);
             self.emit(Event::Stop {
                 resource,
                 token,

@@ -10,7 +10,9 @@ use tokio::task::JoinSet;
 
 use crate::driver::Driver;
 use crate::lease::Lease;
-use crate::protocol::{self, Birth, Ending, Input, Life, Name, OTHER_GROUP, Request, Timing};
+use crate::protocol::{
+    self, BootInfo, Ending, Input, Name, OTHER_GROUP, Request, SessionId, Timing,
+};
 use crate::statistics::{Monitor, Published, Statistics};
 use crate::{Config, ConfigError, Event, Events, Work};
 
@@ -96,7 +98,7 @@ impl Group {
             loop {
                 tokio::select! {
                     event = events.next() => match event {
-                        Some(Event::Start(resource)) => drop(running.spawn(one(work.clone(), resource))),
+                        Some(Event::Start(resource)) => drop(running.spawn(run_work(work.clone(), resource))),
                         Some(Event::Prepare(preparation)) => preparation.ready(),
                         Some(Event::Aborted(_) | Event::Stop { .. }) => {}
                         None => break,
@@ -116,7 +118,7 @@ impl Group {
     /// Joins the group, and reports changes to this member's resources as a stream of events.
     pub fn events(&self, config: Config) -> Result<(Member, Events), ConfigError> {
         let (ttl, failover) = (config.ttl, self.failover);
-        let core = protocol::Member::with_failover(config.clone(), birth(), failover)?;
+        let core = protocol::Member::with_failover(config.clone(), boot_info(), failover)?;
         if config.group != self.name {
             let (what, bytes) = (OTHER_GROUP, config.group.len());
             return Err(ConfigError::Name { what, bytes });
@@ -159,7 +161,7 @@ fn ttl_warning(config: &Config, failover: Duration) -> Option<String> {
 }
 
 /// Runs one call of the user's function, and cancels it at an `await` once it is overdue.
-async fn one<W: Future<Output = ()>>(work: Arc<impl Fn(Work) -> W>, resource: Work) {
+async fn run_work<W: Future<Output = ()>>(work: Arc<impl Fn(Work) -> W>, resource: Work) {
     /// Records a panic of the user's function as a failure.
     struct Held(Work);
     impl Drop for Held {
@@ -183,11 +185,11 @@ async fn one<W: Future<Output = ()>>(work: Arc<impl Fn(Work) -> W>, resource: Wo
     }
 }
 
-fn birth() -> Birth {
+fn boot_info() -> BootInfo {
     let mut seed = [0; 8];
     getrandom::fill(&mut seed).expect("the operating system provides random bytes");
     let wall = UNIX_EPOCH.elapsed().unwrap_or(Duration::ZERO).as_micros();
-    Birth {
+    BootInfo {
         seed: u64::from_le_bytes(seed),
         wall_micros: u64::try_from(wall).unwrap_or(0),
     }
@@ -238,8 +240,8 @@ impl Member {
 
     /// Like [`Config::replaces`], for a session whose end is confirmed after this member has
     /// started.
-    pub fn replace(&self, life: Life) {
-        self.monitor.lease.notify(Request::Replace(life).into());
+    pub fn replace(&self, session: SessionId) {
+        self.monitor.lease.notify(Request::Replace(session).into());
     }
 
     /// Waits until the member has joined. Returns the reason if it ends instead.

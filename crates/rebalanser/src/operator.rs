@@ -7,20 +7,20 @@ use std::time::Duration;
 use registry::{Change, Compare, Error, Key, Op, Refusal, Reply, Revision};
 use tokio::time::{Instant, sleep};
 
-use crate::protocol::plan::Shares;
-use crate::protocol::record::{self, Beat, Charter, Keys, Place, Resource};
-use crate::protocol::{Life, Name, View};
+use crate::protocol::plan::Assignments;
+use crate::protocol::record::{self, GroupSettings, Heartbeat, Keys, RecordId, Resource};
+use crate::protocol::{Name, SessionId, View};
 use crate::{Ending, Group, Silence, Strategy};
 
 /// The number of attempts for a write that conflicts with concurrent writes.
 const TRIES: u32 = 20;
 /// The number of resources per write.
-const AT_ONCE: usize = 60;
+const BATCH_SIZE: usize = 60;
 /// The longest that [`Group::silent`] waits for one member's heartbeat, and for any heartbeat at all.
 const WAIT_FOR_ONE: Duration = Duration::from_secs(10);
 const WAIT_FOR_ANY: Duration = Duration::from_secs(30);
 /// The interval at which heartbeats are polled.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The result of [`Group::forget`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub enum Forgotten {
     NoSuchMember,
 }
 
-/// What became of a member's lease while its heartbeat was watched.
+/// The state of a member's lease after its heartbeat was watched.
 enum Lease {
     Renewed,
     /// The member cannot be working while these conditions hold.
@@ -53,10 +53,10 @@ impl Group {
         let prefix = keys.shared();
         let view = match self.registry.submit(Op::Read { prefix }).await? {
             Reply::Entries { entries, .. } => View::of(&keys, &entries),
-            other => return Err(odd(&other)),
+            other => return Err(unexpected_reply(&other)),
         };
         let ours = record::VERSION;
-        match view.charter.as_ref().map(|charter| charter.value.version) {
+        match view.charter.as_ref().map(|settings| settings.value.version) {
             Some(theirs) if theirs != ours => {
                 Err(Refusal::Invalid(Ending::OtherVersion { theirs, ours }.to_string()).into())
             }
@@ -74,32 +74,42 @@ impl Group {
     /// recorded that.
     pub async fn silent(&self) -> Result<BTreeMap<Name, Silence>, Error> {
         let view = self.view().await?;
-        let first = self.beats().await?;
+        let first = self.heartbeats().await?;
         let begin = Instant::now();
         let mut now = first.clone();
         loop {
             let waited = begin.elapsed();
-            let stands = |life: &Life, at: Revision| now.get(life).is_some_and(|(is, _)| *is == at);
-            let still = first.iter().filter(|(life, (at, _))| stands(life, *at));
-            let still: Vec<_> = still
-                .map(|(life, (at, beat))| (beat, expires_within(&view, *life, *at, beat) / 2))
+            let is_unchanged = |session: &SessionId, at: Revision| {
+                now.get(session).is_some_and(|(is, _)| *is == at)
+            };
+            let last = first
+                .iter()
+                .filter(|(session, (at, _))| is_unchanged(session, *at));
+            let last: Vec<_> = last
+                .map(|(session, (at, heartbeat))| {
+                    (
+                        heartbeat,
+                        expires_within(&view, *session, *at, heartbeat) / 2,
+                    )
+                })
                 .collect();
-            let somebody_lives = still.len() < first.len();
-            let missed = still.iter();
+            let any_alive = last.len() < first.len();
+            let missed = last.iter();
             let missed =
-                missed.filter(|(beat, _)| !somebody_lives || beat.silence == Silence::Wait);
-            let longest = if somebody_lives {
+                missed.filter(|(heartbeat, _)| !any_alive || heartbeat.silence == Silence::Wait);
+            let longest = if any_alive {
                 WAIT_FOR_ONE
             } else {
                 WAIT_FOR_ANY
             };
             if missed.clone().all(|(_, due)| waited >= longest.min(*due)) {
                 let silent = missed.filter(|(_, due)| waited >= *due);
-                let silent = silent.map(|(beat, _)| (beat.name.clone(), beat.silence));
+                let silent =
+                    silent.map(|(heartbeat, _)| (heartbeat.name.clone(), heartbeat.silence));
                 return Ok(silent.collect());
             }
-            sleep(LOOK).await;
-            now = self.beats().await?;
+            sleep(POLL_INTERVAL).await;
+            now = self.heartbeats().await?;
         }
     }
 
@@ -116,13 +126,13 @@ impl Group {
     /// A member that is cut off works for up to one TTL after it sent its last heartbeat, which may
     /// have been just before the first read.
     async fn watch_lease(&self, view: &View, member: &str) -> Result<Lease, Error> {
-        let Some(life) = view.cards.get(member).and_then(|card| card.value.life) else {
+        let Some(session) = view.cards.get(member).and_then(|record| record.value.life) else {
             return Ok(Lease::Expired(Vec::new()));
         };
-        let key = self.keys().beat(life);
+        let key = self.keys().heartbeat(session);
         let mut first = None;
-        while let Some((revision, beat)) = self.beats().await?.remove(&life) {
-            let end = Instant::now() + expires_within(view, life, revision, &beat);
+        while let Some((revision, heartbeat)) = self.heartbeats().await?.remove(&session) {
+            let end = Instant::now() + expires_within(view, session, revision, &heartbeat);
             let (first, end) = *first.get_or_insert((revision, end));
             if revision != first {
                 return Ok(Lease::Renewed);
@@ -130,24 +140,24 @@ impl Group {
             if Instant::now() >= end {
                 return Ok(Lease::Expired(vec![Compare::Unchanged(key, revision)]));
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         // The member has left or was evicted.
         Ok(Lease::Expired(vec![Compare::Absent(key)]))
     }
 
-    async fn beats(&self) -> Result<BTreeMap<Life, (Revision, Beat)>, Error> {
+    async fn heartbeats(&self) -> Result<BTreeMap<SessionId, (Revision, Heartbeat)>, Error> {
         let keys = self.keys();
-        let prefix = keys.beats();
+        let prefix = keys.heartbeats();
         let entries = match self.registry.submit(Op::Read { prefix }).await? {
             Reply::Entries { entries, .. } => entries,
-            other => return Err(odd(&other)),
+            other => return Err(unexpected_reply(&other)),
         };
-        let beats = entries.iter().filter_map(|entry| {
-            let beat = record::read(&entry.value)?;
-            Some((keys.life(&entry.key)?, (entry.revision, beat)))
+        let heartbeats = entries.iter().filter_map(|entry| {
+            let heartbeat = record::read(&entry.value)?;
+            Some((keys.session_of(&entry.key)?, (entry.revision, heartbeat)))
         });
-        Ok(beats.collect())
+        Ok(heartbeats.collect())
     }
 
     /// Adds resources with the default weight. Existing resources are not changed.
@@ -185,7 +195,7 @@ impl Group {
                 );
                 return Err(Refusal::Invalid(why));
             }
-            let key = keys.at(&Place::Resource(name.as_ref().into()));
+            let key = keys.at(&RecordId::Resource(name.as_ref().into()));
             Ok(Change::Put(key, record::write(&Resource { weight })))
         };
         let changes: Result<Vec<Change>, Refusal> = resources.into_iter().map(put).collect();
@@ -199,18 +209,18 @@ impl Group {
     ) -> Result<usize, Error> {
         let keys = self.keys();
         let known = self.view().await?.resources;
-        let there = resources
+        let existing = resources
             .into_iter()
             .filter(|name| known.contains_key(name.as_ref()));
-        let delete = |name: R| Change::Delete(keys.at(&Place::Resource(name.as_ref().into())));
-        self.write(there.map(delete).collect()).await
+        let delete = |name: R| Change::Delete(keys.at(&RecordId::Resource(name.as_ref().into())));
+        self.write(existing.map(delete).collect()).await
     }
 
     async fn write(&self, changes: Vec<Change>) -> Result<usize, Error> {
         let mut changes = changes;
         changes.sort_by(|a, b| a.key().cmp(b.key()));
         changes.dedup_by(|a, b| a.key() == b.key());
-        let (mut rest, mut batch) = (&changes[..], AT_ONCE);
+        let (mut rest, mut batch) = (&changes[..], BATCH_SIZE);
         while !rest.is_empty() {
             let (part, later) = rest.split_at(batch.min(rest.len()));
             let op = Op::Write {
@@ -234,14 +244,14 @@ impl Group {
     /// The member keeps working on resources that no other member can take; [`View::cannot_move`]
     /// lists them.
     pub async fn drain(&self, member: &str) -> Result<(), Error> {
-        let key = self.keys().at(&Place::Drain(member.into()));
+        let key = self.keys().at(&RecordId::Drain(member.into()));
         let put = Change::Put(key, b"{}"[..].into());
         self.write(vec![put]).await.map(drop)
     }
 
     /// Makes a drained member eligible for resources again.
     pub async fn undrain(&self, member: &str) -> Result<(), Error> {
-        let key = self.keys().at(&Place::Drain(member.into()));
+        let key = self.keys().at(&RecordId::Drain(member.into()));
         self.write(vec![Change::Delete(key)]).await.map(drop)
     }
 
@@ -249,13 +259,14 @@ impl Group {
     ///
     /// Returns `false` if no member has ever joined the group.
     pub async fn pause(&self, paused: bool) -> Result<bool, Error> {
-        self.charter(|charter| charter.paused = paused).await
+        self.update_settings(|settings| settings.paused = paused)
+            .await
     }
 
     /// Makes the coordinator compute a new plan now. Returns `false` if no member has ever joined
     /// the group.
     pub async fn rebalance(&self) -> Result<bool, Error> {
-        self.charter(|_| {}).await
+        self.update_settings(|_| {}).await
     }
 
     /// Changes the strategy of a group that has no members. Do not start members during the call.
@@ -264,14 +275,19 @@ impl Group {
     /// of its first member.
     pub async fn set_strategy(&self, strategy: Strategy) -> Result<bool, Error> {
         let (keys, view) = (self.keys(), self.view().await?);
-        if view.cards.values().any(|card| card.value.life.is_some()) {
+        if view
+            .cards
+            .values()
+            .any(|record| record.value.life.is_some())
+        {
             return Ok(false);
         }
         // Barriers wait for the round of a new plan, and none is made while the old plan still fits.
-        let forget = |name: Name| Change::Delete(keys.at(&Place::Target(name)));
+        let forget = |name: Name| Change::Delete(keys.at(&RecordId::Target(name)));
         self.write(view.targets.into_keys().map(forget).collect())
             .await?;
-        self.charter(|charter| charter.strategy = strategy).await?;
+        self.update_settings(|settings| settings.strategy = strategy)
+            .await?;
         Ok(true)
     }
 
@@ -283,7 +299,7 @@ impl Group {
     pub async fn forget(&self, member: &str) -> Result<Forgotten, Error> {
         for attempt in 0..TRIES {
             let view = self.view().await?;
-            let Some((revision, card, changes)) = self.removal(&view, member) else {
+            let Some((revision, record, changes)) = self.removal(&view, member) else {
                 return Ok(match attempt {
                     0 => Forgotten::NoSuchMember,
                     _ => Forgotten::Removed,
@@ -292,7 +308,7 @@ impl Group {
             let Lease::Expired(mut compares) = self.watch_lease(&view, member).await? else {
                 return Ok(Forgotten::Alive);
             };
-            compares.push(Compare::Unchanged(card, revision));
+            compares.push(Compare::Unchanged(record, revision));
             let op = Op::Write { compares, changes };
             if let Reply::Written(_) = self.registry.submit(op).await? {
                 return Ok(Forgotten::Removed);
@@ -311,26 +327,29 @@ impl Group {
 
     /// The revision and key of a member's record, and the changes that remove the member.
     fn removal(&self, view: &View, member: &str) -> Option<(Revision, Key, Vec<Change>)> {
-        let (keys, card) = (self.keys(), view.cards.get(member)?);
-        let place = keys.at(&Place::Card(member.into()));
-        let beat = card.value.life.map(|life| Change::Delete(keys.beat(life)));
-        let changes = beat.into_iter().chain([Change::Delete(place.clone())]);
-        Some((card.revision, place, changes.collect()))
+        let (keys, record) = (self.keys(), view.cards.get(member)?);
+        let id = keys.at(&RecordId::Member(member.into()));
+        let heartbeat = record
+            .value
+            .life
+            .map(|session| Change::Delete(keys.heartbeat(session)));
+        let changes = heartbeat.into_iter().chain([Change::Delete(id.clone())]);
+        Some((record.revision, id, changes.collect()))
     }
 
     /// Returns the plan that the coordinator would compute now, without applying it.
-    pub async fn dry_run(&self) -> Result<Shares, Error> {
+    pub async fn dry_run(&self) -> Result<Assignments, Error> {
         Ok(self.view().await?.next_plan())
     }
 
     /// Rewrites the group's settings record, which all members watch.
-    async fn charter(&self, change: impl Fn(&mut Charter)) -> Result<bool, Error> {
-        let place = self.keys().at(&Place::Charter);
+    async fn update_settings(&self, change: impl Fn(&mut GroupSettings)) -> Result<bool, Error> {
+        let id = self.keys().at(&RecordId::Settings);
         self.alter(|view| {
-            let mut charter = view.charter.clone()?;
-            change(&mut charter.value);
-            let put = Change::Put(place.clone(), record::write(&charter.value));
-            Some((charter.revision, place.clone(), vec![put]))
+            let mut settings = view.charter.clone()?;
+            change(&mut settings.value);
+            let put = Change::Put(id.clone(), record::write(&settings.value));
+            Some((settings.revision, id.clone(), vec![put]))
         })
         .await
     }
@@ -357,10 +376,15 @@ impl Group {
 
 /// How long a heartbeat must stay at `revision` until its member's lease has expired. The group
 /// records a silence only after it has lasted a whole TTL.
-fn expires_within(view: &View, life: Life, revision: Revision, beat: &Beat) -> Duration {
-    match view.silent.get(&life) {
+fn expires_within(
+    view: &View,
+    session: SessionId,
+    revision: Revision,
+    heartbeat: &Heartbeat,
+) -> Duration {
+    match view.silent.get(&session) {
         Some(mark) if mark.value.beat == revision.0 => Duration::ZERO,
-        _ => Duration::from_millis(beat.ttl_ms),
+        _ => Duration::from_millis(heartbeat.ttl_ms),
     }
 }
 
@@ -370,6 +394,6 @@ fn conflict() -> Error {
     ))
 }
 
-fn odd(reply: &Reply) -> Error {
+fn unexpected_reply(reply: &Reply) -> Error {
     Error::Unknown(format!("unexpected response to a read: {reply:?}"))
 }

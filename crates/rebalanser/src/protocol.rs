@@ -19,15 +19,15 @@
 //! | release a resource | The lock is unchanged since it was acquired. Sent only after the work has stopped. |
 //! | plan | The coordinator's epoch and the plan are unchanged. |
 
-mod beats;
 mod config;
 mod divert;
+mod heartbeats;
+mod log_event;
 mod member;
-mod outlook;
-mod pen;
 pub mod plan;
+mod queries;
 pub mod record;
-mod say;
+mod sequencer;
 mod timing;
 mod view;
 
@@ -39,11 +39,15 @@ use registry::{Event, Key, Op, Reply, Revision};
 pub use config::Defect;
 pub(crate) use config::OTHER_GROUP;
 pub use config::{Config, ConfigError, Silence, Strategy};
+pub use log_event::{Ending, LogEvent};
 pub use member::Member;
-pub use record::{Life, Name};
-pub use say::{Ending, Said};
+pub use record::{Name, SessionId};
 pub(crate) use timing::Timing;
-pub use view::{Seen, View};
+pub use view::{Versioned, View};
+#[doc(hidden)]
+pub use {
+    BootInfo as Birth, LogEvent as Said, Response as Answer, SessionId as Life, Versioned as Seen,
+};
 
 /// The time since the member's start, read from two clocks.
 ///
@@ -73,7 +77,7 @@ pub struct Ticket(pub u64);
 
 /// The outcome of a registry request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum Response {
     /// The registry's reply.
     Reply(Reply),
     /// The request was not applied. Contains the reason.
@@ -88,7 +92,7 @@ pub enum Input {
     /// The time returned by [`Member::deadline`] has been reached.
     Tick,
     /// A registry request has completed or timed out.
-    Answered(Ticket, Answer),
+    Answered(Ticket, Response),
     /// The watch delivered these events.
     Events(Vec<Event>),
     /// The watch has ended, and events may be missing.
@@ -112,7 +116,7 @@ pub enum Request {
     /// Stop this work, because it has seen its lease expire.
     Expire(Name, u64),
     /// This earlier session with the member's name has ended; see [`Config::replaces`].
-    Replace(Life),
+    Replace(SessionId),
 }
 
 /// An action that the caller of [`Member::poll`] must perform.
@@ -152,7 +156,7 @@ pub enum Output {
         token: u64,
     },
     /// Log this event.
-    Say(Said),
+    Say(LogEvent),
     /// Exit the process immediately, because work is still running while other members take over.
     Exit,
     /// The member has left the group and produces no further output.
@@ -161,7 +165,7 @@ pub enum Output {
 
 /// The values that differ for each start of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Birth {
+pub struct BootInfo {
     /// A random seed, which must also differ between machines.
     pub seed: u64,
     /// Microseconds since the Unix epoch. Tokens start at this value, so that they increase even if

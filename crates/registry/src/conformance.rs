@@ -31,7 +31,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
-use self::link::{Link, Way};
+use self::link::{Link, Mode};
 use crate::{Op, Registry};
 
 /// How long one check may take, and how long a server may take to start.
@@ -175,7 +175,7 @@ impl Suite {
                 Err(panic) => report.failed.push((name, panic.to_string())),
             }
             if let Some(link) = &subject.link {
-                link.set(Way::Open);
+                link.set(Mode::Open);
             }
         }
         report

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_dropped_is_said_and_a_write_is_dropped_whole() {
+    fn trimmed_history_is_reported_and_a_write_is_trimmed_as_a_whole() {
         let mut history = History::new(Revision(0), 3);
         history.push(vec![removed("a", 1), removed("b", 1)]);
         history.push(vec![removed("a", 2)]);

@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refresh_blocks_nobody_and_replaces_the_result_only_on_success() {
+    async fn a_refresh_blocks_no_request_and_replaces_the_result_only_on_success() {
         let (name, results) = scripted();
         results.send(Ok(vec![address(1)])).unwrap();
         name.resolve().await.unwrap();

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_some_registry_would_not_take_is_refused_by_all() {
+    fn a_write_beyond_the_limits_of_any_backend_is_refused_by_all() {
         let numbered = |count: usize| (0..count).map(|n| n.to_string());
         assert_eq!(put(numbered(128), 1).check(), Ok(()));
         for (bad, why) in [
@@ -240,8 +240,8 @@ mod tests {
             ),
             (put([String::new()], 1), "a key is empty"),
         ] {
-            let said = bad.check().unwrap_err().to_string();
-            assert!(said.contains(why), "{said}");
+            let error = bad.check().unwrap_err().to_string();
+            assert!(error.contains(why), "{error}");
         }
     }
 }

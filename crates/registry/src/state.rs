@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_whose_comparison_fails_changes_nothing_and_shows_what_stands_there() {
+    fn a_write_whose_comparison_fails_changes_nothing_and_returns_the_current_entries() {
         let mut state = State::new();
         state.apply(&write(&[], &[put("a", "1")]));
         let before = state.clone();

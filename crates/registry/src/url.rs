@@ -288,17 +288,17 @@ mod tests {
     }
 
     #[test]
-    fn files_for_encryption_are_not_ignored() {
+    fn tls_files_with_a_plaintext_url_are_an_error() {
         let tls = Tls {
             cacert: Some("ca.pem".into()),
             ..Tls::default()
         };
-        let said = open_with("etcd://a:1", &tls).err().unwrap();
-        assert_eq!(said, UrlError::Plain("etcd".to_owned()));
+        let error = open_with("etcd://a:1", &tls).err().unwrap();
+        assert_eq!(error, UrlError::Plain("etcd".to_owned()));
     }
 
     #[test]
-    fn a_wrong_address_says_how_a_right_one_looks() {
+    fn the_error_for_a_wrong_address_shows_the_expected_format() {
         for (url, why) in [
             ("127.0.0.1:2379", "expected log://HOST:PORT"),
             ("consul://a:1", "expected log://HOST:PORT"),
@@ -310,11 +310,11 @@ mod tests {
             ("https://a:1,http://b:1", "invalid server address"),
             ("zookeepers://a:2281", "a tunnel such as stunnel"),
         ] {
-            let said = open(url)
+            let error = open(url)
                 .err()
                 .map(|error| error.to_string())
                 .unwrap_or_default();
-            assert!(said.contains(why), "{url}: {said}");
+            assert!(error.contains(why), "{url}: {error}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A log of three members: what a majority has answered outlives any one of them.
+//! A log of three members: a write that a majority has confirmed survives the loss of any member.
 #![cfg(feature = "log")]
 
 #[path = "log/exclusion.rs"]
@@ -135,7 +135,7 @@ async fn put(log: &Log, key: String) -> Result<Reply, Error> {
     .await
 }
 
-/// Tries until it is written; whoever asks must bear some seconds without a leader.
+/// Retries until the write succeeds, because there may be no leader for a few seconds.
 async fn written(log: &Log, key: &str) {
     let tried = async {
         while !matches!(put(log, key.to_owned()).await, Ok(Reply::Written(_))) {
@@ -163,7 +163,7 @@ async fn keys(log: &Log) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_member_in_turn_may_go_and_come_back() {
+async fn the_log_survives_a_restart_of_each_member_in_turn() {
     let mut trio = Trio::start().await;
     let log = trio.log();
     let mut expected = Vec::new();
@@ -181,7 +181,7 @@ async fn each_member_in_turn_may_go_and_come_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_minority_answers_nothing_and_a_member_without_its_disk_joins_anew() {
+async fn a_minority_serves_no_requests_and_a_member_without_its_disk_rejoins() {
     let mut trio = Trio::start().await;
     let log = trio.log();
     written(&log, "k1").await;
@@ -191,7 +191,7 @@ async fn a_minority_answers_nothing_and_a_member_without_its_disk_joins_anew() {
         .await
         .expect("an end");
     assert!(answer.is_err(), "{answer:?}");
-    // One comes back as it was, the other with an empty disk; then the third may go.
+    // One member restarts with its data and one with an empty disk. Then the third can stop.
     trio.begin(0, "0").await;
     written(&log, "k3").await;
     trio.begin(1, "new").await;
@@ -217,16 +217,16 @@ async fn a_minority_answers_nothing_and_a_member_without_its_disk_joins_anew() {
     );
 }
 
-/// Else two logs would each take the other's members for its own.
+/// Otherwise two logs would each count the other's members as their own.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_that_name_different_partners_form_no_log() {
+async fn members_with_different_peer_lists_form_no_log() {
     let (one, two) = (
         TempDir::new().expect("a folder"),
         TempDir::new().expect("a folder"),
     );
     let addresses = [(); 2].map(|()| testkit::free_address().to_string());
-    let nobody = "127.0.0.1:1".to_owned();
-    let three = [addresses[0].clone(), addresses[1].clone(), nobody];
+    let unreachable = "127.0.0.1:1".to_owned();
+    let three = [addresses[0].clone(), addresses[1].clone(), unreachable];
     let _one = member(&addresses[0], &addresses, one.path()).await;
     let _two = member(&addresses[1], &three, two.path()).await;
     let log = Log::new(addresses);
@@ -234,9 +234,9 @@ async fn members_that_name_different_partners_form_no_log() {
     assert!(matches!(answer, Err(Error::Refused(_))), "{answer:?}");
 }
 
-/// Broken by looking for others only where the log has them.
+/// Fails if members look for their peers only at the addresses that are stored in the log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_that_all_come_back_at_other_addresses_go_on() {
+async fn the_log_continues_after_all_members_restart_at_new_addresses() {
     let mut trio = Trio::start().await;
     written(&trio.log(), "k1").await;
     let addresses = three_addresses();

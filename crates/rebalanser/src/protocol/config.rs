@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::record::{Life, NAME, Name};
+use super::record::{NAME, Name, SessionId};
 
 /// How resources move between members. All members of a group must use the same strategy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,13 +87,13 @@ pub struct Config {
     /// Requires a fixed [`Self::name`]. The resources are not served in the meantime.
     pub grace: Duration,
     /// An application-defined identifier of this process. Other members can read it from
-    /// [`record::Card::process`](super::record::Card::process).
+    /// [`record::MemberRecord::process`](super::record::MemberRecord::process).
     pub process: Option<Name>,
     /// An earlier session with the same [`Self::name`] that is known to have ended. This member
     /// replaces it immediately instead of after the TTL, and no resources move.
     ///
     /// The caller must ensure that all work of that session has stopped.
-    pub replaces: Option<Life>,
+    pub replaces: Option<SessionId>,
     /// How long the coordinator waits for further members to join before it plans. Default: 200 ms.
     ///
     /// Resources that have lost their owner are reassigned without this delay.
@@ -125,7 +125,7 @@ pub enum Defect {
     /// stopping.
     NoMargin,
     /// A member leaves the group before it stops its work.
-    FarewellFirst,
+    LeavesBeforeStopping,
     /// A lock is deleted with its resource.
     LockGoesWithResource,
     /// A member's report that it has stopped carries no round.
@@ -133,11 +133,11 @@ pub enum Defect {
     /// Work that ended by itself is never started again.
     EndedStaysEnded,
     /// No heartbeats are sent while work is stopping.
-    StopHoldsBeats,
+    StopBlocksHeartbeats,
     /// An acquired resource is started without checking the plan again.
-    NoSecondLook,
+    NoPlanRecheck,
     /// A rejected acquisition ends the session.
-    RefusalEndsLife,
+    RejectionEndsSession,
     /// After a join with unknown outcome, the member joins again under another name.
     JoinsAgain,
     /// The first heartbeat also joins, so a join from an abandoned session may be applied.
@@ -153,15 +153,26 @@ pub enum Defect {
     /// Writes do not compare the member's own heartbeat.
     WritesUnguarded,
     /// A member starts a resource that it may have released.
-    StartsInDoubt,
+    StartsAfterUnknownRelease,
     /// A resource is released before its work has stopped.
     ReleasesEarly,
     /// Work is restarted with the same token.
     TokenTwice,
     /// Locks are deleted without raising the token floor.
     FloorStays,
-    /// A new process takes the name of a silent member that is waited for.
-    NamesakeTakesOver,
+    /// A new process takes the name of a silent member with the `Wait` policy.
+    TakesNameInUse,
+}
+
+#[doc(hidden)]
+#[expect(non_upper_case_globals, reason = "the former names of variants")]
+impl Defect {
+    pub const FarewellFirst: Self = Self::LeavesBeforeStopping;
+    pub const StopHoldsBeats: Self = Self::StopBlocksHeartbeats;
+    pub const NoSecondLook: Self = Self::NoPlanRecheck;
+    pub const RefusalEndsLife: Self = Self::RejectionEndsSession;
+    pub const StartsInDoubt: Self = Self::StartsAfterUnknownRelease;
+    pub const NamesakeTakesOver: Self = Self::TakesNameInUse;
 }
 
 /// The reason why a [`Config`] is invalid.

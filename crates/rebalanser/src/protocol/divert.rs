@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::plan::{Door, Seat, Shares, Weights, plan};
+use super::plan::{Assignments, Candidate, Eligibility, Weights, plan};
 use super::record::Name;
 
 /// For each resource, the members that have released it, in the order in which they did.
@@ -13,22 +13,28 @@ pub(crate) type Released<'a> = BTreeMap<&'a Name, Vec<&'a Name>>;
 
 /// Like [`plan`], but gives no resource to a member that has released it, as long as another member can take it.
 pub(crate) fn plan_around(
-    seats: &[Seat],
+    candidates: &[Candidate],
     weights: &Weights,
-    current: &Shares,
+    current: &Assignments,
     released: &Released<'_>,
-) -> Shares {
-    let mut placing = Placing::new(seats, weights, released);
+) -> Assignments {
+    let mut placing = Placing::new(candidates, weights, released);
     let mut nominal = current.clone();
     for (&name, members) in released {
-        if let Some(&first) = members.iter().find(|to| placing.door(to) == Door::Open) {
+        if let Some(&first) = members
+            .iter()
+            .find(|to| placing.door(to) == Eligibility::Open)
+        {
             nominal.insert(name.clone(), first.clone());
         }
     }
-    let balanced = plan(seats, weights, &nominal);
+    let balanced = plan(candidates, weights, &nominal);
     // Capacity goes first to diverted resources that already run elsewhere, then to those that need not move.
     for &name in released.keys() {
-        if let Some(owner) = current.get(name).filter(|to| placing.door(to) != Door::Out) {
+        if let Some(owner) = current
+            .get(name)
+            .filter(|to| placing.door(to) != Eligibility::Out)
+        {
             placing.offer(name, owner);
         }
     }
@@ -36,7 +42,9 @@ pub(crate) fn plan_around(
         .iter()
         .filter(|(name, _)| weights.contains_key(*name))
     {
-        if balanced.get(name).is_none_or(|to| to == owner) && placing.door(owner) != Door::Out {
+        if balanced.get(name).is_none_or(|to| to == owner)
+            && placing.door(owner) != Eligibility::Out
+        {
             placing.offer(name, owner);
         }
     }
@@ -48,7 +56,7 @@ pub(crate) fn plan_around(
         for name in names.clone() {
             if let Some(to) = balanced
                 .get(name)
-                .filter(|to| placing.door(to) == Door::Open)
+                .filter(|to| placing.door(to) == Eligibility::Open)
             {
                 placing.offer(name, to);
             }
@@ -62,7 +70,7 @@ pub(crate) fn plan_around(
 
 #[derive(Clone, Copy, Debug)]
 struct Load {
-    door: Door,
+    door: Eligibility,
     weight: u64,
     share: u64,
     /// How many more resources the member may have.
@@ -76,18 +84,21 @@ struct Placing<'a> {
     loads: BTreeMap<&'a Name, Load>,
     /// The members that may still have capacity.
     takers: Vec<&'a Name>,
-    next: Shares,
+    next: Assignments,
 }
 
 impl<'a> Placing<'a> {
-    fn new(seats: &'a [Seat], weights: &'a Weights, released: &'a Released<'a>) -> Self {
-        let load = |seat: &Seat| Load {
-            door: seat.door,
+    fn new(candidates: &'a [Candidate], weights: &'a Weights, released: &'a Released<'a>) -> Self {
+        let load = |candidate: &Candidate| Load {
+            door: candidate.door,
             weight: 0,
-            share: u64::from(seat.share.max(1)),
-            free: seat.most.map_or(u64::MAX, u64::from),
+            share: u64::from(candidate.share.max(1)),
+            free: candidate.most.map_or(u64::MAX, u64::from),
         };
-        let mut loads: BTreeMap<_, _> = seats.iter().map(|seat| (&seat.name, load(seat))).collect();
+        let mut loads: BTreeMap<_, _> = candidates
+            .iter()
+            .map(|candidate| (&candidate.name, load(candidate)))
+            .collect();
         // A failure counts double, so that members on which little has failed are tried first.
         for (name, members) in released {
             for member in members {
@@ -97,18 +108,22 @@ impl<'a> Placing<'a> {
                     .and_modify(|load| load.weight += penalty);
             }
         }
-        let open = seats.iter().filter(|seat| seat.door == Door::Open);
+        let open = candidates
+            .iter()
+            .filter(|candidate| candidate.door == Eligibility::Open);
         Self {
             weights,
             released,
             loads,
-            takers: open.map(|seat| &seat.name).collect(),
-            next: Shares::new(),
+            takers: open.map(|candidate| &candidate.name).collect(),
+            next: Assignments::new(),
         }
     }
 
-    fn door(&self, member: &Name) -> Door {
-        self.loads.get(member).map_or(Door::Out, |load| load.door)
+    fn door(&self, member: &Name) -> Eligibility {
+        self.loads
+            .get(member)
+            .map_or(Eligibility::Out, |load| load.door)
     }
 
     fn has_released(&self, name: &Name, member: &Name) -> bool {
@@ -134,7 +149,7 @@ impl<'a> Placing<'a> {
 
     /// Places a resource that the balanced plan could not: where it is, on the least loaded member, or where it fails.
     fn find_owner(&mut self, name: &Name, current: Option<&Name>) {
-        if let Some(current) = current.filter(|current| self.door(current) != Door::Out) {
+        if let Some(current) = current.filter(|current| self.door(current) != Eligibility::Out) {
             self.offer(name, current);
         }
         if self.next.contains_key(name) {
@@ -156,7 +171,7 @@ impl<'a> Placing<'a> {
             self.takers.first().copied(),
         ];
         // A drained member keeps a resource only while the work runs there.
-        let is_stuck = |to: &Name| self.door(to) == Door::Out && self.has_released(name, to);
+        let is_stuck = |to: &Name| self.door(to) == Eligibility::Out && self.has_released(name, to);
         let mut candidates: Vec<&Name> = candidates.into_iter().flatten().collect();
         candidates.sort_by_key(|to| is_stuck(to));
         for member in candidates {
@@ -169,7 +184,8 @@ impl<'a> Placing<'a> {
 mod tests {
     use super::*;
 
-    /// Any group with capacities and failures: nobody exceeds its capacity, none is wasted, and diverted work stays.
+    /// For random groups with capacities and failures: no member exceeds its capacity, no capacity
+    /// is wasted, and diverted work stays where it runs.
     #[test]
     fn capacity_is_kept_and_used_and_running_diverted_work_stays() {
         let mut state = 1_u64;
@@ -180,31 +196,38 @@ mod tests {
             (state >> 33) as usize % bound
         };
         for case in 0..2_000 {
-            let seat = |at: usize| Seat {
+            let candidate = |at: usize| Candidate {
                 name: format!("m{at}").into(),
                 share: 1,
                 most: Some(1 + below(3) as u32),
-                door: Door::Open,
+                door: Eligibility::Open,
             };
-            let seats: Vec<Seat> = (0..4).map(seat).collect();
+            let candidates: Vec<Candidate> = (0..4).map(candidate).collect();
             let weights: Weights = (0..below(12))
                 .map(|at| (format!("r{at}").into(), 1))
                 .collect();
-            let current = plan(&seats[..3], &weights, &Shares::new());
+            let current = plan(&candidates[..3], &weights, &Assignments::new());
             let mut released = Released::new();
             for name in weights.keys() {
-                released.extend(seats.get(below(8)).map(|seat| (name, vec![&seat.name])));
+                released.extend(
+                    candidates
+                        .get(below(8))
+                        .map(|candidate| (name, vec![&candidate.name])),
+                );
             }
-            let next = plan_around(&seats, &weights, &current, &released);
-            let most = |seat: &Seat| seat.most.unwrap() as usize;
-            let count = |seat: &Seat| next.values().filter(|to| **to == seat.name).count();
+            let next = plan_around(&candidates, &weights, &current, &released);
+            let most = |candidate: &Candidate| candidate.most.unwrap() as usize;
+            let count =
+                |candidate: &Candidate| next.values().filter(|to| **to == candidate.name).count();
             assert!(
-                seats.iter().all(|seat| count(seat) <= most(seat)),
+                candidates
+                    .iter()
+                    .all(|candidate| count(candidate) <= most(candidate)),
                 "case {case}"
             );
             assert_eq!(
                 next.len(),
-                weights.len().min(seats.iter().map(most).sum()),
+                weights.len().min(candidates.iter().map(most).sum()),
                 "case {case}"
             );
             assert!(

@@ -2,38 +2,38 @@
 
 mod barrier;
 mod collect;
+mod coordinator;
 mod failing;
-mod lead;
-mod look;
+mod heartbeat_reader;
 mod outcome;
 mod pending;
+mod reconcile;
 mod rejections;
-mod settle;
 mod silent;
 #[cfg(test)]
 mod tests;
-mod wish;
+mod writes;
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use registry::{Event, Op, Reply, Revision};
 
-use super::beats::Beats;
-use super::pen::Pen;
-use super::record::{Keys, Life, Name};
-use super::view::{Touched, View};
+use super::heartbeats::Heartbeats;
+use super::record::{Keys, Name, SessionId};
+use super::sequencer::WriteSequencer;
+use super::view::{ReplanTrigger, View};
 use super::{
-    Answer, Birth, Config, ConfigError, Ending, Input, Now, Output, Request, Said, Silence,
-    Strategy, Ticket, Timing,
+    BootInfo, Config, ConfigError, Ending, Input, LogEvent, Now, Output, Request, Response,
+    Silence, Strategy, Ticket, Timing,
 };
 use barrier::Stage;
+use coordinator::Coordinator;
 use failing::Failures;
-use lead::Lead;
-use look::Look;
+use heartbeat_reader::HeartbeatReader;
 use pending::Pending;
+use reconcile::{End, Work};
 use rejections::Rejections;
-use settle::{End, Work};
 
 /// The state machine of one member: its resources, the heartbeats that it watches and, on the
 /// coordinator, the plan.
@@ -43,43 +43,43 @@ pub struct Member {
     timing: Timing,
     keys: Keys,
     name: Name,
-    life: Life,
+    session: SessionId,
     /// The latest earlier sessions of this process. A restored registry may list one under its
     /// name.
-    past_lives: VecDeque<Life>,
-    birth: Birth,
+    past_sessions: VecDeque<SessionId>,
+    boot_info: BootInfo,
     now: Now,
     phase: Phase,
     /// The deadline for the work of the previous session.
-    over: Duration,
+    previous_deadline: Duration,
     /// When the member was asked to leave.
     leaving: Option<Duration>,
     view: View,
-    pen: Pen,
-    beats: Beats,
+    sequencer: WriteSequencer,
+    heartbeats: Heartbeats,
     work: Work,
     failures: Failures,
     rejections: Rejections,
     stage: Stage,
-    lead: Lead,
-    look: Look,
-    sync: Sync,
+    coordinator: Coordinator,
+    reader: HeartbeatReader,
+    sync: ViewSync,
     /// The earliest time for the next write, after a failed one.
-    rests: Duration,
-    complained: Option<Duration>,
+    retry_at: Duration,
+    error_logged_at: Option<Duration>,
     tickets: u64,
     outputs: VecDeque<Output>,
 }
 
 /// The minimum interval between log messages about registry errors.
-const COMPLAINS: Duration = Duration::from_secs(10);
-const PAST_LIVES: usize = 16;
+const ERROR_LOG_INTERVAL: Duration = Duration::from_secs(10);
+const PAST_SESSIONS: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     /// Not in the group yet. An evicted member rejoins only after a TTL. It watches the others
     /// meanwhile, so that it detects a crash without further delay.
-    Entering { after: Duration },
+    Joining { after: Duration },
     /// In the group.
     Present,
     /// Has left permanently.
@@ -88,7 +88,7 @@ enum Phase {
 
 /// Whether the view follows the registry.
 #[derive(Clone, Debug, Default)]
-struct Sync {
+struct ViewSync {
     watching: bool,
     /// Each attempt notes the latest revision that was known when it was sent.
     pending: Pending<Revision>,
@@ -98,29 +98,29 @@ struct Sync {
 
 impl Member {
     /// Creates a member that joins its group as soon as the registry responds.
-    pub fn new(config: Config, birth: Birth) -> Result<Self, ConfigError> {
-        Self::with_failover(config, birth, Duration::ZERO)
+    pub fn new(config: Config, boot_info: BootInfo) -> Result<Self, ConfigError> {
+        Self::with_failover(config, boot_info, Duration::ZERO)
     }
 
     /// Like [`Self::new`], with heartbeats frequent enough for work to continue while the registry is unavailable
     /// for `failover`.
     pub fn with_failover(
         config: Config,
-        birth: Birth,
+        boot_info: BootInfo,
         failover: Duration,
     ) -> Result<Self, ConfigError> {
         let config = config.checked()?;
         let timing = Timing::new(&config, failover);
         let keys = Keys::new(&config.group);
-        let mut birth = birth;
-        let life = draw(&mut birth);
+        let mut boot_info = boot_info;
+        let session = random_session_id(&mut boot_info);
         let name = config
             .name
             .clone()
-            .unwrap_or_else(|| life.to_string().into());
-        let pen = Pen::new(
+            .unwrap_or_else(|| session.to_string().into());
+        let sequencer = WriteSequencer::new(
             &keys,
-            life,
+            session,
             name.clone(),
             config.clone(),
             timing.write_timeout,
@@ -131,31 +131,31 @@ impl Member {
             timing,
             keys,
             name,
-            life,
-            past_lives: VecDeque::new(),
-            birth,
+            session,
+            past_sessions: VecDeque::new(),
+            boot_info,
             now: Now::default(),
-            phase: Phase::Entering {
+            phase: Phase::Joining {
                 after: Duration::ZERO,
             },
-            over: Duration::ZERO,
+            previous_deadline: Duration::ZERO,
             leaving: None,
             view: View::default(),
-            pen,
-            beats: Beats::default(),
+            sequencer,
+            heartbeats: Heartbeats::default(),
             work: Work::default(),
             failures: Failures::default(),
             rejections: Rejections::default(),
             stage: Stage::default(),
-            lead: Lead::default(),
-            look: Look::default(),
-            sync: Sync::default(),
-            rests: Duration::ZERO,
-            complained: None,
+            coordinator: Coordinator::default(),
+            reader: HeartbeatReader::default(),
+            sync: ViewSync::default(),
+            retry_at: Duration::ZERO,
+            error_logged_at: None,
             tickets: 0,
             outputs: VecDeque::new(),
         };
-        member.go_on();
+        member.advance();
         Ok(member)
     }
 
@@ -168,14 +168,14 @@ impl Member {
         }
         match input {
             Input::Tick => {}
-            Input::Answered(ticket, answer) => self.answered(ticket, answer),
-            Input::Events(events) => self.noted(&events),
+            Input::Answered(ticket, response) => self.handle_response(ticket, response),
+            Input::Events(events) => self.apply_events(&events),
             Input::Gap => self.sync.watching = false,
             Input::Prepared(name) => self.prepared(&name),
             Input::Stopped(name, token) => self.stopped(&name, token, End::Unreported),
             Input::Leave => self.leaving = self.leaving.or(Some(self.now.long)),
         }
-        self.go_on();
+        self.advance();
     }
 
     /// Like [`Self::handle`], for a [`Request`].
@@ -188,9 +188,9 @@ impl Member {
             Request::Failed(name, token) => self.stopped(&name, token, End::Failed),
             Request::Completed(name, token) => self.stopped(&name, token, End::Completed),
             Request::Expire(name, token) => self.expire(&name, token),
-            Request::Replace(life) => self.config.replaces = Some(life),
+            Request::Replace(session) => self.config.replaces = Some(session),
         }
-        self.go_on();
+        self.advance();
     }
 
     /// Returns the next action to perform. Call it until it returns `None`.
@@ -206,13 +206,13 @@ impl Member {
             return None;
         }
         let next = [
-            self.pen.deadline(),
+            self.sequencer.deadline(),
             self.sync_due(),
             self.phase_due(),
             self.lease_due(),
             self.work.next(self.now.long),
             self.write_due(),
-            self.look_due(),
+            self.heartbeat_read_due(),
         ];
         let soonest = next.into_iter().flatten().min()?;
         Some(soonest.max(self.now.long + Duration::from_millis(1)))
@@ -226,8 +226,14 @@ impl Member {
 
     /// Returns the member's current session.
     #[must_use]
-    pub const fn life(&self) -> Life {
-        self.life
+    pub const fn session(&self) -> SessionId {
+        self.session
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn life(&self) -> SessionId {
+        self.session
     }
 
     /// Returns the member's view of the group.
@@ -240,7 +246,7 @@ impl Member {
     #[must_use]
     pub fn is_coordinator(&self) -> bool {
         let lead = self.view.lead.as_ref();
-        self.phase == Phase::Present && lead.is_some_and(|lead| lead.value.life == self.life)
+        self.phase == Phase::Present && lead.is_some_and(|lead| lead.value.life == self.session)
     }
 
     /// Returns whether the member is in the group and may work.
@@ -269,18 +275,18 @@ impl Member {
         self.stage.round()
     }
 
-    fn go_on(&mut self) {
-        self.pen.tick(self.now.long);
-        self.read_along();
+    fn advance(&mut self) {
+        self.sequencer.tick(self.now.long);
+        self.sync_view();
         let oldest_read = self.sync.pending.oldest().copied();
         self.view
-            .forget_deletions(oldest_read.unwrap_or(self.view.told()));
-        self.keep_time();
+            .forget_deletions(oldest_read.unwrap_or(self.view.synced_revision()));
+        self.enforce_lease();
         self.follow_round();
-        self.settle();
+        self.reconcile();
         self.follow_round();
         self.write();
-        self.look();
+        self.read_heartbeats();
         self.end_without_registry();
     }
 
@@ -289,16 +295,19 @@ impl Member {
         Ticket(self.tickets)
     }
 
-    fn say(&mut self, said: Said) {
-        self.outputs.push_back(Output::Say(said));
+    fn log(&mut self, log_event: LogEvent) {
+        self.outputs.push_back(Output::Say(log_event));
     }
 
     /// Logs a registry error, rate-limited because errors may occur many times a second.
-    fn complain(&mut self, why: String) {
+    fn log_error(&mut self, why: String) {
         let now = self.now.long;
-        if self.complained.is_none_or(|at| now >= at + COMPLAINS) {
-            self.complained = Some(now);
-            self.say(Said::Trouble(why));
+        if self
+            .error_logged_at
+            .is_none_or(|at| now >= at + ERROR_LOG_INTERVAL)
+        {
+            self.error_logged_at = Some(now);
+            self.log(LogEvent::Trouble(why));
         }
     }
 
@@ -308,38 +317,38 @@ impl Member {
             Some(super::Defect::NoMargin) => Duration::ZERO,
             _ => self.config.stop_budget,
         };
-        self.pen.until().saturating_sub(margin)
+        self.sequencer.until().saturating_sub(margin)
     }
 
     /// Ends the session: all work stops, and no resource is acquired for a TTL.
-    fn lose(&mut self, went_back: bool) {
+    fn end_session(&mut self, went_back: bool) {
         let rests = self.config.ttl;
         if self.phase == Phase::Present {
-            self.over = self.pen.until();
-            self.say(Said::Lost { went_back, rests });
+            self.previous_deadline = self.sequencer.until();
+            self.log(LogEvent::Lost { went_back, rests });
         }
-        self.live_again();
+        self.renew_session_id();
         if self.config.name.is_none() {
-            self.name = self.life.to_string().into();
+            self.name = self.session.to_string().into();
         }
-        self.begin_life(self.now.long + rests);
+        self.begin_session(self.now.long + rests);
         self.view = View::default();
-        self.sync = Sync::default();
-        self.settle_all();
-        self.settle();
+        self.sync = ViewSync::default();
+        self.mark_all_dirty();
+        self.reconcile();
     }
 
-    fn live_again(&mut self) {
-        self.past_lives.push_front(self.life);
-        self.past_lives.truncate(PAST_LIVES);
-        self.life = draw(&mut self.birth);
+    fn renew_session_id(&mut self) {
+        self.past_sessions.push_front(self.session);
+        self.past_sessions.truncate(PAST_SESSIONS);
+        self.session = random_session_id(&mut self.boot_info);
     }
 
-    fn begin_life(&mut self, after: Duration) {
+    fn begin_session(&mut self, after: Duration) {
         let (name, config) = (self.name.clone(), self.config.clone());
-        self.pen = Pen::new(
+        self.sequencer = WriteSequencer::new(
             &self.keys,
-            self.life,
+            self.session,
             name,
             config,
             self.timing.write_timeout,
@@ -347,35 +356,37 @@ impl Member {
         );
         self.failures.reset();
         self.rejections = Rejections::default();
-        self.beats = Beats::default();
-        self.lead = Lead::default();
+        self.heartbeats = Heartbeats::default();
+        self.coordinator = Coordinator::default();
         self.stage = Stage::default();
-        self.look = Look::default();
-        self.phase = Phase::Entering { after };
+        self.reader = HeartbeatReader::default();
+        self.phase = Phase::Joining { after };
     }
 
     /// The time of the next periodic full read, staggered across members. A restored registry may
     /// omit events from a watch.
-    fn reads_again(&self) -> Duration {
-        let often = u32::try_from(self.life.0 % 5).expect("below 5");
-        self.sync.read + self.config.ttl * (6 + often)
+    fn next_full_read(&self) -> Duration {
+        let stagger = u32::try_from(self.session.0 % 5).expect("below 5");
+        self.sync.read + self.config.ttl * (6 + stagger)
     }
 
     /// Reads all watched keys when the watch has ended, the coordinator is silent, or the periodic
     /// read is due.
-    fn read_along(&mut self) {
+    fn sync_view(&mut self) {
         let now = self.now.long;
         if self.sync.pending.timeout().is_some_and(|at| now < at) {
             return;
         }
         let alone = now >= self.sync.read + self.config.ttl * 2 && self.is_leaderless();
-        let overdue = alone || now >= self.reads_again();
+        let overdue = alone || now >= self.next_full_read();
         if (self.sync.watching && !overdue) || now < self.sync.not_before {
             return;
         }
         let ticket = self.ticket();
         let timeout = now + self.config.ttl / 5;
-        self.sync.pending.send(ticket, timeout, self.view.told());
+        self.sync
+            .pending
+            .send(ticket, timeout, self.view.synced_revision());
         let prefix = self.keys.shared();
         self.outputs
             .push_back(Output::Submit(ticket, Op::Read { prefix }));
@@ -386,7 +397,7 @@ impl Member {
             Some(timeout) => Some(timeout),
             None if self.sync.watching => {
                 let again = self.sync.read + self.config.ttl * 2;
-                let again = again.max(self.leaderless_from()).min(self.reads_again());
+                let again = again.max(self.leaderless_from()).min(self.next_full_read());
                 Some(again.max(self.sync.not_before))
             }
             None => Some(self.sync.not_before),
@@ -395,83 +406,85 @@ impl Member {
 
     fn phase_due(&self) -> Option<Duration> {
         let joins = match self.phase {
-            Phase::Entering { after } => Some(after),
+            Phase::Joining { after } => Some(after),
             _ => None,
         };
-        let goes = self.leaving.map(|since| since + self.config.ttl / 2);
-        let due = [joins, goes].into_iter().flatten();
+        let leaves = self.leaving.map(|since| since + self.config.ttl / 2);
+        let due = [joins, leaves].into_iter().flatten();
         due.filter(|at| *at > self.now.long).min()
     }
 
-    fn answered(&mut self, ticket: Ticket, answer: Answer) {
-        let succeeded = matches!(answer, Answer::Reply(_));
+    fn handle_response(&mut self, ticket: Ticket, response: Response) {
+        let succeeded = matches!(response, Response::Reply(_));
         if let Some(known) = self.sync.pending.finish(ticket, succeeded) {
-            self.read(answer, known);
-        } else if self.look.is_awaited(ticket) {
-            self.looked(ticket, answer);
+            self.apply_snapshot(response, known);
+        } else if self.reader.is_awaited(ticket) {
+            self.handle_read(ticket, response);
         } else {
             // An unreachable registry reports its error only after the request has timed out here.
-            if let Answer::Failed(why) = &answer
-                && !self.pen.knows(ticket)
+            if let Response::Failed(why) = &response
+                && !self.sequencer.knows(ticket)
             {
-                self.complain(why.clone());
+                self.log_error(why.clone());
             }
-            let outcome = self.pen.answered(self.now.long, ticket, answer);
-            self.learn(outcome);
-            if !self.pen.doubts() {
-                self.work.doubt_ends();
+            let outcome = self
+                .sequencer
+                .handle_response(self.now.long, ticket, response);
+            self.handle_outcome(outcome);
+            if !self.sequencer.has_unknown_outcome() {
+                self.work.outcome_known();
             }
         }
     }
 
     /// Applies a snapshot of all watched keys.
-    fn read(&mut self, answer: Answer, known: Revision) {
-        let Answer::Reply(Reply::Entries { revision, entries }) = answer else {
-            if let Answer::Failed(why) = answer {
-                self.complain(why);
+    fn apply_snapshot(&mut self, response: Response, known: Revision) {
+        let Response::Reply(Reply::Entries { revision, entries }) = response else {
+            if let Response::Failed(why) = response {
+                self.log_error(why);
             }
             self.sync.not_before = self.now.long + self.config.ttl / 20;
             return;
         };
         if revision < known {
-            self.lose(true);
+            self.end_session(true);
             return;
         }
-        self.view.renew(&self.keys, &entries, revision);
-        self.pen.saw(revision);
+        self.view.apply_snapshot(&self.keys, &entries, revision);
+        self.sequencer.observe_revision(revision);
         self.sync.watching = true;
         self.sync.read = self.now.long;
         let prefix = self.keys.shared();
         self.outputs.push_back(Output::Watch(prefix, revision));
-        self.settle_all();
-        self.heed(Touched::Gain);
+        self.mark_all_dirty();
+        self.schedule_plan(ReplanTrigger::Gain);
     }
 
-    fn noted(&mut self, events: &[Event]) {
+    fn apply_events(&mut self, events: &[Event]) {
         // Remaining events of the old watch may come from a registry that has been replaced.
         if !self.sync.watching {
             return;
         }
-        let mut most = Touched::Nothing;
+        let mut strongest = ReplanTrigger::Nothing;
         for event in events {
-            most = most.max(self.view.note(&self.keys, event));
-            self.unsettle(event.key());
+            strongest = strongest.max(self.view.apply_event(&self.keys, event));
+            self.mark_dirty(event.key());
         }
-        self.pen.saw(self.view.told());
-        self.heed(most);
+        self.sequencer.observe_revision(self.view.synced_revision());
+        self.schedule_plan(strongest);
     }
 
     /// Returns an incompatibility with the group, which makes the member leave before it does any
     /// work.
-    fn disagreement(&self) -> Option<Ending> {
-        let charter = &self.view.charter.as_ref()?.value;
+    fn incompatibility(&self) -> Option<Ending> {
+        let settings = &self.view.charter.as_ref()?.value;
         let ours = super::record::VERSION;
-        if charter.version != ours {
-            let theirs = charter.version;
+        if settings.version != ours {
+            let theirs = settings.version;
             return Some(Ending::OtherVersion { theirs, ours });
         }
-        (charter.strategy != self.config.strategy).then(|| Ending::OtherStrategy {
-            theirs: charter.strategy.to_string(),
+        (settings.strategy != self.config.strategy).then(|| Ending::OtherStrategy {
+            theirs: settings.strategy.to_string(),
             ours: self.config.strategy.to_string(),
         })
     }
@@ -489,11 +502,12 @@ impl Member {
         let now = self.now.long;
         let gone = match self.phase {
             Phase::Gone => return,
-            Phase::Entering { .. } => {
-                let is_unknown = !self.pen.doubts() && !self.pen.is_begun();
+            Phase::Joining { .. } => {
+                let is_unknown =
+                    !self.sequencer.has_unknown_outcome() && !self.sequencer.has_heartbeat();
                 is_unknown || now >= since + self.config.ttl / 2
             }
-            Phase::Present => now >= self.pen.until(),
+            Phase::Present => now >= self.sequencer.until(),
         };
         if gone {
             self.end(Ending::Left);
@@ -501,16 +515,16 @@ impl Member {
     }
 
     /// Enforces the lease on running work.
-    fn keep_time(&mut self) {
+    fn enforce_lease(&mut self) {
         let may_work = self.may_work();
-        if self.phase == Phase::Present && self.work.notice(may_work) {
-            let silent = self.now.long.saturating_sub(self.pen.renewed());
-            self.say(if may_work {
-                Said::Heard
+        if self.phase == Phase::Present && self.work.set_may_work(may_work) {
+            let silent = self.now.long.saturating_sub(self.sequencer.renewed());
+            self.log(if may_work {
+                LogEvent::Heard
             } else {
-                Said::Silent(silent)
+                LogEvent::Silent(silent)
             });
-            self.settle_all();
+            self.mark_all_dirty();
         }
         let over = self.now.long >= self.works_until();
         if over && self.config.silence == Silence::Exit && !self.work.is_idle() {
@@ -521,8 +535,8 @@ impl Member {
     /// The deadline for running work, unless a write is acknowledged first.
     fn works_until(&self) -> Duration {
         match self.phase {
-            Phase::Present => self.pen.until(),
-            _ => self.over,
+            Phase::Present => self.sequencer.until(),
+            _ => self.previous_deadline,
         }
     }
 
@@ -545,10 +559,10 @@ impl std::fmt::Display for Strategy {
 }
 
 /// Returns the next random session id, using SplitMix64 (Steele, Lea, Flood 2014).
-fn draw(birth: &mut Birth) -> Life {
-    birth.seed = birth.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let mut z = birth.seed;
+fn random_session_id(boot_info: &mut BootInfo) -> SessionId {
+    boot_info.seed = boot_info.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
+    let mut z = boot_info.seed;
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    Life(z ^ (z >> 31))
+    SessionId(z ^ (z >> 31))
 }

@@ -9,9 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::record::Name;
 
+#[doc(hidden)]
+pub use {Assignments as Shares, Candidate as Seat, Eligibility as Door};
+
 /// A member as an input to the planner.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seat {
+pub struct Candidate {
     /// The member's name.
     pub name: Name,
     /// The member's relative share of the load.
@@ -19,12 +22,12 @@ pub struct Seat {
     /// The maximum number of resources for the member.
     pub most: Option<u32>,
     /// Whether the member may gain or lose resources.
-    pub door: Door,
+    pub door: Eligibility,
 }
 
 /// Whether a member may gain or lose resources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Door {
+pub enum Eligibility {
     /// The member may gain and lose resources.
     Open,
     /// The member is absent, and keeps its resources without gaining any.
@@ -36,35 +39,35 @@ pub enum Door {
 /// The weight of each resource, by resource name.
 pub type Weights = BTreeMap<Name, u32>;
 /// The owner of each resource, by resource name.
-pub type Shares = BTreeMap<Name, Name>;
+pub type Assignments = BTreeMap<Name, Name>;
 
 /// Computes the plan that follows `current`. A resource that no member can take keeps its owner or
 /// stays unassigned.
 #[must_use]
-pub fn plan(seats: &[Seat], weights: &Weights, current: &Shares) -> Shares {
-    let mut table = Table::new(seats, weights, current);
-    if table.open.is_empty() {
-        return table.shares(seats, current);
+pub fn plan(candidates: &[Candidate], weights: &Weights, current: &Assignments) -> Assignments {
+    let mut planner = Planner::new(candidates, weights, current);
+    if planner.open.is_empty() {
+        return planner.shares(candidates, current);
     }
     let mut weighed = weights.values();
     let first = weighed.next();
     if weighed.all(|weight| Some(weight) == first) {
-        table.even_out();
+        planner.even_out();
     } else {
-        table.place_by_weight();
-        table.level();
+        planner.place_by_weight();
+        planner.level();
     }
-    table.shares(seats, current)
+    planner.shares(candidates, current)
 }
 
 /// Assigns the resources that have no eligible owner, and moves no others.
 #[must_use]
-pub fn adopt(seats: &[Seat], weights: &Weights, current: &Shares) -> Shares {
-    let mut table = Table::new(seats, weights, current);
-    if !table.open.is_empty() {
-        table.place_by_weight();
+pub fn adopt(candidates: &[Candidate], weights: &Weights, current: &Assignments) -> Assignments {
+    let mut planner = Planner::new(candidates, weights, current);
+    if !planner.open.is_empty() {
+        planner.place_by_weight();
     }
-    table.shares(seats, current)
+    planner.shares(candidates, current)
 }
 
 struct Item<'a> {
@@ -74,48 +77,55 @@ struct Item<'a> {
 
 /// Members and resources by index, so that planning for 1,000 members and 10,000 resources takes
 /// milliseconds.
-struct Table<'a> {
+struct Planner<'a> {
     items: Vec<Item<'a>>,
-    /// The seats that may gain resources.
+    /// The candidates that may gain resources.
     open: Vec<usize>,
     share: Vec<u64>,
     most: Vec<usize>,
-    /// The resources of each seat, in order.
+    /// The resources of each candidate, in order.
     has: Vec<Vec<usize>>,
     load: Vec<u64>,
     orphans: Vec<usize>,
 }
 
-impl<'a> Table<'a> {
-    fn new(seats: &[Seat], weights: &'a Weights, current: &Shares) -> Self {
-        let places: BTreeMap<&str, usize> = seats
+impl<'a> Planner<'a> {
+    fn new(candidates: &[Candidate], weights: &'a Weights, current: &Assignments) -> Self {
+        let places: BTreeMap<&str, usize> = candidates
             .iter()
             .enumerate()
-            .map(|(at, seat)| (&*seat.name, at))
+            .map(|(at, candidate)| (&*candidate.name, at))
             .collect();
-        let open = |(at, seat): (usize, &Seat)| (seat.door == Door::Open).then_some(at);
-        let mut table = Self {
+        let open = |(at, candidate): (usize, &Candidate)| {
+            (candidate.door == Eligibility::Open).then_some(at)
+        };
+        let mut planner = Self {
             items: Vec::with_capacity(weights.len()),
-            open: seats.iter().enumerate().filter_map(open).collect(),
-            share: seats.iter().map(|s| u64::from(s.share.max(1))).collect(),
-            most: seats
+            open: candidates.iter().enumerate().filter_map(open).collect(),
+            share: candidates
+                .iter()
+                .map(|s| u64::from(s.share.max(1)))
+                .collect(),
+            most: candidates
                 .iter()
                 .map(|s| s.most.map_or(usize::MAX, |most| most as usize))
                 .collect(),
-            has: vec![Vec::new(); seats.len()],
-            load: vec![0; seats.len()],
+            has: vec![Vec::new(); candidates.len()],
+            load: vec![0; candidates.len()],
             orphans: Vec::new(),
         };
         for (at, (name, weight)) in weights.iter().enumerate() {
             let weight = u64::from((*weight).max(1));
-            table.items.push(Item { name, weight });
+            planner.items.push(Item { name, weight });
             let owner = current.get(name).and_then(|owner| places.get(&**owner));
-            match owner.filter(|&&owner| seats[owner].door != Door::Out) {
-                Some(&owner) if table.has[owner].len() < table.most[owner] => table.give(at, owner),
-                _ => table.orphans.push(at),
+            match owner.filter(|&&owner| candidates[owner].door != Eligibility::Out) {
+                Some(&owner) if planner.has[owner].len() < planner.most[owner] => {
+                    planner.give(at, owner)
+                }
+                _ => planner.orphans.push(at),
             }
         }
-        table
+        planner
     }
 
     fn give(&mut self, item: usize, to: usize) {
@@ -123,51 +133,61 @@ impl<'a> Table<'a> {
         self.load[to] += self.items[item].weight;
     }
 
-    /// Moves resources from the seats above their quota to those below it.
+    /// Moves resources from the candidates above their quota to those below it.
     fn even_out(&mut self) {
         let quotas = self.quotas();
-        for (&seat, &quota) in self.open.iter().zip(&quotas) {
-            let keeps = quota.min(self.has[seat].len());
-            self.orphans.extend(self.has[seat].drain(keeps..));
+        for (&candidate, &quota) in self.open.iter().zip(&quotas) {
+            let keeps = quota.min(self.has[candidate].len());
+            self.orphans.extend(self.has[candidate].drain(keeps..));
         }
         let mut orphans = std::mem::take(&mut self.orphans).into_iter();
         for (at, &quota) in quotas.iter().enumerate() {
-            let seat = self.open[at];
-            let wants = quota - self.has[seat].len();
-            self.has[seat].extend(orphans.by_ref().take(wants));
+            let candidate = self.open[at];
+            let missing = quota - self.has[candidate].len();
+            self.has[candidate].extend(orphans.by_ref().take(missing));
         }
         // There are more resources than the total capacity.
         self.orphans = orphans.collect();
     }
 
-    /// The number of resources for each open seat, by share. The remainder goes to the seats that
-    /// currently have the most.
+    /// The number of resources for each open candidate, by share. The remainder goes to the
+    /// candidates that currently have the most.
     fn quotas(&self) -> Vec<usize> {
-        let kept: usize = self.open.iter().map(|&seat| self.has[seat].len()).sum();
+        let kept: usize = self
+            .open
+            .iter()
+            .map(|&candidate| self.has[candidate].len())
+            .sum();
         let mut left = kept + self.orphans.len();
         let mut quotas = vec![0; self.open.len()];
-        let mut asking: Vec<usize> = (0..self.open.len()).collect();
-        // A full seat gets no more, and the other seats share the rest.
-        while !asking.is_empty() {
-            let shares: u128 = asking.iter().map(|&at| u128::from(self.share_of(at))).sum();
+        let mut unfilled: Vec<usize> = (0..self.open.len()).collect();
+        // A full candidate gets no more, and the others share the rest.
+        while !unfilled.is_empty() {
+            let shares: u128 = unfilled
+                .iter()
+                .map(|&at| u128::from(self.share_of(at)))
+                .sum();
             let part = |at: usize| left as u128 * u128::from(self.share_of(at));
             let full = |&at: &usize| part(at) > self.most_of(at) as u128 * shares;
-            let Some(at) = asking.iter().position(full) else {
-                self.round(&mut quotas, &asking, left);
+            let Some(at) = unfilled.iter().position(full) else {
+                self.round(&mut quotas, &unfilled, left);
                 break;
             };
-            let seat = asking.remove(at);
-            quotas[seat] = self.most_of(seat);
-            left -= quotas[seat];
+            let candidate = unfilled.remove(at);
+            quotas[candidate] = self.most_of(candidate);
+            left -= quotas[candidate];
         }
         quotas
     }
 
-    fn round(&self, quotas: &mut [usize], asking: &[usize], left: usize) {
-        let shares: u128 = asking.iter().map(|&at| u128::from(self.share_of(at))).sum();
+    fn round(&self, quotas: &mut [usize], unfilled: &[usize], left: usize) {
+        let shares: u128 = unfilled
+            .iter()
+            .map(|&at| u128::from(self.share_of(at)))
+            .sum();
         let mut rest = left;
-        let mut by_need = Vec::with_capacity(asking.len());
-        for &at in asking {
+        let mut by_need = Vec::with_capacity(unfilled.len());
+        for &at in unfilled {
             let part = left as u128 * u128::from(self.share_of(at));
             let whole = usize::try_from(part / shares).expect("at most all resources");
             quotas[at] = whole;
@@ -192,49 +212,64 @@ impl<'a> Table<'a> {
     }
 
     /// Load for each unit of share, in millionths.
-    fn pressure(&self, seat: usize) -> u64 {
-        self.load[seat].saturating_mul(1_000_000) / self.share[seat]
+    fn pressure(&self, candidate: usize) -> u64 {
+        self.load[candidate].saturating_mul(1_000_000) / self.share[candidate]
     }
 
     fn by_pressure(&self) -> BTreeSet<(u64, usize)> {
         let open = self.open.iter();
-        open.map(|&seat| (self.pressure(seat), seat)).collect()
+        open.map(|&candidate| (self.pressure(candidate), candidate))
+            .collect()
     }
 
-    /// Assigns unowned resources to the least loaded seat, heaviest first.
+    /// Assigns unowned resources to the least loaded candidate, heaviest first.
     fn place_by_weight(&mut self) {
         let mut orphans = std::mem::take(&mut self.orphans);
         orphans.sort_by_key(|&item| (std::cmp::Reverse(self.items[item].weight), item));
-        let mut seats = self.by_pressure();
-        seats.retain(|&(_, seat)| self.has[seat].len() < self.most[seat]);
+        let mut candidates = self.by_pressure();
+        candidates.retain(|&(_, candidate)| self.has[candidate].len() < self.most[candidate]);
         for item in orphans {
-            let Some((_, seat)) = seats.pop_first() else {
+            let Some((_, candidate)) = candidates.pop_first() else {
                 self.orphans.push(item);
                 continue;
             };
-            self.give(item, seat);
-            if self.has[seat].len() < self.most[seat] {
-                seats.insert((self.pressure(seat), seat));
+            self.give(item, candidate);
+            if self.has[candidate].len() < self.most[candidate] {
+                candidates.insert((self.pressure(candidate), candidate));
             }
         }
     }
 
-    /// Moves single resources from the most to the least loaded seat while one is clearly
+    /// Moves single resources from the most to the least loaded candidate while one is clearly
     /// overloaded.
     fn level(&mut self) {
-        let mut shares: u64 = self.open.iter().map(|&seat| self.share[seat]).sum();
-        let mut load: u64 = self.open.iter().map(|&seat| self.load[seat]).sum();
-        let mut seats = self.by_pressure();
-        // A seat with one very heavy resource cannot be relieved; the other seats balance the rest.
+        let mut shares: u64 = self
+            .open
+            .iter()
+            .map(|&candidate| self.share[candidate])
+            .sum();
+        let mut load: u64 = self
+            .open
+            .iter()
+            .map(|&candidate| self.load[candidate])
+            .sum();
+        let mut candidates = self.by_pressure();
+        // A candidate with one very heavy resource cannot be relieved; the others balance the rest.
         let mut stuck = BTreeSet::new();
         for _ in 0..self.items.len() + self.open.len() {
             let enough = load.saturating_mul(1_050_000) / shares.max(1);
-            let mut loaded = seats.iter().rev().take_while(|(high, _)| *high > enough);
-            let Some(&(high, from)) = loaded.find(|(_, seat)| !stuck.contains(seat)) else {
+            let mut loaded = candidates
+                .iter()
+                .rev()
+                .take_while(|(high, _)| *high > enough);
+            let Some(&(high, from)) = loaded.find(|(_, candidate)| !stuck.contains(candidate))
+            else {
                 return;
             };
-            let free = |&&(_, seat): &&(u64, usize)| self.has[seat].len() < self.most[seat];
-            let Some(&(low, to)) = seats.iter().find(free).filter(|(_, to)| *to != from) else {
+            let free =
+                |&&(_, candidate): &&(u64, usize)| self.has[candidate].len() < self.most[candidate];
+            let Some(&(low, to)) = candidates.iter().find(free).filter(|(_, to)| *to != from)
+            else {
                 return;
             };
             let Some(at) = self.best_move(from, to, high) else {
@@ -243,13 +278,13 @@ impl<'a> Table<'a> {
                 load -= self.load[from];
                 continue;
             };
-            seats.remove(&(high, from));
-            seats.remove(&(low, to));
+            candidates.remove(&(high, from));
+            candidates.remove(&(low, to));
             let item = self.has[from].remove(at);
             self.load[from] -= self.items[item].weight;
             self.give(item, to);
-            seats.insert((self.pressure(from), from));
-            seats.insert((self.pressure(to), to));
+            candidates.insert((self.pressure(from), from));
+            candidates.insert((self.pressure(to), to));
         }
     }
 
@@ -272,20 +307,23 @@ impl<'a> Table<'a> {
 
     /// Converts indices back to names. A resource that no member can take stays with its owner, up
     /// to that member's limit.
-    fn shares(&self, seats: &[Seat], current: &Shares) -> Shares {
-        let mut shares = Shares::new();
-        for (seat, has) in seats.iter().zip(&self.has) {
-            let of_seat = has.iter().map(|&item| self.items[item].name.clone());
-            shares.extend(of_seat.map(|item| (item, seat.name.clone())));
+    fn shares(&self, candidates: &[Candidate], current: &Assignments) -> Assignments {
+        let mut shares = Assignments::new();
+        for (candidate, has) in candidates.iter().zip(&self.has) {
+            let of_candidate = has.iter().map(|&item| self.items[item].name.clone());
+            shares.extend(of_candidate.map(|item| (item, candidate.name.clone())));
         }
         let mut counts: Vec<usize> = self.has.iter().map(Vec::len).collect();
         for &item in &self.orphans {
             let name = self.items[item].name;
             let owner = current.get(name);
-            let seat = owner.and_then(|owner| seats.iter().position(|s| s.name == *owner));
-            if let Some(seat) = seat.filter(|&seat| counts[seat] < self.most[seat]) {
-                counts[seat] += 1;
-                shares.insert(name.clone(), seats[seat].name.clone());
+            let candidate =
+                owner.and_then(|owner| candidates.iter().position(|s| s.name == *owner));
+            if let Some(candidate) =
+                candidate.filter(|&candidate| counts[candidate] < self.most[candidate])
+            {
+                counts[candidate] += 1;
+                shares.insert(name.clone(), candidates[candidate].name.clone());
             }
         }
         shares
@@ -296,14 +334,14 @@ impl<'a> Table<'a> {
 mod tests {
     use super::*;
 
-    fn seats(count: usize) -> Vec<Seat> {
-        let seat = |at: usize| Seat {
+    fn candidates(count: usize) -> Vec<Candidate> {
+        let candidate = |at: usize| Candidate {
             name: format!("m{at:04}").into(),
             share: 1,
             most: None,
-            door: Door::Open,
+            door: Eligibility::Open,
         };
-        (0..count).map(seat).collect()
+        (0..count).map(candidate).collect()
     }
 
     fn weights(count: usize, weight: impl Fn(usize) -> u32) -> Weights {
@@ -311,24 +349,25 @@ mod tests {
         (0..count).map(named).collect()
     }
 
-    fn moved(before: &Shares, after: &Shares) -> usize {
+    fn moved(before: &Assignments, after: &Assignments) -> usize {
         after
             .iter()
             .filter(|(name, to)| before.get(*name) != Some(to))
             .count()
     }
 
-    fn counts(seats: &[Seat], shares: &Shares) -> Vec<usize> {
-        let has = |seat: &Seat| shares.values().filter(|to| **to == seat.name).count();
-        seats.iter().map(has).collect()
+    fn counts(candidates: &[Candidate], shares: &Assignments) -> Vec<usize> {
+        let has =
+            |candidate: &Candidate| shares.values().filter(|to| **to == candidate.name).count();
+        candidates.iter().map(has).collect()
     }
 
     #[test]
-    fn a_join_and_a_leave_move_no_more_than_they_must() {
+    fn a_join_and_a_leave_move_the_minimum_number_of_resources() {
         for (resources, members) in [(6, 3), (60, 10), (200, 30), (1_000, 100), (10_000, 100)] {
             let weights = weights(resources, |_| 1);
-            let all = seats(members + 1);
-            let before = plan(&all[..members], &weights, &Shares::new());
+            let all = candidates(members + 1);
+            let before = plan(&all[..members], &weights, &Assignments::new());
             let joined = plan(&all, &weights, &before);
             assert_eq!(moved(&before, &joined), resources / (members + 1));
             for leaver in [0, members - 1] {
@@ -345,39 +384,39 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_that_is_even_stays() {
-        let (seats, weights) = (seats(7), weights(100, |_| 1));
-        let first = plan(&seats, &weights, &Shares::new());
-        assert_eq!(plan(&seats, &weights, &first), first);
+    fn an_even_plan_does_not_change() {
+        let (candidates, weights) = (candidates(7), weights(100, |_| 1));
+        let first = plan(&candidates, &weights, &Assignments::new());
+        assert_eq!(plan(&candidates, &weights, &first), first);
     }
 
     #[test]
-    fn shares_bounds_and_doors_are_kept() {
-        let mut seats = seats(4);
-        seats[0].share = 3;
-        seats[1].most = Some(2);
+    fn a_plan_respects_shares_limits_and_eligibility() {
+        let mut candidates = candidates(4);
+        candidates[0].share = 3;
+        candidates[1].most = Some(2);
         let weights = weights(60, |_| 1);
-        let first = plan(&seats, &weights, &Shares::new());
-        let has = counts(&seats, &first);
+        let first = plan(&candidates, &weights, &Assignments::new());
+        let has = counts(&candidates, &first);
         assert_eq!((has[0], has[1]), (35, 2), "{has:?}");
-        seats[0].door = Door::Shut;
-        seats[3].door = Door::Out;
-        let second = plan(&seats, &weights, &first);
-        assert_eq!(counts(&seats, &second), [35, 2, 23, 0]);
+        candidates[0].door = Eligibility::Shut;
+        candidates[3].door = Eligibility::Out;
+        let second = plan(&candidates, &weights, &first);
+        assert_eq!(counts(&candidates, &second), [35, 2, 23, 0]);
     }
 
     #[test]
-    fn weighted_loads_are_as_even_as_the_largest_allows() {
+    fn weighted_loads_are_even_to_within_the_heaviest_resource() {
         for salt in 1..20 {
             let weights = weights(500, |at| 1 + (at as u32 * 7_919 * salt) % 97);
-            let mut members = seats(12);
-            let mut shares = plan(&members, &weights, &Shares::new());
+            let mut members = candidates(12);
+            let mut shares = plan(&members, &weights, &Assignments::new());
             for gone in [3, 7] {
                 members.remove(gone);
                 shares = plan(&members, &weights, &shares);
             }
-            let load = |seat: &Seat| -> u32 {
-                let of = shares.iter().filter(|(_, to)| **to == seat.name);
+            let load = |candidate: &Candidate| -> u32 {
+                let of = shares.iter().filter(|(_, to)| **to == candidate.name);
                 of.map(|(name, _)| weights[name]).sum()
             };
             let loads: Vec<u32> = members.iter().map(load).collect();
@@ -388,22 +427,22 @@ mod tests {
     }
 
     #[test]
-    fn a_member_with_one_giant_resource_keeps_nobody_from_giving() {
-        let (seats, mut weights) = (seats(3), weights(70, |_| 1));
+    fn one_giant_resource_does_not_prevent_balancing_the_other_members() {
+        let (candidates, mut weights) = (candidates(3), weights(70, |_| 1));
         weights.insert("giant".into(), 1_000);
         let to = |name: &Name| usize::from(**name != *"giant");
         let current = weights
             .keys()
-            .map(|name| (name.clone(), seats[to(name)].name.clone()));
-        let after = plan(&seats, &weights, &current.collect());
-        assert_eq!(counts(&seats, &after), [1, 36, 34], "within a twentieth");
+            .map(|name| (name.clone(), candidates[to(name)].name.clone()));
+        let after = plan(&candidates, &weights, &current.collect());
+        assert_eq!(counts(&candidates, &after), [1, 36, 34], "within 5 %");
     }
 
     #[test]
-    fn orphans_are_adopted_and_nothing_else_moves() {
-        let (seats, weights) = (seats(3), weights(9, |_| 1));
-        let first = plan(&seats[..2], &weights, &Shares::new());
-        let after = adopt(&seats[1..], &weights, &first);
+    fn adopt_assigns_unowned_resources_and_moves_no_others() {
+        let (candidates, weights) = (candidates(3), weights(9, |_| 1));
+        let first = plan(&candidates[..2], &weights, &Assignments::new());
+        let after = adopt(&candidates[1..], &weights, &first);
         let kept = |(name, to): (&Name, &Name)| **to == *"m0001" && after[name] != *to;
         assert_eq!(first.iter().filter(|(n, t)| kept((n, t))).count(), 0);
         assert_eq!(after.len(), 9);
@@ -411,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn with_nobody_to_take_it_a_resource_has_no_owner() {
-        assert!(plan(&[], &weights(3, |_| 1), &Shares::new()).is_empty());
+    fn resources_stay_unassigned_without_members() {
+        assert!(plan(&[], &weights(3, |_| 1), &Assignments::new()).is_empty());
     }
 }

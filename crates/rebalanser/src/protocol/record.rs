@@ -1,8 +1,8 @@
 //! The keys and JSON records that a group stores in the registry.
 //!
-//! All keys are under `rebalanser/GROUP/`. `m/LIFE` holds the heartbeat of each session, and only a
-//! few members read those. All members watch the keys under `s/`. Unknown fields are ignored, so
-//! that newer members can add fields.
+//! All keys are under `rebalanser/GROUP/`. `m/SESSION` holds the heartbeat of each session, and
+//! only a few members read those. All members watch the keys under `s/`. Unknown fields are
+//! ignored, so that newer members can add fields.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,6 +14,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{Silence, Strategy};
 
+#[doc(hidden)]
+pub use {GroupSettings as Charter, Heartbeat as Beat, MemberRecord as Card, SessionId as Life};
+
 /// The name of a member or a resource.
 pub type Name = Arc<str>;
 
@@ -23,27 +26,27 @@ pub(crate) const NAME: std::ops::RangeInclusive<usize> = 1..=1024;
 /// The id of one session of a member: a random number that is never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
-pub struct Life(pub u64);
+pub struct SessionId(pub u64);
 
-impl fmt::Display for Life {
+impl fmt::Display for SessionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:016x}", self.0)
     }
 }
 
-impl fmt::Debug for Life {
+impl fmt::Debug for SessionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Life({self})")
+        write!(f, "SessionId({self})")
     }
 }
 
-impl From<Life> for String {
-    fn from(life: Life) -> Self {
-        life.to_string()
+impl From<SessionId> for String {
+    fn from(session: SessionId) -> Self {
+        session.to_string()
     }
 }
 
-impl TryFrom<String> for Life {
+impl TryFrom<String> for SessionId {
     type Error = std::num::ParseIntError;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
@@ -53,7 +56,7 @@ impl TryFrom<String> for Life {
 
 /// A member's heartbeat, which is updated by each of its writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Beat {
+pub struct Heartbeat {
     /// The member's name.
     #[serde(with = "text")]
     pub name: Name,
@@ -68,9 +71,9 @@ pub struct Beat {
 /// The member record, which all members watch. It is created when a session joins and removed when
 /// it leaves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Card {
+pub struct MemberRecord {
     /// The session that holds the name, or `None` during the grace period of an absent member.
-    pub life: Option<Life>,
+    pub life: Option<SessionId>,
     /// The member's relative share of the load.
     pub share: u32,
     /// The maximum number of resources for the member.
@@ -90,11 +93,11 @@ pub struct Card {
     pub process: Option<Name>,
 }
 
-/// A [`Card`] as it is stored, with the fields that only the protocol uses.
+/// A [`MemberRecord`] as it is stored, with the fields that only the protocol uses.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct StoredCard {
+pub(crate) struct StoredMemberRecord {
     #[serde(flatten)]
-    pub card: Card,
+    pub record: MemberRecord,
     /// Whether the member starts new locks above the [`Floor`]. The first release does not.
     #[serde(default)]
     pub reads_floor: bool,
@@ -106,7 +109,7 @@ pub(crate) struct Floor {
     pub token: u64,
 }
 
-/// A member that is waited for has been silent for its TTL.
+/// Records that a member with the `Wait` policy has been silent for its TTL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Silent {
     /// The revision of its last heartbeat.
@@ -140,7 +143,7 @@ pub struct Target {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lock {
     /// The session that holds the lock.
-    pub holder: Option<Life>,
+    pub holder: Option<SessionId>,
     /// The fencing token, which increases with every start of work on the resource.
     pub token: u64,
     /// The number of consecutive times that the holder's work ended by itself before this start.
@@ -152,7 +155,7 @@ pub struct Lock {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ready {
     /// The next owner's session.
-    pub life: Life,
+    pub life: SessionId,
     /// The revision of the [`Target`] that it prepared for.
     pub target: u64,
 }
@@ -163,12 +166,12 @@ pub struct Lead {
     /// A number that increases with every change of coordinator.
     pub epoch: u64,
     /// The coordinator's session.
-    pub life: Life,
+    pub life: SessionId,
 }
 
 /// The group's settings, on which all members must agree.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Charter {
+pub struct GroupSettings {
     /// The protocol version.
     pub version: u32,
     /// How resources move between members.
@@ -181,7 +184,7 @@ pub struct Charter {
     pub paused: bool,
 }
 
-impl Charter {
+impl GroupSettings {
     /// Another version may use any format. An unreadable record counts as a closed group of the
     /// version that it names, or of version 0. If it counted as absent, a new member would try to
     /// create it forever.
@@ -272,21 +275,21 @@ pub struct Keys {
     root: String,
 }
 
-/// The kind of record that a key holds.
+/// Identifies a record: the parsed form of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
-    Card(Name),
+pub(crate) enum RecordId {
+    Member(Name),
     Resource(Name),
     Target(Name),
     Lock(Name),
     Ready(Name),
     Drain(Name),
     Stopped(Name),
-    Failing(Life, Name),
-    Silent(Life),
+    Failing(SessionId, Name),
+    Silent(SessionId),
     Floor,
     Lead,
-    Charter,
+    Settings,
     Round,
 }
 
@@ -301,8 +304,14 @@ impl Keys {
 
     /// Returns the prefix of all heartbeats.
     #[must_use]
-    pub fn beats(&self) -> Key {
+    pub fn heartbeats(&self) -> Key {
         format!("{}m/", self.root).into()
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn beats(&self) -> Key {
+        self.heartbeats()
     }
 
     /// Returns the prefix that all members watch.
@@ -314,71 +323,73 @@ impl Keys {
     /// Returns the key of a resource's record. Its value may be `{}`.
     #[must_use]
     pub fn resource(&self, name: &str) -> Key {
-        self.at(&Place::Resource(name.into()))
+        self.at(&RecordId::Resource(name.into()))
     }
 
     /// Returns the key of a resource's lock.
     #[must_use]
     pub fn lock(&self, name: &str) -> Key {
-        self.at(&Place::Lock(name.into()))
+        self.at(&RecordId::Lock(name.into()))
     }
 
-    pub(crate) fn beat(&self, life: Life) -> Key {
-        format!("{}m/{life}", self.root).into()
+    pub(crate) fn heartbeat(&self, session: SessionId) -> Key {
+        format!("{}m/{session}", self.root).into()
     }
 
     /// Returns the session to which a heartbeat key belongs.
-    pub(crate) fn life(&self, key: &str) -> Option<Life> {
+    pub(crate) fn session_of(&self, key: &str) -> Option<SessionId> {
         let text = key.strip_prefix(&self.root)?.strip_prefix("m/")?;
-        u64::from_str_radix(text, 16).ok().map(Life)
+        u64::from_str_radix(text, 16).ok().map(SessionId)
     }
 
-    pub(crate) fn at(&self, place: &Place) -> Key {
-        let (kind, name) = match place {
-            Place::Card(name) => ("member/", name),
-            Place::Resource(name) => ("resource/", name),
-            Place::Target(name) => ("target/", name),
-            Place::Lock(name) => ("lock/", name),
-            Place::Ready(name) => ("ready/", name),
-            Place::Drain(name) => ("drain/", name),
-            Place::Stopped(name) => ("stopped/", name),
-            Place::Failing(life, name) => {
-                return format!("{}s/failing/{life}-{}", self.root, encode(name)).into();
+    pub(crate) fn at(&self, id: &RecordId) -> Key {
+        let (kind, name) = match id {
+            RecordId::Member(name) => ("member/", name),
+            RecordId::Resource(name) => ("resource/", name),
+            RecordId::Target(name) => ("target/", name),
+            RecordId::Lock(name) => ("lock/", name),
+            RecordId::Ready(name) => ("ready/", name),
+            RecordId::Drain(name) => ("drain/", name),
+            RecordId::Stopped(name) => ("stopped/", name),
+            RecordId::Failing(session, name) => {
+                return format!("{}s/failing/{session}-{}", self.root, encode(name)).into();
             }
-            Place::Silent(life) => return format!("{}s/silent/{life}", self.root).into(),
-            Place::Floor => return format!("{}s/floor", self.root).into(),
-            Place::Lead => return format!("{}s/lead", self.root).into(),
-            Place::Charter => return format!("{}s/charter", self.root).into(),
-            Place::Round => return format!("{}s/round", self.root).into(),
+            RecordId::Silent(session) => return format!("{}s/silent/{session}", self.root).into(),
+            RecordId::Floor => return format!("{}s/floor", self.root).into(),
+            RecordId::Lead => return format!("{}s/lead", self.root).into(),
+            RecordId::Settings => return format!("{}s/charter", self.root).into(),
+            RecordId::Round => return format!("{}s/round", self.root).into(),
         };
         format!("{}s/{kind}{}", self.root, encode(name)).into()
     }
 
-    pub(crate) fn place(&self, key: &str) -> Option<Place> {
+    pub(crate) fn parse(&self, key: &str) -> Option<RecordId> {
         let rest = key.strip_prefix(&self.root)?.strip_prefix("s/")?;
         let Some((kind, name)) = rest.split_once('/') else {
             return match rest {
-                "floor" => Some(Place::Floor),
-                "lead" => Some(Place::Lead),
-                "charter" => Some(Place::Charter),
-                "round" => Some(Place::Round),
+                "floor" => Some(RecordId::Floor),
+                "lead" => Some(RecordId::Lead),
+                "charter" => Some(RecordId::Settings),
+                "round" => Some(RecordId::Round),
                 _ => None,
             };
         };
         let name = decode(name)?;
         match kind {
-            "member" => Some(Place::Card(name)),
-            "resource" => Some(Place::Resource(name)),
-            "target" => Some(Place::Target(name)),
-            "lock" => Some(Place::Lock(name)),
-            "ready" => Some(Place::Ready(name)),
-            "drain" => Some(Place::Drain(name)),
-            "stopped" => Some(Place::Stopped(name)),
-            "silent" => Life::try_from(name.to_string()).ok().map(Place::Silent),
+            "member" => Some(RecordId::Member(name)),
+            "resource" => Some(RecordId::Resource(name)),
+            "target" => Some(RecordId::Target(name)),
+            "lock" => Some(RecordId::Lock(name)),
+            "ready" => Some(RecordId::Ready(name)),
+            "drain" => Some(RecordId::Drain(name)),
+            "stopped" => Some(RecordId::Stopped(name)),
+            "silent" => SessionId::try_from(name.to_string())
+                .ok()
+                .map(RecordId::Silent),
             "failing" => {
-                let (life, name) = name.split_once('-')?;
-                let life = Life::try_from(life.to_owned()).ok()?;
-                Some(Place::Failing(life, name.into()))
+                let (session, name) = name.split_once('-')?;
+                let session = SessionId::try_from(session.to_owned()).ok()?;
+                Some(RecordId::Failing(session, name.into()))
             }
             _ => None,
         }
@@ -424,7 +435,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_name_makes_one_part_of_a_key_and_comes_back() {
+    fn any_name_encodes_to_one_key_segment_and_round_trips() {
         let keys = Keys::new("a/b");
         let long = "ü".repeat(512);
         for name in [
@@ -437,34 +448,35 @@ mod tests {
             "日本",
             &long,
         ] {
-            let place = Place::Lock(name.into());
-            let key = keys.at(&place);
+            let id = RecordId::Lock(name.into());
+            let key = keys.at(&id);
             assert_eq!(key.matches('/').count(), 4, "{key}");
             assert!(key.is_ascii() && !key.ends_with("/.") && !key.ends_with("/.."));
-            assert_eq!(keys.place(&key), Some(place));
-            let place = Place::Failing(Life(7), name.into());
-            assert_eq!(keys.place(&keys.at(&place)), Some(place));
+            assert_eq!(keys.parse(&key), Some(id));
+            let id = RecordId::Failing(SessionId(7), name.into());
+            assert_eq!(keys.parse(&keys.at(&id)), Some(id));
         }
     }
 
     #[test]
     fn keys_of_other_groups_and_of_newer_members_are_skipped() {
         let keys = Keys::new("a");
-        let other = Keys::new("ab").at(&Place::Lead);
+        let other = Keys::new("ab").at(&RecordId::Lead);
         for key in [
             &other,
             "rebalanser/a/s/future",
             "rebalanser/a/s/lock/%f",
             "x",
         ] {
-            assert_eq!(keys.place(key), None, "{key}");
+            assert_eq!(keys.parse(key), None, "{key}");
         }
     }
 
     #[test]
-    fn records_take_fields_that_they_do_not_know() {
-        let card: Card = read(br#"{"life":"00000000000000ff","share":1,"zone":"b"}"#).unwrap();
-        assert_eq!(card.life, Some(Life(255)));
-        assert_eq!(read::<Card>(br#"{"life":"moon","share":1}"#), None);
+    fn unknown_record_fields_are_ignored() {
+        let record: MemberRecord =
+            read(br#"{"life":"00000000000000ff","share":1,"zone":"b"}"#).unwrap();
+        assert_eq!(record.life, Some(SessionId(255)));
+        assert_eq!(read::<MemberRecord>(br#"{"life":"moon","share":1}"#), None);
     }
 }

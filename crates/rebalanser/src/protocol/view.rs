@@ -10,28 +10,28 @@ use registry::{Entry, Event, Key, Revision};
 use serde::de::DeserializeOwned;
 
 use super::record::{
-    Card, Charter, Failing, Floor, Keys, Lead, Life, Lock, Name, Place, Ready, Resource, Round,
-    Silent, StoredCard, Target, read,
+    Failing, Floor, GroupSettings, Keys, Lead, Lock, MemberRecord, Name, Ready, RecordId, Resource,
+    Round, SessionId, Silent, StoredMemberRecord, Target, read,
 };
 
 /// A record with the revision of its last write.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seen<T> {
+pub struct Versioned<T> {
     /// The record.
     pub value: T,
     /// The revision of its last write.
     pub revision: Revision,
 }
 
-type Book<T> = BTreeMap<Name, Seen<T>>;
+type Records<T> = BTreeMap<Name, Versioned<T>>;
 
 /// Whether a change requires the coordinator to plan again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Touched {
-    /// It does not.
+pub(crate) enum ReplanTrigger {
+    /// No new plan is needed.
     #[default]
     Nothing,
-    /// Only if moves are waiting for other moves to finish.
+    /// A lock changed, which matters only if moves are waiting for other moves to finish.
     Lock,
     /// There are new resources or members.
     Gain,
@@ -43,41 +43,41 @@ pub(crate) enum Touched {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
     /// The group's settings.
-    pub charter: Option<Seen<Charter>>,
+    pub charter: Option<Versioned<GroupSettings>>,
     /// The coordinator.
-    pub lead: Option<Seen<Lead>>,
+    pub lead: Option<Versioned<Lead>>,
     /// The number of the latest plan, for the barrier strategies.
-    pub round: Option<Seen<Round>>,
+    pub round: Option<Versioned<Round>>,
     /// The members, by name.
-    pub cards: Book<Card>,
+    pub cards: Records<MemberRecord>,
     /// The resources, by name.
-    pub resources: Book<Resource>,
+    pub resources: Records<Resource>,
     /// The planned owner of each resource.
-    pub targets: Book<Target>,
+    pub targets: Records<Target>,
     /// The lock of each resource, which names its current holder.
-    pub locks: Book<Lock>,
+    pub locks: Records<Lock>,
     /// The member that has prepared for each resource.
-    pub(crate) ready: Book<Ready>,
+    pub(crate) ready: Records<Ready>,
     /// The names of the drained members.
     pub drained: BTreeSet<Name>,
-    /// When each of those was drained.
+    /// The revision at which each of those members was drained.
     pub(crate) drained_at: BTreeMap<Name, Revision>,
     /// The last round for which each member has stopped.
-    pub(crate) stopped: Book<Round>,
-    pub(crate) floor: Option<Seen<Floor>>,
-    pub(crate) silent: BTreeMap<Life, Seen<Silent>>,
+    pub(crate) stopped: Records<Round>,
+    pub(crate) floor: Option<Versioned<Floor>>,
+    pub(crate) silent: BTreeMap<SessionId, Versioned<Silent>>,
     /// The sessions on which each resource keeps failing.
-    pub(crate) failing: BTreeMap<Name, BTreeMap<Life, Seen<Failing>>>,
+    pub(crate) failing: BTreeMap<Name, BTreeMap<SessionId, Versioned<Failing>>>,
     /// When locks were deleted, for as long as an older version of one may still arrive. Such a version could name
     /// this member as the holder.
     deleted_locks: BTreeMap<Name, Revision>,
-    floor_readers: BTreeSet<Life>,
-    lives: BTreeMap<Life, Name>,
+    floor_readers: BTreeSet<SessionId>,
+    sessions: BTreeMap<SessionId, Name>,
     /// Targets by member, and locks by holder.
     shares: BTreeMap<Name, BTreeSet<Name>>,
-    held: BTreeMap<Life, BTreeSet<Name>>,
+    held: BTreeMap<SessionId, BTreeSet<Name>>,
     /// The view is complete up to this revision.
-    told: Revision,
+    synced_revision: Revision,
 }
 
 impl View {
@@ -92,12 +92,12 @@ impl View {
     }
 
     /// Applies a snapshot taken at `revision`, and keeps later writes.
-    pub(crate) fn renew(&mut self, keys: &Keys, entries: &[Entry], revision: Revision) {
+    pub(crate) fn apply_snapshot(&mut self, keys: &Keys, entries: &[Entry], revision: Revision) {
         let old = std::mem::replace(self, Self::of(keys, entries));
-        self.told = revision;
+        self.synced_revision = revision;
         let newer = |at: &Revision| *at > revision;
         for (name, at) in old.deleted_locks.into_iter().filter(|(_, at)| newer(at)) {
-            self.remove(&Place::Lock(name), at);
+            self.remove(&RecordId::Lock(name), at);
         }
         for (name, seen) in old.locks.into_iter().filter(|(_, s)| newer(&s.revision)) {
             self.put_lock(name, seen);
@@ -106,10 +106,10 @@ impl View {
             self.put_target(name, seen);
         }
         for (name, seen) in old.cards.into_iter().filter(|(_, s)| newer(&s.revision)) {
-            self.put_card(name, seen);
+            self.put_member(name, seen);
         }
         if let Some(round) = old.round.filter(|seen| newer(&seen.revision)) {
-            replace(&mut self.round, round, Touched::Nothing);
+            replace(&mut self.round, round, ReplanTrigger::Nothing);
         }
     }
 
@@ -123,35 +123,41 @@ impl View {
         self.floor.as_ref().map_or(0, |floor| floor.value.token)
     }
 
-    pub(crate) fn reads_floor(&self, life: Life) -> bool {
-        self.floor_readers.contains(&life)
+    pub(crate) fn reads_floor(&self, session: SessionId) -> bool {
+        self.floor_readers.contains(&session)
     }
 
     /// Whether every member respects the token floor.
     pub(crate) fn all_read_floor(&self) -> bool {
-        self.floor_readers.len() == self.lives.len()
+        self.floor_readers.len() == self.sessions.len()
     }
 
     /// The latest revision that reading or the watch has shown.
-    pub(crate) const fn told(&self) -> Revision {
-        self.told
+    pub(crate) const fn synced_revision(&self) -> Revision {
+        self.synced_revision
     }
 
     /// Returns whether a session is in the group.
     #[must_use]
-    pub fn lives(&self, life: Life) -> bool {
-        self.lives.contains_key(&life)
+    pub fn has_session(&self, session: SessionId) -> bool {
+        self.sessions.contains_key(&session)
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lives(&self, session: SessionId) -> bool {
+        self.has_session(session)
     }
 
     /// Returns the member name of a session.
     #[must_use]
-    pub fn name_of(&self, life: Life) -> Option<&Name> {
-        self.lives.get(&life)
+    pub fn name_of(&self, session: SessionId) -> Option<&Name> {
+        self.sessions.get(&session)
     }
 
     /// The sessions of the live members, in the same order on every member.
-    pub(crate) fn ranks(&self) -> impl Iterator<Item = Life> {
-        self.lives.keys().copied()
+    pub(crate) fn ranks(&self) -> impl Iterator<Item = SessionId> {
+        self.sessions.keys().copied()
     }
 
     /// Returns the resources that the plan assigns to a member.
@@ -167,10 +173,10 @@ impl View {
     /// stopping hides an unserved one for that long.
     pub(crate) fn unserved(&self) -> usize {
         let held = self
-            .lives
+            .sessions
             .keys()
-            .filter(|life| !self.silent.contains_key(life))
-            .filter_map(|life| self.held.get(life));
+            .filter(|session| !self.silent.contains_key(session))
+            .filter_map(|session| self.held.get(session));
         let held: usize = held.map(BTreeSet::len).sum();
         let fails = |name: &&Name| self.holder(name).is_some() && !self.is_served(name);
         let failing = self.failing.keys().filter(fails).count();
@@ -178,117 +184,126 @@ impl View {
     }
 
     /// Returns the resources whose locks a session holds.
-    pub fn held_by(&self, life: Life) -> impl Iterator<Item = &Name> {
-        self.held.get(&life).into_iter().flatten()
+    pub fn held_by(&self, session: SessionId) -> impl Iterator<Item = &Name> {
+        self.held.get(&session).into_iter().flatten()
     }
 
     /// Applies a watch event.
-    pub(crate) fn note(&mut self, keys: &Keys, event: &Event) -> Touched {
-        self.told = self.told.max(event.revision());
+    pub(crate) fn apply_event(&mut self, keys: &Keys, event: &Event) -> ReplanTrigger {
+        self.synced_revision = self.synced_revision.max(event.revision());
         match event {
             Event::Put(entry) => self.put(keys, entry),
-            Event::Deleted { key, revision } => match keys.place(key) {
-                Some(place) => self.remove(&place, *revision),
-                None => Touched::Nothing,
+            Event::Deleted { key, revision } => match keys.parse(key) {
+                Some(id) => self.remove(&id, *revision),
+                None => ReplanTrigger::Nothing,
             },
         }
     }
 
     /// Applies the state of a key at `revision`, taken from the response to a write.
-    pub(crate) fn learn(
+    pub(crate) fn apply_response(
         &mut self,
         keys: &Keys,
         key: &Key,
         entry: Option<&Entry>,
         revision: Revision,
-    ) -> Touched {
-        if revision <= self.told {
-            return Touched::Nothing;
+    ) -> ReplanTrigger {
+        if revision <= self.synced_revision {
+            return ReplanTrigger::Nothing;
         }
-        match (entry, keys.place(key)) {
+        match (entry, keys.parse(key)) {
             (Some(entry), _) => self.put(keys, entry),
-            (None, Some(place)) => self.remove(&place, revision),
-            (None, None) => Touched::Nothing,
+            (None, Some(id)) => self.remove(&id, revision),
+            (None, None) => ReplanTrigger::Nothing,
         }
     }
 
-    /// Applies one entry. An unreadable entry counts as absent, unless it is the charter.
-    fn put(&mut self, keys: &Keys, entry: &Entry) -> Touched {
-        let Some(place) = keys.place(&entry.key) else {
-            return Touched::Nothing;
+    /// Applies one entry. An unreadable entry counts as absent, unless it holds the group's
+    /// settings.
+    fn put(&mut self, keys: &Keys, entry: &Entry) -> ReplanTrigger {
+        let Some(id) = keys.parse(&entry.key) else {
+            return ReplanTrigger::Nothing;
         };
-        match place {
-            Place::Card(name) => with(entry, |stored: Seen<StoredCard>| {
-                let (value, revision) = (stored.value.card, stored.revision);
+        match id {
+            RecordId::Member(name) => with(entry, |stored: Versioned<StoredMemberRecord>| {
+                let (value, revision) = (stored.value.record, stored.revision);
                 let reader = value.life.filter(|_| stored.value.reads_floor);
-                let touched = self.put_card(name, Seen { value, revision });
-                let reader = reader.filter(|life| self.lives.contains_key(life));
+                let trigger = self.put_member(name, Versioned { value, revision });
+                let reader = reader.filter(|session| self.sessions.contains_key(session));
                 self.floor_readers.extend(reader);
-                touched
+                trigger
             }),
-            Place::Target(name) => with(entry, |seen| self.put_target(name, seen)),
-            Place::Lock(name) => with(entry, |seen| self.put_lock(name, seen)),
-            Place::Resource(name) => with(entry, |seen| {
+            RecordId::Target(name) => with(entry, |seen| self.put_target(name, seen)),
+            RecordId::Lock(name) => with(entry, |seen| self.put_lock(name, seen)),
+            RecordId::Resource(name) => with(entry, |seen| {
                 insert(&mut self.resources, name, seen);
-                Touched::Gain
+                ReplanTrigger::Gain
             }),
-            Place::Ready(name) => with(entry, |seen| {
+            RecordId::Ready(name) => with(entry, |seen| {
                 insert(&mut self.ready, name, seen);
-                Touched::Nothing
+                ReplanTrigger::Nothing
             }),
-            Place::Stopped(name) => with(entry, |seen| {
+            RecordId::Stopped(name) => with(entry, |seen| {
                 insert(&mut self.stopped, name, seen);
-                Touched::Nothing
+                ReplanTrigger::Nothing
             }),
-            Place::Drain(name) => {
+            RecordId::Drain(name) => {
                 self.drained_at.insert(name.clone(), entry.revision);
                 self.drained.insert(name);
-                Touched::Loss
+                ReplanTrigger::Loss
             }
-            Place::Failing(life, name) => with(entry, |seen| {
-                self.failing.entry(name).or_default().insert(life, seen);
-                Touched::Gain
+            RecordId::Failing(session, name) => with(entry, |seen| {
+                self.failing.entry(name).or_default().insert(session, seen);
+                ReplanTrigger::Gain
             }),
-            Place::Silent(life) => with(entry, |seen| {
-                self.silent.insert(life, seen);
-                Touched::Loss
+            RecordId::Silent(session) => with(entry, |seen| {
+                self.silent.insert(session, seen);
+                ReplanTrigger::Loss
             }),
-            Place::Floor => with(entry, |seen| {
-                replace(&mut self.floor, seen, Touched::Nothing)
+            RecordId::Floor => with(entry, |seen| {
+                replace(&mut self.floor, seen, ReplanTrigger::Nothing)
             }),
-            Place::Lead => with(entry, |seen| {
-                replace(&mut self.lead, seen, Touched::Nothing)
+            RecordId::Lead => with(entry, |seen| {
+                replace(&mut self.lead, seen, ReplanTrigger::Nothing)
             }),
-            Place::Round => with(entry, |seen| {
-                replace(&mut self.round, seen, Touched::Nothing)
+            RecordId::Round => with(entry, |seen| {
+                replace(&mut self.round, seen, ReplanTrigger::Nothing)
             }),
-            Place::Charter => {
-                let (value, revision) = (Charter::read(&entry.value), entry.revision);
-                replace(&mut self.charter, Seen { value, revision }, Touched::Gain)
+            RecordId::Settings => {
+                let (value, revision) = (GroupSettings::read(&entry.value), entry.revision);
+                replace(
+                    &mut self.charter,
+                    Versioned { value, revision },
+                    ReplanTrigger::Gain,
+                )
             }
         }
     }
 
-    fn put_card(&mut self, name: Name, seen: Seen<Card>) -> Touched {
+    fn put_member(&mut self, name: Name, seen: Versioned<MemberRecord>) -> ReplanTrigger {
         let old = self.cards.get(&name);
         if old.is_some_and(|old| old.revision >= seen.revision) {
-            return Touched::Nothing;
+            return ReplanTrigger::Nothing;
         }
         let was = old.and_then(|old| old.value.life);
         let is = seen.value.life;
-        if let Some(life) = was {
-            self.lives.remove(&life);
-            self.floor_readers.remove(&life);
+        if let Some(session) = was {
+            self.sessions.remove(&session);
+            self.floor_readers.remove(&session);
         }
-        if let Some(life) = is {
-            self.lives.insert(life, name.clone());
+        if let Some(session) = is {
+            self.sessions.insert(session, name.clone());
         }
         let lost = seen.value.leaving || (was.is_some() && was != is);
         self.cards.insert(name, seen);
-        if lost { Touched::Loss } else { Touched::Gain }
+        if lost {
+            ReplanTrigger::Loss
+        } else {
+            ReplanTrigger::Gain
+        }
     }
 
-    fn put_target(&mut self, name: Name, seen: Seen<Target>) -> Touched {
+    fn put_target(&mut self, name: Name, seen: Versioned<Target>) -> ReplanTrigger {
         let to = seen.value.to.clone();
         let (newer, old) = insert(&mut self.targets, name.clone(), seen);
         if newer {
@@ -297,107 +312,121 @@ impl View {
             }
             self.shares.entry(to).or_default().insert(name);
         }
-        Touched::Nothing
+        ReplanTrigger::Nothing
     }
 
-    fn put_lock(&mut self, name: Name, seen: Seen<Lock>) -> Touched {
+    fn put_lock(&mut self, name: Name, seen: Versioned<Lock>) -> ReplanTrigger {
         if self.deleted_locks.get(&name) >= Some(&seen.revision) {
-            return Touched::Nothing;
+            return ReplanTrigger::Nothing;
         }
         let holder = seen.value.holder;
         let (newer, old) = insert(&mut self.locks, name.clone(), seen);
         if newer {
-            if let Some(life) = old.and_then(|old| old.value.holder) {
-                forget(&mut self.held, &life, &name);
+            if let Some(session) = old.and_then(|old| old.value.holder) {
+                forget(&mut self.held, &session, &name);
             }
-            if let Some(life) = holder {
-                self.held.entry(life).or_default().insert(name);
+            if let Some(session) = holder {
+                self.held.entry(session).or_default().insert(name);
             }
         }
-        Touched::Lock
+        ReplanTrigger::Lock
     }
 
-    fn remove(&mut self, place: &Place, revision: Revision) -> Touched {
-        match place {
-            Place::Card(name) => {
-                if let Some(life) = take(&mut self.cards, name, revision).and_then(|c| c.life) {
-                    self.lives.remove(&life);
-                    self.floor_readers.remove(&life);
+    fn remove(&mut self, id: &RecordId, revision: Revision) -> ReplanTrigger {
+        match id {
+            RecordId::Member(name) => {
+                if let Some(session) = take(&mut self.cards, name, revision).and_then(|c| c.life) {
+                    self.sessions.remove(&session);
+                    self.floor_readers.remove(&session);
                 }
-                return Touched::Loss;
+                return ReplanTrigger::Loss;
             }
-            Place::Resource(name) => {
+            RecordId::Resource(name) => {
                 take(&mut self.resources, name, revision);
-                return Touched::Gain;
+                return ReplanTrigger::Gain;
             }
-            Place::Target(name) => {
+            RecordId::Target(name) => {
                 if let Some(target) = take(&mut self.targets, name, revision) {
                     forget(&mut self.shares, &target.to, name);
                 }
-                return Touched::Loss;
+                return ReplanTrigger::Loss;
             }
-            Place::Lock(name) => {
+            RecordId::Lock(name) => {
                 let at = self.deleted_locks.entry(name.clone()).or_default();
                 *at = revision.max(*at);
-                if let Some(life) = take(&mut self.locks, name, revision).and_then(|l| l.holder) {
-                    forget(&mut self.held, &life, name);
+                if let Some(session) = take(&mut self.locks, name, revision).and_then(|l| l.holder)
+                {
+                    forget(&mut self.held, &session, name);
                 }
             }
-            Place::Ready(name) => drop(take(&mut self.ready, name, revision)),
-            Place::Stopped(name) => drop(take(&mut self.stopped, name, revision)),
-            Place::Drain(name) => {
+            RecordId::Ready(name) => drop(take(&mut self.ready, name, revision)),
+            RecordId::Stopped(name) => drop(take(&mut self.stopped, name, revision)),
+            RecordId::Drain(name) => {
                 self.drained.remove(name);
                 self.drained_at.remove(name);
-                return Touched::Gain;
+                return ReplanTrigger::Gain;
             }
-            Place::Failing(life, name) => {
+            RecordId::Failing(session, name) => {
                 let marks = self.failing.entry(name.clone()).or_default();
-                marks.remove(life);
+                marks.remove(session);
                 if marks.is_empty() {
                     self.failing.remove(name);
                 }
-                return Touched::Gain;
+                return ReplanTrigger::Gain;
             }
-            Place::Silent(life) => {
-                self.silent.remove(life);
-                return Touched::Gain;
+            RecordId::Silent(session) => {
+                self.silent.remove(session);
+                return ReplanTrigger::Gain;
             }
-            Place::Floor => drop(self.floor.take_if(|floor| floor.revision <= revision)),
-            Place::Lead => self.lead = None,
-            Place::Round => self.round = None,
-            Place::Charter => self.charter = None,
+            RecordId::Floor => drop(self.floor.take_if(|floor| floor.revision <= revision)),
+            RecordId::Lead => self.lead = None,
+            RecordId::Round => self.round = None,
+            RecordId::Settings => self.charter = None,
         }
-        Touched::Nothing
+        ReplanTrigger::Nothing
     }
 }
 
-fn with<T: DeserializeOwned>(entry: &Entry, put: impl FnOnce(Seen<T>) -> Touched) -> Touched {
+fn with<T: DeserializeOwned>(
+    entry: &Entry,
+    put: impl FnOnce(Versioned<T>) -> ReplanTrigger,
+) -> ReplanTrigger {
     let revision = entry.revision;
-    read(&entry.value).map_or(Touched::Nothing, |value| put(Seen { value, revision }))
+    read(&entry.value).map_or(ReplanTrigger::Nothing, |value| {
+        put(Versioned { value, revision })
+    })
 }
 
 /// Inserts the record if it is newer. Returns whether it was, and the previous record.
-fn insert<T>(book: &mut Book<T>, name: Name, seen: Seen<T>) -> (bool, Option<Seen<T>>) {
-    let known = book.get(&name).map(|known| known.revision);
+fn insert<T>(
+    records: &mut Records<T>,
+    name: Name,
+    seen: Versioned<T>,
+) -> (bool, Option<Versioned<T>>) {
+    let known = records.get(&name).map(|known| known.revision);
     if known.is_some_and(|known| known >= seen.revision) {
         return (false, None);
     }
-    (true, book.insert(name, seen))
+    (true, records.insert(name, seen))
 }
 
-fn replace<T>(at: &mut Option<Seen<T>>, seen: Seen<T>, touched: Touched) -> Touched {
+fn replace<T>(
+    at: &mut Option<Versioned<T>>,
+    seen: Versioned<T>,
+    trigger: ReplanTrigger,
+) -> ReplanTrigger {
     if at.as_ref().is_some_and(|old| old.revision >= seen.revision) {
-        return Touched::Nothing;
+        return ReplanTrigger::Nothing;
     }
     *at = Some(seen);
-    touched
+    trigger
 }
 
-fn take<T>(book: &mut Book<T>, name: &Name, revision: Revision) -> Option<T> {
-    if book.get(name)?.revision > revision {
+fn take<T>(records: &mut Records<T>, name: &Name, revision: Revision) -> Option<T> {
+    if records.get(name)?.revision > revision {
         return None;
     }
-    book.remove(name).map(|seen| seen.value)
+    records.remove(name).map(|seen| seen.value)
 }
 
 fn forget<K: Ord>(index: &mut BTreeMap<K, BTreeSet<Name>>, key: &K, name: &Name) {
@@ -422,17 +451,17 @@ mod tests {
             revision: Revision(3),
         };
         let mut view = View::default();
-        view.learn(&keys, &held.key, None, Revision(8));
-        view.note(&keys, &Event::Put(held.clone()));
-        assert_eq!(view.held_by(Life(0xaa)).count(), 0);
-        view.renew(&keys, &[held], Revision(5));
-        assert_eq!(view.held_by(Life(0xaa)).count(), 0);
+        view.apply_response(&keys, &held.key, None, Revision(8));
+        view.apply_event(&keys, &Event::Put(held.clone()));
+        assert_eq!(view.held_by(SessionId(0xaa)).count(), 0);
+        view.apply_snapshot(&keys, &[held], Revision(5));
+        assert_eq!(view.held_by(SessionId(0xaa)).count(), 0);
     }
 
     #[test]
-    fn a_late_answer_brings_nothing_back_that_was_deleted_since() {
+    fn a_late_response_does_not_restore_a_deleted_record() {
         let keys = Keys::new("g");
-        let key = keys.at(&Place::Card("ann".into()));
+        let key = keys.at(&RecordId::Member("ann".into()));
         let ann = Entry {
             key: key.clone(),
             value: br#"{"life":"00000000000000aa","share":1}"#[..].into(),
@@ -441,10 +470,13 @@ mod tests {
         let mut view = View::of(&keys, std::slice::from_ref(&ann));
         let revision = Revision(8);
         let key = key.clone();
-        view.note(&keys, &Event::Deleted { key, revision });
-        view.learn(&keys, &ann.key, Some(&ann), Revision(7));
-        assert!(!view.lives(Life(0xaa)));
-        view.learn(&keys, &ann.key, Some(&ann), Revision(9));
-        assert!(view.lives(Life(0xaa)), "she is there at a later revision");
+        view.apply_event(&keys, &Event::Deleted { key, revision });
+        view.apply_response(&keys, &ann.key, Some(&ann), Revision(7));
+        assert!(!view.has_session(SessionId(0xaa)));
+        view.apply_response(&keys, &ann.key, Some(&ann), Revision(9));
+        assert!(
+            view.has_session(SessionId(0xaa)),
+            "a later revision restores the record"
+        );
     }
 }

@@ -13,7 +13,7 @@ async fn start(silence: Silence) -> (rebalanser::Member, rebalanser::Events, Wor
     group.add(["one"]).await.expect("in memory");
     let mut config = config(&group, "ann").with_ttl(TTL);
     config.silence = silence;
-    let (member, mut events) = group.events(config).expect("a good config");
+    let (member, mut events) = group.events(config).expect("the config is valid");
     loop {
         if let Some(Event::Start(work)) = events.next().await
             && !work.is_stopped()

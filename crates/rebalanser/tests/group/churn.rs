@@ -30,7 +30,7 @@ async fn join_time(group: &Group) -> Duration {
         let config = group.config().with_max_resources(0);
         let member = group
             .join_with(config, |_| async {})
-            .expect("a good config");
+            .expect("the config is valid");
         member.joined().await.expect("it may join");
         times.push(begin.elapsed());
         member.leave().await;

@@ -10,7 +10,7 @@ use rebalanser::registry::{
 
 use super::*;
 
-/// A connection that can be cut right after a write, when the member's lease is longest.
+/// A connection that can be severed right after a write, when the member's lease is longest.
 #[derive(Default)]
 struct Link {
     cuts_after_write: AtomicBool,
@@ -54,8 +54,8 @@ impl WatchSource for Behind<Watch> {
     }
 }
 
-async fn forget_after_a_cut(silence: Silence, ttl: Duration) {
-    let (registry, link, floor) = (Memory::new(), Arc::<Link>::default(), Floor::default());
+async fn forget_after_a_partition(silence: Silence, ttl: Duration) {
+    let (registry, link, tracker) = (Memory::new(), Arc::<Link>::default(), Tracker::default());
     let group = Group::new(registry.clone(), "orders");
     let remote = Group::new(Behind(registry, link.clone()), "orders");
     group.add(numbered(2)).await.expect("in memory");
@@ -64,15 +64,15 @@ async fn forget_after_a_cut(silence: Silence, ttl: Duration) {
         (config.silence, config.wary) = (silence, false);
         config
     };
-    let _ben = floor.join_with(&group, config("ben", Duration::from_secs(3)));
-    let _ann = floor.join_with(&remote, config("ann", ttl));
-    floor.until(&["ann", "ben"], 1).await;
+    let _ben = tracker.join_with(&group, config("ben", Duration::from_secs(3)));
+    let _ann = tracker.join_with(&remote, config("ann", ttl));
+    tracker.until(&["ann", "ben"], 1).await;
     assert_eq!(group.forget("cat").await, Ok(Forgotten::NoSuchMember));
     assert_eq!(group.forget("ann").await, Ok(Forgotten::Alive));
 
     link.cuts_after_write.store(true, SeqCst);
     until("ann is cut off", || link.is_cut.load(SeqCst)).await;
-    let works = || floor.counts().contains_key("ann");
+    let works = || tracker.counts().contains_key("ann");
     let forget = async { (group.forget("ann").await, works()) };
     let is_beating = async { (group.is_beating("ann").await, works()) };
     assert_eq!(
@@ -80,13 +80,13 @@ async fn forget_after_a_cut(silence: Silence, ttl: Duration) {
         ((Ok(Forgotten::Removed), false), (Ok(false), false)),
         "{silence:?}"
     );
-    floor.until(&["ben"], 2).await;
+    tracker.until(&["ben"], 2).await;
 }
 
 #[tokio::test]
-async fn a_member_that_is_cut_off_is_forgotten_only_after_its_work_has_stopped() {
+async fn a_partitioned_member_is_forgotten_only_after_its_work_has_stopped() {
     tokio::join!(
-        forget_after_a_cut(Silence::Fence, Duration::from_secs(4)),
-        forget_after_a_cut(Silence::Wait, Duration::from_secs(6)),
+        forget_after_a_partition(Silence::Fence, Duration::from_secs(4)),
+        forget_after_a_partition(Silence::Wait, Duration::from_secs(6)),
     );
 }

@@ -1,7 +1,7 @@
 //! The library's interface: what it refuses, what it reports, and what must keep compiling.
 
-use rebalanser::protocol::record::{Card, Lock};
-use rebalanser::protocol::{Input, Said};
+use rebalanser::protocol::record::{Lock, MemberRecord};
+use rebalanser::protocol::{Input, LogEvent};
 use rebalanser::registry::{Answer, Key, Memory, Op, Registry, Reply, Revision, Watch};
 use rebalanser::{ConfigError, Ending};
 
@@ -9,19 +9,19 @@ use super::*;
 
 #[tokio::test]
 async fn dropping_the_events_stops_the_work_and_hands_the_resources_over() {
-    let (group, floor) = (Group::in_memory("orders"), Floor::default());
+    let (group, tracker) = (Group::in_memory("orders"), Tracker::default());
     group.add(numbered(2)).await.unwrap();
-    let _ben = floor.join(&group, "ben");
-    floor.until(&["ben"], 2).await;
+    let _ben = tracker.join(&group, "ben");
+    tracker.until(&["ben"], 2).await;
     let (ann, mut events) = group.events(config(&group, "ann")).unwrap();
     let Some(Event::Start(work)) = events.next().await else {
         panic!("work starts first");
     };
     drop(events);
     until("the work is stopped", || work.is_stopped()).await;
-    floor.until(&["ben"], 1).await;
+    tracker.until(&["ben"], 1).await;
     drop(work);
-    floor.until(&["ben"], 2).await;
+    tracker.until(&["ben"], 2).await;
     assert_eq!(ann.ended().await, Ending::Left);
 }
 
@@ -40,7 +40,7 @@ async fn the_config_of_another_group_is_refused() {
 #[tokio::test]
 async fn work_that_panics_or_fails_moves_and_the_statistics_show_it() {
     for panics in [true, false] {
-        let (group, floor) = (Group::in_memory("orders"), Floor::default());
+        let (group, tracker) = (Group::in_memory("orders"), Tracker::default());
         group.upsert([("one", 1), ("two", 1)]).await.unwrap();
         let broken = group.join_with(config(&group, "ann"), move |work| async move {
             assert!(!panics, "this machine is broken");
@@ -52,8 +52,8 @@ async fn work_that_panics_or_fails_moves_and_the_statistics_show_it() {
             (now.failing, now.unserved) == (2, 2) && now.failures >= 6
         })
         .await;
-        let ben = floor.join(&group, "ben");
-        floor.until(&["ben"], 2).await;
+        let ben = tracker.join(&group, "ben");
+        tracker.until(&["ben"], 2).await;
         until("both are served", || ben.statistics().unserved == 0).await;
         let now = ben.statistics();
         assert!(now.ready && now.registry_requests > 0 && now.warnings.is_empty());
@@ -82,25 +82,26 @@ async fn a_member_with_a_long_ttl_is_not_silent_between_its_heartbeats() {
             .await
             .unwrap();
     };
-    let beat = || {
+    let heartbeat = || {
         put(
             "m/00000000000000aa",
             r#"{"name":"ann","count":1,"ttl_ms":60000,"silence":"wait"}"#,
         )
     };
     put("s/member/ann", r#"{"life":"aa","share":1}"#).await;
-    beat().await;
-    let next_beat = async {
+    heartbeat().await;
+    let next_heartbeat = async {
         tokio::time::sleep(Duration::from_secs(11)).await;
-        beat().await;
+        heartbeat().await;
     };
-    let (beating, silent, ()) = tokio::join!(group.is_beating("ann"), group.silent(), next_beat);
+    let (beating, silent, ()) =
+        tokio::join!(group.is_beating("ann"), group.silent(), next_heartbeat);
     assert_eq!((beating, silent), (Ok(true), Ok(BTreeMap::new())));
 }
 
-struct Neglected(Memory);
+struct Uncompacted(Memory);
 
-impl Registry for Neglected {
+impl Registry for Uncompacted {
     fn submit(&self, op: Op) -> Answer<'_, Reply> {
         self.0.submit(op)
     }
@@ -120,7 +121,7 @@ impl Registry for Neglected {
 
 #[tokio::test]
 async fn a_short_ttl_and_the_problems_of_the_registry_are_warnings() {
-    let group = Group::new(Neglected(Memory::new()), "orders");
+    let group = Group::new(Uncompacted(Memory::new()), "orders");
     for (ttl, count) in [(4, 2), (6, 2), (7, 1)] {
         let config = group.config().with_ttl(Duration::from_secs(ttl));
         let (member, _events) = group.events(config).unwrap();
@@ -149,8 +150,8 @@ fn released_structs_and_enums_have_not_grown() {
     } = config;
     assert_eq!((most, wary), (Some(3), false));
     #[rustfmt::skip]
-    let _compiles = |card, lock, error, ending, event, input, said| {
-        let Card { life: _, share: _, most: _, leaving: _, grace_ms: _, prepares: _, process: _ } = card;
+    let _compiles = |record, lock, error, ending, event, input, log_event| {
+        let MemberRecord { life: _, share: _, most: _, leaving: _, grace_ms: _, prepares: _, process: _ } = record;
         let Lock { holder: _, token: _, restarts: _ } = lock;
         let (ConfigError::NoTimeToWork { .. } | ConfigError::ShortTtl(_) | ConfigError::WithinFailover { .. }
             | ConfigError::Name { .. } | ConfigError::GraceWithoutName | ConfigError::WaitWithoutName
@@ -159,8 +160,8 @@ fn released_structs_and_enums_have_not_grown() {
         let (Event::Prepare(_) | Event::Aborted(_) | Event::Start(_) | Event::Stop { .. }) = event;
         let (Input::Tick | Input::Answered(..) | Input::Events(_) | Input::Gap | Input::Prepared(_)
             | Input::Stopped(..) | Input::Leave) = input;
-        let (Said::Joined(_) | Said::NameTaken(..) | Said::Lost { .. } | Said::Closed(_) | Said::Took(..)
-            | Said::Gave(..) | Said::Evicted(..) | Said::Leads(_) | Said::Planned { .. } | Said::Silent(_)
-            | Said::Heard | Said::Trouble(_) | Said::Overdue(..) | Said::Ended(..)) = said;
+        let (LogEvent::Joined(_) | LogEvent::NameTaken(..) | LogEvent::Lost { .. } | LogEvent::Closed(_) | LogEvent::Took(..)
+            | LogEvent::Gave(..) | LogEvent::Evicted(..) | LogEvent::Leads(_) | LogEvent::Planned { .. } | LogEvent::Silent(_)
+            | LogEvent::Heard | LogEvent::Trouble(_) | LogEvent::Overdue(..) | LogEvent::Ended(..)) = log_event;
     };
 }

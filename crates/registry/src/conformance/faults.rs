@@ -7,7 +7,7 @@ use crate::{Compare, Error, Refusal, Reply};
 use tokio::time::{sleep, timeout};
 
 use super::Subject;
-use super::link::Way;
+use super::link::Mode;
 use super::steps::{events, op, put, read, text, write, written};
 
 /// The write is applied once, but its response is lost.
@@ -15,21 +15,21 @@ pub(super) async fn a_lost_response_leaves_the_outcome_unknown(subject: Arc<Subj
     let Some(link) = &subject.link else { return };
     let first = written(&*subject.registry, vec![put("lost", "1")]).await;
     let mut watch = subject.other.watch("lost".into(), first);
-    link.set(Way::Late);
+    link.set(Mode::Late);
     let registry = subject.registry.clone();
-    let asked = tokio::spawn(async move {
+    let pending = tokio::spawn(async move {
         registry
             .submit(op(Vec::new(), vec![put("lost", "2")]))
             .await
     });
     assert_eq!(events(&mut watch, 1).await.len(), 1);
-    link.set(Way::Cut);
-    let answer = timeout(Duration::from_secs(10), asked)
+    link.set(Mode::Cut);
+    let answer = timeout(Duration::from_secs(10), pending)
         .await
         .expect("an end")
         .expect("no panic");
     assert!(matches!(answer, Err(Error::Unknown(_))), "{answer:?}");
-    link.set(Way::Open);
+    link.set(Mode::Open);
     let last = written(&*subject.registry, vec![put("lost", "3")]).await;
     assert_eq!(events(&mut watch, 1).await, [format!("lost=3@{}", last.0)]);
 }
@@ -43,7 +43,7 @@ pub(super) async fn an_abandoned_write_is_void_after_the_next_write(subject: Arc
         vec![put("void", "ghost")],
     );
     if let Some(link) = &subject.link {
-        link.set(Way::Slow);
+        link.set(Mode::Slow);
         let answer = timeout(Duration::from_secs(10), subject.registry.submit(ghost))
             .await
             .expect("an end");
@@ -65,7 +65,7 @@ pub(super) async fn an_abandoned_write_is_void_after_the_next_write(subject: Arc
         Reply::Written(_)
     ));
     if let Some(link) = &subject.link {
-        link.set(Way::Open);
+        link.set(Mode::Open);
         sleep(Duration::from_millis(500)).await;
     }
     assert_eq!(text(&read(&*subject.registry, "void").await.1[0]), "3");
@@ -79,8 +79,8 @@ pub(super) async fn a_watch_outlives_its_connection(subject: Arc<Subject>) {
     for n in 1..=9 {
         // Cut at the third, and healed at the sixth.
         match n {
-            3 => link.set(Way::Cut),
-            6 => link.set(Way::Open),
+            3 => link.set(Mode::Cut),
+            6 => link.set(Mode::Open),
             _ => {}
         }
         let key = format!("outlive/{n}");
@@ -121,12 +121,12 @@ pub(super) async fn a_missing_server_is_unreachable(subject: Arc<Subject>) {
     socket
         .bind(([127, 0, 0, 1], 0).into())
         .expect("a free port");
-    let nobody = subject.suite.connect(socket.local_addr().ok());
-    let asked = timeout(
+    let unreachable = subject.suite.connect(socket.local_addr().ok());
+    let pending = timeout(
         Duration::from_secs(10),
-        nobody.submit(op(Vec::new(), vec![put("nobody", "")])),
+        unreachable.submit(op(Vec::new(), vec![put("nobody", "")])),
     );
-    let answer = asked.await.expect("an end");
+    let answer = pending.await.expect("an end");
     assert!(
         matches!(answer, Err(Error::Refused(Refusal::Unreachable(_)))),
         "{answer:?}"

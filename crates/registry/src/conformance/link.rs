@@ -15,7 +15,7 @@ const LATE: Duration = Duration::from_millis(400);
 
 /// What the proxy does with the bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum Mode {
     /// They pass.
     Open,
     /// Requests pass, and responses are delayed.
@@ -29,18 +29,18 @@ pub(super) enum Way {
 /// A loopback port in front of a server.
 pub(super) struct Link {
     pub(super) address: SocketAddr,
-    way: Arc<watch::Sender<Way>>,
+    way: Arc<watch::Sender<Mode>>,
 }
 
 impl Link {
     pub(super) async fn to(server: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("its address");
-        let way = Arc::new(watch::Sender::new(Way::Open));
+        let way = Arc::new(watch::Sender::new(Mode::Open));
         let ways = way.clone();
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
-                if *ways.borrow() == Way::Cut {
+                if *ways.borrow() == Mode::Cut {
                     continue;
                 }
                 if let Ok(server) = TcpStream::connect(server).await {
@@ -53,7 +53,7 @@ impl Link {
         Self { address, way }
     }
 
-    pub(super) fn set(&self, way: Way) {
+    pub(super) fn set(&self, way: Mode) {
         self.way.send_replace(way);
     }
 }
@@ -61,21 +61,21 @@ impl Link {
 async fn pass(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
-    mut ways: watch::Receiver<Way>,
+    mut ways: watch::Receiver<Mode>,
     is_request: bool,
 ) {
     let mut buffer = vec![0; 64 << 10];
     loop {
         let read = tokio::select! {
             read = from.read(&mut buffer) => read,
-            _ = ways.wait_for(|way| *way == Way::Cut) => return,
+            _ = ways.wait_for(|way| *way == Mode::Cut) => return,
         };
         let Ok(count @ 1..) = read else { return };
-        if !is_request && *ways.borrow() == Way::Late {
+        if !is_request && *ways.borrow() == Mode::Late {
             sleep(LATE).await;
         }
-        match ways.wait_for(|way| !is_request || *way != Way::Slow).await {
-            Ok(way) if *way != Way::Cut => {}
+        match ways.wait_for(|way| !is_request || *way != Mode::Slow).await {
+            Ok(way) if *way != Mode::Cut => {}
             _ => return,
         }
         if to.write_all(&buffer[..count]).await.is_err() {

@@ -152,11 +152,12 @@ fn search(config: &Config, name: &str) -> io::Result<Vec<SocketAddr>> {
     let mut result = Ok(Vec::new());
     let names = candidates(config, name).into_iter();
     for name in names.filter_map(|name| Name::from_ascii(name).ok()) {
-        let ask = |kind| query(config, Query::query(name.clone(), kind));
+        let send_query = |kind| query(config, Query::query(name.clone(), kind));
         // Concurrently, so that a dead server delays the lookup only once.
         let both = std::thread::scope(|scope| {
-            let v6 = std::thread::Builder::new().spawn_scoped(scope, || ask(RecordType::AAAA))?;
-            let v4 = ask(RecordType::A);
+            let v6 =
+                std::thread::Builder::new().spawn_scoped(scope, || send_query(RecordType::AAAA))?;
+            let v4 = send_query(RecordType::A);
             io::Result::Ok([v4, v6.join().unwrap_or_else(|_| Ok(Vec::new()))])
         })?;
         let found: Vec<SocketAddr> = both.iter().flatten().flatten().copied().collect();

@@ -18,7 +18,7 @@ use crate::pool::Failure;
 use crate::{Entry, Event, Key, Reply, Revision};
 
 /// The polling interval for logs, in case a notification was lost with its connection.
-const LOOK: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// The number of records per read.
 const AT_ONCE: u64 = 64;
 
@@ -124,7 +124,7 @@ pub(super) async fn follow(
     }
     let mut watched = Watched::new(&logs);
     loop {
-        let Ok(events) = logs.hear(session, &mut watched).await? else {
+        let Ok(events) = logs.read_notified(session, &mut watched).await? else {
             return Ok(());
         };
         let last = events.last().map(Event::revision);
@@ -189,7 +189,7 @@ impl<'a> Logs<'a> {
     }
 
     /// Like [`Self::advance`], but reads only the logs for which a notification arrived.
-    async fn hear(
+    async fn read_notified(
         &mut self,
         session: &Session,
         watched: &mut Watched,
@@ -197,10 +197,13 @@ impl<'a> Logs<'a> {
         // A server sends notifications before it returns later data, so all writes up to here have
         // been notified.
         let complete = self.shown;
-        watched.hear();
+        watched.collect();
         if std::mem::take(&mut watched.others) {
-            let (nodes, _, word) = session.client.get_and_watch_children(names::LOGS).await?;
-            watched.words.push(Box::pin(word.changed().map(|_| None)));
+            let (nodes, _, notification) =
+                session.client.get_and_watch_children(names::LOGS).await?;
+            watched
+                .notifications
+                .push(Box::pin(notification.changed().map(|_| None)));
             for folder in self.unknown(&nodes) {
                 watched.grown.insert(folder.clone(), 0);
                 self.next.insert(folder, 0);
@@ -216,14 +219,14 @@ impl<'a> Logs<'a> {
                 folder,
                 next,
                 events,
-                word,
+                notification,
             }) = tail?
             else {
                 return Ok(Err(Lost));
             };
             self.take(events.into_iter());
             self.next.insert(folder, next);
-            watched.words.push(word);
+            watched.notifications.push(notification);
         }
         Ok(Ok(self.until(complete)))
     }
@@ -272,12 +275,12 @@ impl<'a> Logs<'a> {
 }
 
 /// A one-time notification: a log has a new record, or there is a new log.
-type Word = Pin<Box<dyn Future<Output = Option<(String, u64)>> + Send>>;
+type Notification = Pin<Box<dyn Future<Output = Option<(String, u64)>> + Send>>;
 
 /// The registered ZooKeeper watches. With them a write costs each reader two requests, regardless
 /// of the number of logs.
 struct Watched {
-    words: FuturesUnordered<Word>,
+    notifications: FuturesUnordered<Notification>,
     /// The logs to read, each at least up to this record.
     grown: BTreeMap<String, u64>,
     /// Whether there may be new logs.
@@ -287,30 +290,30 @@ struct Watched {
 impl Watched {
     fn new(logs: &Logs<'_>) -> Self {
         Self {
-            words: FuturesUnordered::new(),
+            notifications: FuturesUnordered::new(),
             grown: logs.next.clone(),
             others: true,
         }
     }
 
-    fn told(&mut self, word: Option<(String, u64)>) {
-        match word {
+    fn record(&mut self, notification: Option<(String, u64)>) {
+        match notification {
             Some((folder, number)) => drop(self.grown.insert(folder, number + 1)),
             None => self.others = true,
         }
     }
 
     /// Collects the notifications that have arrived.
-    fn hear(&mut self) {
-        while let Some(Some(word)) = self.words.next().now_or_never() {
-            self.told(word);
+    fn collect(&mut self) {
+        while let Some(Some(notification)) = self.notifications.next().now_or_never() {
+            self.record(notification);
         }
     }
 
     /// Waits for a notification, and polls periodically.
     async fn wait(&mut self, session: &Session, logs: &Logs<'_>) -> Result<(), Failure> {
-        if let Ok(Some(word)) = timeout(LOOK, self.words.next()).await {
-            self.told(word);
+        if let Ok(Some(notification)) = timeout(POLL_INTERVAL, self.notifications.next()).await {
+            self.record(notification);
             return Ok(());
         }
         let heads = heads(session, logs.next.keys().cloned().collect()).await?;
@@ -328,7 +331,7 @@ struct Tail {
     next: u64,
     events: Vec<Event>,
     /// The notification for the next record.
-    word: Word,
+    notification: Notification,
 }
 
 /// Reads a log from `next` to its end, which is at `end` or later. Returns nothing if records were
@@ -353,14 +356,14 @@ async fn tail(
         };
         events.extend(some.into_iter().flatten());
         next = next.max(end);
-        let (stat, word) = after.await?;
+        let (stat, notification) = after.await?;
         if stat.is_none() {
-            let told = (folder.clone(), end);
+            let position = (folder.clone(), end);
             return Ok(Some(Tail {
                 folder,
                 next,
                 events,
-                word: Box::pin(word.changed().map(|_| Some(told))),
+                notification: Box::pin(notification.changed().map(|_| Some(position))),
             }));
         }
         // Writers are faster than this reader, so return the records read so far.

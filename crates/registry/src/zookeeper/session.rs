@@ -187,18 +187,18 @@ impl Session {
         nodes: impl IntoIterator<Item = String>,
     ) -> Result<Vec<Option<(Vec<u8>, Stat)>>, Failure> {
         let nodes: Vec<String> = nodes.into_iter().collect();
-        let mut asked = Vec::with_capacity(nodes.len().div_ceil(AT_ONCE));
+        let mut pending = Vec::with_capacity(nodes.len().div_ceil(AT_ONCE));
         for some in nodes.chunks(AT_ONCE) {
             let mut reader = self.client.new_multi_reader();
             for node in some {
                 reader.add_get_data(node)?;
             }
-            asked.push(reader.commit().inspect(|_| {
+            pending.push(reader.commit().inspect(|_| {
                 self.batches.fetch_add(1, Ordering::Relaxed);
             }));
         }
         let mut found = Vec::with_capacity(nodes.len());
-        for some in join_all(asked).await {
+        for some in join_all(pending).await {
             for got in some? {
                 found.push(match got {
                     MultiReadResult::Data { data, stat } => Some((data, stat)),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use registry::{Error, Notice, Refusal, Registry};
 
-use crate::ground::{Ground, Kind, at, free_port, until_ready};
+use crate::fixture::{Fixture, Kind, at, free_port, until_ready};
 use crate::relay::Relay;
 use crate::steps::{events, next, op, put, read, written};
 
@@ -21,7 +21,7 @@ async fn zookeeper_clients_fail_over_but_stay_with_one_registry() {
 }
 
 async fn fail_over_but_stay_with_one_registry(kind: Kind) {
-    let (Some(ours), Some(other)) = tokio::join!(Ground::start(kind), Ground::start(kind)) else {
+    let (Some(ours), Some(other)) = tokio::join!(Fixture::start(kind), Fixture::start(kind)) else {
         return;
     };
     let (ours, other) = (ours.port, other.port);

@@ -6,7 +6,7 @@ use registry::{Change, Error, Op, Refusal, Registry};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 
-use crate::ground::{Kind, Server, at, etcd, free_port, until_ready};
+use crate::fixture::{Kind, Server, at, etcd, free_port, until_ready};
 use crate::steps::{op, put, read, written};
 
 /// A ready server with these flags, its port and a client.

@@ -2,13 +2,13 @@
 
 use registry::{Error, Op, Refusal, open};
 
-use crate::ground::{Ground, Kind};
+use crate::fixture::{Fixture, Kind};
 use crate::steps::{events, put, written};
 
-/// Leaves etcd locked, so it comes last. Broken by a watch that reads a key outside its prefix.
-pub(crate) async fn a_login_is_refused_or_works_within_its_rights(ground: &Ground) {
-    let port = ground.port;
-    let (scheme, node) = match ground.kind {
+/// Leaves authentication enabled, so it runs last. Fails if a watch reads a key outside its prefix.
+pub(crate) async fn a_login_is_refused_or_works_within_its_rights(fixture: &Fixture) {
+    let port = fixture.port;
+    let (scheme, node) = match fixture.kind {
         Kind::ZooKeeper => ("zookeeper", "/locked"),
         _ => ("etcd", ""),
     };
@@ -17,7 +17,7 @@ pub(crate) async fn a_login_is_refused_or_works_within_its_rights(ground: &Groun
     let ann = with("ann:right@");
     let after = written(&ann, vec![put("ann/a", "1")]).await;
     let mut watch = ann.watch("ann/".into(), after);
-    if ground.kind == Kind::Etcd {
+    if fixture.kind == Kind::Etcd {
         // Clients get their login first, and keep working when authentication is enabled.
         lock_etcd(port);
     }

@@ -7,7 +7,7 @@ mod addresses;
 #[cfg(feature = "etcd")]
 mod etcd;
 #[cfg(any(feature = "etcd", feature = "log", feature = "zookeeper"))]
-mod ground;
+mod fixture;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 mod login;
 mod outside;
@@ -39,23 +39,23 @@ async fn memory_conforms() {
 #[cfg(feature = "log")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_log_conforms() {
-    ground::conforms(ground::Kind::Log).await;
+    fixture::conforms(fixture::Kind::Log).await;
 }
 
 #[cfg(feature = "etcd")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn etcd_conforms() {
-    if let Some(ground) = ground::conforms(ground::Kind::Etcd).await {
-        login::a_login_is_refused_or_works_within_its_rights(&ground).await;
+    if let Some(fixture) = fixture::conforms(fixture::Kind::Etcd).await {
+        login::a_login_is_refused_or_works_within_its_rights(&fixture).await;
     }
 }
 
 #[cfg(feature = "zookeeper")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn zookeeper_conforms() {
-    if let Some(ground) = ground::conforms(ground::Kind::ZooKeeper).await {
-        login::a_login_is_refused_or_works_within_its_rights(&ground).await;
-        zookeeper::old_records_are_deleted(&ground).await;
-        zookeeper::a_write_that_grows_too_large_when_escaped_is_refused(&ground).await;
+    if let Some(fixture) = fixture::conforms(fixture::Kind::ZooKeeper).await {
+        login::a_login_is_refused_or_works_within_its_rights(&fixture).await;
+        zookeeper::old_records_are_deleted(&fixture).await;
+        zookeeper::a_write_that_grows_too_large_when_escaped_is_refused(&fixture).await;
     }
 }

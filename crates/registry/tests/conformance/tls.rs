@@ -1,4 +1,4 @@
-//! etcd behind TLS, as most people run it: certificates of every ordinary kind, and what is said of the wrong ones.
+//! etcd behind TLS, as most people run it: common kinds of certificates, and the errors for wrong ones.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use rcgen::{
 use registry::{Error, Refusal, Tls, open, open_with};
 use tempfile::TempDir;
 
-use crate::ground::{Server, etcd, free_port, until_ready};
+use crate::fixture::{Server, etcd, free_port, until_ready};
 use crate::steps::{put, read, text, written};
 
 type Authority = CertifiedIssuer<'static, KeyPair>;
@@ -52,18 +52,18 @@ impl Folder {
     }
 }
 
-/// One server with users, which wants certificates of its clients.
+/// One server with users, which requires client certificates.
 async fn serve(files: &Folder, data: &Path) -> Result<(Server, u16), String> {
     let port = free_port();
     let plain = etcd(port, "http", data, &[])?;
     until_ready(&*open(&format!("etcd://127.0.0.1:{port}")).expect("an address")).await;
-    // The wrong way round, while there is a server without TLS.
-    let said = refused(
+    // While the server runs without TLS, test a client that uses TLS.
+    let error = refused(
         &format!("etcds://localhost:{port}"),
         &files.tls("ca.pem", None),
     )
     .await;
-    assert!(said.contains("use etcd:// or http://"), "{said}");
+    assert!(error.contains("use etcd:// or http://"), "{error}");
     let server = [format!("http://127.0.0.1:{port}")];
     let mut root = etcd_client::Client::connect(server, None)
         .await
@@ -83,21 +83,21 @@ async fn serve(files: &Folder, data: &Path) -> Result<(Server, u16), String> {
     Ok((etcd(port, "https", data, &options)?, port))
 }
 
-async fn ask(url: &str, tls: &Tls) -> Result<(), Error> {
+async fn request(url: &str, tls: &Tls) -> Result<(), Error> {
     let registry = open_with(url, tls).expect("an address");
     registry.identity().await.map(drop)
 }
 
-/// What is said when it doesn't work.
+/// Returns the error message of a request that must fail.
 async fn refused(url: &str, tls: &Tls) -> String {
-    match ask(url, tls).await {
+    match request(url, tls).await {
         Err(Error::Refused(Refusal::Handshake(why))) => why,
         other => panic!("{url} with {tls:?}: {other:?}"),
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn etcd_is_used_over_tls_and_says_what_is_wrong_with_certificates() {
+async fn etcd_is_used_over_tls_and_certificate_errors_are_explained() {
     let files = Folder(TempDir::new().expect("a folder"));
     let (ours, theirs) = (authority("Ours"), authority("Theirs"));
     fs::write(files.path("ca.pem"), ours.pem()).expect("a file");
@@ -120,10 +120,10 @@ async fn etcd_is_used_over_tls_and_says_what_is_wrong_with_certificates() {
     until_ready(&*registry).await;
     written(&*registry, vec![put("tls/a", "sealed")]).await;
     assert_eq!(text(&read(&*registry, "tls/").await.1[0]), "sealed");
-    let said = ask(&format!("etcds://localhost:{port}"), &mine).await;
+    let error = request(&format!("etcds://localhost:{port}"), &mine).await;
     assert!(
-        matches!(said, Err(Error::Refused(Refusal::Denied(_)))),
-        "{said:?}"
+        matches!(error, Err(Error::Refused(Refusal::Denied(_)))),
+        "{error:?}"
     );
 
     let address = format!("etcds://{user}");
@@ -131,34 +131,34 @@ async fn etcd_is_used_over_tls_and_says_what_is_wrong_with_certificates() {
         format!("etcds://root:secret@127.0.0.1:{port}"),
         format!("etcd://{user}"),
     );
-    let (foreign, nobody, stranger) = (
+    let (foreign, anonymous, stranger) = (
         files.tls("other-ca.pem", Some("me")),
         files.tls("ca.pem", None),
         files.tls("ca.pem", Some("stranger")),
     );
     let none = Tls::default();
-    let said = tokio::join!(
+    let error = tokio::join!(
         refused(&address, &foreign),
         refused(&elsewhere, &mine),
         refused(&plain, &none),
-        refused(&address, &nobody),
+        refused(&address, &anonymous),
         refused(&address, &stranger),
     );
     let wanted = [
-        (said.0, r#"issued by "CN=Ours", but no CA"#),
-        (said.1, "is valid for localhost, not for 127.0.0.1"),
-        (said.2, "use etcds:// or https://"),
+        (error.0, r#"issued by "CN=Ours", but no CA"#),
+        (error.1, "is valid for localhost, not for 127.0.0.1"),
+        (error.2, "use etcds:// or https://"),
         (
-            said.3,
+            error.3,
             "requires a client certificate; specify cert and key",
         ),
-        (said.4, "stranger.pem"),
+        (error.4, "stranger.pem"),
     ];
-    for (said, why) in wanted {
-        assert!(said.contains(why), "{said:?} says nothing of {why:?}");
+    for (error, why) in wanted {
+        assert!(error.contains(why), "{error:?} does not mention {why:?}");
     }
 
-    // A certificate that is renewed under its old name is used without a new start.
+    // A certificate that is renewed under its old name is used without a restart.
     let waiting = open_with(&address, &stranger).expect("an address");
     assert!(waiting.identity().await.is_err());
     for end in ["pem", "key"] {
@@ -169,16 +169,16 @@ async fn etcd_is_used_over_tls_and_says_what_is_wrong_with_certificates() {
 
     // etcd reads its files for each connection, too.
     files.issue(&ours, "server", &[], ExtendedKeyUsagePurpose::ServerAuth);
-    let said = refused(&address, &mine).await;
+    let error = refused(&address, &mine).await;
     assert!(
-        said.contains("issue one with a subjectAltName for localhost"),
-        "{said}"
+        error.contains("issue one with a subjectAltName for localhost"),
+        "{error}"
     );
 }
 
 /// As `openssl req -x509` makes it: marked as an authority, and signed by itself.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_servers_own_certificate_is_trust_enough() {
+async fn a_self_signed_server_certificate_can_be_trusted_directly() {
     let files = Folder(TempDir::new().expect("a folder"));
     let mut params = CertificateParams::new(["localhost".to_owned()]).expect("names");
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -207,21 +207,23 @@ async fn a_servers_own_certificate_is_trust_enough() {
     until_ready(&*open_with(&address, &trusted).expect("an address")).await;
     let elsewhere = format!("etcds://127.0.0.1:{port}");
     let other = files.tls("other.pem", None);
-    let said = tokio::join!(refused(&elsewhere, &trusted), refused(&address, &other));
+    let error = tokio::join!(refused(&elsewhere, &trusted), refused(&address, &other));
     assert!(
-        said.0.contains("is valid for localhost, not for 127.0.0.1"),
+        error
+            .0
+            .contains("is valid for localhost, not for 127.0.0.1"),
         "{}",
-        said.0
+        error.0
     );
     assert!(
-        said.1.contains("set cacert to that certificate"),
+        error.1.contains("set cacert to that certificate"),
         "{}",
-        said.1
+        error.1
     );
 }
 
 #[test]
-fn files_that_cannot_be_used_are_named_at_once() {
+fn unusable_tls_files_are_reported_immediately() {
     let files = Folder(TempDir::new().expect("a folder"));
     let ours = authority("Ours");
     fs::write(files.path("ca.pem"), ours.pem()).expect("a file");
@@ -268,9 +270,9 @@ fn files_that_cannot_be_used_are_named_at_once() {
         ),
     ];
     for (tls, why) in cases {
-        let said = open_with("etcds://localhost:1", &tls).err();
-        let said = said.map(|error| error.to_string()).unwrap_or_default();
-        assert!(said.contains(why), "{said:?} says nothing of {why:?}");
+        let error = open_with("etcds://localhost:1", &tls).err();
+        let error = error.map(|error| error.to_string()).unwrap_or_default();
+        assert!(error.contains(why), "{error:?} does not mention {why:?}");
     }
     assert!(open_with("etcds://localhost:1", &good).is_ok());
 }

@@ -2,12 +2,12 @@
 
 use registry::{Error, Refusal, Registry, open};
 
-use crate::ground::{Ground, at};
+use crate::fixture::{Fixture, at};
 use crate::steps::{delete, op, put, written};
 
 /// Keys come and go, and each write leaves a record.
-pub(crate) async fn old_records_are_deleted(ground: &Ground) {
-    let server = format!("127.0.0.1:{}", ground.port);
+pub(crate) async fn old_records_are_deleted(fixture: &Fixture) {
+    let server = format!("127.0.0.1:{}", fixture.port);
     let client = open(&format!("zookeeper://{server}/bounded")).expect("a valid URL");
     for n in 0..1_200 {
         let changes = vec![
@@ -27,8 +27,8 @@ pub(crate) async fn old_records_are_deleted(ground: &Ground) {
 }
 
 /// ZooKeeper would close the connection, and the outcome would be unknown at every attempt.
-pub(crate) async fn a_write_that_grows_too_large_when_escaped_is_refused(ground: &Ground) {
-    let client = at(ground.kind, &[ground.port]);
+pub(crate) async fn a_write_that_grows_too_large_when_escaped_is_refused(fixture: &Fixture) {
+    let client = at(fixture.kind, &[fixture.port]);
     let puts = |count| {
         (0..count)
             .map(|n| put(&format!("escaped/{n}{}", "я".repeat(1_500)), ""))

@@ -137,7 +137,7 @@ fn incomplete_files_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn servers_whose_certificates_have_only_names_are_known_by_their_listen_names() {
+async fn servers_whose_certificates_have_only_dns_names_advertise_their_listen_names() {
     let authority = Authority::new("ours");
     let (mut servers, mut addresses) = (Vec::new(), Vec::new());
     for name in ["a", "b"] {

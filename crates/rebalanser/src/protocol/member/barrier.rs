@@ -20,7 +20,7 @@ enum Step {
     #[default]
     Clearing,
     /// The locks of the new plan are being acquired.
-    Taking,
+    Acquiring,
     /// All locks are held.
     Working,
 }
@@ -41,7 +41,7 @@ impl Member {
         self.has_rounds() && self.stage.step == Step::Clearing
     }
 
-    pub(super) fn may_take_in_round(&self) -> bool {
+    pub(super) fn may_acquire_in_round(&self) -> bool {
         !self.has_rounds() || self.stage.step != Step::Clearing
     }
 
@@ -50,31 +50,33 @@ impl Member {
     }
 
     /// Whether other members are waiting for this member to report that it has stopped.
-    pub(super) fn is_to_tell_stopped(&self) -> bool {
+    pub(super) fn must_report_stopped(&self) -> bool {
         self.config.strategy == Strategy::GlobalBarrier
             && self.stage.step == Step::Clearing
             && self.is_cleared()
-            && !self.has_told(&self.name)
+            && !self.has_reported(&self.name)
     }
 
     fn is_cleared(&self) -> bool {
-        self.stage.round > 0 && self.work.is_idle() && self.view.held_by(self.life).next().is_none()
+        self.stage.round > 0
+            && self.work.is_idle()
+            && self.view.held_by(self.session).next().is_none()
     }
 
     /// Whether a member has stopped for this round, or a later one.
-    fn has_told(&self, name: &str) -> bool {
+    fn has_reported(&self, name: &str) -> bool {
         let any = self.config.defect == Some(Defect::StoppedWithoutRound);
-        let told = self.view.stopped.get(name);
-        told.is_some_and(|told| any || told.value.number >= self.stage.round)
+        let report = self.view.stopped.get(name);
+        report.is_some_and(|report| any || report.value.number >= self.stage.round)
     }
 
-    fn all_have_told(&self) -> bool {
+    fn all_have_reported(&self) -> bool {
         let mut present = self
             .view
             .cards
             .iter()
             .filter(|(_, c)| c.value.life.is_some());
-        present.all(|(name, _)| self.has_told(name))
+        present.all(|(name, _)| self.has_reported(name))
     }
 
     pub(super) fn follow_round(&mut self) {
@@ -93,7 +95,7 @@ impl Member {
             self.stage.step = self.next_step();
         }
         if before != (self.stage.round, self.stage.step) {
-            self.settle_all();
+            self.mark_all_dirty();
         }
     }
 
@@ -101,23 +103,23 @@ impl Member {
         match self.stage.step {
             Step::Clearing if self.is_cleared() => {
                 let together = self.config.strategy == Strategy::GlobalBarrier;
-                if together && !self.all_have_told() {
+                if together && !self.all_have_reported() {
                     Step::Clearing
                 } else {
-                    Step::Taking
+                    Step::Acquiring
                 }
             }
-            Step::Taking => {
+            Step::Acquiring => {
                 let mut share = self.view.share_of(&self.name);
                 let held = |name| {
                     let lock = self.view.locks.get(name);
-                    let held = lock.is_some_and(|lock| lock.value.holder == Some(self.life));
+                    let held = lock.is_some_and(|lock| lock.value.holder == Some(self.session));
                     held || !self.view.resources.contains_key(name)
                 };
                 if share.all(held) {
                     Step::Working
                 } else {
-                    Step::Taking
+                    Step::Acquiring
                 }
             }
             step => step,

@@ -11,10 +11,10 @@ use std::time::Duration;
 use registry::{Change, Compare};
 
 use super::Member;
-use super::wish::Room;
-use crate::protocol::pen::{Purpose, Wish};
-use crate::protocol::record::{self, Floor, Lock, Place};
-use crate::protocol::{Defect, Seen};
+use super::writes::BatchBudget;
+use crate::protocol::record::{self, Floor, Lock, RecordId};
+use crate::protocol::sequencer::{Purpose, WriteRequest};
+use crate::protocol::{Defect, Versioned};
 
 /// A scan costs time in proportion to the group's size, so changes are collected for this long.
 const SCAN_DELAY: Duration = Duration::from_secs(1);
@@ -25,7 +25,7 @@ const DRAINED_KEPT: usize = 1_000;
 pub(super) struct Collector {
     scan: Option<Duration>,
     /// Found by the last scan. Each is checked again when it is written.
-    queue: VecDeque<Place>,
+    queue: VecDeque<RecordId>,
 }
 
 impl Collector {
@@ -39,100 +39,107 @@ impl Collector {
 }
 
 impl Member {
-    pub(super) fn collection(&mut self) -> Option<Wish> {
+    pub(super) fn collection(&mut self) -> Option<WriteRequest> {
         if !self.is_coordinator() {
             return None;
         }
         let now = self.now.long;
-        let collector = &mut self.lead.collector;
+        let collector = &mut self.coordinator.collector;
         if collector.queue.is_empty() && collector.scan.take_if(|at| *at <= now).is_some() {
-            self.lead.collector.queue = self.garbage();
+            self.coordinator.collector.queue = self.garbage();
         }
         // Deleting a lock takes three comparisons, where other writes take two.
-        let mut room = Room::new((self.rejections.batch(now) * 2 / 3).max(1));
-        let mut wish = Wish::new(Purpose::Collect);
+        let mut budget = BatchBudget::new((self.rejections.batch(now) * 2 / 3).max(1));
+        let mut write = WriteRequest::new(Purpose::Collect);
         let mut floor = 0;
-        while let Some(place) = self.lead.collector.queue.pop_front() {
-            if !self.is_garbage(&place) {
+        while let Some(id) = self.coordinator.collector.queue.pop_front() {
+            if !self.is_garbage(&id) {
                 continue;
             }
-            if !room.takes(&self.keys.at(&place)) {
-                self.lead.collector.queue.push_front(place);
+            if !budget.try_add(&self.keys.at(&id)) {
+                self.coordinator.collector.queue.push_front(id);
                 break;
             }
-            floor = floor.max(self.delete(&place, &mut wish));
+            floor = floor.max(self.delete(&id, &mut write));
         }
         if floor > self.view.floor() && self.config.defect != Some(Defect::FloorStays) {
             let seen = self.view.floor.as_ref().map(|seen| seen.revision);
-            wish.compare(self.as_seen(&Place::Floor, seen));
+            write.compare(self.unchanged(&RecordId::Floor, seen));
             let value = record::write(&Floor { token: floor });
-            wish.changes
-                .push(Change::Put(self.keys.at(&Place::Floor), value));
+            write
+                .changes
+                .push(Change::Put(self.keys.at(&RecordId::Floor), value));
         }
-        if wish.changes.is_empty() {
+        if write.changes.is_empty() {
             return None;
         }
         // If the write is not applied, the next scan finds these keys again.
-        self.lead.collector.schedule(now);
-        Some(wish)
+        self.coordinator.collector.schedule(now);
+        Some(write)
     }
 
-    fn garbage(&self) -> VecDeque<Place> {
+    fn garbage(&self) -> VecDeque<RecordId> {
         let view = &self.view;
-        let failing = view
-            .failing
-            .iter()
-            .flat_map(|(name, marks)| marks.keys().map(|life| Place::Failing(*life, name.clone())));
+        let failing = view.failing.iter().flat_map(|(name, marks)| {
+            marks
+                .keys()
+                .map(|session| RecordId::Failing(*session, name.clone()))
+        });
         let drained = view.drained_at.iter();
         let mut drained: Vec<_> = drained
             .filter(|(name, _)| !view.cards.contains_key(*name))
             .collect();
         drained.sort_by_key(|(_, revision)| Reverse(**revision));
         let drained = drained.into_iter().skip(DRAINED_KEPT);
-        (view.locks.keys().cloned().map(Place::Lock))
-            .chain(view.ready.keys().cloned().map(Place::Ready))
-            .chain(view.stopped.keys().cloned().map(Place::Stopped))
+        (view.locks.keys().cloned().map(RecordId::Lock))
+            .chain(view.ready.keys().cloned().map(RecordId::Ready))
+            .chain(view.stopped.keys().cloned().map(RecordId::Stopped))
             .chain(failing)
-            .chain(drained.map(|(name, _)| Place::Drain(name.clone())))
-            .filter(|place| self.is_garbage(place))
+            .chain(drained.map(|(name, _)| RecordId::Drain(name.clone())))
+            .filter(|id| self.is_garbage(id))
             .collect()
     }
 
-    fn is_garbage(&self, place: &Place) -> bool {
+    fn is_garbage(&self, id: &RecordId) -> bool {
         let view = &self.view;
-        match place {
-            Place::Lock(name) => {
-                let is_free =
-                    |lock: &Seen<Lock>| lock.value.holder.is_none_or(|life| !view.lives(life));
+        match id {
+            RecordId::Lock(name) => {
+                let is_free = |lock: &Versioned<Lock>| {
+                    lock.value
+                        .holder
+                        .is_none_or(|session| !view.has_session(session))
+                };
                 // An older member would create the lock again without reading the floor.
                 view.all_read_floor()
                     && !view.resources.contains_key(name)
                     && view.locks.get(name).is_some_and(is_free)
             }
-            Place::Ready(name) => !view.resources.contains_key(name),
-            Place::Stopped(name) | Place::Drain(name) => !view.cards.contains_key(name),
-            Place::Failing(life, _) => !view.lives(*life),
+            RecordId::Ready(name) => !view.resources.contains_key(name),
+            RecordId::Stopped(name) | RecordId::Drain(name) => !view.cards.contains_key(name),
+            RecordId::Failing(session, _) => !view.has_session(*session),
             _ => false,
         }
     }
 
-    /// Adds the deletion of one key to `wish`. Returns the token if the key is a lock, and 0 otherwise.
-    fn delete(&self, place: &Place, wish: &mut Wish) -> u64 {
-        wish.changes.push(Change::Delete(self.keys.at(place)));
-        match place {
-            Place::Lock(name) => {
+    /// Adds the deletion of one key to `request`. Returns the token if the key is a lock, and 0 otherwise.
+    fn delete(&self, id: &RecordId, write: &mut WriteRequest) -> u64 {
+        write.changes.push(Change::Delete(self.keys.at(id)));
+        match id {
+            RecordId::Lock(name) => {
                 let lock = &self.view.locks[name];
-                wish.compare(self.as_seen(place, Some(lock.revision)));
-                wish.compare(self.as_seen(&Place::Resource(name.clone()), None));
+                write.compare(self.unchanged(id, Some(lock.revision)));
+                write.compare(self.unchanged(&RecordId::Resource(name.clone()), None));
                 if let Some(holder) = lock.value.holder {
-                    wish.compare(Compare::Absent(self.keys.beat(holder)));
+                    write.compare(Compare::Absent(self.keys.heartbeat(holder)));
                 }
                 return lock.value.token;
             }
-            Place::Stopped(name) | Place::Drain(name) => {
-                wish.compare(self.as_seen(&Place::Card(name.clone()), None));
+            RecordId::Stopped(name) | RecordId::Drain(name) => {
+                write.compare(self.unchanged(&RecordId::Member(name.clone()), None));
             }
-            Place::Failing(life, _) => wish.compare(Compare::Absent(self.keys.beat(*life))),
+            RecordId::Failing(session, _) => {
+                write.compare(Compare::Absent(self.keys.heartbeat(*session)))
+            }
             _ => {}
         }
         0

@@ -9,10 +9,10 @@ use std::time::Duration;
 use registry::Change;
 
 use super::Member;
-use super::wish::Room;
-use crate::protocol::Said;
-use crate::protocol::pen::{Purpose, Wish};
-use crate::protocol::record::{self, Failing, Name, Place};
+use super::writes::BatchBudget;
+use crate::protocol::LogEvent;
+use crate::protocol::record::{self, Failing, Name, RecordId};
+use crate::protocol::sequencer::{Purpose, WriteRequest};
 
 /// After this many failures in a row a resource no longer counts as served.
 pub(super) const FAILURES: u32 = 3;
@@ -129,14 +129,14 @@ impl Member {
         }
         self.failures.unwritten.insert(name.clone());
         if mark.release {
-            self.say(Said::Trouble(format!(
+            self.log(LogEvent::Trouble(format!(
                 "work on {name} failed {count} times in a row on this member; moving it \
                      to another member for {backoff:?} if one is available"
             )));
         }
     }
 
-    /// The work reported success, or has run long enough.
+    /// Clears the failures of work that reported success, or has run long enough.
     pub(super) fn recovered(&mut self, name: &Name) {
         self.failures.streaks.remove(name);
         self.failures.unmark(name);
@@ -172,12 +172,12 @@ impl Member {
         self.failures.unmark(name);
     }
 
-    pub(super) fn failure_report(&mut self) -> Option<Wish> {
-        let mut room = Room::new(self.rejections.batch(self.now.long));
+    pub(super) fn failure_report(&mut self) -> Option<WriteRequest> {
+        let mut budget = BatchBudget::new(self.rejections.batch(self.now.long));
         let (mut marks, mut changes) = (Vec::new(), Vec::new());
         for name in &self.failures.unwritten {
-            let key = self.keys.at(&Place::Failing(self.life, name.clone()));
-            if !room.takes(&key) {
+            let key = self.keys.at(&RecordId::Failing(self.session, name.clone()));
+            if !budget.try_add(&key) {
                 break;
             }
             let mark = self.failures.mark(name);
@@ -187,9 +187,9 @@ impl Member {
             });
             marks.push((name.clone(), mark));
         }
-        (!changes.is_empty()).then(|| Wish {
+        (!changes.is_empty()).then(|| WriteRequest {
             changes,
-            ..Wish::new(Purpose::Report(marks))
+            ..WriteRequest::new(Purpose::Report(marks))
         })
     }
 }

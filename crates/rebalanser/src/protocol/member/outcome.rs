@@ -4,40 +4,42 @@ use registry::{Change, Compare, Entry, Revision};
 
 use super::rejections::Rejection;
 use super::{Member, Phase};
-use crate::protocol::pen::{Outcome, Purpose, Wish};
-use crate::protocol::record::{Lock, Name, Place, read};
-use crate::protocol::view::Touched;
-use crate::protocol::{Defect, Ending, Output, Said};
+use crate::protocol::record::{Lock, Name, RecordId, read};
+use crate::protocol::sequencer::{Outcome, Purpose, WriteRequest};
+use crate::protocol::view::ReplanTrigger;
+use crate::protocol::{Defect, Ending, LogEvent, Output};
 
 impl Member {
-    pub(super) fn learn(&mut self, outcome: Outcome) {
+    pub(super) fn handle_outcome(&mut self, outcome: Outcome) {
         match outcome {
             Outcome::Nothing => {}
-            Outcome::Doubt => self.rests = self.now.long + self.timing.retry_delay,
-            Outcome::Passed(wish, revision) => self.passed(wish, revision),
-            Outcome::Refused(wish, revision, present) => self.refused(&wish, revision, present),
-            Outcome::Settled => {
+            Outcome::Unknown => self.retry_at = self.now.long + self.timing.retry_delay,
+            Outcome::Applied(write, revision) => self.handle_applied(write, revision),
+            Outcome::Refused(write, revision, present) => {
+                self.handle_conflict(&write, revision, present)
+            }
+            Outcome::AppliedEarlier => {
                 self.applied(true);
                 self.renewed();
             }
-            Outcome::Over { .. } if self.leaving.is_some() && self.work.is_idle() => {
+            Outcome::SessionEnded { .. } if self.leaving.is_some() && self.work.is_idle() => {
                 self.end(Ending::Left);
             }
-            Outcome::Over { went_back } => self.lose(went_back),
+            Outcome::SessionEnded { went_back } => self.end_session(went_back),
             Outcome::Failed(purpose, why) => {
-                self.rests = self.now.long + self.timing.retry_delay;
+                self.retry_at = self.now.long + self.timing.retry_delay;
                 // The registry rejects this one lock, which must not block those after it.
-                if let Purpose::Take(names) = &purpose
+                if let Purpose::Acquire(names) = &purpose
                     && self.rejections.batch(self.now.long) == 1
                 {
                     self.work
                         .hold_back(&names[0], self.now.long + self.config.ttl);
-                    self.unsettle(&self.keys.lock(&names[0]));
+                    self.mark_dirty(&self.keys.lock(&names[0]));
                 }
                 self.rejections
                     .rejected(Rejection::Error, self.now.long, self.config.ttl);
-                self.think_again(&purpose);
-                self.complain(why);
+                self.discard_plan(&purpose);
+                self.log_error(why);
             }
         }
     }
@@ -47,7 +49,7 @@ impl Member {
             .rejections
             .applied(is_heartbeat, self.now.long, self.config.ttl)
         {
-            self.complain(
+            self.log_error(
                 "the registry confirms heartbeats, but larger writes keep timing out; \
                  reducing the batch size"
                     .to_owned(),
@@ -58,117 +60,126 @@ impl Member {
     fn renewed(&mut self) {
         // Work that is still stopping from an earlier session keeps its old deadline.
         if self.phase == Phase::Present && !self.work.is_idle() {
-            self.outputs.push_back(Output::Until(self.pen.until()));
+            self.outputs
+                .push_back(Output::Until(self.sequencer.until()));
         }
     }
 
     fn joined(&mut self) {
         self.phase = Phase::Present;
-        self.work.notice(true);
-        self.say(Said::Joined(self.life));
-        let charter = self.view.charter.as_ref();
-        if charter.is_some_and(|charter| !charter.value.open) {
-            self.say(Said::Closed(self.config.ttl));
+        self.work.set_may_work(true);
+        self.log(LogEvent::Joined(self.session));
+        let settings = self.view.charter.as_ref();
+        if settings.is_some_and(|settings| !settings.value.open) {
+            self.log(LogEvent::Closed(self.config.ttl));
         }
-        self.settle_all();
-        self.heed(Touched::Gain);
+        self.mark_all_dirty();
+        self.schedule_plan(ReplanTrigger::Gain);
     }
 
-    fn passed(&mut self, wish: Wish, revision: Revision) {
-        self.say_took(&wish);
-        self.applied(wish.purpose == Purpose::Beat);
-        let count = wish.changes.len();
-        let mut touched = Touched::Nothing;
+    fn handle_applied(&mut self, write: WriteRequest, revision: Revision) {
+        self.log_lock_changes(&write);
+        self.applied(write.purpose == Purpose::Heartbeat);
+        let count = write.changes.len();
+        let mut trigger = ReplanTrigger::Nothing;
         // Apply the write to the view before the watch delivers it.
-        for change in wish.changes {
+        for change in write.changes {
             if let Change::Put(key, value) = change {
-                self.unsettle(&key);
+                self.mark_dirty(&key);
                 let entry = Entry {
                     key,
                     value,
                     revision,
                 };
-                let learnt = self
-                    .view
-                    .learn(&self.keys, &entry.key, Some(&entry), revision);
-                touched = touched.max(learnt);
+                let caused =
+                    self.view
+                        .apply_response(&self.keys, &entry.key, Some(&entry), revision);
+                trigger = trigger.max(caused);
             }
         }
-        self.heed(touched);
+        self.schedule_plan(trigger);
         self.renewed();
-        match wish.purpose {
+        match write.purpose {
             Purpose::Join => self.joined(),
-            Purpose::Evict(lives) => {
-                for life in lives {
-                    let name = self.beats.get(life).map(|still| still.name.clone());
-                    self.beats.forget(life);
-                    self.say(Said::Evicted(name.unwrap_or_default(), life));
+            Purpose::Evict(sessions) => {
+                for session in sessions {
+                    let name = self.heartbeats.get(session).map(|last| last.name.clone());
+                    self.heartbeats.forget(session);
+                    self.log(LogEvent::Evicted(name.unwrap_or_default(), session));
                 }
             }
             Purpose::Report(marks) => self.failures.written(&marks),
-            Purpose::Lead => self.took_lead(),
+            Purpose::Lead => self.became_coordinator(),
             Purpose::Plan => self.planned(Some(count)),
-            Purpose::Farewell => self.end(Ending::Left),
-            Purpose::Beat
-            | Purpose::Take(_)
-            | Purpose::Give(_)
+            Purpose::Leave => self.end(Ending::Left),
+            Purpose::Heartbeat
+            | Purpose::Acquire(_)
+            | Purpose::Release(_)
             | Purpose::Ready
             | Purpose::Stopped
-            | Purpose::Tidy
+            | Purpose::Housekeeping
             | Purpose::Collect
-            | Purpose::Leave => {}
+            | Purpose::AnnounceLeave => {}
         }
     }
 
     /// Logs the resources that a write acquired or released.
-    fn say_took(&mut self, wish: &Wish) {
-        let (Purpose::Take(names) | Purpose::Give(names)) = &wish.purpose else {
+    fn log_lock_changes(&mut self, write: &WriteRequest) {
+        let (Purpose::Acquire(names) | Purpose::Release(names)) = &write.purpose else {
             return;
         };
-        for (name, change) in names.iter().zip(&wish.changes) {
+        for (name, change) in names.iter().zip(&write.changes) {
             let Change::Put(_, value) = change else {
                 continue;
             };
             let Some(lock) = read::<Lock>(value) else {
                 continue;
             };
-            let said = if matches!(wish.purpose, Purpose::Take(_)) {
+            let log_event = if matches!(write.purpose, Purpose::Acquire(_)) {
                 let from = self.view.locks.get(name).and_then(|seen| seen.value.holder);
-                Said::Took(name.clone(), lock.token, from)
+                LogEvent::Took(name.clone(), lock.token, from)
             } else {
-                Said::Gave(name.clone(), lock.holder)
+                LogEvent::Gave(name.clone(), lock.holder)
             };
-            self.say(said);
+            self.log(log_event);
         }
     }
 
     /// Handles a failed comparison: updates the view from the response and re-evaluates the
     /// affected resources.
-    fn refused(&mut self, wish: &Wish, revision: Revision, present: Vec<Option<Entry>>) {
-        let mut touched = Touched::Nothing;
+    fn handle_conflict(
+        &mut self,
+        write: &WriteRequest,
+        revision: Revision,
+        present: Vec<Option<Entry>>,
+    ) {
+        let mut trigger = ReplanTrigger::Nothing;
         let mut holders_live = false;
         self.rejections
             .rejected(Rejection::Conflict, self.now.long, self.config.ttl);
-        for (compare, entry) in wish.compares.iter().zip(present) {
+        for (compare, entry) in write.compares.iter().zip(present) {
             let key = compare.key();
-            self.unsettle(key);
+            self.mark_dirty(key);
             holders_live |= matches!(compare, Compare::Absent(_))
                 && entry.is_some()
-                && self.keys.life(key).is_some();
+                && self.keys.session_of(key).is_some();
             // Only a heartbeat that has changed starts its TTL again, not the others of the same eviction.
-            if let (Compare::Unchanged(_, seen), Some(life)) = (compare, self.keys.life(key))
+            if let (Compare::Unchanged(_, seen), Some(session)) =
+                (compare, self.keys.session_of(key))
                 && entry.as_ref().is_none_or(|entry| entry.revision != *seen)
             {
-                self.beats.forget(life);
+                self.heartbeats.forget(session);
             }
-            let learnt = self.view.learn(&self.keys, key, entry.as_ref(), revision);
-            touched = touched.max(learnt);
+            let caused = self
+                .view
+                .apply_response(&self.keys, key, entry.as_ref(), revision);
+            trigger = trigger.max(caused);
         }
-        self.heed(touched);
-        self.think_again(&wish.purpose);
-        if let Purpose::Take(names) = &wish.purpose {
-            if self.config.defect == Some(Defect::RefusalEndsLife) {
-                self.lose(false);
+        self.schedule_plan(trigger);
+        self.discard_plan(&write.purpose);
+        if let Purpose::Acquire(names) = &write.purpose {
+            if self.config.defect == Some(Defect::RejectionEndsSession) {
+                self.end_session(false);
                 return;
             }
             self.reconsider(names, holders_live);
@@ -183,11 +194,11 @@ impl Member {
                 self.work
                     .hold_back(name, self.now.long + self.config.ttl / 50);
             }
-            self.unsettle(&self.keys.at(&Place::Lock(name.clone())));
+            self.mark_dirty(&self.keys.at(&RecordId::Lock(name.clone())));
         }
     }
 
-    fn think_again(&mut self, purpose: &Purpose) {
+    fn discard_plan(&mut self, purpose: &Purpose) {
         if *purpose == Purpose::Plan {
             self.planned(None);
         }

@@ -7,35 +7,45 @@ use registry::{Change, Compare};
 
 use super::Member;
 use crate::protocol::Silence;
-use crate::protocol::pen::{Purpose, Wish};
-use crate::protocol::record::{self, Life, Place, Silent};
+use crate::protocol::record::{self, RecordId, SessionId, Silent};
+use crate::protocol::sequencer::{Purpose, WriteRequest};
 
 impl Member {
-    pub(super) fn silence_report(&self) -> Option<Wish> {
+    pub(super) fn silence_report(&self) -> Option<WriteRequest> {
         if !self.is_watcher() {
             return None;
         }
-        let mut wish = Wish::new(Purpose::Tidy);
-        let has_resumed = |life: Life, mark: &Silent| {
-            let beat = self.beats.get(life);
-            !self.view.lives(life) || beat.is_some_and(|beat| beat.revision.0 > mark.beat)
+        let mut write = WriteRequest::new(Purpose::Housekeeping);
+        let has_resumed = |session: SessionId, mark: &Silent| {
+            let heartbeat = self.heartbeats.get(session);
+            !self.view.has_session(session)
+                || heartbeat.is_some_and(|heartbeat| heartbeat.revision.0 > mark.beat)
         };
         let mut marks = self.view.silent.iter();
-        if let Some((life, mark)) = marks.find(|(life, mark)| has_resumed(**life, &mark.value)) {
-            let place = Place::Silent(*life);
-            wish.compare(self.as_seen(&place, Some(mark.revision)));
-            wish.changes.push(Change::Delete(self.keys.at(&place)));
-            return Some(wish);
+        if let Some((session, mark)) =
+            marks.find(|(session, mark)| has_resumed(**session, &mark.value))
+        {
+            let id = RecordId::Silent(*session);
+            write.compare(self.unchanged(&id, Some(mark.revision)));
+            write.changes.push(Change::Delete(self.keys.at(&id)));
+            return Some(write);
         }
-        let (life, still) = self.beats.silent(self.now.short).find(|(life, still)| {
-            let is_new = self.view.lives(*life) && !self.view.silent.contains_key(life);
-            still.silence == Silence::Wait && *life != self.life && is_new
-        })?;
-        let (place, beat) = (Place::Silent(life), still.revision.0);
-        wish.compare(Compare::Unchanged(self.keys.beat(life), still.revision));
-        wish.compare(self.as_seen(&place, None));
-        let value = record::write(&Silent { beat });
-        wish.changes.push(Change::Put(self.keys.at(&place), value));
-        Some(wish)
+        let (session, last) = self
+            .heartbeats
+            .silent(self.now.short)
+            .find(|(session, last)| {
+                let is_new =
+                    self.view.has_session(*session) && !self.view.silent.contains_key(session);
+                last.silence == Silence::Wait && *session != self.session && is_new
+            })?;
+        let (id, heartbeat) = (RecordId::Silent(session), last.revision.0);
+        write.compare(Compare::Unchanged(
+            self.keys.heartbeat(session),
+            last.revision,
+        ));
+        write.compare(self.unchanged(&id, None));
+        let value = record::write(&Silent { beat: heartbeat });
+        write.changes.push(Change::Put(self.keys.at(&id), value));
+        Some(write)
     }
 }

@@ -1,4 +1,4 @@
-//! Members around a registry that answers at once, or falls silent for one of them.
+//! Tests of members against an in-memory registry that responds immediately or is unreachable.
 
 mod failing;
 mod growth;
@@ -9,47 +9,47 @@ use std::time::Duration;
 
 use registry::{Change, Event, Op, Reply, State};
 
-use super::super::record::{Keys, Place};
+use super::super::record::{Keys, RecordId};
 use super::super::{
-    Answer, Birth, Config, Ending, Input, Member, Output, Request, Said, Silence, Strategy,
+    BootInfo, Config, Ending, Input, LogEvent, Member, Output, Request, Response, Silence, Strategy,
 };
 
 const TTL: Duration = Duration::from_secs(10);
 
-struct Seat {
+struct TestMember {
     core: Member,
-    /// Whether it hears what the registry answers.
-    hears: bool,
-    /// Whether its writes reach the registry.
-    reaches: bool,
+    /// Whether responses and watch events reach the member.
+    receives: bool,
+    /// Whether the member's requests reach the registry.
+    sends: bool,
     works: BTreeMap<String, u64>,
-    /// Whether its work ends when it is told to.
+    /// Whether its work ends after a stop request.
     stops: bool,
-    /// On which resources its work fails at once.
+    /// Selects the resources on which its work fails immediately.
     fails: fn(&str) -> bool,
     /// How often it has started work.
     starts: usize,
-    said: Vec<Said>,
+    logged: Vec<LogEvent>,
     ended: Option<Ending>,
 }
 
-struct Table {
+struct Cluster {
     state: State,
     now: Duration,
-    seats: Vec<Seat>,
+    members: Vec<TestMember>,
     tokens: BTreeMap<String, u64>,
-    /// How many writes the registry has refused.
+    /// The number of writes that failed a comparison.
     refused: usize,
-    /// How many reads it has served.
+    /// The number of reads that the registry has served.
     reads: usize,
-    /// Which requests it rejects with an error.
+    /// Selects the requests that the registry rejects with an error.
     rejects: fn(&Op) -> bool,
-    /// Which requests it loses.
+    /// Selects the requests that get lost.
     loses: fn(&Op) -> bool,
     /// How long a response takes.
     round_trip: Duration,
     responses: VecDeque<(Duration, usize, Input)>,
-    /// What members that join from now on assume of it.
+    /// The registry failover time for members that join from now on.
     failover: Duration,
     /// The wall clock of members that join from now on.
     wall_micros: u64,
@@ -65,31 +65,31 @@ fn names(prefix: &str, count: usize) -> Vec<String> {
     (0..count).map(|at| format!("{prefix}{at}")).collect()
 }
 
-impl Table {
-    /// A group at rest.
+impl Cluster {
+    /// Creates a group and runs it until all resources are served.
     fn of(resources: usize, members: usize, adjust: impl Fn(Config) -> Config) -> Self {
-        let mut table = Self::new(&[], &[]);
-        table.fill(resources, members, adjust);
-        table
+        let mut cluster = Self::new(&[], &[]);
+        cluster.fill(resources, members, adjust);
+        cluster
     }
 
     fn fill(&mut self, resources: usize, members: usize, adjust: impl Fn(Config) -> Config) {
         for name in names("r", resources) {
-            self.put(&Place::Resource(name.into()), b"{}");
+            self.put(&RecordId::Resource(name.into()), b"{}");
         }
         for name in names("m", members) {
-            self.sit(adjust(config(&name)));
+            self.join(adjust(config(&name)));
         }
-        self.pass(Duration::from_secs(2));
+        self.advance(Duration::from_secs(2));
         assert_eq!(self.counts().iter().sum::<usize>(), resources);
-        self.seats.iter_mut().for_each(|seat| seat.starts = 0);
+        self.members.iter_mut().for_each(|member| member.starts = 0);
     }
 
     fn new(resources: &[&str], members: &[Config]) -> Self {
-        let mut table = Self {
+        let mut cluster = Self {
             state: State::new(),
             now: Duration::ZERO,
-            seats: Vec::new(),
+            members: Vec::new(),
             tokens: BTreeMap::new(),
             refused: 0,
             reads: 0,
@@ -101,35 +101,35 @@ impl Table {
             wall_micros: 1_000_000_000,
         };
         for name in resources {
-            table.put(&Place::Resource((*name).into()), b"{}");
+            cluster.put(&RecordId::Resource((*name).into()), b"{}");
         }
         for config in members {
-            table.sit(config.clone());
+            cluster.join(config.clone());
         }
-        table
+        cluster
     }
 
-    fn sit(&mut self, config: Config) {
-        let birth = Birth {
-            seed: self.seats.len() as u64,
+    fn join(&mut self, config: Config) {
+        let boot_info = BootInfo {
+            seed: self.members.len() as u64,
             wall_micros: self.wall_micros,
         };
-        self.seats.push(Seat {
-            core: Member::with_failover(config, birth, self.failover).unwrap(),
-            hears: true,
-            reaches: true,
+        self.members.push(TestMember {
+            core: Member::with_failover(config, boot_info, self.failover).unwrap(),
+            receives: true,
+            sends: true,
             works: BTreeMap::new(),
             stops: true,
             fails: |_| false,
             starts: 0,
-            said: Vec::new(),
+            logged: Vec::new(),
             ended: None,
         });
-        self.carry_out();
+        self.perform_all();
     }
 
-    fn put(&mut self, place: &Place, value: &[u8]) {
-        self.write(vec![Change::Put(Keys::new("g").at(place), value.into())]);
+    fn put(&mut self, id: &RecordId, value: &[u8]) {
+        self.write(vec![Change::Put(Keys::new("g").at(id), value.into())]);
     }
 
     /// The keys that all members watch, without the group's prefix.
@@ -141,88 +141,91 @@ impl Table {
     }
 
     fn connect(&mut self, at: usize, connected: bool) {
-        (self.seats[at].reaches, self.seats[at].hears) = (connected, connected);
+        (self.members[at].sends, self.members[at].receives) = (connected, connected);
     }
 
     fn write(&mut self, changes: Vec<Change>) {
         let compares = Vec::new();
         let (_, events) = self.state.apply(&Op::Write { compares, changes });
-        self.tell(&events);
+        self.notify(&events);
     }
 
-    fn tell(&mut self, events: &[Event]) {
+    fn notify(&mut self, events: &[Event]) {
         let shared = Keys::new("g").shared();
         let of_all = events.iter().filter(|e| e.key().starts_with(&*shared));
         let events: Vec<Event> = of_all.cloned().collect();
-        for seat in self.seats.iter_mut().filter(|seat| seat.hears) {
-            seat.core.handle(self.now, Input::Events(events.clone()));
+        for member in self.members.iter_mut().filter(|member| member.receives) {
+            member.core.handle(self.now, Input::Events(events.clone()));
         }
     }
 
-    /// Does what the members want, until they want nothing more.
-    fn carry_out(&mut self) {
-        let mut wanted: VecDeque<(usize, Output)> = VecDeque::new();
+    /// Performs the members' outputs until none are left.
+    fn perform_all(&mut self) {
+        let mut outputs: VecDeque<(usize, Output)> = VecDeque::new();
         for _ in 0..100_000 {
-            for (at, seat) in self.seats.iter_mut().enumerate() {
-                wanted.extend(std::iter::from_fn(|| seat.core.poll()).map(|output| (at, output)));
+            for (at, member) in self.members.iter_mut().enumerate() {
+                outputs
+                    .extend(std::iter::from_fn(|| member.core.poll()).map(|output| (at, output)));
             }
-            let Some((at, output)) = wanted.pop_front() else {
+            let Some((at, output)) = outputs.pop_front() else {
                 return;
             };
-            self.do_one(at, output);
+            self.perform(at, output);
         }
-        panic!("members ask the registry without end");
+        panic!("members send requests in an endless loop");
     }
 
-    fn do_one(&mut self, at: usize, output: Output) {
-        let seat = &mut self.seats[at];
+    fn perform(&mut self, at: usize, output: Output) {
+        let member = &mut self.members[at];
         match output {
             Output::Submit(ticket, op) if (self.rejects)(&op) => {
-                let answer = Input::Answered(ticket, Answer::Failed("rejected".to_owned()));
-                seat.core.handle(self.now, answer);
+                let response = Input::Answered(ticket, Response::Failed("rejected".to_owned()));
+                member.core.handle(self.now, response);
             }
-            Output::Submit(ticket, op) if seat.reaches && !(self.loses)(&op) => {
+            Output::Submit(ticket, op) if member.sends && !(self.loses)(&op) => {
                 self.reads += usize::from(matches!(op, Op::Read { .. }));
                 let (reply, events) = self.state.apply(&op);
                 self.refused += usize::from(matches!(reply, Reply::Refused { .. }));
-                if seat.hears {
-                    let answer = Input::Answered(ticket, Answer::Reply(reply));
+                if member.receives {
+                    let response = Input::Answered(ticket, Response::Reply(reply));
                     if self.round_trip.is_zero() {
-                        seat.core.handle(self.now, answer);
+                        member.core.handle(self.now, response);
                     } else {
                         self.responses
-                            .push_back((self.now + self.round_trip, at, answer));
+                            .push_back((self.now + self.round_trip, at, response));
                     }
                 }
-                self.tell(&events);
+                self.notify(&events);
             }
             Output::Start { resource, token } => {
                 let last = self.tokens.insert(resource.to_string(), token);
                 assert!(last.is_none_or(|last| last < token), "{resource}: {token}");
-                seat.starts += 1;
-                if (seat.fails)(&resource) {
-                    return seat
+                member.starts += 1;
+                if (member.fails)(&resource) {
+                    return member
                         .core
                         .request(self.now, Request::Failed(resource, token));
                 }
-                seat.works.insert(resource.to_string(), token);
+                member.works.insert(resource.to_string(), token);
             }
             Output::Stop {
                 resource, token, ..
-            } if seat.stops => {
-                seat.works.remove(&*resource);
-                seat.core.handle(self.now, Input::Stopped(resource, token));
+            } if member.stops => {
+                member.works.remove(&*resource);
+                member
+                    .core
+                    .handle(self.now, Input::Stopped(resource, token));
             }
-            Output::Say(said) => seat.said.push(said),
-            Output::Ended(ending) => seat.ended = Some(ending),
+            Output::Say(logged) => member.logged.push(logged),
+            Output::Ended(ending) => member.ended = Some(ending),
             _ => {}
         }
     }
 
-    fn pass(&mut self, span: Duration) {
+    fn advance(&mut self, span: Duration) {
         let end = self.now + span;
         loop {
-            let deadlines = self.seats.iter().map(|seat| seat.core.deadline());
+            let deadlines = self.members.iter().map(|member| member.core.deadline());
             let response = self.responses.front().map(|(at, ..)| *at);
             let next = deadlines
                 .flatten()
@@ -234,100 +237,112 @@ impl Table {
                 return;
             };
             self.now = self.now.max(next);
-            while let Some((_, at, answer)) = self.responses.pop_front_if(|(at, ..)| *at <= next) {
-                self.seats[at].core.handle(self.now, answer);
+            while let Some((_, at, response)) = self.responses.pop_front_if(|(at, ..)| *at <= next)
+            {
+                self.members[at].core.handle(self.now, response);
             }
-            for seat in &mut self.seats {
-                if seat.core.deadline().is_some_and(|at| at <= self.now) {
-                    seat.core.handle(self.now, Input::Tick);
+            for member in &mut self.members {
+                if member.core.deadline().is_some_and(|at| at <= self.now) {
+                    member.core.handle(self.now, Input::Tick);
                 }
             }
-            self.carry_out();
+            self.perform_all();
         }
     }
 
     fn counts(&self) -> Vec<usize> {
-        self.seats.iter().map(|seat| seat.works.len()).collect()
+        self.members
+            .iter()
+            .map(|member| member.works.len())
+            .collect()
     }
 }
 
 #[test]
-fn a_crashed_members_resources_are_served_again_within_a_time_to_live_and_a_second() {
-    let mut table = Table::new(&["a", "b", "c", "d"], &[config("ann"), config("ben")]);
-    table.pass(Duration::from_secs(2));
-    assert_eq!(table.counts(), [2, 2]);
-    (table.seats[0].reaches, table.seats[0].hears) = (false, false);
-    table.pass(TTL + Duration::from_millis(1_500));
-    assert_eq!(table.counts(), [0, 4]);
+fn a_crashed_members_resources_are_served_again_within_a_ttl_and_a_second() {
+    let mut cluster = Cluster::new(&["a", "b", "c", "d"], &[config("ann"), config("ben")]);
+    cluster.advance(Duration::from_secs(2));
+    assert_eq!(cluster.counts(), [2, 2]);
+    (cluster.members[0].sends, cluster.members[0].receives) = (false, false);
+    cluster.advance(TTL + Duration::from_millis(1_500));
+    assert_eq!(cluster.counts(), [0, 4]);
 }
 
 #[test]
 fn work_stops_a_stop_budget_before_others_may_take_over() {
-    let mut table = Table::new(&["a"], &[config("ann")]);
-    table.pass(Duration::from_secs(1));
-    assert_eq!(table.counts(), [1]);
-    // Its writes pass and the answers get lost: only what was acknowledged counts.
-    table.seats[0].hears = false;
-    let renewed = table.seats[0].core.pen.renewed();
+    let mut cluster = Cluster::new(&["a"], &[config("ann")]);
+    cluster.advance(Duration::from_secs(1));
+    assert_eq!(cluster.counts(), [1]);
+    // Writes are applied but their responses are lost. Only acknowledged writes renew the lease.
+    cluster.members[0].receives = false;
+    let renewed = cluster.members[0].core.sequencer.renewed();
     let stop = renewed + TTL - TTL / 100 - Duration::from_secs(2);
-    table.pass(stop - table.now - Duration::from_millis(1));
-    assert_eq!(table.counts(), [1]);
-    table.pass(Duration::from_millis(2));
-    assert_eq!(table.counts(), [0]);
-    table.seats[0].hears = true;
-    table.pass(Duration::from_secs(3));
-    assert_eq!(table.counts(), [1], "the registry answers again");
+    cluster.advance(stop - cluster.now - Duration::from_millis(1));
+    assert_eq!(cluster.counts(), [1]);
+    cluster.advance(Duration::from_millis(2));
+    assert_eq!(cluster.counts(), [0]);
+    cluster.members[0].receives = true;
+    cluster.advance(Duration::from_secs(3));
+    assert_eq!(cluster.counts(), [1], "the registry responds again");
 }
 
 #[test]
-fn who_was_taken_for_dead_stops_everything_and_takes_nothing_for_a_time_to_live() {
-    let mut table = Table::new(&["a", "b"], &[config("ann"), config("ben")]);
-    table.pass(Duration::from_secs(2));
-    let life = table.seats[0].core.life();
-    let beat = Keys::new("g").beat(life);
-    let gone = vec![Change::Delete(beat)];
+fn an_evicted_member_stops_all_work_and_acquires_nothing_for_a_ttl() {
+    let mut cluster = Cluster::new(&["a", "b"], &[config("ann"), config("ben")]);
+    cluster.advance(Duration::from_secs(2));
+    let session = cluster.members[0].core.session();
+    let heartbeat = Keys::new("g").heartbeat(session);
+    let gone = vec![Change::Delete(heartbeat)];
     let compares = Vec::new();
-    table.state.apply(&Op::Write {
+    cluster.state.apply(&Op::Write {
         compares,
         changes: gone,
     });
-    let is_lost = |table: &Table| matches!(table.seats[0].said.last(), Some(Said::Lost { .. }));
-    while !is_lost(&table) {
-        table.pass(Duration::from_millis(50));
+    let is_lost = |cluster: &Cluster| {
+        matches!(
+            cluster.members[0].logged.last(),
+            Some(LogEvent::Lost { .. })
+        )
+    };
+    while !is_lost(&cluster) {
+        cluster.advance(Duration::from_millis(50));
     }
-    assert_eq!(table.counts()[0], 0);
-    table.pass(TTL - Duration::from_millis(100));
-    assert_eq!(table.counts()[0], 0);
-    table.pass(Duration::from_secs(2));
-    assert_eq!(table.counts(), [1, 1]);
-    assert_ne!(table.seats[0].core.life(), life);
+    assert_eq!(cluster.counts()[0], 0);
+    cluster.advance(TTL - Duration::from_millis(100));
+    assert_eq!(cluster.counts()[0], 0);
+    cluster.advance(Duration::from_secs(2));
+    assert_eq!(cluster.counts(), [1, 1]);
+    assert_ne!(cluster.members[0].core.session(), session);
 }
 
 #[test]
-fn a_resource_that_may_have_been_given_away_is_not_started() {
-    let mut table = Table::new(&["a"], &[config("ann")]);
-    table.pass(Duration::from_secs(1));
+fn a_resource_is_not_started_while_the_outcome_of_its_release_is_unknown() {
+    let mut cluster = Cluster::new(&["a"], &[config("ann")]);
+    cluster.advance(Duration::from_secs(1));
     let name: super::Name = "a".into();
-    // The write that gives it away is sent, and its outcome stays unknown.
-    table.seats[0].reaches = false;
-    table.put(&Place::Target(name.clone()), br#"{"to":"ben"}"#);
-    table.put(&Place::Card("ben".into()), br#"{"life":"ff","share":1}"#);
-    table.carry_out();
-    assert!(table.seats[0].core.pen.may_have_given(&name));
-    let started = &mut table.seats[0].core.work;
+    // The write that releases the resource is sent, and its outcome stays unknown.
+    cluster.members[0].sends = false;
+    cluster.put(&RecordId::Target(name.clone()), br#"{"to":"ben"}"#);
+    cluster.put(
+        &RecordId::Member("ben".into()),
+        br#"{"life":"ff","share":1}"#,
+    );
+    cluster.perform_all();
+    assert!(cluster.members[0].core.sequencer.may_have_released(&name));
+    let started = &mut cluster.members[0].core.work;
     started.forget_start(&name);
-    table.tokens.clear();
-    table.put(&Place::Target(name), br#"{"to":"ann"}"#);
-    table.carry_out();
-    assert_eq!(table.counts(), [0]);
-    table.seats[0].reaches = true;
-    table.pass(Duration::from_secs(5));
-    assert_eq!(table.counts(), [1], "it was not given, and never will be");
+    cluster.tokens.clear();
+    cluster.put(&RecordId::Target(name), br#"{"to":"ann"}"#);
+    cluster.perform_all();
+    assert_eq!(cluster.counts(), [0]);
+    cluster.members[0].sends = true;
+    cluster.advance(Duration::from_secs(5));
+    assert_eq!(cluster.counts(), [1], "the release was never applied");
 }
 
 #[test]
-fn members_of_another_version_or_strategy_end_with_the_reason() {
-    for (charter, why) in [
+fn a_member_with_another_version_or_strategy_exits_with_the_reason() {
+    for (settings, why) in [
         (
             &br#"{"version":9,"strategy":"handover","open":true}"#[..],
             "version 9",
@@ -338,200 +353,212 @@ fn members_of_another_version_or_strategy_end_with_the_reason() {
             "strategy is global_barrier, but this member uses handover",
         ),
     ] {
-        let mut table = Table::new(&["a"], &[]);
-        table.put(&Place::Charter, charter);
-        table.sit(config("ann"));
-        table.pass(Duration::from_secs(1));
-        let said = table.seats[0].ended.as_ref().unwrap().to_string();
-        assert!(said.contains(why), "{said}");
-        assert_eq!(table.counts(), [0]);
+        let mut cluster = Cluster::new(&["a"], &[]);
+        cluster.put(&RecordId::Settings, settings);
+        cluster.join(config("ann"));
+        cluster.advance(Duration::from_secs(1));
+        let logged = cluster.members[0].ended.as_ref().unwrap().to_string();
+        assert!(logged.contains(why), "{logged}");
+        assert_eq!(cluster.counts(), [0]);
     }
 }
 
 #[test]
-fn the_second_member_of_one_name_waits_and_says_so() {
-    let mut table = Table::new(&["a"], &[config("ann")]);
-    table.pass(Duration::from_secs(1));
-    table.sit(config("ann"));
-    table.pass(TTL * 3);
-    assert_eq!(table.counts(), [1, 0]);
-    let said = table.seats[1].said.iter().map(ToString::to_string);
-    let said: Vec<String> = said.collect();
-    assert_eq!(said.len(), 1, "{said:?}");
-    assert!(said[0].contains("needs a unique name"), "{said:?}");
+fn a_second_member_with_the_same_name_waits_and_logs_why() {
+    let mut cluster = Cluster::new(&["a"], &[config("ann")]);
+    cluster.advance(Duration::from_secs(1));
+    cluster.join(config("ann"));
+    cluster.advance(TTL * 3);
+    assert_eq!(cluster.counts(), [1, 0]);
+    let logged = cluster.members[1].logged.iter().map(ToString::to_string);
+    let logged: Vec<String> = logged.collect();
+    assert_eq!(logged.len(), 1, "{logged:?}");
+    assert!(logged[0].contains("needs a unique name"), "{logged:?}");
 }
 
 #[test]
-fn a_namesake_never_replaces_a_member_that_is_waited_for_unless_it_is_known_to_be_over() {
+fn the_name_of_a_member_with_the_wait_policy_is_reused_only_after_its_end_is_confirmed() {
     let waits = |mut config: Config| {
         config.silence = Silence::Wait;
         config
     };
-    let mut table = Table::of(1, 1, waits);
-    table.connect(0, false);
-    table.sit(waits(config("m0")));
-    table.pass(TTL * 10);
-    assert_eq!(table.seats[1].starts, 0);
-    let mut said = table.seats[1].said.iter();
-    assert!(said.any(|said| said.to_string().contains("rebalanser forget m0")));
-    let over = Request::Replace(table.seats[0].core.life());
-    table.seats[1].core.request(table.now, over);
-    table.carry_out();
-    table.pass(Duration::from_secs(1));
-    assert_eq!(table.counts(), [0, 1]);
+    let mut cluster = Cluster::of(1, 1, waits);
+    cluster.connect(0, false);
+    cluster.join(waits(config("m0")));
+    cluster.advance(TTL * 10);
+    assert_eq!(cluster.members[1].starts, 0);
+    let mut logged = cluster.members[1].logged.iter();
+    assert!(logged.any(|logged| logged.to_string().contains("rebalanser forget m0")));
+    let over = Request::Replace(cluster.members[0].core.session());
+    cluster.members[1].core.request(cluster.now, over);
+    cluster.perform_all();
+    cluster.advance(Duration::from_secs(1));
+    assert_eq!(cluster.counts(), [0, 1]);
 }
 
 #[test]
-fn a_silent_member_that_is_waited_for_gets_nothing_new_and_its_resources_count_as_unserved() {
-    let mut table = Table::of(6, 3, |mut config| {
+fn a_silent_member_with_the_wait_policy_gains_no_resources_and_its_own_count_as_unserved() {
+    let mut cluster = Cluster::of(6, 3, |mut config| {
         config.silence = Silence::Wait;
         config
     });
-    table.connect(2, false);
+    cluster.connect(2, false);
     // The plan still counts on the silent member.
-    table.put(&Place::Drain("m1".into()), b"{}");
-    table.pass(TTL + Duration::from_secs(2));
-    assert_eq!(table.counts(), [4, 0, 0]);
-    let view = table.seats[1].core.view();
+    cluster.put(&RecordId::Drain("m1".into()), b"{}");
+    cluster.advance(TTL + Duration::from_secs(2));
+    assert_eq!(cluster.counts(), [4, 0, 0]);
+    let view = cluster.members[1].core.view();
     assert_eq!((view.unserved(), view.cannot_move("m0").len()), (2, 4));
-    table.connect(2, true);
-    table.seats[2].core.handle(table.now, Input::Gap);
-    table.pass(TTL);
-    assert_eq!(table.counts(), [3, 0, 3]);
-    assert_eq!(table.seats[1].core.view().unserved(), 0);
+    cluster.connect(2, true);
+    cluster.members[2].core.handle(cluster.now, Input::Gap);
+    cluster.advance(TTL);
+    assert_eq!(cluster.counts(), [3, 0, 3]);
+    assert_eq!(cluster.members[1].core.view().unserved(), 0);
 }
 
 #[test]
-fn who_leaves_gives_everything_away_first() {
-    let mut table = Table::new(&["a", "b"], &[config("ann"), config("ben")]);
-    table.pass(Duration::from_secs(2));
-    table.seats[0].core.handle(table.now, Input::Leave);
-    table.carry_out();
-    table.pass(Duration::from_millis(500));
-    assert_eq!(table.counts(), [0, 2]);
-    assert_eq!(table.seats[0].ended, Some(Ending::Left));
+fn a_leaving_member_first_hands_over_all_resources() {
+    let mut cluster = Cluster::new(&["a", "b"], &[config("ann"), config("ben")]);
+    cluster.advance(Duration::from_secs(2));
+    cluster.members[0].core.handle(cluster.now, Input::Leave);
+    cluster.perform_all();
+    cluster.advance(Duration::from_millis(500));
+    assert_eq!(cluster.counts(), [0, 2]);
+    assert_eq!(cluster.members[0].ended, Some(Ending::Left));
 }
 
 #[test]
-fn who_was_taken_for_dead_notices_the_next_crash_within_a_time_to_live() {
-    let mut table = Table::new(&["a", "b"], &[config("ann"), config("ben")]);
-    table.pass(Duration::from_secs(2));
-    let beat = Keys::new("g").beat(table.seats[0].core.life());
-    let changes = vec![Change::Delete(beat)];
+fn an_evicted_member_detects_the_next_crash_within_a_ttl() {
+    let mut cluster = Cluster::new(&["a", "b"], &[config("ann"), config("ben")]);
+    cluster.advance(Duration::from_secs(2));
+    let heartbeat = Keys::new("g").heartbeat(cluster.members[0].core.session());
+    let changes = vec![Change::Delete(heartbeat)];
     let compares = Vec::new();
-    table.state.apply(&Op::Write { compares, changes });
-    while !matches!(table.seats[0].said.last(), Some(Said::Lost { .. })) {
-        table.pass(Duration::from_millis(50));
+    cluster.state.apply(&Op::Write { compares, changes });
+    while !matches!(
+        cluster.members[0].logged.last(),
+        Some(LogEvent::Lost { .. })
+    ) {
+        cluster.advance(Duration::from_millis(50));
     }
-    (table.seats[1].reaches, table.seats[1].hears) = (false, false);
-    table.pass(TTL + Duration::from_millis(1_500));
-    assert_eq!(table.counts(), [2, 0]);
+    (cluster.members[1].sends, cluster.members[1].receives) = (false, false);
+    cluster.advance(TTL + Duration::from_millis(1_500));
+    assert_eq!(cluster.counts(), [2, 0]);
 }
 
 #[test]
-fn a_round_that_a_restored_registry_does_not_know_is_not_waited_for() {
+fn members_do_not_wait_for_a_round_that_a_restored_registry_has_lost() {
     let with_rounds = |name| {
         let mut config = config(name);
         config.strategy = Strategy::GlobalBarrier;
         config
     };
-    let mut table = Table::new(&["a", "b"], &[with_rounds("ann"), with_rounds("ben")]);
-    table.pass(Duration::from_secs(2));
-    assert_eq!(table.counts(), [1, 1]);
-    let before = table.seats[0].core.round();
-    // Only ben ever hears of the next one.
-    for (number, hears) in [(before + 1, false), (before, true)] {
-        table.seats[0].hears = hears;
+    let mut cluster = Cluster::new(&["a", "b"], &[with_rounds("ann"), with_rounds("ben")]);
+    cluster.advance(Duration::from_secs(2));
+    assert_eq!(cluster.counts(), [1, 1]);
+    let before = cluster.members[0].core.round();
+    // Only ben receives the next round.
+    for (number, receives) in [(before + 1, false), (before, true)] {
+        cluster.members[0].receives = receives;
         let round = format!(r#"{{"number":{number}}}"#);
-        table.put(&Place::Round, round.as_bytes());
+        cluster.put(&RecordId::Round, round.as_bytes());
     }
-    table.pass(Duration::from_secs(2));
-    assert_eq!(table.counts(), [1, 1]);
+    cluster.advance(Duration::from_secs(2));
+    assert_eq!(cluster.counts(), [1, 1]);
 }
 
 #[test]
-fn what_stops_at_the_same_time_is_given_away_by_one_write() {
+fn resources_that_stop_together_are_released_in_one_write() {
     let resources = ["a", "b", "c", "d"];
-    let mut table = Table::new(&resources, &[config("ann"), config("ben")]);
-    table.pass(Duration::from_secs(2));
-    table.seats[0].core.handle(table.now, Input::Leave);
-    table.carry_out();
-    table.pass(Duration::from_millis(500));
-    assert_eq!(table.counts(), [0, 4]);
+    let mut cluster = Cluster::new(&resources, &[config("ann"), config("ben")]);
+    cluster.advance(Duration::from_secs(2));
+    cluster.members[0].core.handle(cluster.now, Input::Leave);
+    cluster.perform_all();
+    cluster.advance(Duration::from_millis(500));
+    assert_eq!(cluster.counts(), [0, 4]);
     let prefix = Keys::new("g").lock("");
-    let locks = table.state.entries(&prefix).map(|lock| lock.revision);
+    let locks = cluster.state.entries(&prefix).map(|lock| lock.revision);
     let mut writes: Vec<_> = locks.collect();
     writes.sort_unstable();
     writes.dedup();
-    // Ben's own were taken together, too.
+    // One write released ann's resources, and one had acquired ben's.
     assert_eq!(writes.len(), 2, "{writes:?}");
 }
 
 #[test]
-fn a_member_that_comes_back_with_a_lower_bound_never_exceeds_it() {
-    let mut table = Table::new(&["a", "b", "c"], &[config("ann")]);
-    table.pass(Duration::from_secs(1));
-    table.seats[0].core.handle(table.now, Input::Leave);
-    table.carry_out();
-    table.pass(Duration::from_secs(1));
-    table.tokens.clear();
+fn a_member_that_rejoins_with_a_lower_resource_limit_never_exceeds_it() {
+    let mut cluster = Cluster::new(&["a", "b", "c"], &[config("ann")]);
+    cluster.advance(Duration::from_secs(1));
+    cluster.members[0].core.handle(cluster.now, Input::Leave);
+    cluster.perform_all();
+    cluster.advance(Duration::from_secs(1));
+    cluster.tokens.clear();
     let mut smaller = config("ann");
     smaller.most = Some(1);
-    table.sit(smaller);
-    table.pass(TTL);
-    assert_eq!((table.counts(), table.tokens.len()), (vec![0, 1], 1));
+    cluster.join(smaller);
+    cluster.advance(TTL);
+    assert_eq!((cluster.counts(), cluster.tokens.len()), (vec![0, 1], 1));
 }
 
 #[test]
-fn after_an_hour_without_a_registry_everybody_goes_on_with_what_it_had() {
-    let mut table = Table::new(&["a", "b", "c", "d"], &[config("ann"), config("ben")]);
-    table.pass(Duration::from_secs(2));
-    let anns = |table: &Table| table.seats[0].works.keys().cloned().collect::<Vec<_>>();
-    let before = anns(&table);
+fn members_keep_their_resources_after_an_hour_long_registry_outage() {
+    let mut cluster = Cluster::new(&["a", "b", "c", "d"], &[config("ann"), config("ben")]);
+    cluster.advance(Duration::from_secs(2));
+    let anns = |cluster: &Cluster| cluster.members[0].works.keys().cloned().collect::<Vec<_>>();
+    let before = anns(&cluster);
     for (is_there, span, each) in [(false, TTL * 360, 0), (true, TTL / 2, 2)] {
-        for seat in &mut table.seats {
-            (seat.reaches, seat.hears) = (is_there, is_there);
+        for member in &mut cluster.members {
+            (member.sends, member.receives) = (is_there, is_there);
         }
-        table.pass(span);
-        assert_eq!(table.counts(), [each; 2]);
+        cluster.advance(span);
+        assert_eq!(cluster.counts(), [each; 2]);
     }
-    assert_eq!(anns(&table), before);
-    let said = &table.seats[0].said;
-    assert!(said.iter().any(|said| matches!(said, Said::Silent(_))));
-    assert!(said.contains(&Said::Heard));
+    assert_eq!(anns(&cluster), before);
+    let logged = &cluster.members[0].logged;
+    assert!(
+        logged
+            .iter()
+            .any(|logged| matches!(logged, LogEvent::Silent(_)))
+    );
+    assert!(logged.contains(&LogEvent::Heard));
 }
 
 #[test]
-fn a_registry_that_was_wiped_or_restored_is_named_and_work_goes_on_under_newer_tokens() {
+fn a_wiped_or_restored_registry_is_logged_and_work_resumes_with_newer_tokens() {
     for is_wiped in [true, false] {
         let wary = |name| Config::new("g").named(name);
-        let mut table = Table::new(&["a", "b"], &[wary("ann"), wary("ben")]);
-        table.pass(TTL * 2);
-        let backup = table.state.clone();
-        table.pass(TTL * 2);
-        table.state = if is_wiped { State::new() } else { backup };
-        table.pass(TTL / 2);
-        assert_eq!(table.counts(), [0, 0]);
-        let mut said = table.seats[0].said.iter();
-        assert!(said.any(|said| said.to_string().contains("wiped, or restored")));
+        let mut cluster = Cluster::new(&["a", "b"], &[wary("ann"), wary("ben")]);
+        cluster.advance(TTL * 2);
+        let backup = cluster.state.clone();
+        cluster.advance(TTL * 2);
+        cluster.state = if is_wiped { State::new() } else { backup };
+        cluster.advance(TTL / 2);
+        assert_eq!(cluster.counts(), [0, 0]);
+        let mut logged = cluster.members[0].logged.iter();
+        assert!(logged.any(|logged| logged.to_string().contains("wiped, or restored")));
         for name in ["a", "b"] {
-            table.put(&Place::Resource(name.into()), b"{}");
+            cluster.put(&RecordId::Resource(name.into()), b"{}");
         }
-        table.pass(TTL * 3);
-        assert_eq!(table.counts(), [1, 1]);
-        assert!(table.seats[0].works.keys().ne(table.seats[1].works.keys()));
+        cluster.advance(TTL * 3);
+        assert_eq!(cluster.counts(), [1, 1]);
+        assert!(
+            cluster.members[0]
+                .works
+                .keys()
+                .ne(cluster.members[1].works.keys())
+        );
     }
 }
 
-/// Broken once: who had watched the beats for a while tried to evict everybody a time to live later.
+/// Regression: a former watcher tried to evict all members one TTL after its last read.
 #[test]
-fn a_member_that_no_longer_watches_the_beats_evicts_nobody() {
-    let mut table = Table::new(&["a"], &[]);
-    // Some of the newcomers rank before a watcher, and take its place.
+fn a_former_watcher_does_not_try_to_evict_members() {
+    let mut cluster = Cluster::new(&["a"], &[]);
+    // Some of the new members rank before a watcher, and replace it.
     for nth in 0..20 {
-        table.sit(config(&format!("m{nth}")));
-        table.pass(Duration::from_secs(2));
+        cluster.join(config(&format!("m{nth}")));
+        cluster.advance(Duration::from_secs(2));
     }
-    table.pass(TTL * 2);
-    assert_eq!(table.refused, 0);
+    cluster.advance(TTL * 2);
+    assert_eq!(cluster.refused, 0);
 }

@@ -8,21 +8,24 @@ const STEP: Duration = Duration::from_millis(50);
 fn no_work_stops_during_a_failover_at_any_phase_of_the_heartbeat() {
     for (failover, ttl) in [(3, 7), (3, 10), (3, 60), (11, 20), (11, 30)] {
         let (failover, ttl) = (Duration::from_secs(failover), Duration::from_secs(ttl));
-        let mut table = Table::new(&[], &[]);
-        table.failover = failover;
-        table.fill(2, 2, |config| config.with_ttl(ttl));
+        let mut cluster = Cluster::new(&[], &[]);
+        cluster.failover = failover;
+        cluster.fill(2, 2, |config| config.with_ttl(ttl));
         for phase in 0..100 {
-            table.pass(ttl + ttl / 300 * phase);
+            cluster.advance(ttl + ttl / 300 * phase);
             // Requests get no response, and the client needs another second to reconnect.
             let outage = failover + Duration::from_millis(999);
             for (connected, span) in [(false, outage), (true, Duration::ZERO)] {
-                table.connect(0, connected);
-                table.connect(1, connected);
-                table.pass(span);
+                cluster.connect(0, connected);
+                cluster.connect(1, connected);
+                cluster.advance(span);
             }
         }
-        let mut said = table.seats.iter().flat_map(|seat| &seat.said);
-        assert!(!said.any(|said| matches!(said, Said::Silent(_))), "{ttl:?}");
+        let mut logged = cluster.members.iter().flat_map(|member| &member.logged);
+        assert!(
+            !logged.any(|logged| matches!(logged, LogEvent::Silent(_))),
+            "{ttl:?}"
+        );
     }
 }
 
@@ -32,15 +35,15 @@ fn takeover_takes_a_ttl_and_two_seconds_when_the_watchers_and_their_successors_f
         .into_iter()
         .flat_map(|n| (0..10).map(move |at| (n, at)))
     {
-        let mut table = Table::of(12, 12, |config| config);
-        table.pass(TTL + TTL / 30 * phase);
+        let mut cluster = Cluster::of(12, 12, |config| config);
+        cluster.advance(TTL + TTL / 30 * phase);
         let mut order: Vec<usize> = (0..12).collect();
-        order.sort_by_key(|at| table.seats[*at].core.rank());
+        order.sort_by_key(|at| cluster.members[*at].core.rank());
         for &at in &order[..crashes] {
-            table.connect(at, false);
+            cluster.connect(at, false);
         }
-        table.pass(TTL + Duration::from_secs(2));
-        let counts = table.counts();
+        cluster.advance(TTL + Duration::from_secs(2));
+        let counts = cluster.counts();
         assert_eq!(
             counts.iter().sum::<usize>(),
             12,
@@ -51,102 +54,108 @@ fn takeover_takes_a_ttl_and_two_seconds_when_the_watchers_and_their_successors_f
 
 #[test]
 fn only_three_members_of_a_healthy_group_read_the_heartbeats() {
-    let mut table = Table::of(1, 20, |config| config);
-    table.pass(TTL);
-    let before = table.reads;
-    table.pass(TTL * 3);
+    let mut cluster = Cluster::of(1, 20, |config| config);
+    cluster.advance(TTL);
+    let before = cluster.reads;
+    cluster.advance(TTL * 3);
     assert!(
-        table.reads - before <= 3 * 30 + 3,
+        cluster.reads - before <= 3 * 30 + 3,
         "{}",
-        table.reads - before
+        cluster.reads - before
     );
 }
 
 #[test]
 fn a_registry_that_limits_the_size_of_writes_stops_no_work_and_gets_smaller_ones() {
-    let mut table = Table::of(2, 2, |config| config);
-    table.rejects = |op| matches!(op, Op::Write { compares, .. } if compares.len() > 8);
+    let mut cluster = Cluster::of(2, 2, |config| config);
+    cluster.rejects = |op| matches!(op, Op::Write { compares, .. } if compares.len() > 8);
     for name in names("more", 100) {
-        table.put(&Place::Resource(name.into()), b"{}");
+        cluster.put(&RecordId::Resource(name.into()), b"{}");
     }
-    table.pass(TTL);
-    assert_eq!(table.counts(), [51, 51]);
+    cluster.advance(TTL);
+    assert_eq!(cluster.counts(), [51, 51]);
     assert_eq!(
-        table.seats.iter().map(|seat| seat.starts).sum::<usize>(),
+        cluster
+            .members
+            .iter()
+            .map(|member| member.starts)
+            .sum::<usize>(),
         100
     );
 }
 
 #[test]
 fn a_write_that_is_always_rejected_blocks_neither_heartbeats_nor_evictions() {
-    let mut table = Table::of(2, 2, |config| config);
-    table.rejects = |op| {
+    let mut cluster = Cluster::of(2, 2, |config| config);
+    cluster.rejects = |op| {
         let is_lock = |change: &Change| change.key().contains("/lock/");
         matches!(op, Op::Write { changes, .. } if changes.iter().any(is_lock))
     };
     for name in names("more", 2) {
-        table.put(&Place::Resource(name.into()), b"{}");
+        cluster.put(&RecordId::Resource(name.into()), b"{}");
     }
-    table.pass(TTL * 3);
-    table.connect(1, false);
-    table.pass(TTL * 2);
-    assert_eq!((table.seats[0].starts, table.counts()[0]), (0, 1));
-    assert_eq!(table.seats[0].core.view().cards.len(), 1);
+    cluster.advance(TTL * 3);
+    cluster.connect(1, false);
+    cluster.advance(TTL * 2);
+    assert_eq!((cluster.members[0].starts, cluster.counts()[0]), (0, 1));
+    assert_eq!(cluster.members[0].core.view().cards.len(), 1);
 }
 
 #[test]
 fn large_writes_that_time_out_become_smaller_and_one_rejected_lock_blocks_no_other() {
-    let mut table = Table::of(0, 1, |config| config);
-    table.loses = |op| matches!(op, Op::Write { changes, .. } if changes.len() > 10);
-    table.rejects = |op| format!("{op:?}").contains("/lock/a0");
+    let mut cluster = Cluster::of(0, 1, |config| config);
+    cluster.loses = |op| matches!(op, Op::Write { changes, .. } if changes.len() > 10);
+    cluster.rejects = |op| format!("{op:?}").contains("/lock/a0");
     for name in names("a", 50) {
-        table.put(&Place::Resource(name.into()), b"{}");
+        cluster.put(&RecordId::Resource(name.into()), b"{}");
     }
-    table.pass(TTL * 2);
-    assert_eq!(table.counts(), [49]);
+    cluster.advance(TTL * 2);
+    assert_eq!(cluster.counts(), [49]);
 }
 
 #[test]
 fn constant_restarts_on_a_slow_network_do_not_delay_a_takeover() {
-    let mut table = Table::of(200, 2, |config| config);
-    table.round_trip = Duration::from_millis(200);
-    table.connect(1, false);
+    let mut cluster = Cluster::of(200, 2, |config| config);
+    cluster.round_trip = Duration::from_millis(200);
+    cluster.connect(1, false);
     for _ in 0..260 {
-        if let Some((name, token)) = table.seats[0].works.pop_first() {
+        if let Some((name, token)) = cluster.members[0].works.pop_first() {
             let done = Request::Completed(name.into(), token);
-            table.seats[0].core.request(table.now, done);
+            cluster.members[0].core.request(cluster.now, done);
         }
-        table.pass(STEP);
+        cluster.advance(STEP);
     }
-    assert_eq!(table.seats[0].core.view().share_size("m0"), 200);
+    assert_eq!(cluster.members[0].core.view().share_size("m0"), 200);
 }
 
-/// The first heartbeat of a life compares only that its key is absent. A paused server may therefore apply it again after
-/// the life has left. If that life was the coordinator, every candidacy is refused until the heartbeat is evicted.
+/// The first heartbeat of a session only checks that its key is absent. A paused server may
+/// therefore apply it again after the session has left. If that session was the coordinator, no
+/// other member can become coordinator until the heartbeat is evicted.
 #[test]
 fn a_heartbeat_that_reappears_after_its_member_left_is_evicted_and_stops_no_work() {
     for silence in ["fence", "wait"] {
-        let mut table = Table::of(1, 1, |config| config);
-        let beat = format!(r#"{{"name":"gone","count":1,"ttl_ms":10000,"silence":"{silence}"}}"#);
-        let key = Keys::new("g").beat(super::super::Life(0xdead));
-        table.write(vec![Change::Put(key, beat.as_bytes().into())]);
-        table.put(&Place::Lead, br#"{"epoch":9,"life":"dead"}"#);
-        table.put(&Place::Resource("new".into()), b"{}");
+        let mut cluster = Cluster::of(1, 1, |config| config);
+        let heartbeat =
+            format!(r#"{{"name":"gone","count":1,"ttl_ms":10000,"silence":"{silence}"}}"#);
+        let key = Keys::new("g").heartbeat(super::super::SessionId(0xdead));
+        cluster.write(vec![Change::Put(key, heartbeat.as_bytes().into())]);
+        cluster.put(&RecordId::Lead, br#"{"epoch":9,"life":"dead"}"#);
+        cluster.put(&RecordId::Resource("new".into()), b"{}");
         for _ in 0..(TTL + Duration::from_secs(3)).div_duration_f32(STEP) as u32 {
-            table.pass(STEP);
-            assert!(table.seats[0].works.contains_key("r0"));
+            cluster.advance(STEP);
+            assert!(cluster.members[0].works.contains_key("r0"));
         }
-        assert_eq!(table.counts(), [2], "{silence}");
-        assert!(table.refused < 50, "{} refusals", table.refused);
+        assert_eq!(cluster.counts(), [2], "{silence}");
+        assert!(cluster.refused < 50, "{} refusals", cluster.refused);
     }
 }
 
 #[test]
 fn a_read_that_is_always_slower_than_its_timeout_completes() {
-    let mut table = Table::new(&["a"], &[]);
+    let mut cluster = Cluster::new(&["a"], &[]);
     let mut core = Member::new(
         config("ann"),
-        Birth {
+        BootInfo {
             seed: 1,
             wall_micros: 1,
         },
@@ -158,7 +167,7 @@ fn a_read_that_is_always_slower_than_its_timeout_completes() {
     for step in 1..=4 {
         core.handle(TTL / 5 * step, Input::Tick);
     }
-    let answer = Answer::Reply(table.state.apply(&read).0);
-    core.handle(TTL, Input::Answered(ticket, answer));
+    let response = Response::Reply(cluster.state.apply(&read).0);
+    core.handle(TTL, Input::Answered(ticket, response));
     assert_eq!(core.view().resources.len(), 1);
 }

@@ -3,15 +3,15 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::record::{Life, Name};
+use super::record::{Name, SessionId};
 
 /// An event that a member logs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Said {
+pub enum LogEvent {
     /// The member joined the group with this session.
-    Joined(Life),
+    Joined(SessionId),
     /// A live member has this member's name, so this member waits.
-    NameTaken(Name, Life),
+    NameTaken(Name, SessionId),
     /// The member was evicted, or the registry lost writes. The member stops all work and rejoins
     /// after its TTL.
     Lost {
@@ -23,11 +23,11 @@ pub enum Said {
     /// The group is new in this registry, and work starts after this delay.
     Closed(Duration),
     /// The member acquired a resource. Contains the resource, the token and the previous holder.
-    Took(Name, u64, Option<Life>),
+    Took(Name, u64, Option<SessionId>),
     /// The member released a resource.
-    Gave(Name, Option<Life>),
+    Gave(Name, Option<SessionId>),
     /// The member evicted a silent member.
-    Evicted(Name, Life),
+    Evicted(Name, SessionId),
     /// The member became the coordinator with this epoch.
     Leads(u64),
     /// The coordinator wrote a new plan.
@@ -50,14 +50,15 @@ pub enum Said {
     Ended(Name, u32, Duration),
 }
 
-impl fmt::Display for Said {
+impl fmt::Display for LogEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let or_none = |life: &Option<Life>| life.map_or("none".to_owned(), |l| l.to_string());
+        let or_none =
+            |session: &Option<SessionId>| session.map_or("none".to_owned(), |l| l.to_string());
         match self {
-            Self::Joined(life) => write!(f, "joined the group with session {life}"),
-            Self::NameTaken(name, life) => write!(
+            Self::Joined(session) => write!(f, "joined the group with session {session}"),
+            Self::NameTaken(name, session) => write!(
                 f,
-                "the name {name} is in use by a live member (session {life}); waiting \
+                "the name {name} is in use by a live member (session {session}); waiting \
                      until it is free; each member needs a unique name"
             ),
             Self::Lost { went_back, rests } => {
@@ -81,9 +82,9 @@ impl fmt::Display for Said {
                 )
             }
             Self::Gave(name, to) => write!(f, "released {name} (next owner: {})", or_none(to)),
-            Self::Evicted(name, life) => write!(
+            Self::Evicted(name, session) => write!(
                 f,
-                "evicted {name} (session {life}) because its heartbeats stopped"
+                "evicted {name} (session {session}) because its heartbeats stopped"
             ),
             Self::Leads(epoch) => write!(f, "became the coordinator with epoch {epoch}"),
             Self::Planned { changed, moved } => {

@@ -11,50 +11,50 @@ use registry::{Op, Reply, Revision};
 
 use super::pending::Pending;
 use super::{Member, Phase};
-use crate::protocol::record::Life;
-use crate::protocol::{Answer, Defect, Output, Said, Ticket};
+use crate::protocol::record::SessionId;
+use crate::protocol::{Defect, LogEvent, Output, Response, Ticket};
 
-/// This many members watch, so that the failure of one costs no time.
+/// The number of members that read heartbeats, so that the failure of one causes no delay.
 pub(super) const WATCHERS: usize = 3;
-/// How often the coordinator of a group with further members rewrites its record.
+/// How often the coordinator rewrites its record if the group has more members than watchers.
 pub(super) const LEAD_INTERVAL: Duration = Duration::from_secs(1);
-/// After this long without that write the other members read the heartbeats.
+/// After this long without a write of the coordinator record, all members read the heartbeats.
 const LEAD_LATE: Duration = Duration::from_millis(1_500);
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Look {
+pub(super) struct HeartbeatReader {
     pending: Pending<()>,
     /// When the last read was sent.
     last: Option<Duration>,
     /// The session that was last reported as holding this member's name.
-    taken: Option<Life>,
+    taken: Option<SessionId>,
     /// The revision of the coordinator's record, and when it was first seen.
     lead: Option<(Revision, Duration)>,
 }
 
-impl Look {
+impl HeartbeatReader {
     pub(super) fn is_awaited(&self, ticket: Ticket) -> bool {
         self.pending.contains(ticket)
     }
 }
 
 impl Member {
-    /// At least once a second, and five times per TTL.
-    pub(super) fn look_every(&self) -> Duration {
+    /// The interval between reads: at most a second, and at most a fifth of the TTL.
+    pub(super) fn read_interval(&self) -> Duration {
         Duration::from_secs(1).min(self.config.ttl / 5)
     }
 
     /// The session that holds this member's name.
-    pub(super) fn namesake(&self) -> Option<Life> {
-        let life = self.view.cards.get(&self.name)?.value.life?;
-        (life != self.life).then_some(life)
+    pub(super) fn name_holder(&self) -> Option<SessionId> {
+        let session = self.view.cards.get(&self.name)?.value.life?;
+        (session != self.session).then_some(session)
     }
 
     /// The members that come before this one in the order in which members watch and become coordinator.
-    fn predecessors(&self) -> impl Iterator<Item = Life> {
+    fn predecessors(&self) -> impl Iterator<Item = SessionId> {
         let lead = self.view.lead.as_ref().map(|lead| lead.value.life);
-        let before = move |life: &Life| *life < self.life || Some(*life) == lead;
-        let all = (lead != Some(self.life)).then(|| self.view.ranks().filter(before));
+        let before = move |session: &SessionId| *session < self.session || Some(*session) == lead;
+        let all = (lead != Some(self.session)).then(|| self.view.ranks().filter(before));
         all.into_iter().flatten()
     }
 
@@ -64,7 +64,7 @@ impl Member {
 
     /// The rank among the members that have not stalled, counted up to `limit`.
     fn live_rank(&self, limit: usize) -> usize {
-        let alive = |life: &Life| !self.beats.has_stalled(*life);
+        let alive = |session: &SessionId| !self.heartbeats.has_stalled(*session);
         self.predecessors().filter(alive).take(limit).count()
     }
 
@@ -74,30 +74,30 @@ impl Member {
     }
 
     pub(super) fn leaderless_from(&self) -> Duration {
-        let still = self.look.lead.map(|(_, since)| since);
-        still.map_or(Duration::ZERO, |since| since + self.config.ttl * 2)
+        let observed = self.reader.lead.map(|(_, since)| since);
+        observed.map_or(Duration::ZERO, |since| since + self.config.ttl * 2)
     }
 
     /// Whether this member reads the heartbeats continuously, and evicts.
     pub(super) fn is_watcher(&self) -> bool {
         match self.phase {
-            Phase::Entering { after } => self.now.long < after || self.namesake().is_some(),
+            Phase::Joining { after } => self.now.long < after || self.name_holder().is_some(),
             Phase::Present => self.live_rank(WATCHERS) < WATCHERS || self.is_leaderless(),
             Phase::Gone => false,
         }
     }
 
-    fn next_look(&self) -> Option<Duration> {
-        let last = self.look.last;
+    fn next_read(&self) -> Option<Duration> {
+        let last = self.reader.last;
         if self.is_watcher() {
-            return Some(last.map_or(Duration::ZERO, |last| last + self.look_every()));
+            return Some(last.map_or(Duration::ZERO, |last| last + self.read_interval()));
         }
         if self.phase != Phase::Present {
             return None;
         }
         // A coordinator of the first release writes three times per TTL.
         let is_current = self.view.reads_floor(self.view.lead.as_ref()?.value.life);
-        let late = self.look.lead?.1
+        let late = self.reader.lead?.1
             + if is_current {
                 LEAD_LATE
             } else {
@@ -108,75 +108,77 @@ impl Member {
         };
         // Later ranks read less often, or a registry outage would end with n² entries read each second.
         let tier = u32::try_from(self.live_rank(100) / WATCHERS).expect("at most 100");
-        let longest = self.beats.shortest_ttl().unwrap_or(self.config.ttl) / 2;
-        Some(last + (self.look_every() * tier).min(longest))
+        let longest = self.heartbeats.shortest_ttl().unwrap_or(self.config.ttl) / 2;
+        Some(last + (self.read_interval() * tier).min(longest))
     }
 
-    pub(super) fn look(&mut self) {
+    pub(super) fn read_heartbeats(&mut self) {
         let now = self.now.long;
         let lead = self.view.lead.as_ref().map(|lead| lead.revision);
-        if let Some(revision) = lead.filter(|at| self.look.lead.is_none_or(|(old, _)| old != *at)) {
-            self.look.lead = Some((revision, now));
+        if let Some(revision) = lead.filter(|at| self.reader.lead.is_none_or(|(old, _)| old != *at))
+        {
+            self.reader.lead = Some((revision, now));
         }
-        let timeout = self.look.pending.timeout();
-        if timeout.is_some_and(|at| now < at) || self.next_look().is_none_or(|at| now < at) {
+        let timeout = self.reader.pending.timeout();
+        if timeout.is_some_and(|at| now < at) || self.next_read().is_none_or(|at| now < at) {
             return;
         }
         let ticket = self.ticket();
-        self.look
+        self.reader
             .pending
             .send(ticket, now + self.config.ttl / 5, ());
-        self.look.last = Some(now);
-        let prefix = self.keys.beats();
+        self.reader.last = Some(now);
+        let prefix = self.keys.heartbeats();
         self.outputs
             .push_back(Output::Submit(ticket, Op::Read { prefix }));
     }
 
-    pub(super) fn look_due(&self) -> Option<Duration> {
-        let timeout = self.look.pending.timeout();
-        let next = self.next_look()?.max(timeout.unwrap_or_default());
+    pub(super) fn heartbeat_read_due(&self) -> Option<Duration> {
+        let timeout = self.reader.pending.timeout();
+        let next = self.next_read()?.max(timeout.unwrap_or_default());
         // Silence is measured on the shorter clock, deadlines are on the longer one.
         let silent = self
-            .beats
+            .heartbeats
             .next(self.now.short)
             .filter(|_| self.is_watcher());
         let silent = silent.map(|at| self.now.long + (at - self.now.short));
         Some(silent.map_or(next, |silent| silent.min(next)))
     }
 
-    pub(super) fn looked(&mut self, ticket: Ticket, answer: Answer) {
-        let succeeded = matches!(answer, Answer::Reply(_));
-        self.look.pending.finish(ticket, succeeded);
-        let Answer::Reply(Reply::Entries { entries, .. }) = answer else {
+    pub(super) fn handle_read(&mut self, ticket: Ticket, response: Response) {
+        let succeeded = matches!(response, Response::Reply(_));
+        self.reader.pending.finish(ticket, succeeded);
+        let Response::Reply(Reply::Entries { entries, .. }) = response else {
             return;
         };
         let before = self
-            .namesake()
-            .and_then(|life| self.beats.get(life).cloned());
-        self.beats.looked(&self.keys, self.now.short, &entries);
-        if !self.is_heard() && self.config.defect != Some(Defect::EvictsAfterSilence) {
-            self.beats.start_again(self.now.short);
+            .name_holder()
+            .and_then(|session| self.heartbeats.get(session).cloned());
+        self.heartbeats
+            .handle_read(&self.keys, self.now.short, &entries);
+        if !self.own_writes_succeed() && self.config.defect != Some(Defect::EvictsAfterSilence) {
+            self.heartbeats.restart_ttls(self.now.short);
         }
-        let Some(life) = self.namesake() else {
+        let Some(session) = self.name_holder() else {
             return;
         };
-        let after = self.beats.get(life);
-        let beats = before.is_some_and(|b| after.is_some_and(|a| a.revision != b.revision));
-        if beats && self.look.taken != Some(life) {
-            self.look.taken = Some(life);
-            self.say(Said::NameTaken(self.name.clone(), life));
+        let after = self.heartbeats.get(session);
+        let heartbeats = before.is_some_and(|b| after.is_some_and(|a| a.revision != b.revision));
+        if heartbeats && self.reader.taken != Some(session) {
+            self.reader.taken = Some(session);
+            self.log(LogEvent::NameTaken(self.name.clone(), session));
         }
-        if self.beats.has_stalled(life) && self.waits_for(life) {
+        if self.heartbeats.has_stalled(session) && self.waits_for(session) {
             let name = &self.name;
-            self.complain(format!(
-                "the name {name} belongs to an unresponsive member ({life}) with the silence policy `wait`, which may still be working; if its process is gone, run `rebalanser forget {name}`"
+            self.log_error(format!(
+                "the name {name} belongs to an unresponsive member ({session}) with the silence policy `wait`, which may still be working; if its process is gone, run `rebalanser forget {name}`"
             ));
         }
     }
 
     /// Whether this member's own writes are applied. If they are not, the others' may not be either.
-    fn is_heard(&self) -> bool {
-        let since = self.now.long.saturating_sub(self.pen.renewed());
+    fn own_writes_succeed(&self) -> bool {
+        let since = self.now.long.saturating_sub(self.sequencer.renewed());
         since <= self.config.ttl / 2
     }
 }

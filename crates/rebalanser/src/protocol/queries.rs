@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 
 use super::View;
 use super::divert::{Released, plan_around};
-use super::plan::{Door, Seat, Shares, Weights, adopt, plan};
-use super::record::{Card, Life, Name};
-use super::view::Seen;
+use super::plan::{Assignments, Candidate, Eligibility, Weights, adopt, plan};
+use super::record::{MemberRecord, Name, SessionId};
+use super::view::Versioned;
 
 impl View {
     /// Returns the current plan: the planned owner of each resource.
     #[must_use]
-    pub fn plan(&self) -> Shares {
-        let owner = |(name, seen): (&Name, &Seen<_>)| {
+    pub fn plan(&self) -> Assignments {
+        let owner = |(name, seen): (&Name, &Versioned<_>)| {
             let target: &super::record::Target = &seen.value;
             (name.clone(), target.to.clone())
         };
@@ -21,20 +21,25 @@ impl View {
 
     /// Returns the plan that a coordinator would compute now.
     #[must_use]
-    pub fn next_plan(&self) -> Shares {
-        self.plan_for(&self.seats())
+    pub fn next_plan(&self) -> Assignments {
+        self.plan_for(&self.candidates())
     }
 
     /// Returns the resources of `member` that no other member could take if `member` were drained.
     #[must_use]
     pub fn cannot_move(&self, member: &str) -> Vec<Name> {
-        let mut seats = self.seats();
-        for seat in seats.iter_mut().filter(|seat| *seat.name == *member) {
-            seat.door = Door::Out;
+        let mut candidates = self.candidates();
+        for candidate in candidates
+            .iter_mut()
+            .filter(|candidate| *candidate.name == *member)
+        {
+            candidate.door = Eligibility::Out;
         }
-        let next = self.plan_for(&seats);
-        let life = self.cards.get(member).and_then(|card| card.value.life);
-        let held = life.into_iter().flat_map(|life| self.held_by(life));
+        let next = self.plan_for(&candidates);
+        let session = self.cards.get(member).and_then(|record| record.value.life);
+        let held = session
+            .into_iter()
+            .flat_map(|session| self.held_by(session));
         let own: BTreeSet<&Name> = held.chain(self.share_of(member)).collect();
         let stays = |name: &&Name| next.get(*name).is_none_or(|to| **to == *member);
         let own = own
@@ -51,14 +56,14 @@ impl View {
     pub fn is_served(&self, resource: &str) -> bool {
         let holder = self.holder(resource);
         let marks = self.failing.get(resource);
-        holder.is_some_and(|life| marks.is_none_or(|marks| !marks.contains_key(&life)))
+        holder.is_some_and(|session| marks.is_none_or(|marks| !marks.contains_key(&session)))
     }
 
     /// Returns the members on which work on the resource keeps failing, or did until it was moved
     /// away.
     pub fn failing_on(&self, resource: &str) -> impl Iterator<Item = &Name> {
         let marks = self.failing.get(resource).into_iter().flatten();
-        marks.filter_map(|(life, _)| self.name_of(*life))
+        marks.filter_map(|(session, _)| self.name_of(*session))
     }
 
     /// The members that want the resource to run elsewhere, the earliest first.
@@ -66,38 +71,40 @@ impl View {
         let marks = self.failing.get(resource).into_iter().flatten();
         let mut marks: Vec<_> = marks.filter(|(_, mark)| mark.value.release).collect();
         marks.sort_by_key(|(_, mark)| mark.revision);
-        let lives = marks.into_iter().map(|(life, _)| *life);
-        lives.filter_map(|life| self.name_of(life)).collect()
+        let sessions = marks.into_iter().map(|(session, _)| *session);
+        sessions
+            .filter_map(|session| self.name_of(session))
+            .collect()
     }
 
-    pub(super) fn holder(&self, resource: &str) -> Option<Life> {
+    pub(super) fn holder(&self, resource: &str) -> Option<SessionId> {
         let holder = self.locks.get(resource)?.value.holder;
-        holder.filter(|life| self.lives(*life) && !self.silent.contains_key(life))
+        holder.filter(|session| self.has_session(*session) && !self.silent.contains_key(session))
     }
 
-    fn plan_for(&self, seats: &[Seat]) -> Shares {
+    fn plan_for(&self, candidates: &[Candidate]) -> Assignments {
         let resources = self.resources.iter();
         let weights: Weights = resources
             .map(|(name, seen)| (name.clone(), seen.value.weight))
             .collect();
         let mut current = self.plan();
         // Resources that a silent member has not acquired yet can go to other members.
-        for (life, member) in self
+        for (session, member) in self
             .silent
             .keys()
-            .filter_map(|life| Some((life, self.name_of(*life)?)))
+            .filter_map(|session| Some((session, self.name_of(*session)?)))
         {
             let holds = |name: &Name| {
                 self.locks
                     .get(name)
-                    .is_some_and(|lock| lock.value.holder == Some(*life))
+                    .is_some_and(|lock| lock.value.holder == Some(*session))
             };
             for name in self.share_of(member).filter(|name| !holds(name)) {
                 current.remove(name);
             }
         }
         if self.charter.as_ref().is_some_and(|c| c.value.paused) {
-            return adopt(seats, &weights, &current);
+            return adopt(candidates, &weights, &current);
         }
         let failing = self
             .failing
@@ -105,30 +112,34 @@ impl View {
             .filter(|name| weights.contains_key(*name));
         let released: Released<'_> = failing.map(|name| (name, self.released_by(name))).collect();
         if released.is_empty() {
-            return plan(seats, &weights, &current);
+            return plan(candidates, &weights, &current);
         }
-        plan_around(seats, &weights, &current, &released)
+        plan_around(candidates, &weights, &current, &released)
     }
 
-    fn seats(&self) -> Vec<Seat> {
-        let seat = |(name, seen): (&Name, &Seen<Card>)| {
-            let card = &seen.value;
+    fn candidates(&self) -> Vec<Candidate> {
+        let candidate = |(name, seen): (&Name, &Versioned<MemberRecord>)| {
+            let record = &seen.value;
             // A member with a grace period is expected back from the moment it begins to leave.
-            let for_good = card.leaving && card.grace_ms == 0;
+            let for_good = record.leaving && record.grace_ms == 0;
             let door = if for_good || self.drained.contains(name) {
-                Door::Out
-            } else if card.leaving || card.life.is_none_or(|life| self.silent.contains_key(&life)) {
-                Door::Shut
+                Eligibility::Out
+            } else if record.leaving
+                || record
+                    .life
+                    .is_none_or(|session| self.silent.contains_key(&session))
+            {
+                Eligibility::Shut
             } else {
-                Door::Open
+                Eligibility::Open
             };
-            Seat {
+            Candidate {
                 name: name.clone(),
-                share: card.share,
-                most: card.most,
+                share: record.share,
+                most: record.most,
                 door,
             }
         };
-        self.cards.iter().map(seat).collect()
+        self.cards.iter().map(candidate).collect()
     }
 }

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
-/// What stands behind a registry.
+/// The backend of a registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(
     not(all(feature = "log", feature = "etcd", feature = "zookeeper")),
@@ -24,7 +24,7 @@ pub(crate) enum Kind {
 }
 
 /// A registry of one server.
-pub(crate) struct Ground {
+pub(crate) struct Fixture {
     pub(crate) kind: Kind,
     pub(crate) port: u16,
     server: Mutex<Option<Server>>,
@@ -38,10 +38,10 @@ pub(crate) enum Server {
     Member(registry::log::Member),
 }
 
-/// A program that ends with its owner.
+/// A child process that is killed when this value is dropped.
 pub(crate) struct Process(Child);
 
-impl Ground {
+impl Fixture {
     /// An empty registry that is ready, or `None` after the test has been marked as skipped.
     pub(crate) async fn start(kind: Kind) -> Option<Self> {
         let (folder, port) = (TempDir::new().expect("a folder"), free_port());
@@ -65,9 +65,9 @@ impl Ground {
 }
 
 /// Runs the whole suite, and returns the server for further tests.
-pub(crate) async fn conforms(kind: Kind) -> Option<Arc<Ground>> {
-    let ground = Arc::new(Ground::start(kind).await?);
-    let (server, restarted) = (([127, 0, 0, 1], ground.port).into(), ground.clone());
+pub(crate) async fn conforms(kind: Kind) -> Option<Arc<Fixture>> {
+    let fixture = Arc::new(Fixture::start(kind).await?);
+    let (server, restarted) = (([127, 0, 0, 1], fixture.port).into(), fixture.clone());
     let suite = Suite::over_tcp(server, move |address| at(kind, &[address.port()]));
     let report = suite
         .with_restart(move || restarted.clone().restart())
@@ -77,10 +77,10 @@ pub(crate) async fn conforms(kind: Kind) -> Option<Arc<Ground>> {
         report.failed.is_empty() && report.skipped.is_empty(),
         "{report:#?}"
     );
-    Some(ground)
+    Some(fixture)
 }
 
-/// Returns once it answers.
+/// Waits until the registry responds.
 pub(crate) async fn until_ready(registry: &dyn Registry) {
     let until = Instant::now() + Duration::from_secs(60);
     let prefix: Key = "ready".into();
@@ -132,7 +132,7 @@ pub(crate) fn at(kind: Kind, ports: &[u16]) -> Arc<dyn Registry> {
     open(&format!("{scheme}://{}{node}", servers.join(","))).expect("a valid URL")
 }
 
-/// Nobody listens there just now.
+/// A port on which nothing currently listens.
 pub(crate) fn free_port() -> u16 {
     testkit::free_address().port()
 }
@@ -171,7 +171,7 @@ async fn serve(kind: Kind, port: u16, folder: &Path) -> Result<Server, String> {
     }
 }
 
-/// One server of etcd that listens at `scheme`, with what is in the folder.
+/// One server of etcd that listens with `scheme` and keeps its data in the folder.
 pub(crate) fn etcd(
     port: u16,
     scheme: &str,

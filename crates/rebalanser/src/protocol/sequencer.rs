@@ -11,37 +11,37 @@ use std::time::Duration;
 
 use registry::{Change, Compare, Entry, Key, Op, Reply, Revision};
 
-use super::record::{Beat, Failing, Keys, Life, Name, millis, read, write};
-use super::{Answer, Config, Defect, Ticket};
+use super::record::{Failing, Heartbeat, Keys, Name, SessionId, millis, read, write};
+use super::{Config, Defect, Response, Ticket};
 
 /// The purpose of a write, which determines how its outcome is handled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Join,
-    Beat,
-    Take(Vec<Name>),
-    Give(Vec<Name>),
+    Heartbeat,
+    Acquire(Vec<Name>),
+    Release(Vec<Name>),
     Ready,
     Stopped,
     Report(Vec<(Name, Option<Failing>)>),
-    Evict(Vec<Life>),
+    Evict(Vec<SessionId>),
     Collect,
     Lead,
     Plan,
-    Tidy,
+    Housekeeping,
+    AnnounceLeave,
     Leave,
-    Farewell,
 }
 
 /// A requested write.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Wish {
+pub(crate) struct WriteRequest {
     pub purpose: Purpose,
     pub compares: Vec<Compare>,
     pub changes: Vec<Change>,
 }
 
-impl Wish {
+impl WriteRequest {
     pub(crate) const fn new(purpose: Purpose) -> Self {
         Self {
             purpose,
@@ -64,16 +64,16 @@ pub(crate) enum Outcome {
     /// No action is needed.
     Nothing,
     /// The write may have been applied, or may still be.
-    Doubt,
+    Unknown,
     /// The write was applied.
-    Passed(Wish, Revision),
+    Applied(WriteRequest, Revision),
     /// The write was rejected by a comparison other than the session's heartbeat.
-    Refused(Wish, Revision, Vec<Option<Entry>>),
+    Refused(WriteRequest, Revision, Vec<Option<Entry>>),
     /// An earlier write turned out to be applied. It only renewed the lease, so it was not
     /// recorded.
-    Settled,
+    AppliedEarlier,
     /// The session's heartbeat is missing or was overwritten, so the session has ended.
-    Over { went_back: bool },
+    SessionEnded { went_back: bool },
     /// The registry returned an error.
     Failed(Purpose, String),
 }
@@ -83,7 +83,7 @@ struct Sent {
     ticket: Ticket,
     at: Duration,
     count: u64,
-    wish: Wish,
+    request: WriteRequest,
     /// The latest known revision when the write was sent.
     latest: Revision,
     awaited: bool,
@@ -93,7 +93,7 @@ struct Sent {
 const REMEMBERED: usize = 16;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Pen {
+pub(crate) struct WriteSequencer {
     key: Key,
     name: Name,
     config: Config,
@@ -108,17 +108,17 @@ pub(crate) struct Pen {
     sent: VecDeque<Sent>,
 }
 
-impl Pen {
+impl WriteSequencer {
     pub(crate) fn new(
         keys: &Keys,
-        life: Life,
+        session: SessionId,
         name: Name,
         config: Config,
         timeout: Duration,
         now: Duration,
     ) -> Self {
         Self {
-            key: keys.beat(life),
+            key: keys.heartbeat(session),
             name,
             config,
             timeout,
@@ -136,12 +136,12 @@ impl Pen {
     }
 
     /// Whether the registry is known to have a heartbeat of this session.
-    pub(crate) const fn is_begun(&self) -> bool {
+    pub(crate) const fn has_heartbeat(&self) -> bool {
         self.base.is_some()
     }
 
     /// Records a revision. If the registry later returns a lower one, it has lost writes.
-    pub(crate) fn saw(&mut self, revision: Revision) {
+    pub(crate) fn observe_revision(&mut self, revision: Revision) {
         self.latest = self.latest.max(revision);
     }
 
@@ -151,17 +151,17 @@ impl Pen {
     }
 
     /// Whether an earlier write has an unknown outcome.
-    pub(crate) fn doubts(&self) -> bool {
+    pub(crate) fn has_unknown_outcome(&self) -> bool {
         !self.sent.is_empty()
     }
 
     /// Whether a write with unknown outcome releases this resource. A leave releases all resources,
     /// including those that were handed to this member after it was sent.
-    pub(crate) fn may_have_given(&self, name: &Name) -> bool {
-        let mut sent = self.sent.iter().map(|sent| &sent.wish.purpose);
+    pub(crate) fn may_have_released(&self, name: &Name) -> bool {
+        let mut sent = self.sent.iter().map(|sent| &sent.request.purpose);
         sent.any(|purpose| match purpose {
-            Purpose::Give(names) => names.contains(name),
-            Purpose::Farewell => true,
+            Purpose::Release(names) => names.contains(name),
+            Purpose::Leave => true,
             _ => false,
         })
     }
@@ -195,30 +195,30 @@ impl Pen {
         }
     }
 
-    /// Builds the write that applies `wish` and renews the lease.
-    pub(crate) fn write(&mut self, now: Duration, ticket: Ticket, wish: Wish) -> Op {
+    /// Builds the write that applies `request` and renews the lease.
+    pub(crate) fn write(&mut self, now: Duration, ticket: Ticket, request: WriteRequest) -> Op {
         self.count += 1;
-        let beat = Beat {
+        let heartbeat = Heartbeat {
             name: self.name.clone(),
             count: self.count,
             ttl_ms: millis(self.config.ttl),
             silence: self.config.silence,
         };
-        let mut compares = Vec::with_capacity(wish.compares.len() + 1);
+        let mut compares = Vec::with_capacity(request.compares.len() + 1);
         if self.config.defect != Some(Defect::WritesUnguarded) {
             compares.push(match self.base {
                 Some((revision, _)) => Compare::Unchanged(self.key.clone(), revision),
                 None => Compare::Absent(self.key.clone()),
             });
         }
-        compares.extend(wish.compares.iter().cloned());
-        let mut changes = Vec::with_capacity(wish.changes.len() + 1);
-        if wish.purpose == Purpose::Farewell {
+        compares.extend(request.compares.iter().cloned());
+        let mut changes = Vec::with_capacity(request.changes.len() + 1);
+        if request.purpose == Purpose::Leave {
             changes.push(Change::Delete(self.key.clone()));
         } else {
-            changes.push(Change::Put(self.key.clone(), write(&beat)));
+            changes.push(Change::Put(self.key.clone(), write(&heartbeat)));
         }
-        changes.extend(wish.changes.iter().cloned());
+        changes.extend(request.changes.iter().cloned());
         if self.sent.len() >= REMEMBERED {
             // While an outcome is unknown, only heartbeats are sent, so only the first such write
             // can contain more.
@@ -228,7 +228,7 @@ impl Pen {
             ticket,
             at: now,
             count: self.count,
-            wish,
+            request,
             latest: self.latest,
             awaited: true,
         });
@@ -236,41 +236,48 @@ impl Pen {
     }
 
     /// Interprets the response to a write.
-    pub(crate) fn answered(&mut self, now: Duration, ticket: Ticket, answer: Answer) -> Outcome {
+    pub(crate) fn handle_response(
+        &mut self,
+        now: Duration,
+        ticket: Ticket,
+        response: Response,
+    ) -> Outcome {
         let Some(at) = self.sent.iter().position(|sent| sent.ticket == ticket) else {
             return Outcome::Nothing;
         };
-        match answer {
-            Answer::Reply(Reply::Written(revision)) => self.passed(now, at, revision),
-            Answer::Reply(Reply::Refused { revision, present }) => {
+        match response {
+            Response::Reply(Reply::Written(revision)) => self.applied(now, at, revision),
+            Response::Reply(Reply::Refused { revision, present }) => {
                 self.refused(at, revision, present)
             }
-            Answer::Reply(Reply::Entries { .. }) => Outcome::Nothing,
-            Answer::Unknown => {
+            Response::Reply(Reply::Entries { .. }) => Outcome::Nothing,
+            Response::Unknown => {
                 self.sent[at].awaited = false;
-                Outcome::Doubt
+                Outcome::Unknown
             }
-            Answer::Failed(why) => {
+            Response::Failed(why) => {
                 let sent = self.sent.remove(at);
-                sent.map_or(Outcome::Nothing, |s| Outcome::Failed(s.wish.purpose, why))
+                sent.map_or(Outcome::Nothing, |s| {
+                    Outcome::Failed(s.request.purpose, why)
+                })
             }
         }
     }
 
-    fn passed(&mut self, now: Duration, at: usize, revision: Revision) -> Outcome {
+    fn applied(&mut self, now: Duration, at: usize, revision: Revision) -> Outcome {
         let Some(sent) = self.sent.remove(at) else {
             return Outcome::Nothing;
         };
         if revision < sent.latest {
-            return Outcome::Over { went_back: true };
+            return Outcome::SessionEnded { went_back: true };
         }
         self.base = Some((revision, sent.count));
         self.latest = self.latest.max(revision);
-        let answer_counts = self.config.defect == Some(Defect::NoMargin);
-        self.renewed = if answer_counts { now } else { sent.at };
+        let counts_from_response = self.config.defect == Some(Defect::NoMargin);
+        self.renewed = if counts_from_response { now } else { sent.at };
         // All other pending writes compare the heartbeat that this one has replaced.
         self.sent.clear();
-        Outcome::Passed(sent.wish, revision)
+        Outcome::Applied(sent.request, revision)
     }
 
     fn refused(&mut self, at: usize, now: Revision, present: Vec<Option<Entry>>) -> Outcome {
@@ -278,7 +285,7 @@ impl Pen {
             return Outcome::Nothing;
         };
         if self.config.defect == Some(Defect::WritesUnguarded) {
-            return Outcome::Refused(sent.wish, now, present);
+            return Outcome::Refused(sent.request, now, present);
         }
         let mut present = present.into_iter();
         let own = present.next().flatten();
@@ -286,27 +293,27 @@ impl Pen {
         self.latest = self.latest.max(now);
         match (self.base, own) {
             (Some((base, _)), Some(own)) if own.revision == base && !went_back => {
-                Outcome::Refused(sent.wish, now, present.collect())
+                Outcome::Refused(sent.request, now, present.collect())
             }
-            (None, None) if !went_back => Outcome::Refused(sent.wish, now, present.collect()),
+            (None, None) if !went_back => Outcome::Refused(sent.request, now, present.collect()),
             (base, Some(own)) if !went_back => {
-                let count = read::<Beat>(&own.value).map_or(0, |beat| beat.count);
+                let count = read::<Heartbeat>(&own.value).map_or(0, |heartbeat| heartbeat.count);
                 if count <= base.map_or(0, |(_, count)| count) {
-                    return Outcome::Over { went_back: true };
+                    return Outcome::SessionEnded { went_back: true };
                 }
-                let passed = self.sent.iter().position(|sent| sent.count == count);
-                let passed = passed.and_then(|at| self.sent.remove(at));
+                let applied = self.sent.iter().position(|sent| sent.count == count);
+                let applied = applied.and_then(|at| self.sent.remove(at));
                 self.base = Some((own.revision, count));
                 self.sent.clear();
-                match passed {
+                match applied {
                     Some(sent) => {
                         self.renewed = sent.at;
-                        Outcome::Passed(sent.wish, own.revision)
+                        Outcome::Applied(sent.request, own.revision)
                     }
-                    None => Outcome::Settled,
+                    None => Outcome::AppliedEarlier,
                 }
             }
-            _ => Outcome::Over { went_back },
+            _ => Outcome::SessionEnded { went_back },
         }
     }
 }

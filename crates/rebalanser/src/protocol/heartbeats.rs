@@ -1,0 +1,103 @@
+//! Detects silent members: those whose heartbeat is unchanged for their whole TTL.
+//!
+//! The observer compares only registry revisions, and measures time on its own clock from its own
+//! first read. Stale reads and other members' clocks can therefore delay detection, but never cause
+//! it early. While the observer's own writes fail, no member counts as silent.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use registry::{Entry, Revision};
+
+use super::Silence;
+use super::record::{Heartbeat, Keys, Name, SessionId, read};
+
+/// An unchanged heartbeat.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct LastHeartbeat {
+    pub name: Name,
+    pub revision: Revision,
+    pub since: Duration,
+    pub ttl: Duration,
+    pub silence: Silence,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Heartbeats {
+    seen: BTreeMap<SessionId, LastHeartbeat>,
+    read_at: Duration,
+}
+
+impl Heartbeats {
+    /// Records the heartbeats that were read at `now`.
+    pub(crate) fn handle_read(&mut self, keys: &Keys, now: Duration, entries: &[Entry]) {
+        let before = std::mem::take(&mut self.seen);
+        self.read_at = now;
+        for entry in entries {
+            let (Some(session), Some(heartbeat)) =
+                (keys.session_of(&entry.key), read::<Heartbeat>(&entry.value))
+            else {
+                continue;
+            };
+            let known = before
+                .get(&session)
+                .filter(|s| s.revision == entry.revision);
+            let last = LastHeartbeat {
+                since: known.map_or(now, |last| last.since),
+                name: heartbeat.name,
+                revision: entry.revision,
+                ttl: Duration::from_millis(heartbeat.ttl_ms),
+                silence: heartbeat.silence,
+            };
+            self.seen.insert(session, last);
+        }
+    }
+
+    /// Restarts all TTLs, because the observer's own writes failed and other members' writes may
+    /// have too.
+    pub(crate) fn restart_ttls(&mut self, now: Duration) {
+        for last in self.seen.values_mut() {
+            last.since = now;
+        }
+    }
+
+    /// Forgets a heartbeat that was removed or changed, until the next read.
+    pub(crate) fn forget(&mut self, session: SessionId) {
+        self.seen.remove(&session);
+    }
+
+    pub(crate) fn get(&self, session: SessionId) -> Option<&LastHeartbeat> {
+        self.seen.get(&session)
+    }
+
+    /// Whether the last read found that a session had missed its heartbeat, which is due within a
+    /// third of its TTL.
+    pub(crate) fn has_stalled(&self, session: SessionId) -> bool {
+        let stalled = |last: &LastHeartbeat| self.read_at >= last.since + last.ttl * 2 / 5;
+        self.get(session).is_some_and(stalled)
+    }
+
+    pub(crate) fn shortest_ttl(&self) -> Option<Duration> {
+        self.seen.values().map(|last| last.ttl).min()
+    }
+
+    /// The sessions that have been silent for their TTL, according to a recent read.
+    ///
+    /// After a long time without a read, all members would seem silent. Those evictions would be
+    /// rejected, but cost n² writes.
+    pub(crate) fn silent(
+        &self,
+        now: Duration,
+    ) -> impl Iterator<Item = (SessionId, &LastHeartbeat)> {
+        let seen = self.seen.iter().map(|(session, last)| (*session, last));
+        seen.filter(move |(session, last)| {
+            now >= last.since + last.ttl && self.has_stalled(*session)
+        })
+    }
+
+    /// When the next TTL ends, unless a heartbeat comes first.
+    pub(crate) fn next(&self, now: Duration) -> Option<Duration> {
+        let ends = self.seen.values().map(|last| last.since + last.ttl);
+        ends.filter(|end| *end > now).min()
+    }
+}

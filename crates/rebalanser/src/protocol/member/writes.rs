@@ -1,0 +1,468 @@
+//! Chooses the next write. A member sends one at a time, and each is a heartbeat as well.
+
+use std::time::Duration;
+
+use registry::{Change, Compare, Key, Revision};
+
+use super::reconcile::PendingWrite;
+use super::rejections::Rejection;
+use super::{Member, Phase};
+use crate::protocol::record::{
+    self, GroupSettings, Lock, MemberRecord, Name, Ready, RecordId, Round, SessionId,
+    StoredMemberRecord, VERSION, millis,
+};
+use crate::protocol::sequencer::{Purpose, WriteRequest};
+use crate::protocol::{Defect, Output, Silence};
+
+/// The capacity left in one write, within the limits of every backend.
+#[derive(Debug)]
+pub(super) struct BatchBudget {
+    limit: usize,
+    keys: usize,
+    bytes: usize,
+}
+
+impl BatchBudget {
+    pub(super) const fn new(limit: usize) -> Self {
+        Self {
+            limit,
+            keys: 0,
+            bytes: 0,
+        }
+    }
+
+    pub(super) fn try_add(&mut self, key: &Key) -> bool {
+        self.keys += 1;
+        // A name occurs in up to two comparisons and one change.
+        self.bytes += 3 * key.len() + 100;
+        self.keys <= self.limit && self.bytes <= 300 * 1024
+    }
+}
+
+/// Finds the next write of one kind.
+type Source = fn(&mut Member) -> Option<WriteRequest>;
+
+/// The kinds of writes of a member that has joined. They take turns, so that no backlog blocks another kind.
+const SOURCES: [Source; 11] = [
+    Member::leave,
+    |member| member.releases(),
+    |member| member.acquisitions(),
+    |member| member.progress_report(),
+    |member| member.eviction(),
+    |member| member.silence_report(),
+    Member::leadership,
+    Member::housekeeping,
+    Member::failure_report,
+    Member::planning,
+    Member::collection,
+];
+
+impl Member {
+    pub(super) fn write(&mut self) {
+        if !self.sequencer.is_free() || self.now.long < self.retry_at {
+            return;
+        }
+        let Some(write) = self.next_write() else {
+            return;
+        };
+        let ticket = self.ticket();
+        let op = self.sequencer.write(self.now.long, ticket, write);
+        self.outputs.push_back(Output::Submit(ticket, op));
+    }
+
+    pub(super) fn write_due(&self) -> Option<Duration> {
+        if !self.sequencer.is_free() || self.phase == Phase::Gone {
+            return None;
+        }
+        let now = self.now.long;
+        // A joining member waits for its reads, or for the delay after a failure.
+        if self.phase != Phase::Present && !self.sequencer.has_heartbeat() {
+            return Some(self.retry_at).filter(|at| *at > now);
+        }
+        if self.retry_at > now {
+            return Some(self.retry_at);
+        }
+        let delayed = self.rejections.deadline(now);
+        // A write that is overdue waits for its delay to end.
+        let lead = self.lead_due().filter(|at| *at > now || delayed.is_none());
+        [Some(self.heartbeat_due()), lead, delayed]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    fn next_write(&mut self) -> Option<WriteRequest> {
+        match self.phase {
+            Phase::Joining { after } => return self.joining_write(after),
+            Phase::Present => {}
+            Phase::Gone => return None,
+        }
+        if self.sequencer.has_unknown_outcome() {
+            return Some(WriteRequest::new(Purpose::Heartbeat));
+        }
+        if self.config.defect == Some(Defect::StopBlocksHeartbeats) && self.work.stops_something() {
+            return None;
+        }
+        if self.work.batches_releases(self.now.long) {
+            return None;
+        }
+        self.first_of(&SOURCES)
+    }
+
+    /// The next write in turn that is not delayed after rejections, or else a heartbeat if one is due.
+    fn first_of(&mut self, sources: &[Source]) -> Option<WriteRequest> {
+        let heartbeat = match self.rejections.last() {
+            Some(Rejection::Error) => Some(WriteRequest::new(Purpose::Heartbeat)),
+            Some(Rejection::Conflict) => self.due_heartbeat(),
+            None => None,
+        };
+        if heartbeat.is_some() {
+            return heartbeat;
+        }
+        let first = self.rejections.next_kind();
+        for kind in (first..first + sources.len()).map(|kind| kind % sources.len()) {
+            if self.rejections.allows(kind, self.now.long)
+                && let Some(write) = sources[kind](self)
+            {
+                self.rejections.sent(kind);
+                return Some(write);
+            }
+        }
+        self.due_heartbeat()
+    }
+
+    fn heartbeat_due(&self) -> Duration {
+        self.sequencer.renewed() + self.timing.heartbeat
+    }
+
+    /// A heartbeat, if one is due.
+    fn due_heartbeat(&self) -> Option<WriteRequest> {
+        (self.now.long >= self.heartbeat_due()).then(|| WriteRequest::new(Purpose::Heartbeat))
+    }
+
+    /// A comparison that holds if the key is unchanged since it was seen.
+    pub(super) fn unchanged(&self, id: &RecordId, revision: Option<Revision>) -> Compare {
+        let key = self.keys.at(id);
+        match revision {
+            Some(revision) => Compare::Unchanged(key, revision),
+            None => Compare::Absent(key),
+        }
+    }
+
+    fn member_record(&self) -> StoredMemberRecord {
+        let record = MemberRecord {
+            life: Some(self.session),
+            share: self.config.share,
+            most: self.config.most,
+            leaving: self.leaving.is_some(),
+            grace_ms: millis(self.config.grace),
+            prepares: self.config.prepares,
+            process: self.config.process.clone(),
+        };
+        let reads_floor = true;
+        StoredMemberRecord {
+            record,
+            reads_floor,
+        }
+    }
+
+    /// The writes of a session before it has joined. The first is a heartbeat, which the join
+    /// compares like every later write. An abandoned join therefore cannot be applied after the
+    /// session has ended, when both its name and its heartbeat key are free again.
+    fn joining_write(&mut self, after: Duration) -> Option<WriteRequest> {
+        if self.config.defect == Some(Defect::JoinsAgain) && self.sequencer.has_unknown_outcome() {
+            self.renew_session_id();
+            self.name = self.session.to_string().into();
+            self.begin_session(after);
+        }
+        if self.sequencer.has_unknown_outcome() {
+            return Some(WriteRequest::new(Purpose::Heartbeat));
+        }
+        if self.leaving.is_some() {
+            return self
+                .sequencer
+                .has_heartbeat()
+                .then(|| WriteRequest::new(Purpose::Leave));
+        }
+        if self.now.long < after {
+            return if self.sequencer.has_heartbeat() {
+                self.due_heartbeat()
+            } else {
+                Some(WriteRequest::new(Purpose::Heartbeat))
+            };
+        }
+        if !self.sync.watching {
+            return self
+                .sequencer
+                .has_heartbeat()
+                .then(|| self.due_heartbeat())
+                .flatten();
+        }
+        if let Some(ending) = self.incompatibility() {
+            self.end(ending);
+            return None;
+        }
+        if !self.sequencer.has_heartbeat() && self.config.defect != Some(Defect::JoinsAtOnce) {
+            return Some(WriteRequest::new(Purpose::Heartbeat));
+        }
+        self.first_of(&[|member| member.join()])
+    }
+
+    /// Whether `session`, which has this member's name, is known to do no work any more.
+    fn has_ended(&self, session: SessionId) -> bool {
+        let own = self.past_sessions.contains(&session) && self.work.is_idle();
+        own || self.config.replaces == Some(session)
+    }
+
+    /// Whether `session` keeps this member's name however long it is silent, because it may only be
+    /// paused.
+    pub(super) fn waits_for(&self, session: SessionId) -> bool {
+        let silence = self.heartbeats.get(session).map(|last| last.silence);
+        let broken = self.config.defect == Some(Defect::TakesNameInUse);
+        silence == Some(Silence::Wait) && !self.has_ended(session) && !broken
+    }
+
+    /// Joins the group, if the name is free or its previous holder is silent.
+    fn join(&self) -> Option<WriteRequest> {
+        let id = RecordId::Member(self.name.clone());
+        let seen = self
+            .view
+            .cards
+            .get(&self.name)
+            .map(|record| record.revision);
+        let mut write = WriteRequest {
+            purpose: Purpose::Join,
+            compares: vec![self.unchanged(&id, seen)],
+            changes: vec![Change::Put(
+                self.keys.at(&id),
+                record::write(&self.member_record()),
+            )],
+        };
+        if let Some(session) = self.name_holder() {
+            let key = self.keys.heartbeat(session);
+            if let Some(last) = self.heartbeats.get(session) {
+                let is_silent = self.now.short >= last.since + last.ttl;
+                if self.waits_for(session) || !(is_silent || self.has_ended(session)) {
+                    return None;
+                }
+                let revision = last.revision;
+                write
+                    .compares
+                    .push(Compare::Unchanged(key.clone(), revision));
+                write.changes.push(Change::Delete(key));
+            } else {
+                write.compares.push(Compare::Absent(key));
+            }
+        }
+        if self.view.charter.is_none() {
+            let settings = GroupSettings {
+                version: VERSION,
+                strategy: self.config.strategy,
+                open: !self.config.wary,
+                paused: false,
+            };
+            write
+                .compares
+                .push(self.unchanged(&RecordId::Settings, None));
+            let key = self.keys.at(&RecordId::Settings);
+            write
+                .changes
+                .push(Change::Put(key, record::write(&settings)));
+        }
+        Some(write)
+    }
+
+    /// Leaves the group once all resources can be released.
+    fn leave(&mut self) -> Option<WriteRequest> {
+        self.leaving?;
+        let early = self.config.defect == Some(Defect::LeavesBeforeStopping);
+        let has = self.view.held_by(self.session).next().is_some();
+        let is_assigned = self.view.share_of(&self.name).next().is_some();
+        let empty = self.work.is_idle() && !has && (!is_assigned || self.is_emptying());
+        let id = RecordId::Member(self.name.clone());
+        let record = self.view.cards.get(&self.name)?;
+        if !empty && !early {
+            if record.value.leaving {
+                return None;
+            }
+            let key = self.keys.at(&id);
+            return Some(WriteRequest {
+                purpose: Purpose::AnnounceLeave,
+                compares: vec![self.unchanged(&id, Some(record.revision))],
+                changes: vec![Change::Put(key, record::write(&self.member_record()))],
+            });
+        }
+        Some(WriteRequest {
+            purpose: Purpose::Leave,
+            compares: vec![self.unchanged(&id, Some(record.revision))],
+            changes: self.departure_changes(&self.name, &record.value),
+        })
+    }
+
+    /// The changes that remove a departed member's record, or keep it for the grace period.
+    fn departure_changes(&self, name: &Name, record: &MemberRecord) -> Vec<Change> {
+        let key = self.keys.at(&RecordId::Member(name.clone()));
+        if record.grace_ms == 0 {
+            // A generated name never comes back, so it need not stay drained.
+            let is_generated = record
+                .life
+                .is_some_and(|session| session.to_string() == **name);
+            let drain = (is_generated && self.view.drained.contains(name))
+                .then(|| self.keys.at(&RecordId::Drain(name.clone())));
+            return [key].into_iter().chain(drain).map(Change::Delete).collect();
+        }
+        let away = MemberRecord {
+            life: None,
+            leaving: false,
+            ..record.clone()
+        };
+        vec![Change::Put(key, record::write(&away))]
+    }
+
+    fn pending_batch(&self, of: impl Fn(&PendingWrite) -> bool) -> Vec<(Name, PendingWrite)> {
+        let mut budget = BatchBudget::new(self.rejections.batch(self.now.long));
+        let pending = self.work.pending.iter().filter(|(_, needed)| of(needed));
+        pending
+            .take_while(|(name, _)| budget.try_add(&self.keys.at(&RecordId::Lock((*name).clone()))))
+            .map(|(name, needed)| (name.clone(), *needed))
+            .collect()
+    }
+
+    /// Returns a token above all earlier ones. The clock ensures this even if the registry has lost
+    /// them.
+    pub(super) fn next_token(&self, last: u64) -> u64 {
+        let micros = u64::try_from(self.now.long.as_micros()).unwrap_or(u64::MAX);
+        (last + 1).max(self.boot_info.wall_micros.saturating_add(micros))
+    }
+
+    fn releases(&self) -> Option<WriteRequest> {
+        let releases = self.pending_batch(|needed| matches!(needed, PendingWrite::Release(_)));
+        let mut write = WriteRequest::new(Purpose::Release(names(&releases)));
+        for (name, needed) in releases {
+            let lock = self.view.locks.get(&name)?;
+            let to = match needed {
+                // With the `Wait` policy, a next owner that is already dead would keep the lock
+                // forever. The next owner therefore acquires the free lock itself.
+                PendingWrite::Release(to) if self.config.silence != Silence::Wait => to,
+                _ => None,
+            };
+            let last = lock.value.token;
+            // The next owner starts with a new token, without a write of its own.
+            let token = to.map_or(last, |_| self.next_token(last));
+            let id = RecordId::Lock(name.clone());
+            write
+                .compares
+                .push(self.unchanged(&id, Some(lock.revision)));
+            let lock = record::write(&Lock {
+                holder: to,
+                token,
+                restarts: 0,
+            });
+            write.changes.push(Change::Put(self.keys.at(&id), lock));
+        }
+        (!write.changes.is_empty()).then_some(write)
+    }
+
+    fn acquisitions(&self) -> Option<WriteRequest> {
+        let acquisitions = self.pending_batch(|needed| *needed == PendingWrite::Acquire);
+        let unseen = self.config.defect == Some(Defect::TakesUnseen);
+        let mut write = WriteRequest::new(Purpose::Acquire(names(&acquisitions)));
+        for (name, _) in acquisitions {
+            let lock = self.view.locks.get(&name);
+            let id = RecordId::Lock(name.clone());
+            if !unseen {
+                write
+                    .compares
+                    .push(self.unchanged(&id, lock.map(|lock| lock.revision)));
+            }
+            let holder = lock.and_then(|lock| lock.value.holder);
+            if let Some(holder) = holder.filter(|session| *session != self.session) {
+                let gone = Compare::Absent(self.keys.heartbeat(holder));
+                let trusts = self.config.defect == Some(Defect::TakesFromLiving);
+                if !trusts {
+                    write.compare(gone);
+                }
+            }
+            if lock.is_none() {
+                let seen = self.view.resources.get(&name)?.revision;
+                write.compare(self.unchanged(&RecordId::Resource(name.clone()), Some(seen)));
+            }
+            let last = lock.map_or(self.view.floor(), |lock| lock.value.token);
+            let token = self.next_token(last);
+            let lock = record::write(&Lock {
+                holder: Some(self.session),
+                token,
+                restarts: self.work.restarts(&name),
+            });
+            write.changes.push(Change::Put(self.keys.at(&id), lock));
+        }
+        (!write.changes.is_empty()).then_some(write)
+    }
+
+    /// Reports that the member has prepared for resources, or has stopped for a round.
+    fn progress_report(&self) -> Option<WriteRequest> {
+        if self.must_report_stopped() {
+            let key = self.keys.at(&RecordId::Stopped(self.name.clone()));
+            let number = self.round();
+            let mut write = WriteRequest::new(Purpose::Stopped);
+            write
+                .changes
+                .push(Change::Put(key, record::write(&Round { number })));
+            return Some(write);
+        }
+        let mut write = WriteRequest::new(Purpose::Ready);
+        for (name, _) in self.pending_batch(|needed| *needed == PendingWrite::ReportReady) {
+            let target = self.view.targets.get(&name)?.revision.0;
+            let session = self.session;
+            let key = self.keys.at(&RecordId::Ready(name));
+            let ready = record::write(&Ready {
+                life: session,
+                target,
+            });
+            write.changes.push(Change::Put(key, ready));
+        }
+        (!write.changes.is_empty()).then_some(write)
+    }
+
+    /// Removes the members that have been silent for their whole TTL.
+    fn eviction(&self) -> Option<WriteRequest> {
+        if !self.is_watcher() {
+            return None;
+        }
+        // An eviction takes up to three changes, where other writes take two comparisons.
+        let mut budget = BatchBudget::new((self.rejections.batch(self.now.long) / 2).max(1));
+        let (mut sessions, mut write) = (Vec::new(), WriteRequest::new(Purpose::Heartbeat));
+        for (session, last) in self.heartbeats.silent(self.now.short) {
+            // A heartbeat without a member record has no work: its session never joined, or its
+            // first write was applied late.
+            if session == self.session
+                || (last.silence == Silence::Wait && self.view.has_session(session))
+            {
+                continue;
+            }
+            let id = RecordId::Member(last.name.clone());
+            if !budget.try_add(&self.keys.at(&id)) {
+                break;
+            }
+            let record = self.view.cards.get(&last.name);
+            let key = self.keys.heartbeat(session);
+            if self.config.defect != Some(Defect::EvictsUnseen) {
+                write.compare(Compare::Unchanged(key.clone(), last.revision));
+            }
+            write.changes.push(Change::Delete(key));
+            write.compare(self.unchanged(&id, record.map(|record| record.revision)));
+            if let Some(record) = record.filter(|record| record.value.life == Some(session)) {
+                write
+                    .changes
+                    .extend(self.departure_changes(&last.name, &record.value));
+            }
+            sessions.push(session);
+        }
+        write.purpose = Purpose::Evict(sessions);
+        (!write.changes.is_empty()).then_some(write)
+    }
+}
+
+fn names(pending_batch: &[(Name, PendingWrite)]) -> Vec<Name> {
+    pending_batch.iter().map(|(name, _)| name.clone()).collect()
+}
