@@ -1,6 +1,6 @@
-//! Writes traces of the real cores into a folder, for `cargo xtask specs` to check.
+//! Records traces of the real state machines in a directory, for `cargo xtask specs` to check.
 //!
-//! `good_…` must be allowed by the specs, `bad_…` (with a defect put into the core) refused.
+//! The specs must accept the `good_…` traces and reject the `bad_…` ones, which have a defect.
 
 use std::path::PathBuf;
 use std::{env, fs, io};
@@ -9,8 +9,8 @@ use sim_protocols::membership::EdgeDefect;
 use sim_protocols::spec_trace;
 use store::Defect as Rule;
 
-/// Rules of the store whose breaking shows in what nodes show.
-const BROKEN: [(&str, Rule); 6] = [
+/// The store defects that are visible in a trace.
+const DEFECTS: [(&str, Rule); 6] = [
     ("truncated", Rule::TruncateAndAdvance),
     ("no_collapse", Rule::NoCollapse),
     ("floor_ignored", Rule::FloorIgnored),
@@ -40,7 +40,7 @@ fn main() -> io::Result<()> {
     }
     let trace = spec_trace::membership(0, Some(EdgeDefect::ForgetsDeadSoon));
     fs::write(folder.join("bad_membership_forgets_dead_soon.trace"), trace)?;
-    for (name, rule) in BROKEN {
+    for (name, rule) in DEFECTS {
         let trace = spec_trace::store(0, Some(rule));
         fs::write(folder.join(format!("bad_store_{name}.trace")), trace)?;
     }

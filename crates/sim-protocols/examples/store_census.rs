@@ -1,12 +1,12 @@
-//! What the courses of each kind reach, and which promises break on how many seeds.
+//! Prints statistics for each kind of store scenario, and how many seeds violate each invariant.
 //!
-//! `cargo run -p roundsman-sim-protocols --example store_census -- 500 [first seed]`, or with
-//! `show Deletes 17` one broken course, cut down, with its trace.
-#![expect(clippy::print_stdout, reason = "a tool for people")]
+//! Usage: `cargo run -p roundsman-sim-protocols --example store_census -- 500 [first seed]`. With
+//! `show Deletes 17` it minimizes one failing scenario and prints its trace.
+#![expect(clippy::print_stdout, reason = "the example prints its results")]
 
 use std::collections::BTreeMap;
 
-use sim_protocols::store::{Course, Kind, cut_down, run};
+use sim_protocols::store::{Kind, Scenario, minimize, run};
 
 fn main() {
     let mut arguments = std::env::args().skip(1).peekable();
@@ -15,9 +15,9 @@ fn main() {
         let kind = Kind::ALL
             .into_iter()
             .find(|kind| format!("{kind:?}") == name)
-            .expect("a kind of course");
+            .expect("a kind of scenario");
         let seed = arguments.next().and_then(|seed| seed.parse().ok());
-        return show(&Course::draw(kind, seed.expect("a seed")));
+        return show(&Scenario::generate(kind, seed.expect("a seed")));
     }
     let mut number = |default| match arguments.next() {
         Some(text) => text.parse().expect("a number"),
@@ -26,9 +26,9 @@ fn main() {
     let (count, first): (u64, u64) = (number(200), number(0));
     for kind in Kind::ALL {
         let mut sums = [0_u64; 5];
-        let mut broken = BTreeMap::new();
+        let mut violation = BTreeMap::new();
         for seed in first..first + count {
-            let report = run(&Course::draw(kind, seed), |_| {}, 0);
+            let report = run(&Scenario::generate(kind, seed), |_| {}, 0);
             let numbers = [
                 report.steps,
                 report.writes,
@@ -39,8 +39,8 @@ fn main() {
             for (sum, number) in sums.iter_mut().zip(numbers) {
                 *sum += number;
             }
-            if let Some(this) = report.broken {
-                let entry = broken.entry(this.promise).or_insert((0, seed, this));
+            if let Some(this) = report.violation {
+                let entry = violation.entry(this.invariant).or_insert((0, seed, this));
                 entry.0 += 1;
             }
         }
@@ -48,33 +48,33 @@ fn main() {
         println!(
             "{kind:?}: by seed {steps} steps, {writes} writes, {confirmed} confirmed, {renamed} renamed, {retired} retired"
         );
-        for (count, seed, first) in broken.values() {
+        for (count, seed, first) in violation.values() {
             let text: String = first.to_string().chars().take(400).collect();
             println!("  {count} seeds, first {seed}: {text}");
         }
     }
 }
 
-fn show(course: &Course) {
-    let Some(broken) = run(course, |_| {}, 0).broken else {
-        println!("nothing broke");
+fn show(scenario: &Scenario) {
+    let Some(violation) = run(scenario, |_| {}, 0).violation else {
+        println!("no violation");
         return;
     };
-    let least = cut_down(course, |_| {}, broken.promise);
-    let again = run(&least, |_| {}, 1_000_000);
-    for (at, fault) in &least.plan.faults {
+    let minimal = minimize(scenario, |_| {}, violation.invariant);
+    let again = run(&minimal, |_| {}, 1_000_000);
+    for (at, fault) in &minimal.plan.faults {
         println!("{at} {fault:?}");
     }
-    println!("retention {:?}, push {}", least.retention, least.push);
+    println!("retention {:?}, push {}", minimal.retention, minimal.push);
     let trace = again.trace.to_string();
-    let says = |line: &&str| !line.ends_with("Ticked") && !line.ends_with("Datagram, 22)");
-    for line in trace.lines().filter(says) {
+    let is_relevant = |line: &&str| !line.ends_with("Ticked") && !line.ends_with("Datagram, 22)");
+    for line in trace.lines().filter(is_relevant) {
         println!("{line}");
     }
     for (host, view) in again.views.iter().enumerate() {
         println!("host {host}: {view:?}");
     }
-    if let Some(broken) = again.broken {
-        println!("{broken}");
+    if let Some(violation) = again.violation {
+        println!("{violation}");
     }
 }

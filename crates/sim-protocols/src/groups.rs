@@ -1,16 +1,17 @@
-//! Members of rebalanser's groups on a registry of several servers, in the simulated [`world`].
+//! Simulates rebalanser's members and a registry of several servers in a [`world`].
 //!
-//! The members are the very cores that the library drives. The registry is [`registry::State`] behind servers that are cut
-//! off, stand still or lose their leader, so that writes come late, twice given up and applied all the same. Work on a
-//! resource counts from the start call to the *end* of the stop. Start reading at [`run`].
+//! The members are the state machines that the library drives. The registry is a
+//! [`registry::State`] behind servers that are partitioned, stall or lose their leader, so writes
+//! may be applied long after they timed out. Work on a resource lasts from its start until its stop
+//! has *completed*. Start reading at [`run`].
 
-mod course;
-mod judge;
+mod checker;
 mod member;
-mod post;
+mod messages;
 mod run;
+mod scenario;
 mod server;
 
-pub use course::{Course, Deed, Kind};
-pub use judge::{Broken, Promise};
-pub use run::{Report, least, run};
+pub use checker::{Invariant, Violation};
+pub use run::{Report, minimize, run};
+pub use scenario::{Action, Kind, Scenario};

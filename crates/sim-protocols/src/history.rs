@@ -4,7 +4,7 @@
 //! Start reading at [`run`].
 
 mod cluster;
-mod keeper;
+mod node;
 mod pages;
 
 use base::{Duration, Wall};
@@ -52,7 +52,7 @@ impl Fault {
     ];
 }
 
-/// What must hold.
+/// An invariant of the uptime history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Invariant {
     /// No period has less time than was observed. A crash may cost a minute.
@@ -72,12 +72,13 @@ pub enum Invariant {
 /// A violated invariant, with the details.
 pub type Violation = (Invariant, String);
 
-/// What rounding and a handover that overlaps a checkpoint may cost, in milliseconds.
+/// The tolerance for rounding and for a handover that overlaps a checkpoint, in milliseconds.
 const SLACK: u64 = 2_000;
 
 struct Run {
     cluster: Cluster,
-    /// Spans that may be missing: before a crash, and while nobody could correct a wrong clock.
+    /// Spans that may be missing: before a crash, and while no majority could correct a wrong
+    /// clock.
     excused: Vec<(Wall, Wall)>,
     /// Spans into which a wrong clock may have recorded.
     misdated: Vec<(Wall, Wall)>,
@@ -105,7 +106,7 @@ pub fn run(
     for round in 0..rounds {
         run.cluster.work(Duration::from_mins(25));
         let fault = faults[run.cluster.rng.below(faults.len() as u64) as usize];
-        let result = run.inflict(fault).and_then(|()| run.judge());
+        let result = run.inject(fault).and_then(|()| run.check());
         result.map_err(|(invariant, why)| {
             (
                 invariant,
@@ -117,11 +118,12 @@ pub fn run(
 }
 
 impl Run {
-    fn inflict(&mut self, fault: Fault) -> Result<(), Violation> {
+    fn inject(&mut self, fault: Fault) -> Result<(), Violation> {
         let nodes: Vec<usize> = self.cluster.live.iter().copied().collect();
         let owner = self.cluster.replicas(0)[0];
         match fault {
-            // A lone node has no other copy. The unit tests of `health::history` cover its damage.
+            // A standalone node has no other copy. The unit tests of `health::history` cover its
+            // damage.
             Fault::ReplaceDisks | Fault::Damage if nodes.len() == 1 => {}
             Fault::ReplaceNodes => {
                 for old in nodes {
@@ -154,7 +156,7 @@ impl Run {
                 self.cluster.stop(owner);
                 self.cluster.files[owner].damage(&mut self.cluster.rng);
                 self.cluster.start(owner);
-                if self.cluster.keeper(owner).history.tally().damaged == 0 {
+                if self.cluster.node_at(owner).history.tally().damaged == 0 {
                     return Err((Invariant::FaultReported, "no damaged block".into()));
                 }
                 self.await_ready(owner)?;
@@ -202,7 +204,7 @@ impl Run {
         self.excused.push((Wall(now.0 - 65_000), now));
         absent.iter().for_each(|node| self.cluster.kill(*node));
         self.cluster.work(span);
-        self.judge()?;
+        self.check()?;
         for node in absent {
             if self.cluster.rng.chance(20) {
                 self.cluster.files[*node] = File::default();
@@ -222,9 +224,9 @@ impl Run {
                 -3_600_000
             };
         let from = self.cluster.now().0;
-        self.cluster.keeper(node).skew_ms = skew;
+        self.cluster.node_at(node).skew_ms = skew;
         self.cluster.work(Duration::from_mins(15));
-        self.cluster.keeper(node).skew_ms = 0;
+        self.cluster.node_at(node).skew_ms = 0;
         (0..TARGETS).for_each(|target| self.cluster.check(target, State::Up));
         if self.cluster.live.len() < 3 {
             let until = self.cluster.now().0;
@@ -240,10 +242,10 @@ impl Run {
         }
         self.cluster.check(0, State::Up);
         self.cluster.pass(Duration::from_mins(6));
-        if self.cluster.keeper(owner).history.tally().failures == 0 {
+        if self.cluster.node_at(owner).history.tally().failures == 0 {
             return Err((Invariant::FaultReported, "no failed write".into()));
         }
-        self.cluster.files.iter().for_each(File::make_room);
+        self.cluster.files.iter().for_each(File::free_space);
         self.restart(nodes, Duration::ZERO);
         Ok(())
     }
@@ -276,7 +278,7 @@ impl Run {
         Ok(())
     }
 
-    fn judge(&mut self) -> Result<(), Violation> {
+    fn check(&mut self) -> Result<(), Violation> {
         self.cluster.pass(Duration::from_secs(10));
         for target in 0..TARGETS {
             let nth = self.cluster.rng.below(self.cluster.live.len() as u64) as usize;

@@ -1,18 +1,17 @@
-//! The membership core alone in the world of many hosts: promises, planted defects and figures.
+//! Simulates the membership protocol alone, for invariants, planted defects and measurements.
 //!
-//! A [`Peer`] is one process that bears a [`::membership::Membership`] and nothing else. [`run`]
-//! lets a [`Storm`] happen to a handful of them and checks every [`Promise`] after every step;
-//! [`least`] cuts a failing storm down; [`reports`] measures. Start reading at [`run`].
-//! Does not know what members work on.
+//! A [`Peer`] is a process that runs only a [`::membership::Membership`]. [`run`] applies a
+//! [`Scenario`] to a few peers and checks every [`Invariant`] after every step. [`minimize`] minimizes a
+//! failing scenario, and [`reports`] takes measurements. Start reading at [`run`].
 
+mod invariants;
 mod node;
-mod promises;
 pub mod reports;
 mod run;
-mod storm;
+mod scenario;
 mod truth;
 
+pub use invariants::{Invariant, Violation};
 pub use node::{Call, EdgeDefect, Observation, Peer};
-pub use promises::{Broken, Promise};
-pub use run::{Course, least, run};
-pub use storm::{Storm, Trouble};
+pub use run::{Report, minimize, run};
+pub use scenario::{Action, Scenario};

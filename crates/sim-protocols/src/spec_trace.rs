@@ -1,6 +1,6 @@
-//! Traces of the real cores in the text form that `cargo xtask specs --trace` checks.
+//! Records traces of the real state machines, for `cargo xtask specs --trace` to check.
 //!
-//! The form stands in `specs/README.md`. Knows nothing of what the specs allow.
+//! `specs/README.md` describes the format.
 
 mod membership;
 mod store;

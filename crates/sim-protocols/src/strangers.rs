@@ -1,6 +1,6 @@
-//! Packets of members that nobody is, for floods of them over real sockets.
+//! Builds packets from members that do not exist, for flood tests over real sockets.
 //!
-//! Who has the cluster's key can make them. Does not know sockets or seals.
+//! Any holder of the cluster key could send them. The caller encrypts and sends the packets.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -10,28 +10,29 @@ use ::membership::{Incarnation, Member, Meta, Standing, State};
 use base::NodeId;
 use base::wire::Writer;
 
-/// The packet with which the member of this number, at this address, asks to join.
+/// Returns the join request of the fake member with this number and address.
 #[must_use]
 pub fn join(number: u64, address: SocketAddr) -> Vec<u8> {
     let all = Message::Sync {
         mask: u64::MAX,
         reply: true,
     };
-    packet(all, vec![nobody(number, address)])
+    packet(all, vec![fake_member(number, address)])
 }
 
-/// The first of these members has news of all; a dozen fit into a datagram.
+/// Returns gossip from the first of these members about all of them. Twelve fit into a datagram.
 ///
 /// # Panics
-/// When there are none.
+///
+/// If `numbers` is empty.
 #[must_use]
 pub fn gossip(numbers: Range<u64>, address: SocketAddr) -> Vec<u8> {
-    let claims = numbers.map(|number| nobody(number, address));
+    let claims = numbers.map(|number| fake_member(number, address));
     packet(Message::Gossip, claims.collect())
 }
 
-/// It takes no targets: whoever has the key could have them, too.
-fn nobody(number: u64, address: SocketAddr) -> Claim {
+/// The fake member is draining, so it takes no targets. A holder of the key could take them too.
+fn fake_member(number: u64, address: SocketAddr) -> Claim {
     let born = Incarnation(1_700_000_000_000);
     let member = Member {
         id: NodeId(number + 1_000_000),
@@ -55,7 +56,7 @@ fn nobody(number: u64, address: SocketAddr) -> Claim {
 }
 
 fn packet(message: Message, claims: Vec<Claim>) -> Vec<u8> {
-    let sender = claims.first().expect("somebody speaks").id();
+    let sender = claims.first().expect("there is at least one claim").id();
     let packet = Packet {
         sender,
         message,
@@ -72,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_dozen_fit_into_a_datagram() {
+    fn twelve_fake_members_fit_into_a_datagram() {
         let address = "127.0.0.1:7718".parse().expect("an address");
         let bytes = gossip(100_000..100_012, address);
         assert!(bytes.len() <= 1_300, "{}", bytes.len());

@@ -1,12 +1,12 @@
-//! What is to happen, in the order of time.
+//! A queue of simulated events, ordered by time.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
 use base::Time;
 
-/// A queue by time. Events of the same moment keep the order in which they were pushed, which
-/// makes a run a function of its seed.
+/// A queue ordered by time. Simultaneous events keep their insertion order, which makes a run a
+/// function of its seed.
 #[derive(Debug)]
 pub struct Agenda<E> {
     heap: BinaryHeap<Entry<E>>,
@@ -23,7 +23,7 @@ impl<E> Default for Agenda<E> {
 }
 
 impl<E> Agenda<E> {
-    /// Plans an event.
+    /// Schedules an event.
     pub fn push(&mut self, at: Time, event: E) {
         self.pushed += 1;
         let nth = self.pushed;
@@ -44,7 +44,7 @@ impl<E> Agenda<E> {
         self.heap.pop().map(|entry| (entry.at, entry.event))
     }
 
-    /// Takes all events of a kind out, earliest first.
+    /// Removes and returns all events that match, earliest first.
     pub(crate) fn take_if(&mut self, is_taken: impl Fn(&E) -> bool) -> Vec<E> {
         let (mut taken, kept): (Vec<_>, Vec<_>) =
             self.heap.drain().partition(|entry| is_taken(&entry.event));
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_come_by_time_then_as_pushed_and_never_early() {
+    fn events_are_ordered_by_time_then_by_insertion_and_are_never_early() {
         let mut agenda = Agenda::default();
         for (at, event) in [(9, 'd'), (5, 'Y'), (5, 'b'), (5, 'c'), (1, 'a'), (2, 'X')] {
             agenda.push(Time(at), event);

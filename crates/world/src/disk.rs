@@ -1,7 +1,7 @@
-//! A disk that takes its time, keeps the order of its transactions, and can go back in time.
+//! A simulated disk that has latency, completes transactions in order, and can be rolled back.
 //!
-//! A transaction is down whole or not at all, as the store file of the agent keeps it: a torn one
-//! fails its checksum at the next boot. A crash therefore leaves a prefix of what was under way.
+//! Transactions are atomic, as in the agent's store file, where a torn transaction fails its
+//! checksum at the next boot. A crash therefore keeps a prefix of the pending transactions.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,18 +15,18 @@ pub type Write = (Vec<u8>, Option<Vec<u8>>);
 pub struct Disk {
     content: BTreeMap<Vec<u8>, Vec<u8>>,
     pending: VecDeque<(u64, Vec<Write>, Time)>,
-    /// An older state, which a restored backup brings back.
+    /// An older state, which a rollback restores.
     backup: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// Writes take their time, and nothing of them is kept: for worlds where nobody comes back.
+    /// Whether writes complete without being stored, for simulations in which no host restarts.
     pub forgets: bool,
-    /// What every write takes, in place of a drawn time.
+    /// A fixed latency for every write, instead of a random one.
     pub latency: Option<Duration>,
-    /// Added to every write while set.
+    /// Extra latency for every write.
     pub slowness: Duration,
 }
 
 impl Disk {
-    /// Takes a transaction in; when it will be down (0.2 to 8 ms, later while the disk is slow).
+    /// Queues a transaction, and returns when it will be durable: after 0.2 to 8 ms by default.
     pub fn write(
         &mut self,
         now: Time,
@@ -45,7 +45,7 @@ impl Disk {
         due
     }
 
-    /// Writes what is due; the number of the last transaction that is down now, if any became so.
+    /// Completes the transactions that are due, and returns the number of the last one.
     pub fn settle(&mut self, now: Time) -> Option<u64> {
         let mut last = None;
         while let Some((transaction, writes, _)) =
@@ -57,23 +57,24 @@ impl Disk {
         last
     }
 
-    /// Completes all that is under way; the number of the last transaction, if there was any.
+    /// Completes all pending transactions, and returns the number of the last one.
     pub fn flush(&mut self) -> Option<u64> {
         self.settle(Time(u64::MAX))
     }
 
-    /// What is on disk under a key.
+    /// Returns the durable value of a key.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<&[u8]> {
         self.content.get(key).map(Vec::as_slice)
     }
 
-    /// All that is on disk, for a test to tamper with.
+    /// Returns the durable content, for a test to tamper with.
     pub const fn content_mut(&mut self) -> &mut BTreeMap<Vec<u8>, Vec<u8>> {
         &mut self.content
     }
 
-    /// The process dies: a prefix of what was under way gets through, the rest is lost or torn.
+    /// Simulates a crash: a random prefix of the pending transactions is kept, and the rest is
+    /// lost.
     pub fn crash(&mut self, rng: &mut Rng) {
         let reached = rng.below(self.pending.len() as u64 + 1);
         for (_, writes, _) in self
@@ -85,7 +86,7 @@ impl Disk {
         }
     }
 
-    /// All that is down, as a boot reads it.
+    /// Returns the durable content, as a boot reads it.
     #[must_use]
     pub fn read(&self) -> Vec<(Vec<u8>, Vec<u8>)> {
         self.content
@@ -94,18 +95,18 @@ impl Disk {
             .collect()
     }
 
-    /// Keeps a copy of what is down now.
+    /// Saves a backup of the durable content.
     pub fn back_up(&mut self) {
         self.backup.clone_from(&self.content);
     }
 
-    /// Brings the last copy back; an empty disk when there was none.
+    /// Restores the last backup, or empties the disk if there is none.
     pub fn roll_back(&mut self) {
         self.content.clone_from(&self.backup);
         self.pending.clear();
     }
 
-    /// An empty disk.
+    /// Empties the disk.
     pub fn wipe(&mut self) {
         self.content.clear();
         self.pending.clear();
@@ -136,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn transactions_come_down_in_order() {
+    fn transactions_complete_in_order() {
         let mut rng = Rng::new(1);
         let mut disk = Disk::default();
         let mut last = Time(0);
@@ -150,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_keeps_a_prefix() {
+    fn a_crash_keeps_a_prefix_of_the_pending_transactions() {
         for seed in 0..200 {
             let mut rng = Rng::new(seed);
             let mut disk = Disk::default();
@@ -165,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restored_backup_is_an_older_state() {
+    fn a_rollback_restores_the_backup() {
         let mut rng = Rng::new(1);
         let mut disk = Disk::default();
         disk.write(Time(0), &mut rng, 1, put(1));

@@ -1,77 +1,77 @@
-//! What goes wrong and when, drawn from a seed.
+//! Fault plans, generated from a seed.
 //!
-//! The mix itself is drawn too (swarm testing: Groce and others 2012): one seed has partitions and
-//! no crashes, the next crashes with lost disks and nothing else. After [`Plan::calm_from`]
-//! nothing is wrong any more, so that promises about convergence can be checked.
+//! The seed also selects the kinds of faults (swarm testing: Groce and others 2012): one seed has
+//! partitions and no crashes, the next only crashes with lost disks. No fault is active after
+//! [`Plan::healthy_from`], so that convergence can be checked.
 
 use base::{Duration, Rng, Time};
 
 use super::{Host, Link};
 
-/// What a host's disk holds when it comes back.
+/// The content of a host's disk when it restarts after a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskAfter {
-    /// What had reached it.
+    /// The writes that reached the disk before the crash.
     Kept,
-    /// Nothing.
+    /// The disk is empty.
     Wiped,
-    /// An older state: a restored backup, or a lying controller.
+    /// An older state, as after a restored backup or with a controller that ignores flushes.
     RolledBack,
-    /// Another host's content: somebody copied the directory.
+    /// Another host's content, as after an operator copied the data directory.
     CopyOf(Host),
 }
 
-/// One thing that goes wrong. Those with a span end by themselves.
+/// An injected fault. A fault with a duration ends by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// Every link without settings of its own becomes this.
-    Weather(Link),
-    /// One direction becomes this.
-    Rough(Host, Host, Link),
-    /// Nothing passes between these and all others.
+    /// Changes every link that has no settings of its own.
+    DefaultLink(Link),
+    /// Changes the link from the first host to the second.
+    SetLink(Host, Host, Link),
+    /// Drops all traffic between these hosts and all others.
     Partition(Vec<Host>, Duration),
-    /// Nothing passes from these to those; answers would.
+    /// Drops traffic from the first hosts to the second, but not in the other direction.
     OneWay(Vec<Host>, Vec<Host>, Duration),
-    /// The process stands still.
+    /// Stalls the process.
     Pause(Host, Duration),
-    /// The process dies and comes back after a while.
+    /// Kills the process, and restarts it after this delay.
     Crash(Host, Duration, DiskAfter),
-    /// All processes die at once and come back, each within so long.
+    /// Kills all processes at once, and restarts each within this time.
     CrashAll(Duration),
-    /// Writes take so much longer, for so long.
+    /// Adds the first duration to every write, for the second duration.
     SlowDisk(Host, Duration, Duration),
-    /// A copy of the disk is kept, for a later [`DiskAfter::RolledBack`].
+    /// Saves a backup of the disk, for a later [`DiskAfter::RolledBack`].
     BackUp(Host),
-    /// The host gets another address while its process goes on.
+    /// Gives the host another address while its process keeps running.
     Move(Host),
-    /// All links are good again, all cuts are gone, and all connections with what was on its way.
+    /// Ends all partitions, removes per-link settings, and drops stream messages in transit.
     Heal,
 }
 
-/// Which kinds of faults a plan may draw.
+/// The kinds of faults that a generated plan may contain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mix {
     /// Loss, delay, duplication, reordering, corruption, slow links.
-    pub weather: bool,
+    pub bad_links: bool,
     /// Partitions, also one-way.
-    pub cuts: bool,
-    /// Crashes that keep the disk, and of all at once.
+    pub partitions: bool,
+    /// Crashes that keep the disk, of one process or of all at once.
     pub crashes: bool,
-    /// Crashes that lose the disk, roll it back or find a copy; slow disks.
+    /// Slow disks, and crashes after which the disk is empty, rolled back or a copy.
     pub disks: bool,
-    /// Processes that stand still for up to this long; zero for none.
+    /// The longest stall of a process, or zero for no stalls.
     pub pauses: Duration,
     /// Address changes.
     pub moves: bool,
 }
 
 impl Mix {
-    /// Everything.
+    /// Enables every kind of fault.
     #[must_use]
     pub const fn all() -> Self {
         Self {
-            weather: true,
-            cuts: true,
+            bad_links: true,
+            partitions: true,
             crashes: true,
             disks: true,
             pauses: Duration::from_secs(10),
@@ -80,51 +80,57 @@ impl Mix {
     }
 }
 
-/// A world and its course.
+/// The hosts, faults and duration of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// Where all randomness comes from.
+    /// The source of all randomness.
     pub seed: u64,
-    /// How many hosts there are from the start.
+    /// The initial number of hosts.
     pub hosts: u32,
-    /// Every link at the start.
+    /// The initial settings of every link.
     pub link: Link,
-    /// In the order of time.
+    /// The faults, ordered by time.
     pub faults: Vec<(Time, Fault)>,
-    /// From here on nothing is wrong any more.
-    pub calm_from: Time,
-    /// The end.
+    /// The time after which no fault is active.
+    pub healthy_from: Time,
+    /// The time at which the run ends.
     pub end: Time,
 }
 
 impl Plan {
-    /// A world in which nothing goes wrong.
+    /// Returns a plan without faults.
     #[must_use]
-    pub const fn calm(seed: u64, hosts: u32, span: Duration) -> Self {
+    pub const fn fault_free(seed: u64, hosts: u32, span: Duration) -> Self {
         Self {
             seed,
             hosts,
             link: Link::lan(),
             faults: Vec::new(),
-            calm_from: Time::ZERO,
+            healthy_from: Time::ZERO,
             end: Time(span.as_micros() as u64),
         }
     }
 
-    /// A world in which up to 12 faults of the kinds in `mix`, less those that the seed leaves
-    /// out, happen in the first part of `stormy`; then `calm` follows.
+    /// Generates up to 12 faults during `fault_phase`, followed by `healthy_phase` without faults. The seed
+    /// selects a subset of the kinds in `mix`.
     #[must_use]
-    pub fn draw(seed: u64, hosts: u32, mix: Mix, stormy: Duration, calm: Duration) -> Self {
+    pub fn generate(
+        seed: u64,
+        hosts: u32,
+        mix: Mix,
+        fault_phase: Duration,
+        healthy_phase: Duration,
+    ) -> Self {
         let mut rng = Rng::new(seed ^ 0x5707_a11e);
-        let mix = thinned(mix, &mut rng);
-        let mut plan = Self::calm(seed, hosts, stormy + calm);
-        plan.calm_from = Time::ZERO + stormy;
-        let span = micros(stormy);
+        let mix = random_subset(mix, &mut rng);
+        let mut plan = Self::fault_free(seed, hosts, fault_phase + healthy_phase);
+        plan.healthy_from = Time::ZERO + fault_phase;
+        let span = micros(fault_phase);
         let count = 1 + rng.below(12);
         for _ in 0..count {
             let at = Time(rng.below(span * 9 / 10));
             let left = Duration::from_micros(span - at.0);
-            if let Some(fault) = one(&mut rng, hosts, mix, left) {
+            if let Some(fault) = random_fault(&mut rng, hosts, mix, left) {
                 if let Fault::Crash(host, _, DiskAfter::RolledBack) = fault {
                     let before = Time(rng.below(at.0.max(1)));
                     plan.faults.push((before, Fault::BackUp(host)));
@@ -133,19 +139,19 @@ impl Plan {
             }
         }
         plan.faults
-            .push((plan.calm_from, Fault::Weather(Link::lan())));
-        plan.faults.push((plan.calm_from, Fault::Heal));
+            .push((plan.healthy_from, Fault::DefaultLink(Link::lan())));
+        plan.faults.push((plan.healthy_from, Fault::Heal));
         plan.faults.sort_by_key(|(at, _)| *at);
         plan
     }
 }
 
-/// Leaves each kind out in one seed of three.
-fn thinned(mix: Mix, rng: &mut Rng) -> Mix {
+/// Disables each kind of fault for a third of the seeds.
+fn random_subset(mix: Mix, rng: &mut Rng) -> Mix {
     let mut keep = || !rng.chance(33);
     Mix {
-        weather: mix.weather && keep(),
-        cuts: mix.cuts && keep(),
+        bad_links: mix.bad_links && keep(),
+        partitions: mix.partitions && keep(),
         crashes: mix.crashes && keep(),
         disks: mix.disks && keep(),
         pauses: if keep() { mix.pauses } else { Duration::ZERO },
@@ -153,15 +159,19 @@ fn thinned(mix: Mix, rng: &mut Rng) -> Mix {
     }
 }
 
-/// One fault that is over after `left` at most, if the kind drawn is in the mix.
-fn one(rng: &mut Rng, hosts: u32, mix: Mix, left: Duration) -> Option<Fault> {
-    let host = any(rng, hosts);
+/// Generates a fault that ends within `left`, or none if the chosen kind is disabled.
+fn random_fault(rng: &mut Rng, hosts: u32, mix: Mix, left: Duration) -> Option<Fault> {
+    let host = random_host(rng, hosts);
     let span = up_to(rng, left);
     match rng.below(12) {
-        0 | 1 if mix.weather => Some(Fault::Weather(bad_link(rng))),
-        2 if mix.weather => Some(Fault::Rough(host, any(rng, hosts), bad_link(rng))),
-        3 | 4 if mix.cuts => Some(Fault::Partition(some(rng, hosts), span)),
-        5 if mix.cuts => Some(Fault::OneWay(some(rng, hosts), some(rng, hosts), span)),
+        0 | 1 if mix.bad_links => Some(Fault::DefaultLink(bad_link(rng))),
+        2 if mix.bad_links => Some(Fault::SetLink(host, random_host(rng, hosts), bad_link(rng))),
+        3 | 4 if mix.partitions => Some(Fault::Partition(random_hosts(rng, hosts), span)),
+        5 if mix.partitions => Some(Fault::OneWay(
+            random_hosts(rng, hosts),
+            random_hosts(rng, hosts),
+            span,
+        )),
         6 | 7 if mix.crashes => Some(Fault::Crash(host, span, DiskAfter::Kept)),
         8 if mix.crashes => Some(Fault::CrashAll(up_to(
             rng,
@@ -184,7 +194,7 @@ fn disk_after(rng: &mut Rng, hosts: u32) -> DiskAfter {
     match rng.below(4) {
         0 | 1 => DiskAfter::RolledBack,
         2 => DiskAfter::Wiped,
-        _ => DiskAfter::CopyOf(any(rng, hosts)),
+        _ => DiskAfter::CopyOf(random_host(rng, hosts)),
     }
 }
 
@@ -196,7 +206,7 @@ fn bad_link(rng: &mut Rng) -> Link {
         link.loss = rng.below(300);
     }
     if rng.chance(40) {
-        link.doubled = rng.below(300);
+        link.duplicated = rng.below(300);
     }
     if rng.chance(40) {
         link.late = rng.below(300);
@@ -211,15 +221,15 @@ fn bad_link(rng: &mut Rng) -> Link {
     link
 }
 
-fn any(rng: &mut Rng, hosts: u32) -> Host {
+fn random_host(rng: &mut Rng, hosts: u32) -> Host {
     Host(u32::try_from(rng.below(u64::from(hosts))).expect("below a u32"))
 }
 
 /// At least one host, and not all.
-fn some(rng: &mut Rng, hosts: u32) -> Vec<Host> {
+fn random_hosts(rng: &mut Rng, hosts: u32) -> Vec<Host> {
     let mut chosen: Vec<Host> = (0..hosts).map(Host).filter(|_| rng.chance(40)).collect();
     if chosen.is_empty() || chosen.len() == hosts as usize {
-        chosen = vec![any(rng, hosts)];
+        chosen = vec![random_host(rng, hosts)];
     }
     chosen
 }
@@ -236,24 +246,24 @@ fn micros(span: Duration) -> u64 {
 mod tests {
     use super::*;
 
-    const STORMY: Duration = Duration::from_secs(60);
-    const CALM: Duration = Duration::from_secs(20);
+    const FAULT_PHASE: Duration = Duration::from_secs(60);
+    const HEALTHY_PHASE: Duration = Duration::from_secs(20);
 
     #[test]
-    fn the_same_seed_draws_the_same_plan() {
+    fn the_same_seed_generates_the_same_plan() {
         for seed in 0..100 {
-            let draw = || Plan::draw(seed, 5, Mix::all(), STORMY, CALM);
-            assert_eq!(draw(), draw(), "seed {seed}");
+            let generate = || Plan::generate(seed, 5, Mix::all(), FAULT_PHASE, HEALTHY_PHASE);
+            assert_eq!(generate(), generate(), "seed {seed}");
         }
     }
 
     #[test]
-    fn every_kind_of_fault_is_drawn_in_time() {
+    fn every_kind_of_fault_is_generated_and_starts_before_the_healthy_phase() {
         let mut kinds = std::collections::BTreeSet::new();
         for seed in 0..500 {
-            let plan = Plan::draw(seed, 5, Mix::all(), STORMY, CALM);
+            let plan = Plan::generate(seed, 5, Mix::all(), FAULT_PHASE, HEALTHY_PHASE);
             for (at, fault) in &plan.faults {
-                assert!(*at <= plan.calm_from, "seed {seed}");
+                assert!(*at <= plan.healthy_from, "seed {seed}");
                 let text = format!("{fault:?}");
                 kinds.insert(text.split(['(', ' ']).next().unwrap_or("").to_owned());
             }

@@ -1,13 +1,12 @@
-//! A world of many hosts: the wires between them, their disks, their clocks, and what goes wrong.
+//! A deterministic simulation of hosts with a network, disks, clocks and faults.
 //!
-//! Works for any pure core that is driven by `handle`, `poll` and `deadline`: say what it is in a [`Node`] and put
-//! [`World::step`] in a loop; check promises after every step, not at the end. A fault plan is
-//! drawn from the seed ([`Plan::draw`]), and a failing one is cut down by [`cut_down`]. The shape
-//! is that of FoundationDB's and TigerBeetle's simulators: everything is a function of the seed.
-//! A unit test writes its own course instead: [`World::scripted`]. Does not know what a node is for.
+//! It drives any pure state machine with `handle`, `poll` and `deadline`. Implement [`Node`], call
+//! [`World::step`] in a loop, and check invariants after every step. [`Plan::generate`] generates
+//! faults from a seed, and [`cut_down`] minimizes a failing list of faults. As in the simulators of
+//! FoundationDB and TigerBeetle, a run is a function of its seed. Unit tests control each step
+//! themselves with [`World::scripted`].
 
 mod agenda;
-mod broken;
 mod disk;
 mod faults;
 mod machine;
@@ -16,10 +15,10 @@ mod node;
 mod seeds;
 mod shrink;
 mod trace;
+mod violation;
 mod world;
 
 pub use agenda::Agenda;
-pub use broken::Broken;
 pub use disk::{Disk, Write};
 pub use faults::{DiskAfter, Fault, Mix, Plan};
 pub use network::{Arrival, Bytes, Link, Network};
@@ -27,11 +26,12 @@ pub use node::{Boot, Effect, Happened, Node, Step};
 pub use seeds::{fewer_seeds, seeds};
 pub use shrink::cut_down;
 pub use trace::Trace;
+pub use violation::Violation;
 pub use world::{EPOCH_MS, Packet, World};
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-/// A machine of the world.
+/// A simulated machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Host(pub u32);
 
@@ -42,7 +42,7 @@ impl Host {
         self.0 as usize
     }
 
-    /// Where its cluster port is after it has moved to fresh addresses `moves` times.
+    /// Returns the address of the host's cluster port after `moves` address changes.
     #[must_use]
     pub fn address(self, moves: u8) -> SocketAddr {
         let [_, a, b, c] = self.0.to_be_bytes();

@@ -8,31 +8,30 @@ use crate::Disk;
 
 pub(crate) struct Machine<N> {
     pub(crate) node: Option<N>,
-    pub(crate) life: u64,
-    /// When its own clock read zero.
+    pub(crate) boot_count: u64,
+    /// The simulation time at which the host's clock read zero.
     pub(crate) booted: Time,
     /// How much faster its clock runs, in millionths.
     pub(crate) drift: i64,
-    /// What its wall clock is ahead by, in milliseconds.
+    /// How far its wall clock is ahead, in milliseconds.
     pub(crate) skew_ms: u64,
-    /// Where others reach it.
     pub(crate) address: SocketAddr,
-    /// How often it has moved to a fresh address.
+    /// The number of address changes so far.
     pub(crate) moves: u8,
     pub(crate) disk: Disk,
-    /// The world's time at which it will be woken; stale wakes are ignored.
+    /// The simulation time of its next wake-up. Stale wake-ups are ignored.
     pub(crate) wake: Option<Time>,
     pub(crate) paused_until: Time,
-    /// Datagrams in its socket while it is paused.
+    /// The number of datagrams in its socket buffer while it is paused.
     pub(crate) waiting: u32,
 }
 
 impl<N> Machine<N> {
-    /// A machine with exact clocks and an empty disk, on which nothing runs yet.
+    /// Creates a machine with exact clocks, an empty disk and no process.
     pub(crate) fn new(address: SocketAddr) -> Self {
         Self {
             node: None,
-            life: 0,
+            boot_count: 0,
             booted: Time::ZERO,
             drift: 0,
             skew_ms: 0,
@@ -48,7 +47,7 @@ impl<N> Machine<N> {
     /// Starts a process. Wakes, connections and replies of the previous one no longer reach it.
     pub(crate) fn start(&mut self, node: N) {
         self.node = Some(node);
-        self.life += 1;
+        self.boot_count += 1;
         self.wake = None;
         self.paused_until = Time::ZERO;
     }
@@ -62,7 +61,7 @@ impl<N> Machine<N> {
         ))
     }
 
-    /// The first moment of the world at which the host's clock has reached `local`.
+    /// The earliest simulation time at which the host's clock has reached `local`.
     pub(crate) fn world_time(&self, local: Time) -> Time {
         let span = scaled(local.0, 1_000_000, 1_000_000 + self.drift);
         let mut at = Time(self.booted.0.saturating_add(span));

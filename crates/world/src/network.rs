@@ -1,9 +1,9 @@
-//! The wires: every direction between two hosts is a link with faults of its own.
+//! The simulated network. Each direction between two hosts is a link with its own faults.
 //!
-//! A datagram is lost, doubled, late, corrupted or queued as its link says. A stream message is
-//! whole and in order: loss makes it late (a retransmission each), a cut loses it. Arrivals are
-//! decided when something is sent; what is under way when a cut begins still arrives.
-//! Does not know who is alive.
+//! A datagram may be lost, duplicated, delayed, corrupted or queued. Stream messages arrive intact
+//! and in order: packet loss delays them by retransmissions, and a partition drops them. Arrivals
+//! are decided at send time, so a message in transit when a partition begins still arrives. The
+//! network does not know which processes are running.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,24 +11,24 @@ use base::{Duration, Rng, Time, Way};
 
 use super::Host;
 
-/// One direction between two hosts. Chances are in thousandths.
+/// One direction between two hosts. Probabilities are in thousandths.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Link {
-    /// The least and the greatest delay of what is not late.
+    /// The minimum and maximum of the normal delay.
     pub delay: (Duration, Duration),
-    /// How many of a thousand datagrams vanish.
+    /// The probability that a datagram is lost.
     pub loss: u64,
-    /// How many of a thousand datagrams come twice.
-    pub doubled: u64,
-    /// How many of a thousand datagrams are late by up to [`Self::late_by`], and so out of order.
+    /// The probability that a datagram arrives twice.
+    pub duplicated: u64,
+    /// The probability that a datagram is delayed by up to [`Self::late_by`], and so reordered.
     pub late: u64,
-    /// See [`Self::late`].
+    /// The maximum extra delay of a late datagram.
     pub late_by: Duration,
-    /// How many of a thousand datagrams have bits flipped.
+    /// The probability that a datagram has bits flipped.
     pub corrupted: u64,
-    /// What the link carries; 0 is without bound.
+    /// The bandwidth, or 0 for no limit.
     pub bytes_per_second: u64,
-    /// What may wait in front of a slow link; datagrams beyond it are dropped.
+    /// The size of the send queue of a slow link. Datagrams beyond it are dropped.
     pub queue_bytes: u64,
 }
 
@@ -39,7 +39,7 @@ impl Link {
         Self {
             delay: (Duration::from_micros(200), Duration::from_millis(2)),
             loss: 0,
-            doubled: 0,
+            duplicated: 0,
             late: 0,
             late_by: Duration::from_millis(500),
             corrupted: 0,
@@ -56,7 +56,7 @@ impl Link {
         link
     }
 
-    /// Every link as slow as light across `millis`, and nothing lost.
+    /// A link with a fixed delay of `millis` and no loss.
     #[must_use]
     pub const fn distant(millis: u64) -> Self {
         let mut link = Self::lan();
@@ -65,16 +65,16 @@ impl Link {
     }
 }
 
-/// Something that arrives.
+/// A message that the network will deliver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Arrival {
-    /// When.
+    /// The time of delivery.
     pub at: Time,
-    /// As it arrives; maybe not as it was sent.
+    /// The delivered bytes, which may be corrupted.
     pub bytes: Vec<u8>,
 }
 
-/// What was sent.
+/// Counters of sent traffic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Bytes {
     /// Datagrams handed to the network.
@@ -88,18 +88,18 @@ pub struct Bytes {
 }
 
 impl Bytes {
-    /// All bytes of payload.
+    /// Returns the payload bytes of datagrams and streams together.
     #[must_use]
     pub const fn total(&self) -> u64 {
         self.datagram_bytes + self.stream_bytes
     }
 }
 
-/// All links.
+/// The links between all hosts.
 #[derive(Clone, Debug)]
 pub struct Network {
     rng: Rng,
-    /// What every link is that has no settings of its own.
+    /// The settings of every link that has none of its own.
     pub default: Link,
     links: BTreeMap<(Host, Host), Link>,
     cut: BTreeSet<(Host, Host)>,
@@ -110,9 +110,9 @@ pub struct Network {
     sent: BTreeMap<Host, Bytes>,
 }
 
-/// A stream gives a message up after this many lost segments in a row.
+/// A stream drops a message after this many lost segments in a row.
 const RETRANSMISSIONS: u32 = 8;
-/// The first retransmission follows after this; each further one takes twice as long.
+/// The delay of the first retransmission. It doubles with each further one.
 const RETRANSMIT_AFTER: Duration = Duration::from_millis(200);
 
 impl Network {
@@ -130,7 +130,7 @@ impl Network {
         }
     }
 
-    /// Gives one direction settings of its own; `None` takes them away.
+    /// Overrides the settings of one direction. `None` restores the default.
     pub fn set(&mut self, from: Host, to: Host, link: Option<Link>) {
         match link {
             Some(link) => self.links.insert((from, to), link),
@@ -138,17 +138,17 @@ impl Network {
         };
     }
 
-    /// Nothing passes from `from` to `to` any more; the other direction is as it was.
+    /// Drops all further traffic from `from` to `to`. The other direction is not affected.
     pub fn cut(&mut self, from: Host, to: Host) {
         self.cut.insert((from, to));
     }
 
-    /// Takes one cut away.
-    pub fn mend(&mut self, from: Host, to: Host) {
+    /// Undoes [`Self::cut`].
+    pub fn reconnect(&mut self, from: Host, to: Host) {
         self.cut.remove(&(from, to));
     }
 
-    /// Takes all cuts and all own settings of links away, and what queues before them.
+    /// Ends all partitions, removes all per-link settings, and empties the send queues.
     pub fn heal(&mut self) {
         self.cut.clear();
         self.links.clear();
@@ -156,19 +156,19 @@ impl Network {
         self.streams.clear();
     }
 
-    /// Whether anything can pass from `from` to `to`.
+    /// Returns whether traffic can pass from `from` to `to`.
     #[must_use]
     pub fn is_open(&self, from: Host, to: Host) -> bool {
         !self.cut.contains(&(from, to))
     }
 
-    /// What a host has sent so far.
+    /// Returns the traffic that a host has sent so far.
     #[must_use]
     pub fn sent(&self, from: Host) -> Bytes {
         self.sent.get(&from).copied().unwrap_or_default()
     }
 
-    /// Hands bytes to the link; what arrives of them, and when.
+    /// Sends a message, and returns its deliveries: none if it is lost, two if it is duplicated.
     pub fn send(
         &mut self,
         now: Time,
@@ -177,13 +177,12 @@ impl Network {
         way: Way,
         bytes: Vec<u8>,
     ) -> Vec<Arrival> {
-        self.account(from, way, bytes.len() as u64);
+        self.count_sent(from, way, bytes.len() as u64);
         if !self.is_open(from, to) {
             return Vec::new();
         }
         let link = self.links.get(&(from, to)).unwrap_or(&self.default).clone();
-        let Some(leaves) = self.through_the_queue(now, from, to, way, &link, bytes.len() as u64)
-        else {
+        let Some(leaves) = self.enqueue(now, from, to, way, &link, bytes.len() as u64) else {
             return Vec::new();
         };
         match way {
@@ -195,7 +194,7 @@ impl Network {
         }
     }
 
-    fn account(&mut self, from: Host, way: Way, len: u64) {
+    fn count_sent(&mut self, from: Host, way: Way, len: u64) {
         let sent = self.sent.entry(from).or_default();
         match way {
             Way::Datagram => {
@@ -209,8 +208,8 @@ impl Network {
         }
     }
 
-    /// When the last byte leaves a link of bounded speed; `None` when its queue is full.
-    fn through_the_queue(
+    /// Returns when the last byte leaves the link, or `None` if its send queue is full.
+    fn enqueue(
         &mut self,
         now: Time,
         from: Host,
@@ -237,7 +236,7 @@ impl Network {
         if self.happens(link.loss) {
             return Vec::new();
         }
-        let copies = if self.happens(link.doubled) { 2 } else { 1 };
+        let copies = if self.happens(link.duplicated) { 2 } else { 1 };
         if self.happens(link.corrupted) {
             self.corrupt(&mut bytes);
         }
@@ -317,20 +316,20 @@ mod tests {
     }
 
     #[test]
-    fn a_lossy_link_loses_what_it_says_and_a_stream_over_it_loses_nothing() {
+    fn a_lossy_link_drops_datagrams_at_its_rate_but_no_stream_messages() {
         let came = arrivals(Link::lossy(100), Way::Datagram, 10_000).len();
         assert!((8_800..9_200).contains(&came), "{came} of 10,000");
         assert_eq!(arrivals(Link::lossy(100), Way::Stream, 1_000).len(), 1_000);
     }
 
     #[test]
-    fn a_stream_keeps_its_order_whatever_is_lost() {
+    fn a_stream_keeps_its_order_despite_packet_loss() {
         let came = arrivals(Link::lossy(300), Way::Stream, 1_000);
         assert!(came.windows(2).all(|two| two[0].at < two[1].at));
     }
 
     #[test]
-    fn a_cut_is_one_way_until_both_are_cut() {
+    fn a_partition_blocks_one_direction_until_it_heals() {
         let mut network = Network::new(1, Link::lan());
         network.cut(A, B);
         assert!(network.send(Time(0), A, B, Way::Stream, vec![1]).is_empty());
@@ -340,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_link_makes_datagrams_wait_and_then_drops_them() {
+    fn a_slow_link_queues_datagrams_and_then_drops_them() {
         let mut link = Link::lan();
         link.bytes_per_second = 10_000;
         link.queue_bytes = 1_000;
@@ -350,9 +349,9 @@ mod tests {
     }
 
     #[test]
-    fn doubled_late_and_corrupted_datagrams_come_as_the_link_says() {
+    fn a_link_duplicates_delays_and_corrupts_datagrams_as_configured() {
         let mut link = Link::lan();
-        (link.doubled, link.late, link.corrupted) = (1_000, 500, 1_000);
+        (link.duplicated, link.late, link.corrupted) = (1_000, 500, 1_000);
         let came = arrivals(link, Way::Datagram, 100);
         assert_eq!(came.len(), 200);
         assert!(came.iter().any(|arrival| arrival.at > Time(10_000)));
@@ -360,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_seed_makes_the_same_network() {
+    fn the_same_seed_gives_the_same_arrivals() {
         let link = Link::lossy(200);
         let once = arrivals(link.clone(), Way::Datagram, 500);
         assert_eq!(once, arrivals(link, Way::Datagram, 500));

@@ -1,4 +1,4 @@
-//! The contract between the world and the pure core that it drives.
+//! The interface between the simulation and the state machine that it drives.
 
 use std::fmt::Debug;
 use std::net::SocketAddr;
@@ -7,92 +7,93 @@ use base::{Time, Way};
 
 use crate::{Fault, Host, Write};
 
-/// A pure core as the world drives it.
+/// A pure state machine that runs on a simulated host.
 pub trait Node {
-    /// What the world's users may ask of it.
+    /// A request from the test to the node.
     type Call: Clone + Debug;
-    /// What it reports to the code that checks promises.
+    /// A report from the node to the code that checks invariants.
     type Observation: Debug;
-    /// Bytes came from another host.
+    /// Handles a message from another host.
     fn received(&mut self, now: Time, from: SocketAddr, way: Way, bytes: Vec<u8>);
-    /// Somebody asks something of it.
+    /// Handles a request from the test.
     fn call(&mut self, now: Time, call: Self::Call);
-    /// Every transaction up to this one is on disk. A node that writes nothing never hears it.
+    /// Reports that every transaction up to this one is on disk. Never called unless the node
+    /// writes.
     fn persisted(&mut self, _now: Time, _transaction: u64) {}
-    /// The host has another address from now on.
+    /// Reports that the host's address has changed.
     fn moved(&mut self, _now: Time, _to: SocketAddr) {}
-    /// The deadline has come.
+    /// Reports that the deadline has been reached.
     fn tick(&mut self, now: Time);
-    /// When [`Self::tick`] is due.
+    /// Returns when [`Self::tick`] is due.
     fn deadline(&self) -> Option<Time>;
-    /// What is to be done next.
+    /// Returns the next effect to perform.
     fn poll(&mut self) -> Option<Effect<Self::Observation>>;
 }
 
-/// What a node wants done.
+/// An action that a node requests from the simulation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect<O> {
     /// Send bytes.
     Send(SocketAddr, Way, Vec<u8>),
     /// Write the transaction with this number.
     Persist(u64, Vec<Write>),
-    /// Report something to the code that checks promises.
+    /// Report something to the code that checks invariants.
     Report(O),
 }
 
-/// What a process is started with.
+/// The environment of a starting process.
 #[derive(Clone, Debug)]
 pub struct Boot {
-    /// Where.
+    /// The host on which it runs.
     pub host: Host,
-    /// How often it has been started before.
+    /// The number of earlier boots of this host.
     pub life: u64,
-    /// Its clock: just above zero.
+    /// The host's monotonic clock, which starts at boot.
     pub now: Time,
-    /// What its wall clock says, in milliseconds; off by up to a minute from host to host.
+    /// The host's wall clock in milliseconds. Hosts differ by up to a minute.
     pub wall_ms: u64,
-    /// How much of that its wall clock is ahead of the true time, in milliseconds.
+    /// How far the wall clock is ahead of the true time, in milliseconds.
     pub skew_ms: u64,
     /// How much faster its clock runs than the true time, in millionths.
     pub drift: i64,
-    /// Where it can be reached.
+    /// The host's current address.
     pub address: SocketAddr,
-    /// Differs from boot to boot.
+    /// A random seed that differs for each boot.
     pub seed: u64,
-    /// What its disk holds.
+    /// The content of the host's disk.
     pub disk: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
-/// What a step was.
+/// The event that caused a step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Happened<C> {
     /// The process started.
     Booted,
     /// The process died.
     Crashed,
-    /// Bytes came, so many.
+    /// A message of this length arrived.
     Received(SocketAddr, Way, usize),
-    /// The deadline came.
+    /// The node's deadline was reached.
     Ticked,
-    /// Somebody asked something.
+    /// The node received a request from the test.
     Called(C),
     /// The disk wrote up to this transaction.
     Persisted(u64),
     /// The host got another address.
     Moved,
-    /// Something else went wrong, or ended.
+    /// Another fault began or ended.
     Faulted(Fault),
 }
 
-/// One step of the world.
+/// One step of the simulation.
 #[derive(Clone, Debug)]
 pub struct Step<N: Node> {
-    /// When, on the world's own clock.
+    /// The simulation time of the step.
     pub at: Time,
-    /// Where; `None` for what concerns many.
+    /// The affected host, or `None` if the step concerns several.
     pub host: Option<Host>,
-    /// What.
+    /// The event that caused the step.
     pub what: Happened<N::Call>,
-    /// What the node reported in this step.
+    /// The node's reports during this step.
     pub observed: Vec<N::Observation>,
 }

@@ -11,9 +11,10 @@ use std::fs::OpenOptions;
 use std::io::Write;
 use std::ops::Range;
 
-/// The seeds of a test that runs `default` seeds unless the environment asks for others.
+/// The seeds of a test that runs `default` seeds unless the environment overrides that.
 ///
 /// # Panics
+///
 /// If one of the variables is not a number, or the log is not writable.
 #[must_use]
 pub fn seeds(default: u64) -> Range<u64> {

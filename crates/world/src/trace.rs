@@ -1,11 +1,11 @@
-//! What happened, one readable line per event; the last lines are kept, all are summed up.
+//! A readable trace with one line per event. It keeps the last lines and a checksum of all.
 
 use std::collections::VecDeque;
 use std::fmt::{self, Display};
 
 use base::{Time, hash64};
 
-/// The course of a run.
+/// The trace of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Trace {
     lines: VecDeque<(Time, String)>,
@@ -38,7 +38,7 @@ impl Trace {
         self.lines.push_back((now, text));
     }
 
-    /// How many lines there were, and one number over all of them.
+    /// Returns the number of lines and their checksum.
     #[must_use]
     pub const fn sum(&self) -> (u64, u64) {
         (self.count, self.sum)

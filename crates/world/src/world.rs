@@ -1,9 +1,8 @@
-//! The world itself: an ordered queue of happenings over all hosts.
+//! The event loop of the simulation.
 //!
-//! Contract with a node, as the agent keeps it: `poll` is drained after every call; `tick` comes
-//! at the deadline and not before; while a process stands still, whatever comes for it waits (and
-//! datagrams beyond the socket's buffer are lost); each host's clock starts at its boot and
-//! drifts. Start reading at [`World::step`].
+//! It drives a node as the agent does. `poll` is drained after every call, and `tick` is never
+//! early. While a process is stalled, its inputs wait, and datagrams beyond the socket buffer are
+//! lost. Each host's clock starts at its boot and drifts. Start reading at [`World::step`].
 
 mod inflict;
 mod scripted;
@@ -20,25 +19,25 @@ pub use scripted::Packet;
 #[derive(Clone, Debug)]
 enum Event<C> {
     Fault(Fault),
-    Mend(Vec<(Host, Host)>),
+    Reconnect(Vec<(Host, Host)>),
     Boot(Host),
     DiskIsFast(Host),
     Datagram(SocketAddr, SocketAddr, Vec<u8>),
-    /// For one life of the host: a connection dies with the process.
+    /// Addressed to one boot of the host, because a connection ends with its process.
     Stream(Host, u64, SocketAddr, Vec<u8>),
     Wake(Host, u64),
     Disk(Host, u64),
     Call(Host, C),
-    /// A call for one life of the host only.
+    /// A call that is addressed to one boot of the host.
     Reply(Host, u64, C),
 }
 
-/// Datagrams that a socket's buffer holds while its process stands still.
+/// The number of datagrams that a socket buffer holds while its process is stalled.
 const SOCKET_BUFFER: u32 = 256;
-/// What a true wall clock says at the start, in milliseconds.
+/// The true wall-clock time at the start of a run, in milliseconds.
 pub const EPOCH_MS: u64 = 1_700_000_000_000;
 
-/// All hosts, the network between them and what is to come.
+/// All hosts, the network between them, and the scheduled events.
 pub struct World<N: Node> {
     /// The network; settings may be changed between steps.
     pub network: Network,
@@ -47,12 +46,12 @@ pub struct World<N: Node> {
     now: Time,
     agenda: Agenda<Event<N::Call>>,
     machines: Vec<Machine<N>>,
-    book: BTreeMap<SocketAddr, Host>,
+    hosts_by_address: BTreeMap<SocketAddr, Host>,
     make: Box<dyn FnMut(Boot) -> N>,
 }
 
 impl<N: Node> World<N> {
-    /// A world in which every host of the plan boots at once; `make` makes their nodes.
+    /// Creates a world in which every host of the plan boots at once. `make` creates their nodes.
     pub fn new(plan: Plan, make: impl FnMut(Boot) -> N + 'static) -> Self {
         let mut world = Self::empty(plan, make);
         for host in (0..world.plan.hosts).map(Host) {
@@ -61,7 +60,7 @@ impl<N: Node> World<N> {
         world
     }
 
-    /// The same, but nothing boots before [`Self::boot_at`] says so.
+    /// Like [`Self::new`], but hosts boot only after [`Self::boot_at`].
     pub fn empty(plan: Plan, make: impl FnMut(Boot) -> N + 'static) -> Self {
         let mut world = Self {
             network: Network::new(plan.seed ^ 0x11e7, plan.link.clone()),
@@ -69,7 +68,7 @@ impl<N: Node> World<N> {
             now: Time::ZERO,
             agenda: Agenda::default(),
             machines: Vec::new(),
-            book: BTreeMap::new(),
+            hosts_by_address: BTreeMap::new(),
             make: Box::new(make),
             plan,
         };
@@ -77,7 +76,7 @@ impl<N: Node> World<N> {
             world.agenda.push(at, Event::Fault(fault));
         }
         for host in (0..world.plan.hosts).map(Host) {
-            world.book.insert(host.address(0), host);
+            world.hosts_by_address.insert(host.address(0), host);
             let machine = Machine {
                 drift: i64::try_from(world.rng.below(400)).expect("small") - 200,
                 skew_ms: world.rng.below(60_000),
@@ -88,7 +87,7 @@ impl<N: Node> World<N> {
         world
     }
 
-    /// The world's own clock.
+    /// Returns the simulation time.
     #[must_use]
     pub const fn now(&self) -> Time {
         self.now
@@ -100,7 +99,7 @@ impl<N: Node> World<N> {
         &self.plan
     }
 
-    /// A running node.
+    /// Returns a host's node, if its process is running.
     #[must_use]
     pub fn node(&self, host: Host) -> Option<&N> {
         self.machines.get(host.index())?.node.as_ref()
@@ -114,7 +113,7 @@ impl<N: Node> World<N> {
             .filter_map(|(host, machine)| Some((host, machine.node.as_ref()?)))
     }
 
-    /// Whether a process runs and does not stand still.
+    /// Returns whether a host's process is running and not stalled.
     #[must_use]
     pub fn is_running(&self, host: Host) -> bool {
         self.machines
@@ -125,65 +124,65 @@ impl<N: Node> World<N> {
     /// How often a host's process has been started.
     #[must_use]
     pub fn life(&self, host: Host) -> u64 {
-        self.machines[host.index()].life
+        self.machines[host.index()].boot_count
     }
 
-    /// A host's disk; what is still under way is not on it.
+    /// Returns a host's disk. Pending writes are not visible on it.
     #[must_use]
     pub fn disk(&self, host: Host) -> &Disk {
         &self.machines[host.index()].disk
     }
 
-    /// Where a host is now.
+    /// Returns a host's current address.
     #[must_use]
     pub fn address(&self, host: Host) -> SocketAddr {
         self.machines[host.index()].address
     }
 
-    /// Who has an address now.
+    /// Returns the host that currently has this address.
     #[must_use]
     pub fn host(&self, address: SocketAddr) -> Option<Host> {
-        self.book.get(&address).copied()
+        self.hosts_by_address.get(&address).copied()
     }
 
-    /// A host's own clock now.
+    /// Reads a host's own clock.
     fn local_time(&self, host: Host) -> Time {
         self.machines[host.index()].local_time(self.now)
     }
 
-    /// Starts a host's process at a moment, if it doesn't run then.
+    /// Schedules the start of a host's process. It has no effect if the process is running by then.
     pub fn boot_at(&mut self, at: Time, host: Host) {
         self.agenda.push(at, Event::Boot(host));
     }
 
-    /// Asks something of a node at a moment; nothing when it doesn't run then.
+    /// Schedules a call to a node. It is dropped if the process is not running by then.
     pub fn call_at(&mut self, at: Time, host: Host, call: N::Call) {
         self.agenda.push(at, Event::Call(host, call));
     }
 
-    /// Like [`Self::call_at`], but lost if the process has restarted by then: for the answer to
-    /// something that the running process began.
+    /// Like [`Self::call_at`], but dropped if the process has restarted by then. Use it for the
+    /// response to an operation that the running process began.
     pub fn reply_at(&mut self, at: Time, host: Host, call: N::Call) {
         self.agenda
             .push(at, Event::Reply(host, self.life(host), call));
     }
 
-    /// Lets a fault happen at a moment.
+    /// Schedules a fault.
     pub fn fault_at(&mut self, at: Time, fault: Fault) {
         self.agenda.push(at, Event::Fault(fault));
     }
 
-    /// Lets the next thing happen; `None` at the plan's end.
+    /// Processes the next event. Returns `None` at the end of the plan.
     pub fn step(&mut self) -> Option<Step<N>> {
         self.step_until(self.plan.end)
     }
 
-    /// Lets the next thing happen if it is due by `end`; otherwise the clock goes on to `end`.
+    /// Processes the next event if it is due by `end`. Otherwise advances the clock to `end`.
     pub fn step_until(&mut self, end: Time) -> Option<Step<N>> {
         while let Some((at, event)) = self.agenda.pop_due(end) {
             // After a `skip` events are overdue, and the clock must not go back for them.
             self.now = self.now.max(at);
-            if let Some(step) = self.happen(event) {
+            if let Some(step) = self.process(event) {
                 return Some(step);
             }
         }
@@ -191,13 +190,13 @@ impl<N: Node> World<N> {
         None
     }
 
-    fn happen(&mut self, event: Event<N::Call>) -> Option<Step<N>> {
+    fn process(&mut self, event: Event<N::Call>) -> Option<Step<N>> {
         let event = self.unless_paused(event)?;
         match event {
             Event::Fault(fault) => Some(self.inflict(fault)),
-            Event::Mend(links) => {
+            Event::Reconnect(links) => {
                 for (from, to) in links {
-                    self.network.mend(from, to);
+                    self.network.reconnect(from, to);
                 }
                 None
             }
@@ -210,32 +209,32 @@ impl<N: Node> World<N> {
                 let host = self.host(to)?;
                 self.receive(host, from, Way::Datagram, bytes)
             }
-            Event::Stream(host, life, from, bytes) => {
-                if self.life(host) != life {
+            Event::Stream(host, boot_count, from, bytes) => {
+                if self.life(host) != boot_count {
                     return None;
                 }
                 self.receive(host, from, Way::Stream, bytes)
             }
-            Event::Wake(host, life) => self.wake(host, life),
-            Event::Disk(host, life) => self.settle(host, life),
-            Event::Reply(host, life, _) if self.life(host) != life => None,
+            Event::Wake(host, boot_count) => self.wake(host, boot_count),
+            Event::Disk(host, boot_count) => self.settle(host, boot_count),
+            Event::Reply(host, boot_count, _) if self.life(host) != boot_count => None,
             Event::Call(host, call) | Event::Reply(host, _, call) => {
-                let said = Happened::Called(call.clone());
-                self.give(host, said, |node, now| node.call(now, call))
+                let cause = Happened::Called(call.clone());
+                self.invoke(host, cause, |node, now| node.call(now, call))
             }
         }
     }
 
-    /// Puts what is for a process that stands still back into the queue.
+    /// Requeues an event for a stalled process, and returns any other event.
     fn unless_paused(&mut self, event: Event<N::Call>) -> Option<Event<N::Call>> {
         let host = match &event {
-            Event::Datagram(to, ..) => self.book.get(to).copied(),
+            Event::Datagram(to, ..) => self.hosts_by_address.get(to).copied(),
             Event::Stream(host, ..)
             | Event::Wake(host, _)
             | Event::Disk(host, _)
             | Event::Reply(host, ..)
             | Event::Call(host, _) => Some(*host),
-            Event::Fault(_) | Event::Mend(_) | Event::Boot(_) | Event::DiskIsFast(_) => None,
+            Event::Fault(_) | Event::Reconnect(_) | Event::Boot(_) | Event::DiskIsFast(_) => None,
         };
         let Some(machine) = host.and_then(|host| self.machines.get_mut(host.index())) else {
             return Some(event);
@@ -262,22 +261,22 @@ impl<N: Node> World<N> {
         way: Way,
         bytes: Vec<u8>,
     ) -> Option<Step<N>> {
-        let said = Happened::Received(from, way, bytes.len());
-        self.give(host, said, |node, now| {
+        let cause = Happened::Received(from, way, bytes.len());
+        self.invoke(host, cause, |node, now| {
             node.received(now, from, way, bytes);
         })
     }
 
-    fn wake(&mut self, host: Host, life: u64) -> Option<Step<N>> {
+    fn wake(&mut self, host: Host, boot_count: u64) -> Option<Step<N>> {
         let now = self.now;
         let machine = &mut self.machines[host.index()];
-        if machine.life != life || machine.wake.is_none_or(|at| at > now) {
+        if machine.boot_count != boot_count || machine.wake.is_none_or(|at| at > now) {
             return None;
         }
         machine.wake = None;
         let local = machine.local_time(now);
         match machine.node.as_ref()?.deadline() {
-            Some(due) if due <= local => self.give(host, Happened::Ticked, |node, now| {
+            Some(due) if due <= local => self.invoke(host, Happened::Ticked, |node, now| {
                 node.tick(now);
             }),
             _ => {
@@ -287,20 +286,20 @@ impl<N: Node> World<N> {
         }
     }
 
-    fn settle(&mut self, host: Host, life: u64) -> Option<Step<N>> {
+    fn settle(&mut self, host: Host, boot_count: u64) -> Option<Step<N>> {
         let now = self.now;
         let machine = &mut self.machines[host.index()];
-        if machine.life != life {
+        if machine.boot_count != boot_count {
             return None;
         }
         let transaction = machine.disk.settle(now)?;
-        self.give(host, Happened::Persisted(transaction), |node, now| {
+        self.invoke(host, Happened::Persisted(transaction), |node, now| {
             node.persisted(now, transaction);
         })
     }
 
-    /// One call into a node, then everything that it wants done.
-    fn give(
+    /// Makes one call into a node, and performs the resulting effects.
+    fn invoke(
         &mut self,
         host: Host,
         what: Happened<N::Call>,
@@ -325,11 +324,11 @@ impl<N: Node> World<N> {
                 Effect::Send(to, way, bytes) => self.send(host, to, way, bytes),
                 Effect::Persist(transaction, writes) => {
                     let machine = &mut self.machines[host.index()];
-                    let life = machine.life;
+                    let boot_count = machine.boot_count;
                     let due = machine
                         .disk
                         .write(self.now, &mut self.rng, transaction, writes);
-                    self.agenda.push(due, Event::Disk(host, life));
+                    self.agenda.push(due, Event::Disk(host, boot_count));
                 }
                 Effect::Report(observation) => observed.push(observation),
             }
@@ -344,17 +343,17 @@ impl<N: Node> World<N> {
         let Some(peer) = self.host(to) else {
             return;
         };
-        let life = self.life(peer);
+        let boot_count = self.life(peer);
         for arrival in self.network.send(self.now, host, peer, way, bytes) {
             let event = match way {
                 Way::Datagram => Event::Datagram(to, from, arrival.bytes),
-                Way::Stream => Event::Stream(peer, life, from, arrival.bytes),
+                Way::Stream => Event::Stream(peer, boot_count, from, arrival.bytes),
             };
             self.agenda.push(arrival.at, event);
         }
     }
 
-    /// Sees to it that the host is woken at its deadline.
+    /// Schedules a wake-up for the host at its node's deadline.
     fn schedule(&mut self, host: Host) {
         let machine = &mut self.machines[host.index()];
         let Some(due) = machine.node.as_ref().and_then(N::deadline) else {
@@ -363,8 +362,8 @@ impl<N: Node> World<N> {
         let at = machine.world_time(due).max(self.now);
         if machine.wake.is_none_or(|earlier| at < earlier) {
             machine.wake = Some(at);
-            let life = machine.life;
-            self.agenda.push(at, Event::Wake(host, life));
+            let boot_count = machine.boot_count;
+            self.agenda.push(at, Event::Wake(host, boot_count));
         }
     }
 
@@ -379,7 +378,7 @@ impl<N: Node> World<N> {
         machine.booted = now;
         let boot = Boot {
             host,
-            life: machine.life,
+            life: machine.boot_count,
             now: machine.local_time(now),
             wall_ms: EPOCH_MS + machine.skew_ms + now.0 / 1_000,
             skew_ms: machine.skew_ms,

@@ -1,4 +1,4 @@
-//! One process of the world: a server of the registry, or a member with its user's work.
+//! A simulated process: a registry server, or a member with its application's work.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -7,155 +7,159 @@ use std::rc::Rc;
 
 use base::{Duration, Rng, Time, Way};
 use rebalanser::protocol::{
-    Answer, Birth, Config, Input, Life, Member, Name, Output, Request, Said, Silence, Ticket,
+    BootInfo, Config, Input, LogEvent, Member, Name, Output, Request, Response, SessionId, Silence,
+    Ticket,
 };
 use registry::{Event, Key, Op, Revision};
 
-use super::course::{Course, Manners, STORMY};
-use super::post::{Letter, Post, Session};
+use super::messages::{Connection, Message, MessageTable};
+use super::scenario::{FAULT_PHASE, Scenario, WorkBehaviour};
 use super::server::Server;
 use world::{Boot, Effect, Node};
 
-/// What people do to a process.
+/// An operator's action on a process.
 #[derive(Clone, Debug)]
 pub(super) enum Call {
     /// An operator writes to the registry.
     Write(Op),
-    /// The registry's leader is gone for so long.
+    /// The registry has no leader for this long.
     LoseLeader(Duration),
-    /// The registry's state is kept.
+    /// The registry is backed up.
     BackUp,
-    /// The registry's kept state comes back, or an empty one.
+    /// The registry is restored from the backup, or wiped if the flag is set.
     Restore(bool),
-    /// The member is to leave.
+    /// The member is asked to leave.
     Leave,
 }
 
-/// What a process says to those who check promises.
+/// A report from a process to the checker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Observation {
     /// Work begins.
     Started {
-        /// On what.
         resource: Name,
-        /// Under which token.
         token: u64,
-        /// In which round.
         round: u64,
-        /// Whether the plan that the member knows gives it the resource.
+        /// Whether the member's view of the plan assigns it the resource.
         planned: bool,
     },
-    /// Work is told to end, though the plan that the member knows gives it the resource and it may work.
-    Disturbed(Name),
-    /// Work is told to end.
-    Told(Name),
+    /// Work is asked to stop, although the member may work and its plan assigns it the resource.
+    StoppedNeedlessly(Name),
+    /// Work is asked to stop for a valid reason.
+    StopRequested(Name),
     /// Work has ended.
     Ended(Name, u64),
-    /// The member says something.
-    Said(Said),
-    /// The process ends itself.
+    /// The member logs an event.
+    Logged(LogEvent),
+    /// The process exits.
     Exits,
-    /// The member is out of its group.
+    /// The member has left its group.
     Left,
 }
 
-/// A process.
 #[derive(Debug)]
 pub(super) enum Process {
     Server(Box<Server>),
-    Member(Box<Shell>),
+    Member(Box<MemberProcess>),
 }
 
-/// What a member's user does at some time.
+/// A scheduled action of the application or its registry client.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Todo {
+enum Timer {
     Prepared(Name),
     Ends(Name, u64),
     WatchAgain,
 }
 
-/// The lives that processes of one host have had.
-pub(super) type Lives = Rc<RefCell<BTreeSet<Life>>>;
+/// The sessions of all processes that have run on one host.
+pub(super) type Sessions = Rc<RefCell<BTreeSet<SessionId>>>;
 
-/// A member, its user's work, and its client of the registry.
+/// A member with its application's work and its registry client.
 #[derive(Debug)]
-pub(super) struct Shell {
+pub(super) struct MemberProcess {
     core: Member,
-    lives: Lives,
-    /// With [`Silence::Wait`]: the lives of earlier processes on this host, which the program can prove to be over.
-    predecessors: BTreeSet<Life>,
-    post: Post,
-    session: Session,
+    sessions: Sessions,
+    /// With [`Silence::Wait`]: the sessions of earlier processes on this host, which the
+    /// application knows to have ended.
+    predecessors: BTreeSet<SessionId>,
+    transit: MessageTable,
+    connection: Connection,
     servers: Vec<SocketAddr>,
     server: usize,
-    asked: VecDeque<(Ticket, Time)>,
-    patience: Duration,
+    pending: VecDeque<(Ticket, Time)>,
+    timeout: Duration,
     watch: Option<(Key, Revision)>,
-    manners: Manners,
-    /// By how many millionths its clock is too fast.
+    work: WorkBehaviour,
+    /// How much faster its clock runs, in millionths.
     drift: i64,
     rng: Rng,
     works: BTreeSet<(Name, u64)>,
-    todo: BTreeMap<(Time, u64), Todo>,
+    timers: BTreeMap<(Time, u64), Timer>,
     count: u64,
     leaving: bool,
     gone: bool,
     effects: VecDeque<Effect<Observation>>,
 }
 
-/// Clocks are wrong by up to so many millionths, so that two differ by less than the hundredth that the protocol allows.
+/// The maximum clock drift in millionths. Two clocks differ by less than the 1 % that the protocol
+/// allows.
 const DRIFT: u64 = 4_000;
 const MILLION: i64 = 1_000_000;
 
-/// A watch that hears nothing asks again after this, as a client's keep-alive does.
+/// The interval at which a watch is requested again, like a client's keep-alive.
 const WATCH_AGAIN: Duration = Duration::from_millis(1_500);
 
-impl Shell {
+impl MemberProcess {
     pub(super) fn new(
         boot: &Boot,
         config: Config,
-        course: &Course,
+        scenario: &Scenario,
         servers: Vec<SocketAddr>,
-        post: Post,
-        lives: Lives,
+        transit: MessageTable,
+        sessions: Sessions,
     ) -> Self {
-        let patience = config.ttl / 5;
-        let behind = u64::from(course.skewed) * (boot.seed % 3_600_000);
+        let timeout = config.ttl / 5;
+        let behind = u64::from(scenario.skewed) * (boot.seed % 3_600_000);
         let waits = config.silence == Silence::Wait;
-        let predecessors = lives.borrow().iter().copied().filter(|_| waits).collect();
-        let birth = Birth {
+        let predecessors = sessions
+            .borrow()
+            .iter()
+            .copied()
+            .filter(|_| waits)
+            .collect();
+        let boot_info = BootInfo {
             seed: boot.seed,
             wall_micros: (boot.wall_ms - boot.skew_ms - behind) * 1_000,
         };
-        let core = Member::new(config, birth).expect("courses have good configs");
+        let core = Member::new(config, boot_info).expect("scenarios have valid configs");
         let mut rng = Rng::new(boot.seed ^ 0x5e11);
-        let mut shell = Self {
+        let mut member = Self {
             core,
-            lives,
+            sessions,
             predecessors,
             drift: rng.below(2 * DRIFT + 1).cast_signed() - DRIFT.cast_signed(),
-            post,
-            session: Session(boot.seed),
+            transit,
+            connection: Connection(boot.seed),
             server: boot.host.index() % servers.len(),
             servers,
-            asked: VecDeque::new(),
-            patience,
+            pending: VecDeque::new(),
+            timeout,
             watch: None,
-            manners: course.manners,
+            work: scenario.work,
             rng,
             works: BTreeSet::new(),
             leaving: false,
-            todo: BTreeMap::new(),
+            timers: BTreeMap::new(),
             count: 0,
             gone: false,
             effects: VecDeque::new(),
         };
-        shell.carry_out(boot.now);
-        shell
+        member.perform_outputs(boot.now);
+        member
     }
 
-    pub(super) fn life(&self) -> Life {
-        self.core.life()
+    pub(super) fn session_id(&self) -> SessionId {
+        self.core.session()
     }
 
     pub(super) fn name(&self) -> &Name {
@@ -167,81 +171,81 @@ impl Shell {
         let own = micros + micros * self.drift / MILLION;
         let own = Duration::from_micros(own.unsigned_abs());
         self.core.handle(own, input);
-        self.lives.borrow_mut().insert(self.core.life());
+        self.sessions.borrow_mut().insert(self.core.session());
         let card = self.core.view().cards.get(self.core.name());
-        if let Some(life) = card.and_then(|card| card.value.life)
-            && self.predecessors.contains(&life)
+        if let Some(session_id) = card.and_then(|card| card.value.life)
+            && self.predecessors.contains(&session_id)
         {
-            self.core.request(own, Request::Replace(life));
+            self.core.request(own, Request::Replace(session_id));
         }
-        self.carry_out(now);
+        self.perform_outputs(now);
     }
 
-    /// When the member wants to be told the time.
+    /// The member's deadline, converted from its drifting clock.
     fn core_deadline(&self) -> Option<Time> {
         let own = i64::try_from(self.core.deadline()?.as_micros()).expect("a short run");
         let at = own * MILLION / (MILLION + self.drift) + 1;
         Some(Time(at.unsigned_abs()))
     }
 
-    fn later(&mut self, at: Time, todo: Todo) {
+    fn later(&mut self, at: Time, timer: Timer) {
         self.count += 1;
-        self.todo.insert((at, self.count), todo);
+        self.timers.insert((at, self.count), timer);
     }
 
-    fn carry_out(&mut self, now: Time) {
+    fn perform_outputs(&mut self, now: Time) {
         while let Some(output) = self.core.poll() {
             match output {
-                Output::Submit(ticket, op) => self.ask(now, ticket, op),
+                Output::Submit(ticket, op) => self.submit(now, ticket, op),
                 Output::Watch(prefix, after) => {
                     if self.watch.replace((prefix, after)).is_none() {
-                        self.later(now + WATCH_AGAIN, Todo::WatchAgain);
+                        self.later(now + WATCH_AGAIN, Timer::WatchAgain);
                     }
-                    self.watch_on();
+                    self.request_watch();
                 }
                 Output::Prepare(name) => {
                     let wait = Duration::from_millis(self.rng.below(300));
-                    self.later(now + wait, Todo::Prepared(name));
+                    self.later(now + wait, Timer::Prepared(name));
                 }
                 Output::Start { resource, token } => self.start(now, resource, token),
                 Output::Stop {
                     resource, token, ..
                 } => self.stop(now, resource, token),
-                Output::Say(said) => self.say(Observation::Said(said)),
-                Output::Exit => self.say(Observation::Exits),
+                Output::Say(event) => self.report(Observation::Logged(event)),
+                Output::Exit => self.report(Observation::Exits),
                 Output::Ended(_) => self.end(now),
                 Output::Aborted(_) | Output::Until(_) | Output::Abandoned { .. } => {}
             }
         }
     }
 
-    fn say(&mut self, observation: Observation) {
+    fn report(&mut self, observation: Observation) {
         self.effects.push_back(Effect::Report(observation));
     }
 
-    fn send(&mut self, letter: Letter) {
-        let bytes = self.post.send(letter);
+    fn send(&mut self, message: Message) {
+        let bytes = self.transit.send(message);
         let to = self.servers[self.server];
         self.effects.push_back(Effect::Send(to, Way::Stream, bytes));
     }
 
-    /// Asks a server, another one if the last did not answer in time.
-    fn ask(&mut self, now: Time, ticket: Ticket, op: Op) {
+    /// Sends a request. Switches to the next server if an earlier request has timed out.
+    fn submit(&mut self, now: Time, ticket: Ticket, op: Op) {
         let overdue = self
-            .asked
+            .pending
             .front()
-            .is_some_and(|(_, at)| *at + self.patience <= now);
+            .is_some_and(|(_, at)| *at + self.timeout <= now);
         if overdue {
             self.server = (self.server + 1) % self.servers.len();
-            self.asked.clear();
+            self.pending.clear();
         }
-        self.asked.push_back((ticket, now));
-        self.send(Letter::Ask(self.session, ticket, op));
+        self.pending.push_back((ticket, now));
+        self.send(Message::Request(self.connection, ticket, op));
     }
 
-    fn watch_on(&mut self) {
+    fn request_watch(&mut self) {
         if let Some((prefix, after)) = self.watch.clone() {
-            self.send(Letter::Watch(self.session, prefix, after));
+            self.send(Message::Watch(self.connection, prefix, after));
         }
     }
 
@@ -251,13 +255,13 @@ impl Shell {
         let planned = target == Some(self.core.name()) && view.resources.contains_key(&resource);
         let round = self.core.round();
         self.works.insert((resource.clone(), token));
-        if self.manners.ends_itself > 0 && self.rng.chance(self.manners.ends_itself) {
+        if self.work.ends_itself > 0 && self.rng.chance(self.work.ends_itself) {
             let after = Duration::from_millis(self.rng.below(3_000));
-            if now + after < Time::ZERO + STORMY {
-                self.later(now + after, Todo::Ends(resource.clone(), token));
+            if now + after < Time::ZERO + FAULT_PHASE {
+                self.later(now + after, Timer::Ends(resource.clone(), token));
             }
         }
-        self.say(Observation::Started {
+        self.report(Observation::Started {
             resource,
             token,
             round,
@@ -270,21 +274,21 @@ impl Shell {
         let target = view.targets.get(&resource).map(|seen| &seen.value.to);
         let mine = target == Some(self.core.name()) && view.resources.contains_key(&resource);
         let observation = if mine && !self.leaving && self.core.may_work() {
-            Observation::Disturbed(resource.clone())
+            Observation::StoppedNeedlessly(resource.clone())
         } else {
-            Observation::Told(resource.clone())
+            Observation::StopRequested(resource.clone())
         };
-        self.say(observation);
-        let micros = u64::try_from(self.manners.stops_within.as_micros()).expect("seconds");
+        self.report(observation);
+        let micros = u64::try_from(self.work.stops_within.as_micros()).expect("seconds");
         let takes = Duration::from_micros(self.rng.below(micros + 1));
-        self.later(now + takes, Todo::Ends(resource, token));
+        self.later(now + takes, Timer::Ends(resource, token));
     }
 
-    /// The member is gone; what its user still does is told to stop now.
+    /// Stops all remaining work after the member has left.
     fn end(&mut self, now: Time) {
         self.gone = true;
         if self.works.is_empty() {
-            self.say(Observation::Left);
+            self.report(Observation::Left);
         }
         for (name, token) in self.works.clone() {
             self.stop(now, name, token);
@@ -295,20 +299,20 @@ impl Shell {
         if !self.works.remove(&(name.clone(), token)) {
             return;
         }
-        self.say(Observation::Ended(name.clone(), token));
+        self.report(Observation::Ended(name.clone(), token));
         self.handle(now, Input::Stopped(name, token));
         if self.gone && self.works.is_empty() {
-            self.say(Observation::Left);
+            self.report(Observation::Left);
         }
     }
 
-    /// Takes in what a watch told, or asks again for what is missing.
-    fn told(&mut self, now: Time, from: Revision, to: Revision, mut events: Vec<Event>) {
+    /// Applies watch events, or restarts the watch if some are missing.
+    fn apply_events(&mut self, now: Time, from: Revision, to: Revision, mut events: Vec<Event>) {
         let Some((_, known)) = &mut self.watch else {
             return;
         };
         if from > *known {
-            return self.watch_on();
+            return self.request_watch();
         }
         if to <= *known {
             return;
@@ -321,27 +325,35 @@ impl Shell {
     }
 
     fn received(&mut self, now: Time, bytes: &[u8]) {
-        match self.post.open(bytes) {
-            Some(Letter::Answer(session, ticket, reply)) if session == self.session => {
-                self.asked.retain(|(asked, _)| *asked != ticket);
-                self.handle(now, Input::Answered(ticket, Answer::Reply(reply)));
+        match self.transit.open(bytes) {
+            Some(Message::Response(connection, ticket, reply)) if connection == self.connection => {
+                self.pending.retain(|(pending, _)| *pending != ticket);
+                self.handle(now, Input::Answered(ticket, Response::Reply(reply)));
             }
-            Some(Letter::Told(session, from, to, events)) if session == self.session => {
-                self.told(now, from, to, events);
+            Some(Message::Events(connection, from, to, events))
+                if connection == self.connection =>
+            {
+                self.apply_events(now, from, to, events);
             }
-            Some(Letter::Gap(session)) if session == self.session => self.handle(now, Input::Gap),
+            Some(Message::Gap(connection)) if connection == self.connection => {
+                self.handle(now, Input::Gap)
+            }
             _ => {}
         }
     }
 
     fn tick(&mut self, now: Time) {
-        while let Some(first) = self.todo.first_entry().filter(|first| first.key().0 <= now) {
+        while let Some(first) = self
+            .timers
+            .first_entry()
+            .filter(|first| first.key().0 <= now)
+        {
             match first.remove() {
-                Todo::Prepared(name) => self.handle(now, Input::Prepared(name)),
-                Todo::Ends(name, token) => self.ended(now, name, token),
-                Todo::WatchAgain => {
-                    self.watch_on();
-                    self.later(now + WATCH_AGAIN, Todo::WatchAgain);
+                Timer::Prepared(name) => self.handle(now, Input::Prepared(name)),
+                Timer::Ends(name, token) => self.ended(now, name, token),
+                Timer::WatchAgain => {
+                    self.request_watch();
+                    self.later(now + WATCH_AGAIN, Timer::WatchAgain);
                 }
             }
         }
@@ -351,7 +363,7 @@ impl Shell {
     }
 
     fn deadline(&self) -> Option<Time> {
-        let own = self.todo.first_key_value().map(|((at, _), _)| *at);
+        let own = self.timers.first_key_value().map(|((at, _), _)| *at);
         self.core_deadline().into_iter().chain(own).min()
     }
 }
@@ -363,7 +375,7 @@ impl Node for Process {
     fn received(&mut self, now: Time, from: SocketAddr, _way: Way, bytes: Vec<u8>) {
         match self {
             Self::Server(server) => server.received(now, from, &bytes),
-            Self::Member(shell) => shell.received(now, &bytes),
+            Self::Member(member) => member.received(now, &bytes),
         }
     }
 
@@ -373,9 +385,9 @@ impl Node for Process {
             (Self::Server(server), Call::LoseLeader(span)) => server.lose_leader(now, span),
             (Self::Server(server), Call::BackUp) => server.back_up(),
             (Self::Server(server), Call::Restore(wiped)) => server.restore(wiped),
-            (Self::Member(shell), Call::Leave) => {
-                shell.leaving = true;
-                shell.handle(now, Input::Leave);
+            (Self::Member(member), Call::Leave) => {
+                member.leaving = true;
+                member.handle(now, Input::Leave);
             }
             _ => {}
         }
@@ -388,21 +400,21 @@ impl Node for Process {
     fn tick(&mut self, now: Time) {
         match self {
             Self::Server(server) => server.tick(now),
-            Self::Member(shell) => shell.tick(now),
+            Self::Member(member) => member.tick(now),
         }
     }
 
     fn deadline(&self) -> Option<Time> {
         match self {
             Self::Server(server) => server.deadline(),
-            Self::Member(shell) => shell.deadline(),
+            Self::Member(member) => member.deadline(),
         }
     }
 
     fn poll(&mut self) -> Option<Effect<Observation>> {
         match self {
             Self::Server(server) => server.effects.pop_front(),
-            Self::Member(shell) => shell.effects.pop_front(),
+            Self::Member(member) => member.effects.pop_front(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Lets a course happen and checks every promise after every step.
+//! Runs a scenario, and checks every invariant after every step.
 
 use std::collections::VecDeque;
 
@@ -7,20 +7,20 @@ use rebalanser::protocol::Defect;
 use rebalanser::protocol::record::Keys;
 use registry::{Change, Op};
 
-use super::course::{Course, Deed};
-use super::judge::{Broken, Judge, Promise};
-use super::member::{Call, Lives, Observation, Process, Shell};
-use super::post::Post;
-use super::server::{Agreed, Server};
+use super::checker::{Checker, Invariant, Violation};
+use super::member::{Call, MemberProcess, Observation, Process, Sessions};
+use super::messages::MessageTable;
+use super::scenario::{Action, Scenario};
+use super::server::{Server, SharedState};
 use world::Trace;
 use world::{Boot, DiskAfter, Fault, Happened, Host, Step, World, cut_down};
 
-/// What a run showed.
+/// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// The first promise that did not hold.
-    pub broken: Option<Broken>,
-    /// The last lines; as many as were asked for.
+    /// The first violation, which ended the run.
+    pub violation: Option<Violation>,
+    /// The last `keep` lines of the trace.
     pub trace: Trace,
     /// How many steps the world took.
     pub steps: u64,
@@ -28,25 +28,27 @@ pub struct Report {
     pub starts: u64,
 }
 
-/// Runs a course to its end or to the first broken promise.
+/// Runs a scenario to its end or to the first violation.
 #[must_use]
-pub fn run(course: &Course, keep: usize) -> Report {
-    let quorum = Agreed::new();
-    let mut judge = Judge::new(course, quorum.clone());
-    let post = Post::default();
-    let of = course.clone();
-    let lives: Vec<Lives> = (0..course.plan.hosts).map(|_| Lives::default()).collect();
-    let world = World::new(course.plan.clone(), move |boot| {
-        process(&of, &boot, &post, &quorum, &lives[boot.host.index()])
+pub fn run(scenario: &Scenario, keep: usize) -> Report {
+    let quorum = SharedState::new();
+    let mut checker = Checker::new(scenario, quorum.clone());
+    let transit = MessageTable::default();
+    let of = scenario.clone();
+    let sessions: Vec<Sessions> = (0..scenario.plan.hosts)
+        .map(|_| Sessions::default())
+        .collect();
+    let world = World::new(scenario.plan.clone(), move |boot| {
+        process(&of, &boot, &transit, &quorum, &sessions[boot.host.index()])
     });
-    let mut room = Room::new(course, world);
+    let mut driver = Driver::new(scenario, world);
     let mut report = Report {
-        broken: None,
+        violation: None,
         trace: Trace::new(keep),
         steps: 0,
         starts: 0,
     };
-    while let Some(step) = room.world.step() {
+    while let Some(step) = driver.world.step() {
         report.steps += 1;
         let starts = step
             .observed
@@ -56,90 +58,103 @@ pub fn run(course: &Course, keep: usize) -> Report {
         if keep > 0 {
             write(&mut report.trace, &step);
         }
-        if let Some(found) = judge.after(&room.world, &step) {
+        if let Some(found) = checker.after(&driver.world, &step) {
             report.trace.line(step.at, || found.to_string());
-            report.broken = Some(found);
+            report.violation = Some(found);
             return report;
         }
-        if judge.is_done() {
+        if checker.is_done() {
             return report;
         }
-        room.answer(&step);
+        driver.react(&step);
     }
-    report.broken = Some(judge.unfinished());
+    report.violation = Some(checker.unfinished());
     report
 }
 
-/// The course with only those deeds that `promise` needs to break. What ends the bad times stays: without it hardly any
-/// promise would hold.
+/// Returns the scenario with only the actions that are needed to violate `invariant`. The final
+/// repairs are kept, because almost no invariant would hold without them.
 #[must_use]
-pub fn least(course: &Course, promise: Promise) -> Course {
-    let calm = course.plan.calm_from;
-    let (bad, good): (Vec<_>, Vec<_>) = course.deeds.iter().cloned().partition(|d| d.0 < calm);
-    let with = |deeds: &[(Time, Deed)]| Course {
-        deeds: [deeds, &good].concat(),
-        ..course.clone()
+pub fn minimize(scenario: &Scenario, invariant: Invariant) -> Scenario {
+    let healthy_from = scenario.plan.healthy_from;
+    let (bad, good): (Vec<_>, Vec<_>) = scenario
+        .actions
+        .iter()
+        .cloned()
+        .partition(|d| d.0 < healthy_from);
+    let with = |actions: &[(Time, Action)]| Scenario {
+        actions: [actions, &good].concat(),
+        ..scenario.clone()
     };
-    let breaks = |deeds: &[(Time, Deed)]| {
-        let broken = run(&with(deeds), 0).broken;
-        broken.is_some_and(|broken| broken.promise == promise)
+    let fails = |actions: &[(Time, Action)]| {
+        let violation = run(&with(actions), 0).violation;
+        violation.is_some_and(|violation| violation.invariant == invariant)
     };
-    with(&cut_down(&bad, breaks))
+    with(&cut_down(&bad, fails))
 }
 
 fn process(
-    course: &Course,
+    scenario: &Scenario,
     boot: &Boot,
-    post: &Post,
+    transit: &MessageTable,
     quorum: &super::server::Quorum,
-    lives: &Lives,
+    sessions: &Sessions,
 ) -> Process {
-    if boot.host.0 < course.servers {
-        let server = Server::new(quorum.clone(), post.clone(), boot.seed);
+    if boot.host.0 < scenario.servers {
+        let server = Server::new(quorum.clone(), transit.clone(), boot.seed);
         return Process::Server(Box::new(server));
     }
-    let mut config = course.config.clone();
-    let is_namesake = course.namesakes && boot.host.0 == course.plan.hosts - 1;
-    let number = boot.host.0 - u32::from(is_namesake);
-    config.name = course.named.then(|| format!("m{number}").into());
-    let servers = (0..course.servers).map(|at| Host(at).address(0)).collect();
-    let shell = Shell::new(boot, config, course, servers, post.clone(), lives.clone());
-    Process::Member(Box::new(shell))
+    let mut config = scenario.config.clone();
+    let has_duplicate_name = scenario.duplicate_names && boot.host.0 == scenario.plan.hosts - 1;
+    let number = boot.host.0 - u32::from(has_duplicate_name);
+    config.name = scenario.named.then(|| format!("m{number}").into());
+    let servers = (0..scenario.servers)
+        .map(|at| Host(at).address(0))
+        .collect();
+    let member = MemberProcess::new(
+        boot,
+        config,
+        scenario,
+        servers,
+        transit.clone(),
+        sessions.clone(),
+    );
+    Process::Member(Box::new(member))
 }
 
-/// The world and the people in it.
-struct Room {
+/// Applies a scenario's actions to the world, and restarts processes that end.
+struct Driver {
     world: World<Process>,
-    deeds: VecDeque<(Time, Deed)>,
+    actions: VecDeque<(Time, Action)>,
     away: Vec<Duration>,
     servers: u32,
     keys: Keys,
-    lock_goes: bool,
+    deletes_locks: bool,
 }
 
-/// How long a process is away that ended itself.
+/// The default delay before a process that exited is restarted.
 const TRY_AGAIN: Duration = Duration::from_millis(500);
 
-impl Room {
-    fn new(course: &Course, world: World<Process>) -> Self {
-        let mut room = Self {
+impl Driver {
+    fn new(scenario: &Scenario, world: World<Process>) -> Self {
+        let mut driver = Self {
             world,
-            deeds: course.deeds.iter().cloned().collect(),
-            away: vec![TRY_AGAIN; course.plan.hosts as usize],
-            servers: course.servers,
-            keys: Keys::new(&course.config.group),
-            lock_goes: course.config.defect == Some(Defect::LockGoesWithResource),
+            actions: scenario.actions.iter().cloned().collect(),
+            away: vec![TRY_AGAIN; scenario.plan.hosts as usize],
+            servers: scenario.servers,
+            keys: Keys::new(&scenario.config.group),
+            deletes_locks: scenario.config.defect == Some(Defect::LockGoesWithResource),
         };
-        for resource in 0..course.resources {
-            room.add(Time::ZERO, resource);
+        for resource in 0..scenario.resources {
+            driver.add(Time::ZERO, resource);
         }
-        room
+        driver
     }
 
     fn write(&mut self, at: Time, changes: Vec<Change>) {
         let compares = Vec::new();
         let call = Call::Write(Op::Write { compares, changes });
-        // Whichever server runs: the first may be down, and the same write twice harms nobody.
+        // Any server may be down, so write through all of them. Repeating a write is harmless.
         for server in 0..self.servers {
             self.world.call_at(at, Host(server), call.clone());
         }
@@ -153,13 +168,13 @@ impl Room {
     fn remove(&mut self, at: Time, resource: u32) {
         let name = format!("r{resource}");
         let mut changes = vec![Change::Delete(self.keys.resource(&name))];
-        if self.lock_goes {
+        if self.deletes_locks {
             changes.push(Change::Delete(self.keys.lock(&name)));
         }
         self.write(at, changes);
     }
 
-    fn answer(&mut self, step: &Step<Process>) {
+    fn react(&mut self, step: &Step<Process>) {
         if let Some(host) = step.host {
             for observation in &step.observed {
                 if matches!(observation, Observation::Left | Observation::Exits) {
@@ -169,39 +184,39 @@ impl Room {
                 }
             }
         }
-        while let Some((_, deed)) = self.deeds.pop_front_if(|(at, _)| *at <= step.at) {
-            self.act(step.at, deed);
+        while let Some((_, action)) = self.actions.pop_front_if(|(at, _)| *at <= step.at) {
+            self.act(step.at, action);
         }
     }
 
-    fn act(&mut self, now: Time, deed: Deed) {
+    fn act(&mut self, now: Time, action: Action) {
         let all = 0..self.servers;
-        match deed {
-            Deed::Fault(fault) => self.world.fault_at(now, fault),
-            Deed::Renew(resource, after) => {
+        match action {
+            Action::Fault(fault) => self.world.fault_at(now, fault),
+            Action::Recreate(resource, after) => {
                 self.remove(now, resource);
                 self.add(now + after, resource);
             }
-            Deed::Remove(resource) => self.remove(now, resource),
-            Deed::Leave(host, away) => {
+            Action::Remove(resource) => self.remove(now, resource),
+            Action::Leave(host, away) => {
                 self.away[host.index()] = away;
                 self.world.call_at(now, host, Call::Leave);
             }
-            Deed::LoseLeader(span) => {
+            Action::LoseLeader(span) => {
                 for server in all {
                     let call = Call::LoseLeader(span);
                     self.world.call_at(now, Host(server), call);
                 }
             }
-            Deed::BackUp => self.world.call_at(now, Host(0), Call::BackUp),
-            Deed::Restore(wiped) => self.world.call_at(now, Host(0), Call::Restore(wiped)),
+            Action::BackUp => self.world.call_at(now, Host(0), Call::BackUp),
+            Action::Restore(wiped) => self.world.call_at(now, Host(0), Call::Restore(wiped)),
         }
     }
 }
 
 fn write(trace: &mut Trace, step: &Step<Process>) {
-    let quiet = matches!(step.what, Happened::Received(..) | Happened::Ticked);
-    if quiet && step.observed.is_empty() {
+    let idle = matches!(step.what, Happened::Received(..) | Happened::Ticked);
+    if idle && step.observed.is_empty() {
         return;
     }
     trace.line(step.at, || {
@@ -209,12 +224,12 @@ fn write(trace: &mut Trace, step: &Step<Process>) {
             .host
             .map_or_else(|| "all".to_owned(), |h| format!("n{}", h.0));
         let mut line = match &step.what {
-            Happened::Received(from, ..) => format!("{host} hears {}", from.ip()),
+            Happened::Received(from, ..) => format!("{host} receives from {}", from.ip()),
             what => format!("{host} {what:?}"),
         };
         for observation in &step.observed {
             line += &match observation {
-                Observation::Said(said) => format!("; {said}"),
+                Observation::Logged(event) => format!("; {event}"),
                 other => format!("; {other:?}"),
             };
         }

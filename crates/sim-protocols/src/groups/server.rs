@@ -1,4 +1,5 @@
-//! The registry: one state that all servers agree on, and servers that may be slow, deaf or without a leader.
+//! The simulated registry: one shared state behind servers that may be slow, unreachable or without
+//! a leader.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -9,28 +10,28 @@ use base::{Duration, Rng, Time, Way};
 use registry::{Event, History, Key, Op, Reply, Revision, State};
 
 use super::member::Observation;
-use super::post::{Letter, Post, Session};
+use super::messages::{Connection, Message, MessageTable};
 use world::Effect;
 
-/// What all servers have agreed on.
+/// The state that all servers share.
 #[derive(Debug)]
-pub(super) struct Agreed {
+pub(super) struct SharedState {
     pub(super) state: State,
     history: History,
     backup: State,
-    /// Who watches what, and up to where each was told.
-    watchers: BTreeMap<SocketAddr, (Session, Key, Revision)>,
+    /// Each watcher's prefix, and the last revision that was sent to it.
+    watchers: BTreeMap<SocketAddr, (Connection, Key, Revision)>,
 }
 
-pub(super) type Quorum = Rc<RefCell<Agreed>>;
+pub(super) type Quorum = Rc<RefCell<SharedState>>;
 
-const PAST: usize = 100_000;
+const HISTORY_LENGTH: usize = 100_000;
 
-impl Agreed {
+impl SharedState {
     pub(super) fn new() -> Quorum {
         Rc::new(RefCell::new(Self {
             state: State::new(),
-            history: History::new(Revision(0), PAST),
+            history: History::new(Revision(0), HISTORY_LENGTH),
             backup: State::new(),
             watchers: BTreeMap::new(),
         }))
@@ -44,14 +45,14 @@ impl Agreed {
         (reply, events)
     }
 
-    /// An older state comes back, or none at all.
+    /// Restores the backup, or empties the state.
     fn restore(&mut self, wiped: bool) {
         self.state = if wiped {
             State::new()
         } else {
             self.backup.clone()
         };
-        self.history = History::new(self.state.revision(), PAST);
+        self.history = History::new(self.state.revision(), HISTORY_LENGTH);
         self.watchers.clear();
     }
 }
@@ -59,19 +60,19 @@ impl Agreed {
 #[derive(Debug)]
 pub(super) struct Server {
     quorum: Quorum,
-    post: Post,
+    transit: MessageTable,
     rng: Rng,
-    /// Without a leader until then.
+    /// The server has no leader until this time.
     leaderless: Time,
-    waiting: VecDeque<(SocketAddr, Letter)>,
+    waiting: VecDeque<(SocketAddr, Message)>,
     pub(super) effects: VecDeque<Effect<Observation>>,
 }
 
 impl Server {
-    pub(super) const fn new(quorum: Quorum, post: Post, seed: u64) -> Self {
+    pub(super) const fn new(quorum: Quorum, transit: MessageTable, seed: u64) -> Self {
         Self {
             quorum,
-            post,
+            transit,
             rng: Rng::new(seed),
             leaderless: Time::ZERO,
             waiting: VecDeque::new(),
@@ -80,79 +81,81 @@ impl Server {
     }
 
     pub(super) fn received(&mut self, now: Time, from: SocketAddr, bytes: &[u8]) {
-        let Some(letter) = self.post.open(bytes) else {
+        let Some(message) = self.transit.open(bytes) else {
             return;
         };
         if now < self.leaderless {
-            self.waiting.push_back((from, letter));
+            self.waiting.push_back((from, message));
         } else {
-            self.serve(from, letter);
+            self.serve(from, message);
         }
     }
 
-    fn serve(&mut self, from: SocketAddr, letter: Letter) {
-        match letter {
-            Letter::Ask(session, ticket, op) => {
+    fn serve(&mut self, from: SocketAddr, message: Message) {
+        match message {
+            Message::Request(connection, ticket, op) => {
                 let reply = self.apply(&op);
-                self.send(from, Letter::Answer(session, ticket, reply));
+                self.send(from, Message::Response(connection, ticket, reply));
             }
-            Letter::Watch(session, prefix, after) => self.watch(from, session, prefix, after),
-            Letter::Answer(..) | Letter::Told(..) | Letter::Gap(_) => {}
+            Message::Watch(connection, prefix, after) => {
+                self.watch(from, connection, prefix, after)
+            }
+            Message::Response(..) | Message::Events(..) | Message::Gap(_) => {}
         }
     }
 
     fn apply(&mut self, op: &Op) -> Reply {
         let (reply, events) = self.quorum.borrow_mut().apply(op);
         if let Some(last) = events.last().map(Event::revision) {
-            self.tell(last, &events);
+            self.notify(last, &events);
         }
         reply
     }
 
-    fn tell(&mut self, last: Revision, events: &[Event]) {
-        let mut letters = Vec::new();
-        for (to, (session, prefix, told)) in &mut self.quorum.borrow_mut().watchers {
+    fn notify(&mut self, last: Revision, events: &[Event]) {
+        let mut messages = Vec::new();
+        for (to, (connection, prefix, sent)) in &mut self.quorum.borrow_mut().watchers {
             let of_prefix = events.iter().filter(|e| e.key().starts_with(&**prefix));
             let events: Vec<Event> = of_prefix.cloned().collect();
             if !events.is_empty() {
-                letters.push((*to, Letter::Told(*session, *told, last, events)));
-                *told = last;
+                messages.push((*to, Message::Events(*connection, *sent, last, events)));
+                *sent = last;
             }
         }
-        for (to, letter) in letters {
-            self.send(to, letter);
+        for (to, message) in messages {
+            self.send(to, message);
         }
     }
 
-    fn watch(&mut self, from: SocketAddr, session: Session, prefix: Key, after: Revision) {
-        let mut agreed = self.quorum.borrow_mut();
-        let latest = agreed.state.revision();
-        let since = agreed.history.since(&prefix, after);
-        let letter = match since.filter(|_| after <= latest) {
+    fn watch(&mut self, from: SocketAddr, connection: Connection, prefix: Key, after: Revision) {
+        let mut shared_state = self.quorum.borrow_mut();
+        let latest = shared_state.state.revision();
+        let since = shared_state.history.since(&prefix, after);
+        let message = match since.filter(|_| after <= latest) {
             Some(events) => {
-                let watcher = (session, prefix, latest);
-                agreed.watchers.insert(from, watcher);
-                Letter::Told(session, after, latest, events)
+                let watcher = (connection, prefix, latest);
+                shared_state.watchers.insert(from, watcher);
+                Message::Events(connection, after, latest, events)
             }
-            None => Letter::Gap(session),
+            None => Message::Gap(connection),
         };
-        drop(agreed);
-        self.send(from, letter);
+        drop(shared_state);
+        self.send(from, message);
     }
 
-    fn send(&mut self, to: SocketAddr, letter: Letter) {
-        let bytes = self.post.send(letter);
+    fn send(&mut self, to: SocketAddr, message: Message) {
+        let bytes = self.transit.send(message);
         self.effects.push_back(Effect::Send(to, Way::Stream, bytes));
     }
 
-    /// What an operator writes.
+    /// Applies an operator's write.
     pub(super) fn written(&mut self, op: &Op) {
         self.apply(op);
     }
 
     pub(super) fn back_up(&self) {
-        let mut agreed = self.quorum.borrow_mut();
-        agreed.backup = agreed.state.clone();
+        let mut shared_state = self.quorum.borrow_mut();
+        shared_state.backup = shared_state.state.clone();
     }
 
     pub(super) fn restore(&self, wiped: bool) {
@@ -163,18 +166,19 @@ impl Server {
         self.leaderless = now + span;
     }
 
-    /// There is a leader again: what waited is applied, or lost, and some who asked never hear of it.
+    /// Handles queued requests once there is a leader again. Some are lost, and some are applied
+    /// without a response.
     pub(super) fn tick(&mut self, now: Time) {
         if now < self.leaderless {
             return;
         }
-        for (from, letter) in std::mem::take(&mut self.waiting) {
-            match letter {
-                Letter::Ask(_, _, op) if self.rng.chance(30) => {
+        for (from, message) in std::mem::take(&mut self.waiting) {
+            match message {
+                Message::Request(_, _, op) if self.rng.chance(30) => {
                     self.apply(&op);
                 }
-                Letter::Ask(..) if self.rng.chance(40) => {}
-                letter => self.serve(from, letter),
+                Message::Request(..) if self.rng.chance(40) => {}
+                message => self.serve(from, message),
             }
         }
     }

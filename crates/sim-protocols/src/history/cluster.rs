@@ -1,6 +1,7 @@
-//! Nodes that run the product's history over a lossy network, and what their targets really did.
+//! Nodes that run the product's history over a lossy network, and their targets' true uptime.
 //!
-//! Owners are a plain draw, because membership has its own simulations. Does not know which faults come.
+//! Owners are chosen by a hash, because membership has its own simulations. The caller injects the
+//! faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use health::history::{
 };
 use world::{Link, Node as _, World};
 
-use super::keeper::{Keeper, host, node_name, wall};
+use super::node::{HistoryNode, host, node_name, wall};
 use super::pages::File;
 
 pub(super) const TARGETS: usize = 4;
@@ -20,7 +21,7 @@ pub(super) const TARGETS: usize = 4;
 const INTERVAL: Duration = Duration::from_mins(10);
 
 pub(super) struct Cluster {
-    pub(super) world: World<Keeper>,
+    pub(super) world: World<HistoryNode>,
     pub(super) rng: Rng,
     /// By node, including those that are gone.
     pub(super) files: Vec<File>,
@@ -76,7 +77,7 @@ impl Cluster {
         let history = History::with_defect(file, self.now(), self.rng.word(), self.defect);
         self.world.start(
             host(node),
-            Keeper {
+            HistoryNode {
                 history,
                 skew_ms: 0,
             },
@@ -114,7 +115,7 @@ impl Cluster {
         self.assign();
     }
 
-    pub(super) fn keeper(&mut self, node: usize) -> &mut Keeper {
+    pub(super) fn node_at(&mut self, node: usize) -> &mut HistoryNode {
         self.world
             .node_mut(host(node))
             .expect("the node is running")
@@ -125,10 +126,10 @@ impl Cluster {
         &mut self,
         node: usize,
         timeout: Duration,
-        is_so: fn(Tally) -> bool,
+        condition: fn(Tally) -> bool,
     ) -> bool {
         let end = self.world.now() + timeout;
-        while !is_so(self.keeper(node).history.tally()) {
+        while !condition(self.node_at(node).history.tally()) {
             if self.world.now() >= end {
                 return false;
             }
@@ -184,7 +185,7 @@ impl Cluster {
 
     fn note(&mut self, node: Option<usize>, note: impl FnOnce(Wall) -> Note) {
         if let Some(node) = node.filter(|node| self.live.contains(node)) {
-            let at = Wall(self.now().0 + self.keeper(node).skew_ms);
+            let at = Wall(self.now().0 + self.node_at(node).skew_ms);
             self.give(node, Input::Notes(vec![note(at)]));
         }
     }
@@ -227,7 +228,7 @@ impl Cluster {
     fn give(&mut self, node: usize, input: Input) {
         let mut results = self
             .world
-            .act(host(node), |keeper, now| keeper.call(now, input));
+            .act(host(node), |node, now| node.call(now, input));
         self.result = results.pop();
     }
 

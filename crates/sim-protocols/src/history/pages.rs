@@ -30,7 +30,7 @@ impl File {
         });
     }
 
-    pub(super) fn make_room(&self) {
+    pub(super) fn free_space(&self) {
         self.lock().limit = None;
     }
 

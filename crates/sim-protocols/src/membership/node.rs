@@ -1,8 +1,8 @@
-//! One process of the world: the membership core, its identity on the disk, and nothing else.
+//! A simulated process that runs only the membership protocol and stores its identity on disk.
 //!
-//! As the agent does it: the identity is made once and written down before the node speaks; a
-//! disk that bears another node's name was copied and counts as empty; the incarnation starts
-//! from the wall time of the boot. Does not know whom to join: the run tells it.
+//! As in the agent, the identity is generated once and persisted before the node sends anything. A
+//! disk with another node's name was copied, and counts as empty. The incarnation starts from the
+//! wall time of the boot. The run supplies the addresses to join.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -13,70 +13,70 @@ use base::{Duration, NodeId, Rng, Time, Way};
 
 use world::{Boot, Effect, Host, Node};
 
-/// What a run asks of a node.
+/// A request from the run to a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Call {
-    /// Find the others at these addresses.
+    /// Join the cluster through these addresses.
     Join(Vec<SocketAddr>),
-    /// Say farewell.
+    /// Leave the cluster gracefully.
     Leave,
-    /// Describe yourself so from now on.
+    /// Publish this metadata.
     Describe(Meta),
-    /// Take the dead member that lived on this host out for good.
+    /// Permanently remove this dead member.
     Forget(NodeId),
 }
 
-/// What a node says to those who check promises.
+/// A report from a node to the checker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Observation {
-    /// It has an identity and speaks from now on; what it says of itself at first.
+    /// The node has an identity and has started. Contains its initial member record.
     Began(Member),
-    /// It believes this of a member now.
+    /// The node's record of a member has changed.
     Changed(Member),
-    /// It remembers this member no more.
+    /// The node has removed this member from its table.
     Forgotten(NodeId),
-    /// Its name is taken; it must end.
+    /// Another member has the node's name, so the node must exit.
     Refused(NodeId),
-    /// Its farewell has been heard; it ends.
+    /// The node's leave message was acknowledged, and it exits.
     Left,
-    /// The second said that the first does not answer, in the first's present life.
+    /// The second member reported the first as unresponsive at this incarnation.
     Accused(NodeId, NodeId, Incarnation),
-    /// So many of so many died at once.
+    /// Many members died at once. Contains their number and the size of the cluster.
     MassLoss(usize, usize),
 }
 
-/// A node that has been broken on purpose.
+/// A defect that is injected into every node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EdgeDefect {
-    /// One of the core's own defects.
+    /// A defect inside the membership state machine.
     Core(Defect),
-    /// Every life starts from the same incarnation.
+    /// Every boot starts from the same incarnation.
     LostIncarnation,
-    /// Who leaves goes without a word.
-    Abrupt,
-    /// Suspicions are not said.
-    Tacit,
-    /// Every suspicion is said to be over at once, in the same incarnation.
-    Fickle,
-    /// Members are probed once in half a minute.
-    Sluggish,
-    /// The dead are forgotten after half a minute.
+    /// A node leaves without sending a leave message.
+    NoLeaveMessage,
+    /// Suspicions are not reported.
+    HidesSuspicions,
+    /// Every suspicion is immediately reported as cleared, at the same incarnation.
+    ClearsSuspicions,
+    /// Members are probed only every 30 s.
+    ProbesRarely,
+    /// Dead members are forgotten after 30 s.
     ForgetsDeadSoon,
-    /// Datagrams may have four times their size.
-    Bulky,
-    /// Something is always due.
-    Restless,
+    /// Datagrams may be four times the size limit.
+    OversizedDatagrams,
+    /// The node's deadline is always due.
+    Spins,
 }
 
-/// Where the identity lies on the disk.
+/// The disk key of the identity.
 const IDENTITY: &[u8] = b"identity";
 
-/// One process.
+/// A process that runs the membership protocol.
 #[derive(Debug)]
 pub struct Peer {
     config: Config,
     core: Option<Membership>,
-    /// What came before the identity was down.
+    /// Inputs that arrived before the identity was persisted.
     early: Vec<Input>,
     effects: VecDeque<Effect<Observation>>,
     largest: [usize; 2],
@@ -84,13 +84,13 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// The process that a boot starts, broken as `defect` says.
+    /// Creates the process for a boot, with an optional defect.
     #[must_use]
     pub fn new(boot: &Boot, edge_defect: Option<EdgeDefect>) -> Self {
         Self::named(boot, name_of(boot.host), edge_defect)
     }
 
-    /// The same under a name that somebody chose, maybe twice.
+    /// Like [`Self::new`], with a name that need not be unique.
     #[must_use]
     pub fn named(boot: &Boot, name: Arc<str>, edge_defect: Option<EdgeDefect>) -> Self {
         let known = boot.disk.iter().find(|(key, _)| key == IDENTITY);
@@ -116,7 +116,7 @@ impl Peer {
         peer
     }
 
-    /// A process whose identity is given, so that it speaks at once.
+    /// Creates a process with a given identity, which starts immediately.
     #[must_use]
     pub fn running(config: Config, edge_defect: Option<EdgeDefect>, now: Time) -> Self {
         let mut peer = Self::waiting(config, edge_defect);
@@ -127,8 +127,8 @@ impl Peer {
     fn waiting(mut config: Config, edge_defect: Option<EdgeDefect>) -> Self {
         match edge_defect {
             Some(EdgeDefect::Core(defect)) => config.defect = defect,
-            Some(EdgeDefect::Sluggish) => config.probe_every = Duration::from_secs(30),
-            Some(EdgeDefect::Bulky) => config.packet_size = 4 * PACKET_SIZE,
+            Some(EdgeDefect::ProbesRarely) => config.probe_every = Duration::from_secs(30),
+            Some(EdgeDefect::OversizedDatagrams) => config.packet_size = 4 * PACKET_SIZE,
             Some(EdgeDefect::ForgetsDeadSoon) => config.remember_dead = Duration::from_secs(30),
             _ => {}
         }
@@ -142,13 +142,13 @@ impl Peer {
         }
     }
 
-    /// The core, once the node has an identity.
+    /// Returns the state machine, once the node has an identity.
     #[must_use]
     pub const fn core(&self) -> Option<&Membership> {
         self.core.as_ref()
     }
 
-    /// Which member it is.
+    /// Returns the node's id.
     #[must_use]
     pub const fn id(&self) -> NodeId {
         self.config.me.id
@@ -197,7 +197,7 @@ impl Node for Peer {
     }
 
     fn call(&mut self, now: Time, call: Call) {
-        if call == Call::Leave && self.edge_defect == Some(EdgeDefect::Abrupt) {
+        if call == Call::Leave && self.edge_defect == Some(EdgeDefect::NoLeaveMessage) {
             self.core = None;
             self.effects.push_back(Effect::Report(Observation::Left));
             return;
@@ -230,8 +230,8 @@ impl Node for Peer {
 
     fn deadline(&self) -> Option<Time> {
         let due = self.core.as_ref()?.deadline()?;
-        let restless = self.edge_defect == Some(EdgeDefect::Restless);
-        Some(if restless { Time::ZERO } else { due })
+        let spins = self.edge_defect == Some(EdgeDefect::Spins);
+        Some(if spins { Time::ZERO } else { due })
     }
 
     fn poll(&mut self) -> Option<Effect<Observation>> {
@@ -240,11 +240,11 @@ impl Node for Peer {
         }
         let output = self.core.as_mut()?.poll()?;
         let suspects = matches!(&output, Output::Changed(m) if m.state == State::Suspect);
-        if suspects && self.edge_defect == Some(EdgeDefect::Tacit) {
+        if suspects && self.edge_defect == Some(EdgeDefect::HidesSuspicions) {
             return self.poll();
         }
         if suspects
-            && self.edge_defect == Some(EdgeDefect::Fickle)
+            && self.edge_defect == Some(EdgeDefect::ClearsSuspicions)
             && let Output::Changed(member) = &output
         {
             let mut member = member.clone();
@@ -271,15 +271,15 @@ impl Node for Peer {
     }
 }
 
-/// What one datagram may carry.
+/// The size limit of a datagram.
 pub(crate) const PACKET_SIZE: usize = 1_200;
 
-/// What people call the node of a host.
+/// The default name of a host's node.
 pub(crate) fn name_of(host: Host) -> Arc<str> {
     format!("n{}", host.0).into()
 }
 
-/// How a host's node describes itself at first.
+/// The initial metadata of a host's node.
 pub(crate) fn meta_of(host: Host) -> Meta {
     Meta {
         zone: ["a", "b", "c"][host.index() % 3].into(),
@@ -295,10 +295,10 @@ fn write_identity(me: &Member) -> Vec<u8> {
     value
 }
 
-/// The identity on a disk that was not copied from another node.
+/// Decodes an identity, unless the disk was copied from another node.
 fn read_identity(value: &[u8], name: &str) -> Option<NodeId> {
-    let (id, bearer) = value.split_first_chunk::<8>()?;
-    (bearer == name.as_bytes()).then(|| NodeId(u64::from_be_bytes(*id)))
+    let (id, stored_name) = value.split_first_chunk::<8>()?;
+    (stored_name == name.as_bytes()).then(|| NodeId(u64::from_be_bytes(*id)))
 }
 
 #[cfg(test)]
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fresh_node_is_silent_until_its_identity_is_down() {
+    fn a_new_node_sends_nothing_until_its_identity_is_persisted() {
         let mut peer = Peer::new(&boot(1, Vec::new(), 7), None);
         written_by(&mut peer);
         peer.call(Time(5), Call::Join(vec![Host(0).address(0)]));
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn an_identity_is_kept_across_boots_and_a_copied_one_is_not_taken() {
+    fn an_identity_is_kept_across_boots_and_a_copied_one_is_discarded() {
         let mut first = Peer::new(&boot(1, Vec::new(), 7), None);
         let disk = written_by(&mut first);
         let again = Peer::new(&boot(1, disk.clone(), 8), None);

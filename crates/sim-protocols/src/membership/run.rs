@@ -1,121 +1,125 @@
-//! Lets a storm happen and checks every promise after every step.
+//! Runs a scenario, and checks every invariant after every step.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
 use base::{Duration, Time};
 
+use super::invariants::{Checker, Invariant, Violation, brief};
 use super::node::{Call, EdgeDefect, Observation, Peer};
-use super::promises::{Broken, Promise, Watch, brief};
-use super::storm::{Storm, Trouble};
+use super::scenario::{Action, Scenario};
 use world::Trace;
 use world::{DiskAfter, Fault, Happened, Host, Step, World, cut_down};
 
-/// What a run showed.
+/// The result of a run.
 #[derive(Clone, Debug)]
-pub struct Course {
-    /// The first promise that did not hold.
-    pub broken: Option<Broken>,
-    /// The last lines; as many as were asked for.
+pub struct Report {
+    /// The first violation, which ended the run.
+    pub violation: Option<Violation>,
+    /// The last `keep` lines of the trace.
     pub trace: Trace,
-    /// Whether the world went on for long enough after the last trouble that the cluster had to
-    /// be whole.
-    pub had_to_be_whole: bool,
+    /// Whether the run lasted long enough after the last action for convergence to be checked.
+    pub convergence_checked: bool,
     /// How many steps the world took.
     pub steps: u64,
 }
 
-/// How long a node that was refused stays away before it tries again.
+/// The delay before a node whose name was rejected restarts.
 const TRY_AGAIN: Duration = Duration::from_secs(3);
-/// How long a process is away that nobody starts again.
-const FOR_GOOD: Duration = Duration::from_secs(1_000_000);
+/// The restart delay of a process that never restarts.
+const FOREVER: Duration = Duration::from_secs(1_000_000);
 
-/// Runs `storm` to its end or to the first broken promise; `defect` breaks every node on purpose,
-/// and the trace keeps the last `keep` lines.
+/// Runs `scenario` to its end or to the first violation. `edge_defect` applies to every node, and the
+/// trace keeps the last `keep` lines.
 #[must_use]
-pub fn run(storm: &Storm, edge_defect: Option<EdgeDefect>, keep: usize) -> Course {
-    let mut watch = Watch::new(&storm.plan);
-    let mut room = Room::new(storm, edge_defect);
+pub fn run(scenario: &Scenario, edge_defect: Option<EdgeDefect>, keep: usize) -> Report {
+    let mut checker = Checker::new(&scenario.plan);
+    let mut driver = Driver::new(scenario, edge_defect);
     let mut trace = Trace::new(keep);
     let mut steps = 0;
-    let mut broken = None;
-    while let Some(step) = room.world.step() {
+    let mut violation = None;
+    while let Some(step) = driver.world.step() {
         steps += 1;
         write(&mut trace, &step);
-        if let Some(found) = watch.after(&room.world, &step) {
+        if let Some(found) = checker.after(&driver.world, &step) {
             trace.line(step.at, || found.to_string());
-            broken = Some(found);
+            violation = Some(found);
             break;
         }
-        if room.answer(&step) {
-            watch.disturbed();
+        if driver.react(&step) {
+            checker.disturbed();
         }
     }
-    let (at_the_end, had_to_be_whole) = watch.at_the_end(storm.plan.end);
-    Course {
-        broken: broken.or(at_the_end),
-        had_to_be_whole,
+    let (at_the_end, convergence_checked) = checker.at_the_end(scenario.plan.end);
+    Report {
+        violation: violation.or(at_the_end),
+        convergence_checked,
         trace,
         steps,
     }
 }
 
-/// The storm with only those troubles that `promise` needs to break, and cut off after the break.
+/// Returns the scenario with only the actions that are needed to violate `invariant`.
 #[must_use]
-pub fn least(storm: &Storm, edge_defect: Option<EdgeDefect>, promise: Promise) -> Storm {
-    let with = |troubles: &[(Time, Trouble)]| Storm {
-        plan: storm.plan.clone(),
-        troubles: troubles.to_vec(),
+pub fn minimize(
+    scenario: &Scenario,
+    edge_defect: Option<EdgeDefect>,
+    invariant: Invariant,
+) -> Scenario {
+    let with = |actions: &[(Time, Action)]| Scenario {
+        plan: scenario.plan.clone(),
+        actions: actions.to_vec(),
     };
-    let breaks = |troubles: &[(Time, Trouble)]| {
-        let broken = run(&with(troubles), edge_defect, 0).broken;
-        broken.is_some_and(|broken| broken.promise == promise)
+    let fails = |actions: &[(Time, Action)]| {
+        let violation = run(&with(actions), edge_defect, 0).violation;
+        violation.is_some_and(|violation| violation.invariant == invariant)
     };
-    with(&cut_down(&storm.troubles, breaks))
+    with(&cut_down(&scenario.actions, fails))
 }
 
-/// The world and the people in it, who start, stop and tell.
-struct Room {
+/// Applies a scenario's actions to the world, and restarts processes that end.
+struct Driver {
     world: World<Peer>,
-    /// What people do themselves, in the order of time.
-    deeds: VecDeque<(Time, Trouble)>,
+    /// The remaining operator actions, ordered by time.
+    actions: VecDeque<(Time, Action)>,
     /// How long each host stays away once it has left.
     away: Vec<Duration>,
 }
 
-impl Room {
-    fn new(storm: &Storm, edge_defect: Option<EdgeDefect>) -> Self {
-        let plan = storm.plan.clone();
+impl Driver {
+    fn new(scenario: &Scenario, edge_defect: Option<EdgeDefect>) -> Self {
+        let plan = scenario.plan.clone();
         let hosts = plan.hosts as usize;
         let mut world = World::new(plan, move |boot| Peer::new(&boot, edge_defect));
-        let mut deeds = VecDeque::new();
-        for (at, trouble) in storm.troubles.iter().cloned() {
-            match trouble {
-                Trouble::Fault(fault) => world.fault_at(at, fault),
-                deed => deeds.push_back((at, deed)),
+        let mut actions = VecDeque::new();
+        for (at, action) in scenario.actions.iter().cloned() {
+            match action {
+                Action::Fault(fault) => world.fault_at(at, fault),
+                action => actions.push_back((at, action)),
             }
         }
         Self {
             world,
-            deeds,
-            away: vec![FOR_GOOD; hosts],
+            actions,
+            away: vec![FOREVER; hosts],
         }
     }
 
-    /// Does what people do at or after a step; whether that may change who is there.
-    fn answer(&mut self, step: &Step<Peer>) -> bool {
+    /// Reacts to a step and applies the actions that are due. Returns whether membership may
+    /// change.
+    fn react(&mut self, step: &Step<Peer>) -> bool {
         let now = step.at;
         let mut did = false;
         if let Some(host) = step.host {
             if step.what == Happened::Booted {
-                self.tell(now, host);
+                self.send_addresses(now, host);
             }
             for observation in &step.observed {
                 did |= self.restart(now, host, observation);
             }
         }
-        while let Some((_, deed)) = self.deeds.pop_front_if(|(at, _)| *at <= now) {
-            self.act(now, deed);
+        while let Some((_, action)) = self.actions.pop_front_if(|(at, _)| *at <= now) {
+            self.act(now, action);
             did = true;
         }
         did
@@ -132,26 +136,26 @@ impl Room {
         true
     }
 
-    fn act(&mut self, now: Time, deed: Trouble) {
-        match deed {
-            Trouble::Fault(fault) => self.world.fault_at(now, fault),
-            Trouble::Leave(host, away) => {
+    fn act(&mut self, now: Time, action: Action) {
+        match action {
+            Action::Fault(fault) => self.world.fault_at(now, fault),
+            Action::Leave(host, away) => {
                 self.away[host.index()] = away;
                 self.world.call_at(now, host, Call::Leave);
             }
-            Trouble::Describe(host, meta) => {
+            Action::Describe(host, meta) => {
                 self.world.call_at(now, host, Call::Describe(meta));
             }
-            Trouble::Resolve => {
+            Action::Resolve => {
                 for host in (0..self.world.plan().hosts).map(Host) {
-                    self.tell(now, host);
+                    self.send_addresses(now, host);
                 }
             }
         }
     }
 
-    /// Tells a node where all the others are now.
-    fn tell(&mut self, now: Time, host: Host) {
+    /// Gives a node the current addresses of all other nodes.
+    fn send_addresses(&mut self, now: Time, host: Host) {
         let hosts = (0..self.world.plan().hosts).map(Host);
         let others = hosts.filter(|other| *other != host);
         let addresses: Vec<SocketAddr> = others.map(|h| self.world.address(h)).collect();

@@ -1,5 +1,5 @@
-//! What is really so: who runs, what each member ever said of itself, and which hosts can reach
-//! the others.
+//! The ground truth: which processes run, what each member has claimed about itself, and which
+//! hosts can reach the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -9,87 +9,88 @@ use base::{Duration, NodeId, Time};
 
 use world::{Fault, Host, Link};
 
-/// One identity and the process that bears it.
+/// The history of one node identity.
 #[derive(Clone, Debug)]
-pub(super) struct Life {
+pub(super) struct Identity {
     pub(super) host: Host,
     /// Whether its process runs.
     pub(super) runs: bool,
-    /// Since when it runs, or doesn't.
+    /// When its process last started or ended.
     pub(super) since: Time,
-    /// The incarnation that its present or last process began with.
+    /// The first incarnation of its latest process.
     pub(super) first: Incarnation,
-    /// The newest that it ever claimed.
+    /// The highest incarnation that it has claimed.
     claimed: Incarnation,
-    farewell: bool,
-    /// Whether its process ended after a farewell to some that it held for alive.
-    pub(super) farewell_to_others: bool,
-    /// What it said of itself at each incarnation.
-    said: BTreeMap<Incarnation, (SocketAddr, Meta)>,
+    has_left: bool,
+    /// Whether its process left gracefully while it listed another member as alive.
+    pub(super) left_with_peers: bool,
+    /// The address and metadata that it published at each incarnation.
+    reported: BTreeMap<Incarnation, (SocketAddr, Meta)>,
 }
 
-/// All identities that there ever were.
+/// Every identity that has existed in the run.
 #[derive(Debug, Default)]
-pub(super) struct Truth(BTreeMap<NodeId, Life>);
+pub(super) struct Truth(BTreeMap<NodeId, Identity>);
 
 impl Truth {
-    /// A process begins; the newest claim of its earlier life if that was not behind.
+    /// Records the start of a process. Returns the highest earlier incarnation if the new one does
+    /// not exceed it.
     pub(super) fn began(&mut self, host: Host, me: &Member, now: Time) -> Option<Incarnation> {
-        let before = self.0.get(&me.id).map(|life| life.claimed);
-        let life = self.0.entry(me.id).or_insert_with(|| Life {
+        let before = self.0.get(&me.id).map(|identity| identity.claimed);
+        let identity = self.0.entry(me.id).or_insert_with(|| Identity {
             host,
             runs: true,
             since: now,
             first: me.incarnation,
             claimed: me.incarnation,
-            farewell: false,
-            farewell_to_others: false,
-            said: BTreeMap::new(),
+            has_left: false,
+            left_with_peers: false,
+            reported: BTreeMap::new(),
         });
-        (life.runs, life.since, life.first) = (true, now, me.incarnation);
-        (life.farewell, life.farewell_to_others) = (false, false);
+        (identity.runs, identity.since, identity.first) = (true, now, me.incarnation);
+        (identity.has_left, identity.left_with_peers) = (false, false);
         self.claimed(me);
         before.filter(|before| *before >= me.incarnation)
     }
 
-    /// A member says something of itself.
+    /// Records a member's claim about itself.
     pub(super) fn claimed(&mut self, me: &Member) {
-        if let Some(life) = self.0.get_mut(&me.id) {
-            life.claimed = life.claimed.max(me.incarnation);
+        if let Some(identity) = self.0.get_mut(&me.id) {
+            identity.claimed = identity.claimed.max(me.incarnation);
             let content = (me.address, me.meta.clone());
-            life.said.insert(me.incarnation, content);
+            identity.reported.insert(me.incarnation, content);
         }
     }
 
     pub(super) fn ended(&mut self, id: NodeId, now: Time) {
-        if let Some(life) = self.0.get_mut(&id) {
-            (life.runs, life.since) = (false, now);
+        if let Some(identity) = self.0.get_mut(&id) {
+            (identity.runs, identity.since) = (false, now);
         }
     }
 
-    pub(super) fn said_farewell(&mut self, id: NodeId, to_others: bool) {
-        if let Some(life) = self.0.get_mut(&id) {
-            (life.farewell, life.farewell_to_others) = (true, to_others);
+    pub(super) fn left(&mut self, id: NodeId, to_others: bool) {
+        if let Some(identity) = self.0.get_mut(&id) {
+            (identity.has_left, identity.left_with_peers) = (true, to_others);
         }
     }
 
-    pub(super) fn life(&self, id: NodeId) -> Option<&Life> {
+    pub(super) fn identity(&self, id: NodeId) -> Option<&Identity> {
         self.0.get(&id)
     }
 
-    pub(super) fn lives(&self) -> usize {
+    pub(super) fn identities(&self) -> usize {
         self.0.len()
     }
 
-    /// Who died so long ago without a farewell.
+    /// The identities whose process crashed more than `span` ago.
     pub(super) fn ended_before(
         &self,
         now: Time,
         span: Duration,
-    ) -> impl Iterator<Item = (NodeId, Life)> + use<> {
-        let gone = |(id, life): (&NodeId, &Life)| {
-            let long = !life.runs && !life.farewell && now.since(life.since) > span;
-            long.then(|| (*id, life.clone()))
+    ) -> impl Iterator<Item = (NodeId, Identity)> + use<> {
+        let gone = |(id, identity): (&NodeId, &Identity)| {
+            let long = !identity.runs && !identity.has_left && now.since(identity.since) > span;
+            long.then(|| (*id, identity.clone()))
         };
         self.0
             .iter()
@@ -98,88 +99,88 @@ impl Truth {
             .into_iter()
     }
 
-    /// Why what is said of a member can't be so.
+    /// Returns why a member record contradicts the member's own claims, if it does.
     pub(super) fn contradicts(&self, member: &Member) -> Option<String> {
-        let Some(life) = self.0.get(&member.id) else {
+        let Some(identity) = self.0.get(&member.id) else {
             return Some("there never was such a member".to_owned());
         };
-        if member.incarnation > life.claimed {
-            return Some(format!("it never claimed more than {:?}", life.claimed));
+        if member.incarnation > identity.claimed {
+            return Some(format!("it never claimed more than {:?}", identity.claimed));
         }
         if member.state != State::Alive {
             return None;
         }
-        let Some((address, meta)) = life.said.get(&member.incarnation) else {
+        let Some((address, meta)) = identity.reported.get(&member.incarnation) else {
             return Some("it never claimed that".to_owned());
         };
         let same = *address == member.address && *meta == member.meta;
-        (!same).then(|| format!("it said {address} {meta:?}, not {member:?}"))
+        (!same).then(|| format!("it published {address} {meta:?}, not {member:?}"))
     }
 }
 
 /// Which hosts can reach the others, and since when.
 #[derive(Debug)]
-pub(super) struct Skies {
+pub(super) struct Connectivity {
     size: usize,
-    weather: Time,
-    /// Since when nothing is cut off from each.
-    whole: BTreeMap<Host, Time>,
-    /// Since when each has not stood still.
-    awake: BTreeMap<Host, Time>,
-    /// Links with troubles of their own.
-    rough: BTreeSet<(Host, Host)>,
-    /// Since when each has had good links to a majority, if it has.
-    dry: BTreeMap<Host, Time>,
+    network_good_since: Time,
+    /// Since when each host has been free of partitions.
+    connected_since: BTreeMap<Host, Time>,
+    /// Since when each host has been free of stalls.
+    unstalled_since: BTreeMap<Host, Time>,
+    /// The links that are degraded individually.
+    degraded: BTreeSet<(Host, Host)>,
+    /// Since when each host has had good links to a majority, or `NEVER`.
+    good_links_since: BTreeMap<Host, Time>,
 }
 
-/// What a host needs to be found again after it has moved.
+/// How long other nodes may take to find a host after its address has changed.
 const FOUND_AGAIN: Duration = Duration::from_secs(10);
 const NEVER: Time = Time(u64::MAX);
 
-impl Skies {
+impl Connectivity {
     pub(super) const fn new(size: u32) -> Self {
         Self {
             size: size as usize,
-            weather: Time::ZERO,
-            whole: BTreeMap::new(),
-            awake: BTreeMap::new(),
-            rough: BTreeSet::new(),
-            dry: BTreeMap::new(),
+            network_good_since: Time::ZERO,
+            connected_since: BTreeMap::new(),
+            unstalled_since: BTreeMap::new(),
+            degraded: BTreeSet::new(),
+            good_links_since: BTreeMap::new(),
         }
     }
 
-    pub(super) fn whole_from(&mut self, host: Option<Host>, at: Time) {
+    pub(super) fn connected_from(&mut self, host: Option<Host>, at: Time) {
         if let Some(host) = host {
-            let from = self.whole.entry(host).or_default();
+            let from = self.connected_since.entry(host).or_default();
             *from = at.max(*from);
         }
     }
 
     pub(super) fn moved(&mut self, host: Option<Host>, at: Time) {
-        self.whole_from(host, at + FOUND_AGAIN);
+        self.connected_from(host, at + FOUND_AGAIN);
     }
 
     pub(super) fn fault(&mut self, at: Time, fault: &Fault) {
         match fault {
-            Fault::Weather(link) if !is_fair(link) => self.weather = NEVER,
-            Fault::Weather(_) => self.weather = self.weather.min(at),
-            Fault::Rough(from, to, link) if !is_fair(link) => {
-                self.rough.insert((*from, *to));
-                self.look_at_links(at);
+            Fault::DefaultLink(link) if !is_fair(link) => self.network_good_since = NEVER,
+            Fault::DefaultLink(_) => self.network_good_since = self.network_good_since.min(at),
+            Fault::SetLink(from, to, link) if !is_fair(link) => {
+                self.degraded.insert((*from, *to));
+                self.update_links(at);
             }
             Fault::Partition(_, span) | Fault::OneWay(_, _, span) => {
                 for host in self.hosts() {
-                    self.whole_from(Some(host), at + *span);
+                    self.connected_from(Some(host), at + *span);
                 }
             }
             Fault::Pause(host, span) => {
-                let until = self.awake.entry(*host).or_default();
+                let until = self.unstalled_since.entry(*host).or_default();
                 *until = (*until).max(at + *span);
             }
             Fault::Heal => {
-                self.rough.clear();
-                self.look_at_links(at);
-                for from in self.whole.values_mut() {
+                self.degraded.clear();
+                self.update_links(at);
+                for from in self.connected_since.values_mut() {
                     *from = at.min(*from);
                 }
             }
@@ -191,13 +192,13 @@ impl Skies {
         (0..u32::try_from(self.size).expect("was a u32")).map(Host)
     }
 
-    fn look_at_links(&mut self, at: Time) {
+    fn update_links(&mut self, at: Time) {
         for host in self.hosts() {
-            let rough = |other: &Host| {
-                self.rough.contains(&(host, *other)) || self.rough.contains(&(*other, host))
+            let degraded = |other: &Host| {
+                self.degraded.contains(&(host, *other)) || self.degraded.contains(&(*other, host))
             };
-            let good = self.size - self.hosts().filter(rough).count();
-            let from = self.dry.entry(host).or_default();
+            let good = self.size - self.hosts().filter(degraded).count();
+            let from = self.good_links_since.entry(host).or_default();
             if good * 2 <= self.size {
                 *from = NEVER;
             } else if *from == NEVER {
@@ -206,22 +207,27 @@ impl Skies {
         }
     }
 
-    /// Whether a host has had good links to a majority all this time, and did not stand still.
-    pub(super) fn are_good_for(&self, host: Host, now: Time, span: Duration) -> bool {
-        let awake = self.awake.get(&host).copied().unwrap_or_default();
-        let dry = self.dry.get(&host).copied().unwrap_or_default();
-        awake.max(dry) + span <= now && self.are_whole_for(host, now, span)
+    /// Whether a host has had good links to a majority, and no stall, throughout the last `span`.
+    pub(super) fn is_healthy_for(&self, host: Host, now: Time, span: Duration) -> bool {
+        let unstalled_since = self.unstalled_since.get(&host).copied().unwrap_or_default();
+        let good_links_since = self
+            .good_links_since
+            .get(&host)
+            .copied()
+            .unwrap_or_default();
+        unstalled_since.max(good_links_since) + span <= now
+            && self.is_connected_for(host, now, span)
     }
 
-    /// Whether nothing was cut off from a host all this time, however bad its links and however
-    /// often it stood still.
-    pub(super) fn are_whole_for(&self, host: Host, now: Time, span: Duration) -> bool {
-        let from = self.whole.get(&host).copied().unwrap_or_default();
-        from.max(self.weather) + span <= now
+    /// Whether a host has been free of partitions and network-wide degradation throughout the last
+    /// `span`. Its own links may be bad, and it may have stalled.
+    pub(super) fn is_connected_for(&self, host: Host, now: Time, span: Duration) -> bool {
+        let from = self.connected_since.get(&host).copied().unwrap_or_default();
+        from.max(self.network_good_since) + span <= now
     }
 }
 
-/// Whether a link is one on which nobody may be taken for dead.
+/// Whether a link is good enough that no member may be declared dead because of it.
 fn is_fair(link: &Link) -> bool {
     link.loss <= 100
         && link.delay.1 <= Duration::from_millis(100)

@@ -1,7 +1,7 @@
-//! Traces of membership's real core: every node's table after every input that changes it.
+//! Records membership traces: each node's table after every input that changes it.
 //!
-//! Three nodes over a network that loses and delays, with a partition, a crash, a restart behind
-//! the earlier life, a farewell and an operator's forgetting, all drawn from the seed.
+//! Three nodes run on a network with loss and delay. The seed varies a partition, a crash, a
+//! restart with a lower incarnation, a graceful leave and an operator's `forget`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -15,7 +15,7 @@ use crate::membership::{Call, EdgeDefect, Observation, Peer};
 /// How many nodes there are.
 const NODES: u32 = 3;
 
-/// A run of membership's core with this seed, a defect put in on purpose or none, as a trace.
+/// Returns the trace of a membership run with this seed and an optional defect.
 #[must_use]
 pub fn membership(seed: u64, defect: Option<EdgeDefect>) -> String {
     let mut run = Recorder::new(seed, defect);
@@ -45,7 +45,7 @@ struct Recorder {
     world: World<Peer>,
     rng: Rng,
     defect: Option<EdgeDefect>,
-    /// Each node's table as it was written down last.
+    /// Each node's table as it was last recorded.
     rows: BTreeMap<Host, String>,
     trace: String,
 }
@@ -67,7 +67,7 @@ impl Recorder {
         }
     }
 
-    /// Records what happens until this second, or up to two later.
+    /// Records all steps until a random time within two seconds after `second`.
     fn around(&mut self, second: u64) -> &mut Self {
         let end = Time(second * 1_000_000 + self.rng.below(2_000_000));
         while let Some(step) = self.world.step_until(end) {
@@ -108,7 +108,7 @@ impl Recorder {
     fn crash(&mut self, host: Host) {
         self.world.kill(host);
         self.rows.remove(&host);
-        writeln!(self.trace, "n{} Crash", id(host).0).expect("a string takes everything");
+        writeln!(self.trace, "n{} Crash", id(host).0).expect("writing to a string cannot fail");
     }
 
     fn call(&mut self, host: Host, action: &str, call: Call) {
@@ -116,15 +116,15 @@ impl Recorder {
         self.note(host, action, &observed);
     }
 
-    /// Writes a step down, unless nothing can be seen of it. A node that has left ends.
+    /// Records a step unless it has no visible effect. Ends the process of a node that has left.
     fn note(&mut self, host: Host, action: &str, observed: &[Observation]) {
         let Some(row) = self.world.node(host).and_then(Peer::core).map(row) else {
             return;
         };
-        let is_news = self.rows.get(&host) != Some(&row);
-        if is_news || !matches!(action, "Tick" | "Received") {
+        let has_changed = self.rows.get(&host) != Some(&row);
+        if has_changed || !matches!(action, "Tick" | "Received") {
             writeln!(self.trace, "n{} {action}{row}", id(host).0)
-                .expect("a string takes everything");
+                .expect("writing to a string cannot fail");
         }
         self.rows.insert(host, row);
         if observed.contains(&Observation::Left) {
@@ -156,7 +156,7 @@ fn row(node: &Membership) -> String {
             State::Left => "left",
         };
         let (id, incarnation) = (member.id.0, member.incarnation.0);
-        write!(row, " n{id}={state}:{incarnation}").expect("a string takes everything");
+        write!(row, " n{id}={state}:{incarnation}").expect("writing to a string cannot fail");
     }
     row
 }
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn traces_show_suspicion_death_farewell_and_return() {
+    fn traces_contain_every_member_state_and_operator_action() {
         for seed in 0..20 {
             let trace = membership(seed, None);
             for word in [

@@ -1,8 +1,7 @@
-//! Traces of the store's real core: what every node shows after every input that changes it.
+//! Records store traces: each node's visible state after every input that changes it.
 //!
-//! Three nodes of the simulator with two keys: writes beside each other, a partition during which
-//! one side writes on, deletes, a crash, a disk that goes back in time. The form stands in
-//! `specs/README.md`. Knows nothing of what the specs allow.
+//! Three nodes share two keys. A run has concurrent writes, writes during a partition, deletes, a
+//! crash and a disk rollback. `specs/README.md` describes the format.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -10,7 +9,7 @@ use std::fmt::Write as _;
 use ::store::Defect;
 use base::{Duration, Origin, Rng, Time};
 
-use crate::store::{Call, Core, Detector, Replica, Tuning};
+use crate::store::{Call, Core, Detector, Instrumentation, Replica};
 use world::{DiskAfter, Fault, Happened, Host, Link, Plan, Step, World};
 
 /// How many nodes there are.
@@ -18,32 +17,32 @@ const NODES: u32 = 3;
 /// How long the world runs.
 const SPAN: Duration = Duration::from_secs(32);
 
-/// A run of the store's core with this seed, a rule broken on purpose or none, as a trace.
+/// Returns the trace of a store run with this seed and an optional defect.
 #[must_use]
 pub fn store(seed: u64, defect: Option<Defect>) -> String {
-    let mut course = Course::draw(seed);
-    let tuning = Tuning {
+    let mut scenario = Scenario::generate(seed);
+    let tuning = Instrumentation {
         sealed: true,
         marker: None,
     };
-    let mut world = World::new(course.plan.clone(), move |boot| {
+    let mut world = World::new(scenario.plan.clone(), move |boot| {
         Replica::new(&boot, &tuning, |config| config.defect = defect)
     });
-    for (at, host, call) in course.calls.drain(..) {
+    for (at, host, call) in scenario.calls.drain(..) {
         world.call_at(at, host, call);
     }
-    let mut detector = Detector::new(NODES, course.retention);
+    let mut detector = Detector::new(NODES, scenario.retention);
     let is_rolled_back = |(_, fault): &(Time, Fault)| match fault {
         Fault::Crash(host, _, DiskAfter::RolledBack) => Some(*host),
         _ => None,
     };
     let mut recorder = Recorder {
-        rolled_back: course.plan.faults.iter().find_map(is_rolled_back),
+        rolled_back: scenario.plan.faults.iter().find_map(is_rolled_back),
         trace: format!("# seed {seed}, {defect:?}\ntrace store\nnodes n1 n2 n3\n"),
         ..Recorder::default()
     };
     loop {
-        detector.look(&mut world);
+        detector.update(&mut world);
         let Some(step) = world.step() else {
             return recorder.trace;
         };
@@ -51,22 +50,22 @@ pub fn store(seed: u64, defect: Option<Defect>) -> String {
     }
 }
 
-/// What happens when.
-struct Course {
+/// The faults and writes of a run.
+struct Scenario {
     plan: Plan,
     retention: Duration,
     calls: Vec<(Time, Host, Call)>,
 }
 
-impl Course {
-    fn draw(seed: u64) -> Self {
+impl Scenario {
+    fn generate(seed: u64) -> Self {
         let mut rng = Rng::new(seed ^ 0x7ace);
-        let mut plan = Plan::calm(seed, NODES, SPAN);
+        let mut plan = Plan::fault_free(seed, NODES, SPAN);
         plan.link = Link::lossy(rng.below(150));
         let first = u32::try_from(rng.below(3)).expect("below three");
         let [one, two, three] = [0, 1, 2].map(|n| Host((first + n) % NODES));
         let mut at = |second: u64| Time(second * 1_000_000 + rng.below(900_000));
-        // Whoever is cut off longer than the retention is not waited for.
+        // A node that is partitioned for longer than the retention is no longer waited for.
         plan.faults = vec![
             (at(7), Fault::Partition(vec![one], Duration::from_secs(6))),
             (at(15), Fault::BackUp(three)),
@@ -84,7 +83,7 @@ impl Course {
         let mut calls = vec![
             (at(2), two, put("k")),
             (at(3), one, put("j")),
-            // While one is cut off, two writes over its own.
+            // While `one` is partitioned, `two` overwrites its earlier write.
             (at(8), two, put("k")),
             (at(9), two, put("j")),
             (at(10), two, put("k")),
@@ -105,20 +104,20 @@ impl Course {
     }
 }
 
-/// Writes the trace down.
+/// Builds the text of a trace.
 #[derive(Default)]
 struct Recorder {
-    /// Whose every origin is, and of which life of its host.
+    /// The host and boot number of each origin.
     origins: BTreeMap<Origin, (Host, u64)>,
-    /// What each host showed last.
+    /// Each host's state as it was last recorded.
     rows: BTreeMap<Host, String>,
-    /// Whose disk goes back in time when it crashes.
+    /// The host whose disk is rolled back when it crashes.
     rolled_back: Option<Host>,
     trace: String,
 }
 
 impl Recorder {
-    /// The step, unless nothing can be seen of it.
+    /// Records a step unless it has no visible effect.
     fn note(&mut self, world: &World<Replica>, step: &Step<Replica>) {
         let Some(host) = step.host else {
             return;
@@ -126,13 +125,13 @@ impl Recorder {
         let Some(node) = world.node(host) else {
             return;
         };
-        let life = world.life(host) - 1;
+        let boot = world.life(host) - 1;
         if let Some(origin) = node.store().origin() {
-            self.origins.entry(origin).or_insert((host, life));
+            self.origins.entry(origin).or_insert((host, boot));
         }
-        let row = self.row(host, life, node.store());
+        let row = self.row(host, boot, node.store());
         let (action, asks) = match &step.what {
-            Happened::Booted if life == 0 => return,
+            Happened::Booted if boot == 0 => return,
             Happened::Booted if self.rolled_back == Some(host) => ("Rollback", None),
             Happened::Booted => ("Crash", None),
             Happened::Called(Call::Put(key, _)) => ("Put", Some(key)),
@@ -143,21 +142,23 @@ impl Recorder {
             _ => ("Tick", None),
         };
         let asks = asks.map(|key| format!(" asks {}", String::from_utf8_lossy(key)));
-        let is_news = self.rows.get(&host) != Some(&row);
-        if is_news || asks.is_some() {
+        let has_changed = self.rows.get(&host) != Some(&row);
+        if has_changed || asks.is_some() {
             let (name, asks) = (name(host), asks.unwrap_or_default());
-            writeln!(self.trace, "{name} {action}{asks}{row}").expect("a string takes everything");
+            writeln!(self.trace, "{name} {action}{asks}{row}")
+                .expect("writing to a string cannot fail");
         }
         self.rows.insert(host, row);
     }
 
-    /// What a node shows.
-    fn row(&self, host: Host, life: u64, store: &::store::Store) -> String {
+    /// Formats a node's visible state.
+    fn row(&self, host: Host, boot: u64, store: &::store::Store) -> String {
         let view = store.view();
         let mut row = String::new();
-        let mut field = |name: &str, words: Vec<String>| {
-            if !words.is_empty() {
-                write!(row, " {name} {}", words.join(" ")).expect("a string takes everything");
+        let mut field = |name: &str, values: Vec<String>| {
+            if !values.is_empty() {
+                write!(row, " {name} {}", values.join(" "))
+                    .expect("writing to a string cannot fail");
             }
         };
         let numbered = |(origin, seq): (&Origin, &u64)| format!("{}:{seq}", self.origin(*origin));
@@ -178,14 +179,14 @@ impl Recorder {
         field("floor", floors.map(|(o, f)| numbered((&o, &f))).collect());
         field("closed", view.retired.iter().map(numbered).collect());
         let own = store.origin().map(|origin| self.origins[&origin]);
-        let (owner, life) = own.unwrap_or((host, life));
-        field("own", vec![format!("{}.{life}", name(owner))]);
+        let (owner, boot) = own.unwrap_or((host, boot));
+        field("own", vec![format!("{}.{boot}", name(owner))]);
         row
     }
 
     fn origin(&self, origin: Origin) -> String {
-        let (host, life) = self.origins[&origin];
-        format!("{}.{life}", name(host))
+        let (host, boot) = self.origins[&origin];
+        format!("{}.{boot}", name(host))
     }
 }
 
@@ -205,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn traces_show_siblings_deletes_floors_closings_and_two_kinds_of_crashes() {
+    fn traces_contain_siblings_deletes_floors_closed_origins_crashes_and_rollbacks() {
         for seed in 0..10 {
             let trace = store(seed, None);
             for word in [
@@ -225,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_rule_shows() {
+    fn a_defect_changes_the_trace() {
         let sound = store(0, None);
         for defect in [Defect::TruncateAndAdvance, Defect::NoCollapse] {
             let broken = store(0, Some(defect));

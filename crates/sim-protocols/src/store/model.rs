@@ -1,15 +1,15 @@
-//! The reference: every dot ever written, with its causal past, and what each host knows of them.
+//! The reference model: every write with its causal past, and each host's knowledge of them.
 //!
-//! Built from what was asked and from what the nodes show, never from the core's contexts. A dot's
-//! past is what its writer held under the key when it wrote, and the pasts of that. From this it
-//! follows what a node that has seen a set of dots must show: those that no other of the set has
-//! in its past, less deletes that were collected.
+//! A dot is the version (origin and sequence number) of one write. The model is built from the
+//! requested writes and the nodes' visible state, never from the store's own causal contexts. A
+//! dot's past is what its writer held under the key, transitively. A node that has seen a set of
+//! dots must hold those that are in the past of no other, except for garbage-collected deletes.
 
 use std::collections::BTreeMap;
 
 use base::{Origin, Version};
 
-use super::promises::Promise;
+use super::invariants::Invariant;
 use super::view::{Held, View};
 use world::Host;
 
@@ -47,7 +47,7 @@ impl Bits {
         })
     }
 
-    /// The first that is here and not in `other`.
+    /// The first dot that is in this set but not in `other`.
     pub(crate) fn first_beyond(&self, other: &Self) -> Option<usize> {
         for (at, &word) in self.0.iter().enumerate() {
             let left = word & !other.0.get(at).copied().unwrap_or(0);
@@ -58,7 +58,7 @@ impl Bits {
         None
     }
 
-    /// The first that is in both.
+    /// The first dot that is in both sets.
     pub(crate) fn first_shared(&self, other: &Self) -> Option<usize> {
         for (at, (mine, theirs)) in self.0.iter().zip(&other.0).enumerate() {
             if mine & theirs != 0 {
@@ -76,48 +76,48 @@ pub(crate) struct Written {
     pub(crate) key: Vec<u8>,
     /// `None` for a delete.
     pub(crate) value: Option<Vec<u8>>,
-    /// Everything that it supersedes.
+    /// The writes that it supersedes.
     past: Bits,
-    /// The write that it carries on under another dot, and after how many moves.
+    /// The write that it re-issues under a new dot, and how often that write has moved.
     copy_of: Option<(usize, u64)>,
     pub(crate) by: Host,
     pub(crate) is_confirmed: bool,
 }
 
-/// A write asked for that nobody has seen yet.
+/// A requested write that no node has shown yet.
 #[derive(Clone, Debug)]
-struct Asked {
+struct Requested {
     key: Vec<u8>,
     value: Option<Vec<u8>>,
     past: Bits,
 }
 
-/// What one host knows.
+/// The model of one host's knowledge.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Mind {
+pub(crate) struct HostModel {
     pub(crate) view: View,
-    /// All dots that it has seen, or what supersedes them.
+    /// The dots that the host claims to have seen.
     pub(crate) seen: Bits,
-    /// All that those supersede.
+    /// The dots that those supersede.
     pub(crate) covered: Bits,
     held: Bits,
-    /// Writes on their way to the disk, of all lives.
-    asked: BTreeMap<Version, Asked>,
-    /// What the disk has seen or knows to be superseded, while nobody touches the disk.
+    /// Requested writes that are not yet visible, from all boots.
+    requested: BTreeMap<Version, Requested>,
+    /// The dots that the disk has seen or superseded since it was last wiped or replaced.
     pub(crate) durable: Bits,
-    /// What any disk of this host has ever seen.
+    /// The dots that any disk of this host has ever seen.
     ever: Bits,
 }
 
-const fn least(dot: Version) -> Version {
+const fn first_of_origin(dot: Version) -> Version {
     Version {
         origin: dot.origin,
         seq: 0,
     }
 }
 
-/// A promise and how it was broken.
-pub(crate) type Breach = (Promise, String);
+/// A violated invariant, with the details.
+pub(crate) type Failure = (Invariant, String);
 
 /// All writes and all hosts.
 #[derive(Clone, Debug)]
@@ -125,10 +125,10 @@ pub(crate) struct Model {
     pub(crate) written: Vec<Written>,
     numbers: BTreeMap<(Origin, u64), usize>,
     deletes: Bits,
-    pub(crate) minds: Vec<Mind>,
-    /// Who was first to write under an origin.
+    pub(crate) hosts: Vec<HostModel>,
+    /// The first host that wrote under each origin.
     owners: BTreeMap<Origin, Host>,
-    /// What was ever on any disk.
+    /// The dots that have ever been on any disk.
     on_disk: Bits,
 }
 
@@ -138,156 +138,155 @@ impl Model {
             written: Vec::new(),
             numbers: BTreeMap::new(),
             deletes: Bits::default(),
-            minds: vec![Mind::default(); hosts as usize],
+            hosts: vec![HostModel::default(); hosts as usize],
             owners: BTreeMap::new(),
             on_disk: Bits::default(),
         }
     }
 
-    /// Somebody has asked for a write; `last` is the last write that the node names afterwards.
-    pub(crate) fn asked(
+    /// Records a requested write. `last` is the node's latest version after the request.
+    pub(crate) fn requested(
         &mut self,
         host: Host,
         key: &[u8],
         value: Option<&[u8]>,
         last: Option<Version>,
-    ) -> Result<(), Breach> {
-        let mind = &mut self.minds[host.index()];
-        let Some(dot) = last.filter(|_| mind.view.last != last) else {
+    ) -> Result<(), Failure> {
+        let state = &mut self.hosts[host.index()];
+        let Some(dot) = last.filter(|_| state.view.last != last) else {
             return Ok(());
         };
         let mut past = Bits::default();
-        for held in mind.view.held.iter().filter(|held| held.key == key) {
+        for held in state.view.held.iter().filter(|held| held.key == key) {
             if let Some(&n) = self.numbers.get(&(held.dot.origin, held.dot.seq)) {
                 past.insert(n);
                 past.add(&self.written[n].past);
             }
         }
-        for (earlier, asked) in mind.asked.range(least(dot)..dot) {
-            if asked.key == key && earlier.origin == dot.origin {
-                past.add(&asked.past);
+        for (earlier, requested) in state.requested.range(first_of_origin(dot)..dot) {
+            if requested.key == key && earlier.origin == dot.origin {
+                past.add(&requested.past);
             }
         }
         let (key, value) = (key.to_vec(), value.map(<[u8]>::to_vec));
-        let twin = mind.asked.insert(dot, Asked { key, value, past });
+        let twin = state.requested.insert(dot, Requested { key, value, past });
         if twin.is_some() || self.numbers.contains_key(&(dot.origin, dot.seq)) {
-            let how = format!("{dot} names one more write");
-            return Err((Promise::NoDotUsedTwice, how));
+            let details = format!("{dot} names one more write");
+            return Err((Invariant::NoDotUsedTwice, details));
         }
         Ok(())
     }
 
-    /// A process starts with what its disk holds.
-    pub(crate) fn booted(&mut self, host: Host, view: View) -> Result<(), Breach> {
-        let before = std::mem::take(&mut self.minds[host.index()]);
-        self.minds[host.index()] = Mind {
-            asked: before.asked,
+    /// Records the start of a process with the state that it read from disk.
+    pub(crate) fn booted(&mut self, host: Host, view: View) -> Result<(), Failure> {
+        let before = std::mem::take(&mut self.hosts[host.index()]);
+        self.hosts[host.index()] = HostModel {
+            requested: before.requested,
             durable: before.durable,
             ever: before.ever,
-            ..Mind::default()
+            ..HostModel::default()
         };
-        self.looked(host, view)
+        self.observe(host, view)
     }
 
-    /// A disk was lost, rolled back or overwritten: nothing is expected of it.
-    pub(crate) fn disk_touched(&mut self, host: Host) {
-        self.minds[host.index()].durable = Bits::default();
+    /// Drops all expectations of a disk that was lost, rolled back or overwritten.
+    pub(crate) fn disk_replaced(&mut self, host: Host) {
+        self.hosts[host.index()].durable = Bits::default();
     }
 
-    /// What the disk holds now, read as a boot would read it.
-    pub(crate) fn on_disk(&mut self, host: Host, view: &View) -> Result<(), Breach> {
+    /// Checks the content of a disk, read as a boot would read it.
+    pub(crate) fn on_disk(&mut self, host: Host, view: &View) -> Result<(), Failure> {
         let held = self.entries(host, view)?;
         let mut seen = self.seen_by(view);
         let covered = self.covered_by(&seen);
-        self.honest(&seen, &covered, &held, "the disk").map_err(
-            |(promise, how)| match promise {
-                Promise::PrefixHonesty => (Promise::ClaimsAreOnDisk, how),
-                other => (other, how),
-            },
-        )?;
+        self.check_claims(&seen, &covered, &held, "the disk")
+            .map_err(|(invariant, details)| match invariant {
+                Invariant::ClaimsAreHeld => (Invariant::ClaimsAreOnDisk, details),
+                other => (other, details),
+            })?;
         seen.add(&covered);
-        let mind = &mut self.minds[host.index()];
-        if let Some(n) = mind.durable.first_beyond(&seen) {
-            let how = format!("{} was on this disk and is not", self.name(n));
-            return Err((Promise::NoLostWrite, how));
+        let state = &mut self.hosts[host.index()];
+        if let Some(n) = state.durable.first_beyond(&seen) {
+            let details = format!("{} was on this disk and is not", self.name(n));
+            return Err((Invariant::NoLostWrite, details));
         }
-        mind.ever.add(&seen);
+        state.ever.add(&seen);
         self.on_disk.add(&seen);
-        mind.durable = seen;
+        state.durable = seen;
         Ok(())
     }
 
-    /// What a host claims to have seen must be on its disk.
-    pub(crate) fn claimed(&self, host: Host, claim: &View) -> Result<(), Breach> {
-        let mind = &self.minds[host.index()];
+    /// Checks that every dot that a host claims to have seen is on its disk.
+    pub(crate) fn claimed(&self, host: Host, claim: &View) -> Result<(), Failure> {
+        let state = &self.hosts[host.index()];
         let claimed = self.seen_by(claim);
-        match claimed.first_beyond(&mind.durable) {
+        match claimed.first_beyond(&state.durable) {
             Some(n) => Err((
-                Promise::ClaimsAreOnDisk,
+                Invariant::ClaimsAreOnDisk,
                 format!("{} is claimed and is not on disk", self.name(n)),
             )),
             None => Ok(()),
         }
     }
 
-    /// A node says that a write is on its disk and on another.
+    /// Checks that a confirmed write is on the writer's disk and on another.
     pub(crate) fn confirmed(
         &mut self,
         host: Host,
         dot: Version,
         is_alone: bool,
-    ) -> Result<(), Breach> {
+    ) -> Result<(), Failure> {
         let Some(&n) = self.numbers.get(&(dot.origin, dot.seq)) else {
             return Ok(());
         };
-        let mind = &self.minds[host.index()];
-        let here = mind.durable.has(n);
-        let others = self.minds.iter().enumerate();
+        let state = &self.hosts[host.index()];
+        let here = state.durable.has(n);
+        let others = self.hosts.iter().enumerate();
         let elsewhere = others
             .filter(|(at, _)| *at != host.index())
-            .any(|(_, mind)| mind.ever.has(n));
+            .any(|(_, state)| state.ever.has(n));
         self.written[n].is_confirmed = true;
-        // Whoever knows nobody can wait for nobody.
+        // A node without peers confirms a write after its own disk alone.
         if here && (elsewhere || is_alone) {
             return Ok(());
         }
-        let how = format!(
+        let details = format!(
             "{} was confirmed; on the own disk: {here}, on another: {elsewhere}",
             self.name(n)
         );
-        Err((Promise::NoLostWrite, how))
+        Err((Invariant::NoLostWrite, details))
     }
 
-    /// What a host shows after a step.
-    pub(crate) fn looked(&mut self, host: Host, view: View) -> Result<(), Breach> {
-        if self.minds[host.index()].view == view {
+    /// Checks a host's visible state after a step.
+    pub(crate) fn observe(&mut self, host: Host, view: View) -> Result<(), Failure> {
+        if self.hosts[host.index()].view == view {
             return Ok(());
         }
         if let Some(last) = view.last {
             self.owners.entry(last.origin).or_insert(host);
         }
         let held = self.entries(host, &view)?;
-        let mind = &self.minds[host.index()];
+        let state = &self.hosts[host.index()];
         let seen = self.seen_by(&view);
-        if let Some(n) = mind.seen.first_beyond(&seen) {
-            let how = format!("{} was seen and is unseen again", self.name(n));
-            return Err((Promise::PrefixHonesty, how));
+        if let Some(n) = state.seen.first_beyond(&seen) {
+            let details = format!("{} was seen and is unseen again", self.name(n));
+            return Err((Invariant::ClaimsAreHeld, details));
         }
         let covered = self.covered_by(&seen);
-        self.honest(&seen, &covered, &held, "the node")?;
-        for n in seen.iter().filter(|&n| !mind.seen.has(n)) {
+        self.check_claims(&seen, &covered, &held, "the node")?;
+        for n in seen.iter().filter(|&n| !state.seen.has(n)) {
             if self.written[n].by != host && !self.on_disk.has(n) {
-                let how = format!("{} was heard and is on no disk", self.name(n));
-                return Err((Promise::ClaimsAreOnDisk, how));
+                let details = format!("{} was replicated but is on no disk", self.name(n));
+                return Err((Invariant::ClaimsAreOnDisk, details));
             }
         }
-        let mind = &mut self.minds[host.index()];
-        (mind.view, mind.seen, mind.covered, mind.held) = (view, seen, covered, held);
+        let state = &mut self.hosts[host.index()];
+        (state.view, state.seen, state.covered, state.held) = (view, seen, covered, held);
         Ok(())
     }
 
-    /// Checks every entry shown, and takes in those that this host has just written.
-    fn entries(&mut self, host: Host, view: &View) -> Result<Bits, Breach> {
+    /// Checks every visible entry, and records those that this host has just written.
+    fn entries(&mut self, host: Host, view: &View) -> Result<Bits, Failure> {
         let mut held = Bits::default();
         // One step may write several: they were written in the order of their numbers.
         let is_new = |h: &&Held| !self.numbers.contains_key(&(h.dot.origin, h.dot.seq));
@@ -300,36 +299,35 @@ impl Model {
             let twin =
                 |other: &Held| other.key == entry.key && other.dot.origin == entry.dot.origin;
             if at > 0 && twin(&view.held[at - 1]) {
-                let how = format!("{:?} and {entry:?}", view.held[at - 1]);
-                return Err((Promise::SiblingsBounded, how));
+                let details = format!("{:?} and {entry:?}", view.held[at - 1]);
+                return Err((Invariant::SiblingsBounded, details));
             }
             let n = self.numbers[&(entry.dot.origin, entry.dot.seq)];
             let written = &self.written[n];
             if written.key != entry.key || written.value != entry.value {
-                let how = format!("{entry:?} is also {}", self.name(n));
-                return Err((Promise::NoDotUsedTwice, how));
+                let details = format!("{entry:?} is also {}", self.name(n));
+                return Err((Invariant::NoDotUsedTwice, details));
             }
             held.insert(n);
         }
         Ok(held)
     }
 
-    /// A dot that nobody has shown before: this host wrote it, because it was asked to or because
-    /// it carries a write on under another origin. Or its disk is a copy of the disk of another,
-    /// who did not live to show what it had written.
-    fn write(&mut self, host: Host, entry: &Held) -> Result<(), Breach> {
+    /// Records a dot that no node has shown before. This host wrote it on request, or re-issued a
+    /// write under a new origin. Or its disk was copied from a host that crashed before showing it.
+    fn write(&mut self, host: Host, entry: &Held) -> Result<(), Failure> {
         let dot = entry.dot;
-        let asked = self.take_asked(host, dot);
+        let requested = self.take_requested(host, dot);
         let copy_of = entry.copy_of.and_then(|(dot, times)| {
             let n = *self.numbers.get(&(dot.origin, dot.seq))?;
             let written = &self.written[n];
             let is_same = written.key == entry.key && written.value == entry.value;
             is_same.then_some((n, times))
         });
-        let asked_here = asked.as_ref().map(|(_, asked)| asked);
-        let past = self.past_of_new(entry, asked_here, copy_of.map(|(n, _)| n))?;
+        let requested_here = requested.as_ref().map(|(_, requested)| requested);
+        let past = self.past_of_new(entry, requested_here, copy_of.map(|(n, _)| n))?;
         let owner = *self.owners.get(&dot.origin).unwrap_or(&host);
-        let by = asked.as_ref().map_or(owner, |(by, _)| *by);
+        let by = requested.as_ref().map_or(owner, |(by, _)| *by);
         self.is_next(by, entry)?;
         let n = self.written.len();
         self.numbers.insert((dot.origin, dot.seq), n);
@@ -341,7 +339,7 @@ impl Model {
             key: entry.key.clone(),
             value: entry.value.clone(),
             past,
-            copy_of: copy_of.filter(|_| asked.is_none()),
+            copy_of: copy_of.filter(|_| requested.is_none()),
             by,
             is_confirmed: false,
         });
@@ -349,20 +347,22 @@ impl Model {
         Ok(())
     }
 
-    /// What a new entry supersedes: what its writer saw, or what the entry that it copies does.
+    /// The past of a new entry: what its writer saw, or the copied write and that write's past.
     fn past_of_new(
         &self,
         entry: &Held,
-        asked: Option<&Asked>,
+        requested: Option<&Requested>,
         original: Option<usize>,
-    ) -> Result<Bits, Breach> {
-        match (asked, original) {
-            (Some(asked), _) if asked.key == entry.key && asked.value == entry.value => {
-                Ok(self.past_of(asked, entry.dot))
+    ) -> Result<Bits, Failure> {
+        match (requested, original) {
+            (Some(requested), _)
+                if requested.key == entry.key && requested.value == entry.value =>
+            {
+                Ok(self.past_of(requested, entry.dot))
             }
             (Some(_), _) => {
-                let how = format!("{entry:?} is not what was asked for");
-                Err((Promise::NoDotUsedTwice, how))
+                let details = format!("{entry:?} differs from the requested write");
+                Err((Invariant::NoDotUsedTwice, details))
             }
             (None, Some(original)) => {
                 let mut past = self.written[original].past.clone();
@@ -370,24 +370,25 @@ impl Model {
                 Ok(past)
             }
             (None, None) => {
-                let how = format!("nobody asked for {entry:?}");
-                Err((Promise::NothingInvented, how))
+                let details = format!("no write was requested for {entry:?}");
+                Err((Invariant::NothingInvented, details))
             }
         }
     }
 
-    /// What was asked for under this dot, and of whom: of this host, if it was.
-    fn take_asked(&mut self, host: Host, dot: Version) -> Option<(Host, Asked)> {
-        let others = (0..).map(Host).take(self.minds.len());
+    /// Removes the request for this dot, and returns it with its host. Searches `host` first.
+    fn take_requested(&mut self, host: Host, dot: Version) -> Option<(Host, Requested)> {
+        let others = (0..).map(Host).take(self.hosts.len());
         let mut hosts = std::iter::once(host).chain(others);
-        hosts.find_map(|by| Some((by, self.minds[by.index()].asked.remove(&dot)?)))
+        hosts.find_map(|by| Some((by, self.hosts[by.index()].requested.remove(&dot)?)))
     }
 
-    /// All of one origin under one key is in a line, and a write has what it saw in its past.
-    fn past_of(&self, asked: &Asked, dot: Version) -> Bits {
-        let mut past = asked.past.clone();
+    /// A write supersedes what its writer saw, and all earlier writes of its origin to the same
+    /// key.
+    fn past_of(&self, requested: &Requested, dot: Version) -> Bits {
+        let mut past = requested.past.clone();
         for (_, &n) in self.numbers.range((dot.origin, 0)..(dot.origin, dot.seq)) {
-            if self.written[n].key == asked.key {
+            if self.written[n].key == requested.key {
                 past.insert(n);
                 past.add(&self.written[n].past);
             }
@@ -395,8 +396,8 @@ impl Model {
         past
     }
 
-    /// Whoever supersedes a write supersedes its copies; of two copies the one that was moved more
-    /// often stays.
+    /// A write that supersedes another also supersedes its copies. Of two copies, the one that has
+    /// moved more often wins.
     fn bind_copies(&mut self, n: usize) {
         for m in 0..n {
             let (new, old) = (&self.written[n], &self.written[m]);
@@ -413,14 +414,14 @@ impl Model {
         }
     }
 
-    /// A writer's numbers only grow, and nobody else writes under them.
-    fn is_next(&self, host: Host, entry: &Held) -> Result<(), Breach> {
+    /// Checks that no other host has written under the entry's origin.
+    fn is_next(&self, host: Host, entry: &Held) -> Result<(), Failure> {
         let origin = entry.dot.origin;
         let all = || self.numbers.range((origin, 0)..=(origin, u64::MAX));
-        let mut strangers = all().filter(|(_, n)| self.written[**n].by != host);
-        if let Some((_, &n)) = strangers.next() {
-            let how = format!("{entry:?} was written under the origin of {}", self.name(n));
-            return Err((Promise::FreshOriginAfterRollback, how));
+        let mut other_writers = all().filter(|(_, n)| self.written[**n].by != host);
+        if let Some((_, &n)) = other_writers.next() {
+            let details = format!("{entry:?} was written under the origin of {}", self.name(n));
+            return Err((Invariant::FreshOriginAfterRollback, details));
         }
         Ok(())
     }
@@ -450,30 +451,39 @@ impl Model {
         covered
     }
 
-    fn honest(&self, seen: &Bits, covered: &Bits, held: &Bits, who: &str) -> Result<(), Breach> {
+    fn check_claims(
+        &self,
+        seen: &Bits,
+        covered: &Bits,
+        held: &Bits,
+        subject: &str,
+    ) -> Result<(), Failure> {
         if let Some(n) = held.first_shared(covered) {
             let over = seen.iter().find(|&m| self.written[m].past.has(n));
             let over = over.map(|m| self.name(m)).unwrap_or_default();
-            let how = format!("{who} holds {} and has seen {over}", self.name(n));
-            return Err((Promise::NoResurrection, how));
+            let details = format!("{subject} holds {} and has seen {over}", self.name(n));
+            return Err((Invariant::NoResurrection, details));
         }
         if let Some(n) = held.first_beyond(seen) {
-            let how = format!("{who} holds {} and has not seen it", self.name(n));
-            return Err((Promise::PrefixHonesty, how));
+            let details = format!("{subject} holds {} and has not seen it", self.name(n));
+            return Err((Invariant::ClaimsAreHeld, details));
         }
         let mut enough = held.clone();
         enough.add(covered);
         enough.add(&self.deletes);
         match seen.first_beyond(&enough) {
             Some(n) => Err((
-                Promise::PrefixHonesty,
-                format!("{who} has seen {} and holds nothing of it", self.name(n)),
+                Invariant::ClaimsAreHeld,
+                format!(
+                    "{subject} has seen {} and holds nothing of it",
+                    self.name(n)
+                ),
             )),
             None => Ok(()),
         }
     }
 
-    /// A write in words.
+    /// Describes a write for an error message.
     pub(crate) fn name(&self, n: usize) -> String {
         let write = &self.written[n];
         let key = String::from_utf8_lossy(&write.key);
@@ -520,111 +530,111 @@ mod tests {
         for (seq, value) in [(1, "up"), (2, "down")] {
             let shown = view(A, &[(A, seq)], &[held(A, seq, value)]);
             model
-                .asked(ALICE, b"web", Some(value.as_bytes()), shown.last)
+                .requested(ALICE, b"web", Some(value.as_bytes()), shown.last)
                 .unwrap();
-            model.looked(ALICE, shown.clone()).unwrap();
+            model.observe(ALICE, shown.clone()).unwrap();
             model.on_disk(ALICE, &shown).unwrap();
         }
         model
     }
 
-    fn breach(result: Result<(), Breach>) -> Option<Promise> {
-        result.err().map(|(promise, _)| promise)
+    fn failure(result: Result<(), Failure>) -> Option<Invariant> {
+        result.err().map(|(invariant, _)| invariant)
     }
 
     #[test]
-    fn a_superseded_write_never_shows_again() {
+    fn holding_a_superseded_write_is_a_resurrection() {
         let mut model = alice_wrote_twice();
         let old = view(B, &[(A, 2)], &[held(A, 1, "up")]);
         assert_eq!(
-            breach(model.looked(BOB, old)),
-            Some(Promise::NoResurrection)
+            failure(model.observe(BOB, old)),
+            Some(Invariant::NoResurrection)
         );
     }
 
     #[test]
-    fn a_claim_without_anything_held_is_dishonest_unless_a_delete_was_collected() {
+    fn claiming_a_write_without_holding_it_is_a_violation_unless_it_was_deleted() {
         let mut model = alice_wrote_twice();
         let empty = view(B, &[(A, 2)], &[]);
-        let broken = breach(model.clone().looked(BOB, empty));
-        assert_eq!(broken, Some(Promise::PrefixHonesty));
+        let violation = failure(model.clone().observe(BOB, empty));
+        assert_eq!(violation, Some(Invariant::ClaimsAreHeld));
         let last = Some(Version { origin: A, seq: 3 });
-        model.asked(ALICE, b"web", None, last).unwrap();
+        model.requested(ALICE, b"web", None, last).unwrap();
         let deleted = view(A, &[(A, 3)], &[held(A, 3, "")]);
-        model.looked(ALICE, deleted.clone()).unwrap();
+        model.observe(ALICE, deleted.clone()).unwrap();
         model.on_disk(ALICE, &deleted).unwrap();
-        assert_eq!(breach(model.looked(BOB, view(B, &[(A, 3)], &[]))), None);
+        assert_eq!(failure(model.observe(BOB, view(B, &[(A, 3)], &[]))), None);
     }
 
     #[test]
-    fn a_write_that_nobody_asked_for_is_invented() {
+    fn a_write_that_was_never_requested_is_a_violation() {
         let mut model = alice_wrote_twice();
         let strange = view(A, &[(A, 3)], &[held(A, 3, "sideways")]);
-        let broken = breach(model.clone().looked(ALICE, strange));
-        assert_eq!(broken, Some(Promise::NothingInvented));
+        let violation = failure(model.clone().observe(ALICE, strange));
+        assert_eq!(violation, Some(Invariant::NothingInvented));
         let copied = view(B, &[(A, 3)], &[held(A, 3, "down")]);
         assert_eq!(
-            breach(model.looked(BOB, copied)),
-            Some(Promise::NothingInvented)
+            failure(model.observe(BOB, copied)),
+            Some(Invariant::NothingInvented)
         );
     }
 
     #[test]
-    fn a_dot_with_another_value_was_used_twice() {
+    fn one_version_with_two_values_is_a_violation() {
         let mut model = alice_wrote_twice();
         let other = view(B, &[(A, 2)], &[held(A, 2, "up")]);
         assert_eq!(
-            breach(model.looked(BOB, other)),
-            Some(Promise::NoDotUsedTwice)
+            failure(model.observe(BOB, other)),
+            Some(Invariant::NoDotUsedTwice)
         );
     }
 
     #[test]
-    fn what_is_heard_is_on_a_disk() {
+    fn replicating_a_write_that_is_on_no_disk_is_a_violation() {
         let mut model = alice_wrote_twice();
         let last = Some(Version { origin: A, seq: 3 });
-        model.asked(ALICE, b"web", Some(b"up"), last).unwrap();
+        model.requested(ALICE, b"web", Some(b"up"), last).unwrap();
         let third = view(A, &[(A, 3)], &[held(A, 3, "up")]);
-        model.looked(ALICE, third).unwrap();
-        let heard = view(B, &[(A, 3)], &[held(A, 3, "up")]);
-        let broken = breach(model.clone().looked(BOB, heard.clone()));
-        assert_eq!(broken, Some(Promise::ClaimsAreOnDisk));
+        model.observe(ALICE, third).unwrap();
+        let received = view(B, &[(A, 3)], &[held(A, 3, "up")]);
+        let violation = failure(model.clone().observe(BOB, received.clone()));
+        assert_eq!(violation, Some(Invariant::ClaimsAreOnDisk));
         model
             .on_disk(ALICE, &view(A, &[(A, 3)], &[held(A, 3, "up")]))
             .unwrap();
-        assert_eq!(breach(model.looked(BOB, heard)), None);
+        assert_eq!(failure(model.observe(BOB, received)), None);
     }
 
     #[test]
-    fn a_disk_that_forgets_loses_writes_unless_somebody_touched_it() {
+    fn a_disk_that_loses_writes_is_a_violation_unless_it_was_replaced() {
         let mut model = alice_wrote_twice();
         let older = view(A, &[(A, 1)], &[held(A, 1, "up")]);
-        let broken = breach(model.clone().on_disk(ALICE, &older));
-        assert_eq!(broken, Some(Promise::NoLostWrite));
-        model.disk_touched(ALICE);
-        assert_eq!(breach(model.on_disk(ALICE, &older)), None);
+        let violation = failure(model.clone().on_disk(ALICE, &older));
+        assert_eq!(violation, Some(Invariant::NoLostWrite));
+        model.disk_replaced(ALICE);
+        assert_eq!(failure(model.on_disk(ALICE, &older)), None);
     }
 
     #[test]
-    fn a_counter_that_went_back_is_seen_at_the_next_write() {
+    fn a_rolled_back_counter_is_detected_at_the_next_write() {
         let mut model = alice_wrote_twice();
-        model.disk_touched(ALICE);
+        model.disk_replaced(ALICE);
         let empty = view(A, &[], &[]);
         model.booted(ALICE, empty).unwrap();
         let last = Some(Version { origin: A, seq: 1 });
-        let broken = breach(model.asked(ALICE, b"db", Some(b"up"), last));
-        assert_eq!(broken, Some(Promise::NoDotUsedTwice));
+        let violation = failure(model.requested(ALICE, b"db", Some(b"up"), last));
+        assert_eq!(violation, Some(Invariant::NoDotUsedTwice));
     }
 
     #[test]
-    fn a_confirmed_write_is_on_two_disks() {
+    fn a_confirmed_write_must_be_on_two_disks() {
         let mut model = alice_wrote_twice();
         let dot = Version { origin: A, seq: 2 };
-        let broken = breach(model.clone().confirmed(ALICE, dot, false));
-        assert_eq!(broken, Some(Promise::NoLostWrite));
+        let violation = failure(model.clone().confirmed(ALICE, dot, false));
+        assert_eq!(violation, Some(Invariant::NoLostWrite));
         let copy = view(B, &[(A, 2)], &[held(A, 2, "down")]);
-        model.looked(BOB, copy.clone()).unwrap();
+        model.observe(BOB, copy.clone()).unwrap();
         model.on_disk(BOB, &copy).unwrap();
-        assert_eq!(breach(model.confirmed(ALICE, dot, false)), None);
+        assert_eq!(failure(model.confirmed(ALICE, dot, false)), None);
     }
 }

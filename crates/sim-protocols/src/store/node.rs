@@ -1,7 +1,7 @@
-//! A store as a node of the world: one host, one disk, one core.
+//! Adapts a store to the [`Node`] interface.
 //!
-//! Messages are sealed with a checksum, as the shell seals them with a key: bytes that were
-//! corrupted on the way never reach the core.
+//! Messages carry a checksum in place of the agent's authentication, so that corrupted bytes never
+//! reach the store.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -11,36 +11,36 @@ use store::{Config, FlushId, Input, Output, Record, Store};
 use super::view::Core;
 use world::{Boot, Effect, Host, Node};
 
-/// What is asked of a store.
+/// A request from the run to a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Call {
-    /// Write this.
+    /// Write a key and its value.
     Put(Vec<u8>, Vec<u8>),
-    /// Take this key away.
+    /// Delete this key.
     Delete(Vec<u8>),
-    /// Write what is shown under this key once more, if it has siblings: the collapse write.
+    /// If the key has siblings, write its visible value again to replace them: a collapse write.
     Collapse(Vec<u8>),
-    /// Whom to exchange with, and whom to wait for.
+    /// Set the live peers, and the peers that garbage collection waits for.
     Peers(Vec<NodeId>, Vec<NodeId>),
-    /// This origin's node is gone for good.
+    /// Retire this origin, whose node is permanently gone.
     Retire(Origin),
 }
 
-/// What a store says.
+/// A report from a store to the checker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Observation {
-    /// What is held under this key has changed and is on disk.
+    /// The value of this key has changed and is on disk.
     Changed(Vec<u8>),
     /// This write is on this disk and on another one.
     Confirmed(Version),
-    /// It writes under another origin from now on.
+    /// The store writes under this new origin from now on, for this reason.
     Renamed(Origin, &'static str),
 }
 
-/// How the world looks at its stores.
+/// The instrumentation of a simulated store.
 #[derive(Clone, Debug)]
-pub struct Tuning {
-    /// Whether messages carry a checksum; without, bytes are counted as the core made them.
+pub struct Instrumentation {
+    /// Whether messages carry a checksum. Disable it to measure the store's own message sizes.
     pub sealed: bool,
     /// Datagrams that contain these bytes are counted.
     pub marker: Option<Vec<u8>>,
@@ -56,7 +56,7 @@ pub struct Replica<C = Store> {
     marked: u64,
     /// The longest datagram.
     longest: usize,
-    /// How much was sent since the last input, and the most that ever was.
+    /// The number of messages since the last input, and the maximum of that number.
     sends: (usize, usize),
 }
 
@@ -73,12 +73,13 @@ pub fn host_of(id: NodeId) -> Host {
 }
 
 impl<C: Core> Replica<C> {
-    /// Starts a host's process over what its disk holds; `change` changes the presets.
+    /// Starts a store from the host's disk. `change` adjusts the default settings.
     ///
     /// # Panics
-    /// When the disk's content is not what a store wrote.
+    ///
+    /// If the disk's content was not written by a store.
     #[must_use]
-    pub fn new(boot: &Boot, tuning: &Tuning, change: impl FnOnce(&mut Config)) -> Self {
+    pub fn new(boot: &Boot, tuning: &Instrumentation, change: impl FnOnce(&mut Config)) -> Self {
         let origin = Origin(hash64(&boot.seed.to_le_bytes()));
         let mut config = config(id_of(boot.host), origin, boot.seed);
         change(&mut config);
@@ -93,7 +94,7 @@ impl<C: Core> Replica<C> {
         }
     }
 
-    /// The core.
+    /// Returns the store.
     #[must_use]
     pub const fn store(&self) -> &C {
         &self.store
@@ -105,13 +106,13 @@ impl<C: Core> Replica<C> {
         self.marked
     }
 
-    /// The longest datagram, in bytes of the core's.
+    /// Returns the size of the longest datagram, without its checksum.
     #[must_use]
     pub const fn longest(&self) -> usize {
         self.longest
     }
 
-    /// The most messages that one input ever made it send.
+    /// Returns the largest number of messages that one input has caused.
     #[must_use]
     pub const fn most_sends(&self) -> usize {
         self.sends.1
@@ -152,7 +153,7 @@ impl<C: Core> Replica<C> {
     }
 }
 
-/// The core's settings with its presets.
+/// The store's default settings.
 #[must_use]
 pub(crate) const fn config(me: NodeId, origin: Origin, seed: u64) -> Config {
     Config::lan(me, origin, seed)
@@ -236,5 +237,5 @@ impl<C: Core> Node for Replica<C> {
     }
 }
 
-/// How long a detector waits, unless the course says something else.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a silent host counts as live, unless the retention is shorter.
+pub(crate) const LIVE_TIMEOUT: Duration = Duration::from_secs(2);

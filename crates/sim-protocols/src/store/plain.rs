@@ -1,9 +1,10 @@
-//! The plainest store that keeps the promises: whole states, one record on disk, nothing collected.
+//! A minimal store that satisfies the invariants: it exchanges full states, keeps one disk record
+//! and never collects garbage.
 //!
-//! The optimised observed-remove map of Bieniusa and others (2012), joined whole. It takes a fresh
-//! origin at every boot, sends all it has on disk to one peer three times a second and never
-//! forgets a delete. It shows that the promises can be kept, and with one of its faults that each
-//! of them bites, whatever the store proper does. Not for use: its cost grows with all it holds.
+//! It is the optimized observed-remove map of Bieniusa and others (2012). It takes a new origin at
+//! every boot and sends its durable state to one peer three times a second. It shows that the
+//! invariants are satisfiable, and its defects show that they can fail, independently of the real
+//! store. It is only for tests, because its cost grows with its size.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -13,25 +14,25 @@ use store::{Config, ConfigError, FlushId, Input, Output, Record};
 
 use super::view::{Core, Held, View};
 
-/// Nothing is wrong.
+/// No defect.
 pub const SOUND: u8 = 0;
-/// Every third entry is left out of what is sent, and what is claimed is the whole.
+/// Messages omit every third entry, but claim all of them.
 pub const TRUNCATES: u8 = 1;
-/// What is sent is what memory holds, not what the disk holds.
+/// Messages contain the state in memory instead of the state on disk.
 pub const CLAIMS_EARLY: u8 = 2;
-/// The origin is kept over boots, and the counter is what the disk says.
+/// The origin is kept across boots, and the counter is read from disk.
 pub const KEEPS_ORIGIN: u8 = 3;
-/// A delete takes the entries away and writes no dot.
+/// A delete removes the entries without writing a tombstone.
 pub const DELETES_WITHOUT_DOTS: u8 = 4;
-/// What a peer has seen and doesn't hold is kept all the same.
+/// An entry is kept even if a peer has seen it and no longer holds it.
 pub const IGNORES_CONTEXT: u8 = 5;
-/// A write is confirmed as soon as it is on the own disk.
+/// A write is confirmed as soon as it is on the local disk.
 pub const CONFIRMS_ALONE: u8 = 6;
-/// A new value is written under the dot of the one before.
+/// A new value reuses the version of the previous write.
 pub const REUSES_DOTS: u8 = 7;
-/// What others send is dropped as soon as anything is held.
+/// Messages from peers are dropped once the store holds any entry.
 pub const STOPS_LISTENING: u8 = 8;
-/// A write over siblings takes only the first of them away.
+/// A write over siblings replaces only the first of them.
 pub const COLLAPSES_ONE: u8 = 9;
 /// Values that arrive lose their last byte.
 pub const CUTS_VALUES: u8 = 10;
@@ -44,14 +45,14 @@ struct State {
     held: Entries,
 }
 
-/// One node's copy, with the fault `F`.
+/// One node's replica, with the defect `F`.
 #[derive(Debug)]
 pub struct Plain<const F: u8> {
     config: Config,
     me: Origin,
     state: State,
     flush: u64,
-    /// What the disk holds, and what is on its way there.
+    /// The durable state. `pending` holds the states that are being written.
     on_disk: State,
     pending: VecDeque<(u64, State)>,
     confirmed: u64,
@@ -113,7 +114,7 @@ impl State {
         self.seen.get(&dot.origin).is_some_and(|&n| n >= dot.seq)
     }
 
-    /// An entry stays if both hold it, or if the side that doesn't has not seen it.
+    /// Merges a peer's state. An entry stays if both sides hold it, or the other has not seen it.
     fn join(&mut self, other: &Self, ignores_context: bool) {
         let keys: BTreeSet<Vec<u8>> = self.held.keys().chain(other.held.keys()).cloned().collect();
         let none = BTreeMap::new();
@@ -175,7 +176,7 @@ impl<const F: u8> Plain<F> {
         self.pending.push_back((self.flush, self.state.clone()));
     }
 
-    fn heard(&mut self, bytes: &[u8]) {
+    fn received(&mut self, bytes: &[u8]) {
         let Ok((_, mut other)) = State::decode(bytes) else {
             return;
         };
@@ -193,7 +194,7 @@ impl<const F: u8> Plain<F> {
         self.confirm(other.seen.get(&self.me).copied().unwrap_or(0));
     }
 
-    /// Somebody has this many of the own writes on disk.
+    /// Confirms local writes up to `theirs`, which a peer has on disk.
     fn confirm(&mut self, theirs: u64) {
         let own = self.on_disk.seen.get(&self.me).copied().unwrap_or(0);
         for seq in self.confirmed + 1..=theirs.min(own) {
@@ -261,7 +262,7 @@ impl<const F: u8> Core for Plain<F> {
     fn handle(&mut self, now: Time, input: Input) {
         match input {
             Input::Tick => self.tick(now),
-            Input::Received(_, _, bytes) => self.heard(&bytes),
+            Input::Received(_, _, bytes) => self.received(&bytes),
             Input::Put(key, value) => self.write(key, Some(value)),
             Input::Delete(key) => self.write(key, None),
             Input::Peers { live, .. } => self.live = live,

@@ -1,52 +1,52 @@
-//! How fast and at what cost news spreads: pure functions of seeds that return plain numbers.
+//! Measures how fast and at what cost changes spread. Each result is a pure function of its seed.
 //!
-//! Every node knows all others from the start, links have the delays of a local network and lose
-//! 10 % of all datagrams, disks take up to 8 ms. A change is visible on a node when its store says
-//! [`Observation::Changed`], which is after that node's own disk. All times are simulated.
+//! Every node knows all others from the start. Links have LAN delays and lose 10 % of datagrams,
+//! and disk writes take up to 8 ms. A change is visible on a node when its store reports
+//! [`Observation::Changed`], which is after the local disk write. All times are simulated.
 
 use std::collections::BTreeMap;
 
 use base::{Duration, Rng, Time};
 
-use super::node::{Call, Observation, Replica, Tuning, id_of};
+use super::node::{Call, Instrumentation, Observation, Replica, id_of};
 use world::{Host, Link, Plan, World};
 
 /// How many of a thousand datagrams are lost.
 pub const LOSS: u64 = 100;
-/// Before anything is measured, the nodes find their pace for so long.
+/// The warm-up time before a measurement.
 const SETTLE: Duration = Duration::from_secs(5);
 
-/// How long changes took until every node showed them.
+/// How long changes took to become visible on every node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Visible {
-    /// How many changes.
+    /// The number of changes.
     pub changes: u64,
     /// How many of them were not visible everywhere at the end.
     pub missing: u64,
-    /// Half of them were visible everywhere after this.
+    /// The median time.
     pub median: Duration,
-    /// 99 of 100 were.
+    /// The 99th percentile.
     pub p99: Duration,
-    /// All were.
+    /// The longest time.
     pub max: Duration,
 }
 
-/// What a steady load of changes costs.
+/// The cost of a steady load of changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Load {
-    /// How many changes.
+    /// The number of changes.
     pub changes: u64,
-    /// All datagrams of all nodes while they were made, by one change.
+    /// Datagrams of all nodes, per change.
     pub datagrams: f64,
-    /// The same, less what an idle cluster sends in that time.
+    /// Datagrams per change, minus those that an idle cluster sends in the same time.
     pub beyond_idle: f64,
-    /// All stream messages of all nodes while they were made, by one change.
+    /// Stream messages of all nodes, per change.
     pub streams: f64,
-    /// All bytes of all nodes while they were made, by one change.
+    /// Bytes of all nodes, per change.
     pub bytes: f64,
 }
 
-/// How often one change alone was sent.
+/// How often a single change was sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Copies {
     /// Datagrams with the change that a node sent, on average over nodes and seeds.
@@ -55,16 +55,16 @@ pub struct Copies {
     pub max: u64,
 }
 
-/// How a great many changes at once spread.
+/// How a large burst of changes spreads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Flood {
-    /// From the writes until every node showed all; `None` if not within a minute.
+    /// The time until all changes were visible on every node, or `None` if it exceeded a minute.
     pub everywhere: Option<Duration>,
     /// Bytes of all nodes until then.
     pub bytes: u64,
 }
 
-/// What a cluster without changes sends, by node and second.
+/// The traffic of an idle cluster, per node and second.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Idle {
     /// Bytes of payload.
@@ -73,8 +73,8 @@ pub struct Idle {
     pub datagrams: f64,
 }
 
-/// When `changes` changes by random nodes, ten a second, each at a random moment, were visible
-/// on all `nodes`; without `push`, news travels by pulls only.
+/// Measures how long `changes` changes take to become visible on all `nodes`. Random nodes make ten
+/// changes a second on average. Without `push`, changes spread only by pulls.
 #[must_use]
 pub fn visible(seed: u64, nodes: u32, push: bool, changes: u64) -> Visible {
     let mut rng = Rng::new(seed ^ 0x715_1b1e);
@@ -112,7 +112,7 @@ pub fn visible(seed: u64, nodes: u32, push: bool, changes: u64) -> Visible {
     summed(changes, spans)
 }
 
-/// What `rate` changes a second by random nodes cost over ten seconds.
+/// Measures the cost of `rate` changes a second by random nodes, over ten seconds.
 #[must_use]
 pub fn load(seed: u64, nodes: u32, rate: u64) -> Load {
     let span = Duration::from_secs(10);
@@ -129,7 +129,7 @@ pub fn load(seed: u64, nodes: u32, rate: u64) -> Load {
     }
 }
 
-/// Datagrams, stream messages and bytes of all nodes while so many changes are made, and for two
+/// Counts the datagrams, stream messages and bytes of all nodes during the changes and for two
 /// seconds after.
 fn spent(seed: u64, nodes: u32, changes: u64, span: Duration) -> (u64, u64, u64) {
     let mut rng = Rng::new(seed ^ 0x10ad);
@@ -144,7 +144,7 @@ fn spent(seed: u64, nodes: u32, changes: u64, span: Duration) -> (u64, u64, u64)
     (after.0 - before.0, after.1 - before.1, after.2 - before.2)
 }
 
-/// How often one change alone is sent by each of `nodes`.
+/// Measures how often each of `nodes` sends a single change.
 #[must_use]
 pub fn lone(seed: u64, nodes: u32) -> Copies {
     let marker = b"a change like no other".to_vec();
@@ -160,7 +160,7 @@ pub fn lone(seed: u64, nodes: u32) -> Copies {
     }
 }
 
-/// `changes` changes at one moment, by one node or spread over all of them.
+/// Measures `changes` simultaneous changes, made by one node or spread over all nodes.
 #[must_use]
 pub fn flood(seed: u64, nodes: u32, changes: u64, is_spread: bool) -> Flood {
     let at = Time::ZERO + SETTLE;
@@ -190,7 +190,7 @@ pub fn flood(seed: u64, nodes: u32, changes: u64, is_spread: bool) -> Flood {
     }
 }
 
-/// What a node of `nodes` sends a second when every node has written once and nothing changes.
+/// Measures the traffic of an idle cluster in which every node has written once.
 #[must_use]
 pub fn idle(seed: u64, nodes: u32) -> Idle {
     let settled = Duration::from_secs(20);
@@ -215,9 +215,9 @@ fn world(
     push: bool,
     marker: Option<Vec<u8>>,
 ) -> World<Replica> {
-    let mut plan = Plan::calm(seed, nodes, span);
+    let mut plan = Plan::fault_free(seed, nodes, span);
     plan.link = Link::lossy(LOSS);
-    let tuning = Tuning {
+    let tuning = Instrumentation {
         sealed: false,
         marker,
     };
@@ -235,7 +235,7 @@ fn world(
     world
 }
 
-/// Lets the world go on until a moment; what has been sent by then.
+/// Runs until `at`, and returns the traffic so far.
 fn until(world: &mut World<Replica>, nodes: u32, at: Time) -> (u64, u64, u64) {
     while world.now() < at && world.step().is_some() {}
     sent(world, nodes)
@@ -267,7 +267,7 @@ fn summed(changes: u64, mut spans: Vec<Duration>) -> Visible {
     }
 }
 
-/// A status like those that the health checker will write: 8 bytes of key, 12 of value.
+/// A write of the size of a target's status: 8 bytes of key and 12 of value.
 fn change(n: u64) -> Call {
     let mut value = n.to_le_bytes().to_vec();
     value.extend_from_slice(b"down");

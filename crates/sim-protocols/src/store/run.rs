@@ -1,25 +1,25 @@
-//! One run: the world steps, the model judges.
+//! Runs a scenario, and checks every step against the model.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Duration, Origin, Rng, Time};
 use store::{Config, Store};
 
-use super::course::{Course, Kind};
 use super::detector::Detector;
-use super::model::{Breach, Model};
-use super::node::{self, Call, Observation, Replica, Tuning, id_of, records};
-use super::promises::{Broken, Promise};
+use super::invariants::{Invariant, Violation};
+use super::model::{Failure, Model};
+use super::node::{self, Call, Instrumentation, Observation, Replica, id_of, records};
+use super::scenario::{Kind, Scenario};
 use super::view::{Core, View};
 use world::Trace;
 use world::{DiskAfter, Fault, Happened, Host, Step, World};
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// The first promise that was not kept; the run ended there.
-    pub broken: Option<Broken>,
-    /// What happened.
+    /// The first violation, which ended the run.
+    pub violation: Option<Violation>,
+    /// The last `keep` lines of the trace.
     pub trace: Trace,
     /// How many steps the world took.
     pub steps: u64,
@@ -31,50 +31,50 @@ pub struct Report {
     pub renamed: u64,
     /// How many origins were retired.
     pub retired: u64,
-    /// What every host showed last.
+    /// The final visible state of every host.
     pub views: Vec<View>,
 }
 
-/// How often origins that are gone are looked for.
+/// The interval between searches for origins that no host uses any more.
 const RETIRE_EVERY: Duration = Duration::from_secs(4);
 
-/// Lets the course happen and checks every promise after every step; `tuning` is the core's
-/// settings, `keep` how many lines of the trace are kept.
+/// Runs a scenario, and checks every invariant after every step. `tuning` adjusts the store's
+/// settings, and the trace keeps the last `keep` lines.
 #[must_use]
-pub fn run(course: &Course, tuning: fn(&mut Config), keep: usize) -> Report {
-    run_of::<Store>(course, tuning, keep)
+pub fn run(scenario: &Scenario, tuning: fn(&mut Config), keep: usize) -> Report {
+    run_of::<Store>(scenario, tuning, keep)
 }
 
-/// The same, with another store in its place.
+/// Like [`run`], with another implementation of the store.
 #[must_use]
-pub fn run_of<C: Core>(course: &Course, tuning: fn(&mut Config), keep: usize) -> Report {
-    Runner::<C>::new(course, tuning, keep).finish()
+pub fn run_of<C: Core>(scenario: &Scenario, tuning: fn(&mut Config), keep: usize) -> Report {
+    Runner::<C>::new(scenario, tuning, keep).finish()
 }
 
-/// The course without every fault and every write that `promise` breaks without.
+/// Returns the scenario with only the faults and writes that are needed to violate `invariant`.
 #[must_use]
-pub fn cut_down(course: &Course, tuning: fn(&mut Config), promise: Promise) -> Course {
-    let breaks = |course: &Course| {
-        let broken = run(course, tuning, 0).broken;
-        broken.is_some_and(|broken| broken.promise == promise)
+pub fn minimize(scenario: &Scenario, tuning: fn(&mut Config), invariant: Invariant) -> Scenario {
+    let fails = |scenario: &Scenario| {
+        let violation = run(scenario, tuning, 0).violation;
+        violation.is_some_and(|violation| violation.invariant == invariant)
     };
-    let mut least = course.clone();
-    least.plan.faults = world::cut_down(&course.plan.faults, |faults| {
-        let mut fewer = course.clone();
+    let mut minimal = scenario.clone();
+    minimal.plan.faults = world::cut_down(&scenario.plan.faults, |faults| {
+        let mut fewer = scenario.clone();
         fewer.plan.faults = faults.to_vec();
-        breaks(&fewer)
+        fails(&fewer)
     });
-    let base = least.clone();
-    least.calls = world::cut_down(&base.calls, |calls| {
+    let base = minimal.clone();
+    minimal.calls = world::cut_down(&base.calls, |calls| {
         let mut fewer = base.clone();
         fewer.calls = calls.to_vec();
-        breaks(&fewer)
+        fails(&fewer)
     });
-    least
+    minimal
 }
 
 struct Runner<'a, C: Core> {
-    course: &'a Course,
+    scenario: &'a Scenario,
     tuning: fn(&mut Config),
     world: World<Replica<C>>,
     detector: Detector,
@@ -84,39 +84,39 @@ struct Runner<'a, C: Core> {
     report: Report,
     retire_at: Time,
     gone: BTreeSet<Origin>,
-    /// Every origin ever seen as some node's own.
+    /// Every origin under which a node has written.
     origins: BTreeSet<Origin>,
-    /// Under what each host writes, or wrote before it died.
+    /// The origin under which each host writes, or wrote before it crashed.
     writers: Vec<Option<Origin>>,
 }
 
 impl<'a, C: Core> Runner<'a, C> {
-    fn new(course: &'a Course, tuning: fn(&mut Config), keep: usize) -> Self {
-        let push = course.push;
-        let settings = Tuning {
+    fn new(scenario: &'a Scenario, tuning: fn(&mut Config), keep: usize) -> Self {
+        let push = scenario.push;
+        let settings = Instrumentation {
             sealed: true,
             marker: None,
         };
-        let mut world = World::new(course.plan.clone(), move |boot| {
+        let mut world = World::new(scenario.plan.clone(), move |boot| {
             let change = |config: &mut Config| {
                 config.push = push;
                 tuning(config);
             };
             Replica::new(&boot, &settings, change)
         });
-        for (at, host, call) in &course.calls {
+        for (at, host, call) in &scenario.calls {
             world.call_at(*at, *host, call.clone());
         }
         Self {
-            course,
+            scenario,
             tuning,
             world,
-            detector: Detector::new(course.plan.hosts, course.retention),
-            model: Model::new(course.plan.hosts),
+            detector: Detector::new(scenario.plan.hosts, scenario.retention),
+            model: Model::new(scenario.plan.hosts),
             trace: Trace::new(keep),
-            rng: Rng::new(course.plan.seed ^ 0x4e71),
+            rng: Rng::new(scenario.plan.seed ^ 0x4e71),
             report: Report {
-                broken: None,
+                violation: None,
                 trace: Trace::new(0),
                 steps: 0,
                 writes: 0,
@@ -128,13 +128,13 @@ impl<'a, C: Core> Runner<'a, C> {
             retire_at: Time::ZERO + RETIRE_EVERY,
             gone: BTreeSet::new(),
             origins: BTreeSet::new(),
-            writers: vec![None; course.plan.hosts as usize],
+            writers: vec![None; scenario.plan.hosts as usize],
         }
     }
 
     fn finish(mut self) -> Report {
         loop {
-            self.detector.look(&mut self.world);
+            self.detector.update(&mut self.world);
             self.retire();
             let Some(step) = self.world.step() else {
                 break;
@@ -142,22 +142,22 @@ impl<'a, C: Core> Runner<'a, C> {
             self.report.steps += 1;
             self.note(&step);
             let host = step.host;
-            if let Err(breach) = self.judge(step) {
-                return self.over(host, breach);
+            if let Err(failure) = self.check(step) {
+                return self.over(host, failure);
             }
         }
-        match self.calm_end() {
-            Err((host, breach)) => self.over(host, breach),
+        match self.check_end() {
+            Err((host, failure)) => self.over(host, failure),
             Ok(()) => self.ended(),
         }
     }
 
-    fn over(mut self, host: Option<Host>, (promise, how): Breach) -> Report {
-        self.report.broken = Some(Broken {
-            promise,
+    fn over(mut self, host: Option<Host>, (invariant, details): Failure) -> Report {
+        self.report.violation = Some(Violation {
+            invariant,
             at: self.world.now(),
             host,
-            how,
+            details,
         });
         self.ended()
     }
@@ -168,14 +168,14 @@ impl<'a, C: Core> Runner<'a, C> {
         let confirmed = self.model.written.iter().filter(|w| w.is_confirmed);
         self.report.confirmed = confirmed.count() as u64;
         self.report.retired = self.gone.len() as u64;
-        let minds = self.model.minds.into_iter();
-        self.report.views = minds.map(|mind| mind.view).collect();
+        let hosts = self.model.hosts.into_iter();
+        self.report.views = hosts.map(|state| state.view).collect();
         self.report
     }
 
     fn note(&mut self, step: &Step<Replica<C>>) {
         self.trace.line(step.at, || {
-            let who = step
+            let subject = step
                 .host
                 .map_or("all".to_owned(), |h| format!("host {}", h.0));
             let observed = if step.observed.is_empty() {
@@ -183,11 +183,11 @@ impl<'a, C: Core> Runner<'a, C> {
             } else {
                 format!(" -> {:?}", step.observed)
             };
-            format!("{who} {:?}{observed}", step.what)
+            format!("{subject} {:?}{observed}", step.what)
         });
     }
 
-    fn judge(&mut self, step: Step<Replica<C>>) -> Result<(), Breach> {
+    fn check(&mut self, step: Step<Replica<C>>) -> Result<(), Failure> {
         if let Happened::Faulted(Fault::CrashAll(_)) = step.what {
             return Ok(());
         }
@@ -213,7 +213,7 @@ impl<'a, C: Core> Runner<'a, C> {
         let node = self.world.node(host).expect("it is still there");
         self.writers[host.index()] = view.last.map(|last| last.origin);
         self.origins.extend(view.last.map(|last| last.origin));
-        self.model.looked(host, view)?;
+        self.model.observe(host, view)?;
         self.model.claimed(host, &node.store().claimed())?;
         bounded(node)?;
         for observation in step.observed {
@@ -229,15 +229,15 @@ impl<'a, C: Core> Runner<'a, C> {
         Ok(())
     }
 
-    /// What was asked of a node, now that it has done it.
-    fn called(&mut self, host: Host, call: &Call, view: &View) -> Result<(), Breach> {
+    /// Records in the model a request that a node has just handled.
+    fn called(&mut self, host: Host, call: &Call, view: &View) -> Result<(), Failure> {
         match call {
-            Call::Put(key, value) => self.model.asked(host, key, Some(value), view.last),
-            Call::Delete(key) => self.model.asked(host, key, None, view.last),
+            Call::Put(key, value) => self.model.requested(host, key, Some(value), view.last),
+            Call::Delete(key) => self.model.requested(host, key, None, view.last),
             Call::Collapse(key) => {
-                let shown = self.model.minds[host.index()].view.collapse(key);
+                let shown = self.model.hosts[host.index()].view.collapse(key);
                 match shown {
-                    Some(value) => self.model.asked(host, key, value.as_deref(), view.last),
+                    Some(value) => self.model.requested(host, key, value.as_deref(), view.last),
                     None => Ok(()),
                 }
             }
@@ -246,26 +246,26 @@ impl<'a, C: Core> Runner<'a, C> {
     }
 
     fn crashed(&mut self, host: Host, at: Time) {
-        let touched = self.course.plan.faults.iter().any(|(when, fault)| {
+        let touched = self.scenario.plan.faults.iter().any(|(when, fault)| {
             *when == at
                 && matches!(fault, Fault::Crash(dead, _, after)
                     if *dead == host && *after != DiskAfter::Kept)
         });
         if touched {
-            self.model.disk_touched(host);
+            self.model.disk_replaced(host);
         }
     }
 
-    fn booted(&mut self, host: Host) -> Result<(), Breach> {
+    fn booted(&mut self, host: Host) -> Result<(), Failure> {
         let node = self.world.node(host).expect("it has just booted");
         let view = node.store().view();
-        // Its disk may be a copy of one whose last writes nobody has seen yet.
+        // The disk may be a copy whose last writes no node has shown yet.
         self.settled(host)?;
         self.model.booted(host, view)
     }
 
     /// Reads the disk as a boot would.
-    fn settled(&mut self, host: Host) -> Result<(), Breach> {
+    fn settled(&mut self, host: Host) -> Result<(), Failure> {
         let view = self.disk(host);
         self.model.on_disk(host, &view)
     }
@@ -278,67 +278,67 @@ impl<'a, C: Core> Runner<'a, C> {
         core.view()
     }
 
-    /// Now and then, and in the calm for certain, the origins that no host has any more are
-    /// retired by everybody who runs.
+    /// Retires the origins that no host uses any more: randomly during the faults, and on every
+    /// running node after them.
     fn retire(&mut self) {
         let now = self.world.now();
-        if !self.course.retires || now < self.retire_at {
+        if !self.scenario.retires || now < self.retire_at {
             return;
         }
         self.retire_at = now + RETIRE_EVERY;
-        let calm = now >= self.course.plan.calm_from;
-        let late = self.course.plan.calm_from + Duration::from_secs(9);
-        let early = self.course.kind != Kind::Disks && self.rng.chance(40);
-        if now > late || !calm && !early {
+        let is_healthy = now >= self.scenario.plan.healthy_from;
+        let late = self.scenario.plan.healthy_from + Duration::from_secs(9);
+        let early = self.scenario.kind != Kind::Disks && self.rng.chance(40);
+        if now > late || !is_healthy && !early {
             return;
         }
-        let hosts: Vec<Host> = (0..self.course.plan.hosts).map(Host).collect();
+        let hosts: Vec<Host> = (0..self.scenario.plan.hosts).map(Host).collect();
         let kept: BTreeSet<Origin> = self.writers.iter().flatten().copied().collect();
         let gone: Vec<Origin> = self.origins.difference(&kept).copied().collect();
         for origin in gone {
             self.gone.insert(origin);
             for &host in &hosts {
-                if calm || self.rng.chance(80) {
+                if is_healthy || self.rng.chance(80) {
                     self.world.call_at(now, host, Call::Retire(origin));
                 }
             }
         }
     }
 
-    /// Everything has been good for a while: what must be true now.
-    fn calm_end(&self) -> Result<(), (Option<Host>, Breach)> {
-        let all = &self.model.minds;
+    /// Checks the invariants that must hold at the end of a run.
+    fn check_end(&self) -> Result<(), (Option<Host>, Failure)> {
+        let all = &self.model.hosts;
         let mut known = BTreeMap::new();
-        for (host, mind) in (0..).map(Host).zip(all) {
+        for (host, state) in (0..).map(Host).zip(all) {
             let at = Some(host);
-            let breach = |promise, how| Err((at, (promise, how)));
+            let failure = |invariant, details| Err((at, (invariant, details)));
             for origin in self.gone.iter().filter(|_| C::COLLECTS) {
-                let view = &mind.view;
+                let view = &state.view;
                 let entry = view.held.iter().find(|held| held.dot.origin == *origin);
                 if entry.is_some() || view.prefix.contains_key(origin) {
-                    let how = format!("{origin} is still there: {entry:?}");
-                    return breach(Promise::RetiredGoesAway, how);
+                    let details = format!("{origin} is still there: {entry:?}");
+                    return failure(Invariant::RetiredGoesAway, details);
                 }
             }
-            let (first, mine) = (&all[0].view, &mind.view);
+            let (first, mine) = (&all[0].view, &state.view);
             if dots(first) != dots(mine) || first.prefix != mine.prefix {
-                let how = format!("{first:?}\nand host {}: {mine:?}", host.0);
-                return breach(Promise::Convergence, how);
+                let details = format!("{first:?}\nand host {}: {mine:?}", host.0);
+                return failure(Invariant::Convergence, details);
             }
             for held in &mine.held {
                 if let Some(other) = known.insert((host, &held.key), held) {
-                    let how = format!("{held:?} and {other:?} after the collapse");
-                    return breach(Promise::SiblingsBounded, how);
+                    let details = format!("{held:?} and {other:?} after the collapse");
+                    return failure(Invariant::SiblingsBounded, details);
                 }
                 if C::COLLECTS && (held.context > 0 || held.value.is_none()) {
-                    return breach(Promise::ContextsClear, format!("{held:?} is left"));
+                    return failure(Invariant::ContextsClear, format!("{held:?} is left"));
                 }
             }
             for (n, write) in self.model.written.iter().enumerate() {
-                let kept = all.iter().any(|mind| mind.durable.has(n));
-                let known = mind.seen.has(n) || mind.covered.has(n);
+                let kept = all.iter().any(|state| state.durable.has(n));
+                let known = state.seen.has(n) || state.covered.has(n);
                 if write.is_confirmed && kept && !known {
-                    return breach(Promise::NoLostWrite, self.model.name(n));
+                    return failure(Invariant::NoLostWrite, self.model.name(n));
                 }
             }
         }
@@ -350,18 +350,18 @@ fn dots(view: &View) -> Vec<base::Version> {
     view.held.iter().map(|held| held.dot).collect()
 }
 
-/// The most messages that one input may make a store of this world send.
+/// The maximum number of messages that one input may cause, for clusters of the simulated sizes.
 const SENDS: usize = 64;
 
-fn bounded<C: Core>(node: &Replica<C>) -> Result<(), Breach> {
+fn bounded<C: Core>(node: &Replica<C>) -> Result<(), Failure> {
     let most = node.store().config().packet_size;
     if node.longest() > most {
-        let how = format!("a datagram of {} bytes", node.longest());
-        return Err((Promise::Bounded, how));
+        let details = format!("a datagram of {} bytes", node.longest());
+        return Err((Invariant::Bounded, details));
     }
     if node.most_sends() > SENDS {
-        let how = format!("{} messages at once", node.most_sends());
-        return Err((Promise::Bounded, how));
+        let details = format!("{} messages at once", node.most_sends());
+        return Err((Invariant::Bounded, details));
     }
     Ok(())
 }

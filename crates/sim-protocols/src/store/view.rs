@@ -1,4 +1,4 @@
-//! What a store shows of itself, as the promises look at it.
+//! The visible state of a store, on which the invariants are checked.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
@@ -9,15 +9,15 @@ use store::{Config, ConfigError, Input, Output, Record, Store, Vector};
 /// One entry under a key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Held {
-    /// Under which key.
+    /// The entry's key.
     pub key: Vec<u8>,
-    /// Which write.
+    /// The version of the write.
     pub dot: Version,
     /// `None` for a delete.
     pub value: Option<Vec<u8>>,
-    /// How many dots its context still names.
+    /// The number of dots in its causal context.
     pub context: usize,
-    /// The write that it only copies, and how often it was moved.
+    /// The write that it re-issues, and how often that write has moved.
     pub copy_of: Option<(Version, u64)>,
 }
 
@@ -37,14 +37,14 @@ impl Debug for Held {
     }
 }
 
-/// All that a store holds and claims to have seen.
+/// The entries that a store holds, and the writes that it claims to have seen.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct View {
-    /// The last write of this life.
+    /// The last write since the boot.
     pub last: Option<Version>,
-    /// By key, then by dot.
+    /// The entries, ordered by key and then by dot.
     pub held: Vec<Held>,
-    /// Everything up to these numbers.
+    /// For each origin, the sequence number up to which all writes have been seen.
     pub prefix: BTreeMap<Origin, u64>,
     /// Ranges beyond the prefix: origin, first, last.
     pub beyond: Vec<(Origin, u64, u64)>,
@@ -69,28 +69,29 @@ impl Debug for View {
     }
 }
 
-/// A store as the world drives it and the promises look at it.
+/// A store implementation that the simulation can drive and inspect.
 pub trait Core: Debug + Sized + 'static {
-    /// Whether it forgets deletes and closes origins; if not, that isn't asked of it.
+    /// Whether it collects tombstones and closes origins. If not, those invariants are skipped.
     const COLLECTS: bool = true;
-    /// A copy as the disk held it.
+    /// Restores a store from the records on its disk.
     ///
     /// # Errors
-    /// When a setting is out of its bounds, or a record can't be read.
+    ///
+    /// If a setting is out of range, or a record is unreadable.
     fn new(config: Config, records: Vec<Record>) -> Result<Self, ConfigError>;
-    /// Takes in what happened.
+    /// Handles an input.
     fn handle(&mut self, now: Time, input: Input);
-    /// What is to be done next.
+    /// Returns the next output.
     fn poll(&mut self) -> Option<Output>;
     /// When a tick is due.
     fn deadline(&self) -> Option<Time>;
     /// The settings.
     fn config(&self) -> &Config;
-    /// All that it holds.
+    /// Returns the visible state.
     fn view(&self) -> View;
-    /// What its next digest would claim; holds nothing.
+    /// Returns the writes that its next digest would claim, as a view without entries.
     fn claimed(&self) -> View;
-    /// Whether it knows nobody to talk to.
+    /// Returns whether it has no peers.
     fn is_alone(&self) -> bool;
 }
 
@@ -158,8 +159,8 @@ impl View {
         view
     }
 
-    /// What a collapse write under this key would write, if it is contested: what a reader is
-    /// shown, the put with the greatest dot, or nothing if all are deletes.
+    /// Returns the value for a collapse write if the key has siblings: the put with the greatest
+    /// dot, as a reader sees it, or `Some(None)` if all siblings are deletes.
     #[must_use]
     pub fn collapse(&self, key: &[u8]) -> Option<Option<Vec<u8>>> {
         let siblings = || self.held.iter().filter(|held| held.key == key);

@@ -12,7 +12,7 @@ fn history_survives_replacement_crashes_wrong_clocks_full_disks_and_damage() {
 }
 
 #[test]
-fn every_ring_is_right_after_more_than_a_year() {
+fn every_resolution_of_the_history_is_correct_after_more_than_a_year() {
     for seed in world::fewer_seeds(1, 100).take(200) {
         run(
             seed,
@@ -98,7 +98,7 @@ fn the_same_seed_gives_the_same_run() {
 }
 
 #[test]
-fn two_replicas_catch_up_after_missing_more_than_the_shortest_ring() {
+fn two_replicas_catch_up_after_an_absence_longer_than_the_finest_resolution_is_kept() {
     for seed in world::seeds(3).take(200) {
         run(seed, 5, &[Fault::Absence(Duration::from_hours(3))], 3, None).unwrap();
     }
@@ -106,7 +106,7 @@ fn two_replicas_catch_up_after_missing_more_than_the_shortest_ring() {
 
 #[test]
 #[ignore = "a year of recording is for the campaign"]
-fn every_ring_is_right_after_a_continuous_year_of_takeovers() {
+fn every_resolution_of_the_history_is_correct_after_a_year_of_takeovers() {
     for seed in world::seeds(1).take(3) {
         run(
             seed,

@@ -8,5 +8,5 @@ mod membership_defects;
 mod membership_scenarios;
 mod store;
 mod store_defects;
-mod store_promises;
+mod store_invariants;
 mod store_spread;

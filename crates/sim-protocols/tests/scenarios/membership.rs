@@ -1,62 +1,65 @@
-//! Every promise of membership holds for every seed; `ROUNDSMAN_SEEDS` raises their number.
+//! Every invariant of membership holds for every seed. `ROUNDSMAN_SEEDS` sets the number of seeds.
 //!
-//! That each promise bites is shown in `membership_defects.rs`.
+//! `membership_defects.rs` shows that each invariant can fail.
 
 use std::ops::Range;
 
 use base::Duration;
 use sim_protocols::membership::reports::{heals_after, joined_by_all, stalls};
-use sim_protocols::membership::{Storm, least, run};
+use sim_protocols::membership::{Scenario, minimize, run};
 use world::Link;
 
-/// How many worlds a landing takes; a campaign asks for more.
-const LANDING: u64 = 200;
+/// The default number of seeds. The campaign runs more.
+const CI_SEEDS: u64 = 200;
 
-fn promises_hold(seeds: Range<u64>, draw: impl Fn(u64) -> Storm) {
+fn invariants_hold(seeds: Range<u64>, generate: impl Fn(u64) -> Scenario) {
     let (mut whole, all) = (0, seeds.end - seeds.start);
     for seed in seeds {
-        let storm = draw(seed);
-        let course = run(&storm, None, 0);
-        whole += u64::from(course.had_to_be_whole);
-        let Some(broken) = course.broken else {
+        let scenario = generate(seed);
+        let report = run(&scenario, None, 0);
+        whole += u64::from(report.convergence_checked);
+        let Some(violation) = report.violation else {
             continue;
         };
-        let least = least(&storm, None, broken.promise);
-        let again = run(&least, None, 60);
-        let broken = again.broken.unwrap_or(broken);
+        let minimal = minimize(&scenario, None, violation.invariant);
+        let again = run(&minimal, None, 60);
+        let violation = again.violation.unwrap_or(violation);
         panic!(
-            "seed {seed}, {} nodes: {broken}\n{} of {} troubles are needed: {:#?}\n{}",
-            storm.plan.hosts,
-            least.troubles.len(),
-            storm.troubles.len(),
-            least.troubles,
+            "seed {seed}, {} nodes: {violation}\n{} of {} actions are needed: {:#?}\n{}",
+            scenario.plan.hosts,
+            minimal.actions.len(),
+            scenario.actions.len(),
+            minimal.actions,
             again.trace
         );
     }
     let enough = whole * 10 >= all * 9;
-    assert!(enough, "{whole} of {all} storms were long enough over");
+    assert!(
+        enough,
+        "{whole} of {all} scenarios ran long enough to check convergence"
+    );
 }
 
 #[test]
-fn every_promise_holds_whatever_goes_wrong() {
-    promises_hold(world::seeds(LANDING), Storm::draw);
+fn every_invariant_holds_under_all_kinds_of_faults() {
+    invariants_hold(world::seeds(CI_SEEDS), Scenario::generate);
 }
 
 #[test]
-fn nobody_that_can_be_reached_is_called_dead_in_the_rain() {
-    promises_hold(world::fewer_seeds(LANDING, 2), Storm::rainy);
+fn no_reachable_member_is_declared_dead_under_packet_loss() {
+    invariants_hold(world::fewer_seeds(CI_SEEDS, 2), Scenario::lossy);
 }
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
     for seed in 0..20 {
-        let trace = |seed| run(&Storm::draw(seed), None, 100).trace;
+        let trace = |seed| run(&Scenario::generate(seed), None, 100).trace;
         assert_eq!(trace(seed), trace(seed), "seed {seed}");
         assert_ne!(trace(seed).sum(), trace(seed + 1).sum(), "seed {seed}");
     }
 }
 
-/// Fifty nodes boot at once, told of one of them only.
+/// Fifty nodes boot at once, and know the address of only one node.
 fn fifty_find_each_other(seeds: Range<u64>) {
     for seed in seeds {
         let took = joined_by_all(seed, 50, Link::lan());
@@ -65,38 +68,38 @@ fn fifty_find_each_other(seeds: Range<u64>) {
 }
 
 #[test]
-fn fifty_that_join_at_once_find_each_other_within_two_seconds() {
-    fifty_find_each_other(world::fewer_seeds(LANDING, 50));
+fn fifty_nodes_that_join_at_once_converge_within_two_seconds() {
+    fifty_find_each_other(world::fewer_seeds(CI_SEEDS, 50));
 }
 
 #[test]
 #[ignore = "a thousand seeds are for the campaign"]
-fn fifty_that_join_at_once_find_each_other_in_every_one_of_a_thousand_seeds() {
+fn fifty_nodes_that_join_at_once_converge_for_a_thousand_seeds() {
     fifty_find_each_other(0..1_000);
 }
 
-/// A hundred nodes at a tenth of loss, of which one stands still for 5 s every minute.
-fn a_staller_harms_nobody(span: Duration) {
-    let beat = (Duration::from_secs(5), Duration::from_secs(60));
-    let report = stalls(1, 100, Link::lossy(100), beat, span);
+/// A hundred nodes with 10 % packet loss, of which one stalls for 5 s every minute.
+fn stalls_cause_no_false_death(span: Duration) {
+    let pattern = (Duration::from_secs(5), Duration::from_secs(60));
+    let report = stalls(1, 100, Link::lossy(100), pattern, span);
     assert_eq!(report.false_deaths, 0, "{report:?}");
     let longest = report.alive_again.longest();
     assert!(longest <= Duration::from_secs(2), "{longest:?}");
 }
 
 #[test]
-fn a_member_that_stands_still_every_minute_harms_nobody_for_twenty_minutes() {
-    a_staller_harms_nobody(Duration::from_secs(20 * 60));
+fn a_member_that_stalls_every_minute_causes_no_false_death_in_twenty_minutes() {
+    stalls_cause_no_false_death(Duration::from_secs(20 * 60));
 }
 
 #[test]
 #[ignore = "a day is for the campaign"]
-fn a_member_that_stands_still_every_minute_harms_nobody_for_a_day() {
-    a_staller_harms_nobody(Duration::from_secs(24 * 60 * 60));
+fn a_member_that_stalls_every_minute_causes_no_false_death_in_a_day() {
+    stalls_cause_no_false_death(Duration::from_secs(24 * 60 * 60));
 }
 
 #[test]
-fn everybody_finds_everybody_after_an_hour_in_two_halves() {
+fn the_cluster_converges_after_an_hour_long_partition() {
     for seed in 0..3 {
         let took = heals_after(seed, 10, Link::lan(), Duration::from_secs(3_600));
         assert!(took <= Duration::from_secs(10), "seed {seed}: {took:?}");

@@ -1,227 +1,254 @@
-//! Every way of breaking membership on purpose is caught by the promise that it breaks.
+//! Each planted defect of membership violates the expected invariant.
 
 use ::membership::Defect;
 use base::{Duration, Time};
-use sim_protocols::membership::{EdgeDefect, Promise, Storm, Trouble, run};
+use sim_protocols::membership::{Action, EdgeDefect, Invariant, Scenario, run};
 use world::{DiskAfter, Fault, Host, Link};
 
 /// The seeds that a planted defect may take to be caught.
 const SEEDS: u64 = 60;
 
-fn is_caught_by(edge_defect: EdgeDefect, promise: Promise, draw: impl Fn(u64) -> Storm) {
+fn is_caught_by(edge_defect: EdgeDefect, invariant: Invariant, generate: impl Fn(u64) -> Scenario) {
     let mut others = std::collections::BTreeMap::new();
     for seed in 0..SEEDS {
-        let storm = draw(seed);
-        match run(&storm, Some(edge_defect), 0).broken {
-            Some(broken) if broken.promise == promise => {
-                let honest = run(&storm, None, 0).broken;
-                assert_eq!(honest, None, "seed {seed} breaks without the defect too");
+        let scenario = generate(seed);
+        match run(&scenario, Some(edge_defect), 0).violation {
+            Some(violation) if violation.invariant == invariant => {
+                let without_defect = run(&scenario, None, 0).violation;
+                assert_eq!(
+                    without_defect, None,
+                    "seed {seed} fails without the defect too"
+                );
                 return;
             }
-            Some(broken) => *others.entry(broken.promise).or_insert(0) += 1,
+            Some(violation) => *others.entry(violation.invariant).or_insert(0) += 1,
             None => {}
         }
     }
-    panic!("{edge_defect:?} survived {promise:?} on {SEEDS} seeds; caught by {others:?}");
+    panic!("{edge_defect:?} survived {invariant:?} on {SEEDS} seeds; caught by {others:?}");
 }
 
 fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-fn at(second: u64, fault: Fault) -> (Time, Trouble) {
-    (Time::ZERO + seconds(second), Trouble::Fault(fault))
+fn at(second: u64, fault: Fault) -> (Time, Action) {
+    (Time::ZERO + seconds(second), Action::Fault(fault))
 }
 
-/// `hosts` nodes, nothing but bad weather for so long.
-fn ever_stormy(seed: u64, hosts: u32, span: Duration) -> Storm {
-    let mut storm = Storm::calm(seed, hosts, span);
-    storm.plan.calm_from = storm.plan.end;
-    storm
+/// `hosts` nodes for `span`, without a final phase in which convergence is checked.
+fn without_healthy_phase(seed: u64, hosts: u32, span: Duration) -> Scenario {
+    let mut scenario = Scenario::fault_free(seed, hosts, span);
+    scenario.plan.healthy_from = scenario.plan.end;
+    scenario
 }
 
-/// Twelve nodes at a tenth of loss, the first of which stands still for 5 s in every 20.
-fn with_a_staller(seed: u64) -> Storm {
-    let mut storm = ever_stormy(seed, 12, seconds(300));
-    storm.plan.link = Link::lossy(100);
+/// Twelve nodes with 10 % packet loss, the first of which stalls for 5 s in every 20.
+fn with_a_stalling_node(seed: u64) -> Scenario {
+    let mut scenario = without_healthy_phase(seed, 12, seconds(300));
+    scenario.plan.link = Link::lossy(100);
     for second in (20..280).step_by(20) {
         let pause = Fault::Pause(Host(0), seconds(5));
-        storm.troubles.push(at(second, pause));
+        scenario.actions.push(at(second, pause));
     }
-    storm
+    scenario
 }
 
 /// Five nodes, the first of which runs for a millisecond in every 14 s.
-fn with_a_starved_one(seed: u64) -> Storm {
-    let mut storm = ever_stormy(seed, 5, seconds(300));
-    storm.plan.link = Link::lossy(50);
+fn with_a_starved_node(seed: u64) -> Scenario {
+    let mut scenario = without_healthy_phase(seed, 5, seconds(300));
+    scenario.plan.link = Link::lossy(50);
     for second in (20..280).step_by(14) {
         let pause = Fault::Pause(Host(0), Duration::from_millis(13_999));
-        storm.troubles.push(at(second, pause));
+        scenario.actions.push(at(second, pause));
     }
-    storm
+    scenario
 }
 
 /// Eight nodes on links that lose four of ten datagrams.
-fn in_a_downpour(seed: u64) -> Storm {
-    let mut storm = ever_stormy(seed, 8, seconds(300));
-    storm.plan.link = Link::lossy(400);
-    storm
+fn with_heavy_loss(seed: u64) -> Scenario {
+    let mut scenario = without_healthy_phase(seed, 8, seconds(300));
+    scenario.plan.link = Link::lossy(400);
+    scenario
 }
 
-/// Five nodes, to the first of which seven of ten datagrams are lost.
-fn with_a_deaf_one(seed: u64) -> Storm {
-    let mut storm = ever_stormy(seed, 5, seconds(300));
+/// Five nodes, the first of which loses 70 % of its incoming datagrams.
+fn with_bad_reception(seed: u64) -> Scenario {
+    let mut scenario = without_healthy_phase(seed, 5, seconds(300));
     for from in 1..5 {
-        let rough = Fault::Rough(Host(from), Host(0), Link::lossy(700));
-        storm.troubles.push(at(20, rough));
+        let degraded = Fault::SetLink(Host(from), Host(0), Link::lossy(700));
+        scenario.actions.push(at(20, degraded));
     }
-    storm
+    scenario
 }
 
-/// Six nodes that are cut in two halves for two minutes, and nobody tells them of each other.
-fn long_apart(seed: u64) -> Storm {
-    let mut storm = Storm::calm(seed, 6, seconds(200));
-    storm.plan.calm_from = Time::ZERO + seconds(150);
+/// Six nodes that are partitioned into halves for two minutes, and receive no addresses afterwards.
+fn long_partition(seed: u64) -> Scenario {
+    let mut scenario = Scenario::fault_free(seed, 6, seconds(200));
+    scenario.plan.healthy_from = Time::ZERO + seconds(150);
     let half = (0..3).map(Host).collect();
     let cut = Fault::Partition(half, seconds(120));
-    storm.troubles.push(at(20, cut));
-    storm
+    scenario.actions.push(at(20, cut));
+    scenario
 }
 
 /// Five nodes, of which one dies and comes back within a second.
-fn back_at_once(seed: u64) -> Storm {
-    let mut storm = Storm::calm(seed, 5, seconds(60));
+fn quick_restart(seed: u64) -> Scenario {
+    let mut scenario = Scenario::fault_free(seed, 5, seconds(60));
     let crash = Fault::Crash(Host(2), seconds(1), DiskAfter::Kept);
-    storm.troubles.push(at(20, crash));
-    storm
+    scenario.actions.push(at(20, crash));
+    scenario
 }
 
 /// Five nodes, of which one comes back within a second, its disk empty.
-fn back_without_its_disk(seed: u64) -> Storm {
-    let mut storm = Storm::calm(seed, 5, seconds(60));
+fn restart_without_disk(seed: u64) -> Scenario {
+    let mut scenario = Scenario::fault_free(seed, 5, seconds(60));
     let crash = Fault::Crash(Host(2), seconds(1), DiskAfter::Wiped);
-    storm.troubles.push(at(20, crash));
-    storm
+    scenario.actions.push(at(20, crash));
+    scenario
 }
 
-/// Five nodes, of which one leaves while only one other can hear it; the rest take it for dead.
-fn gone_behind_a_cut(seed: u64) -> Storm {
-    let mut storm = Storm::calm(seed, 5, seconds(120));
-    storm.plan.calm_from = Time::ZERO + seconds(60);
+/// Five nodes, of which one leaves while only one other can reach it. The rest declare it dead.
+fn leave_during_partition(seed: u64) -> Scenario {
+    let mut scenario = Scenario::fault_free(seed, 5, seconds(120));
+    scenario.plan.healthy_from = Time::ZERO + seconds(60);
     let cut = Fault::Partition(vec![Host(2), Host(3)], seconds(40));
-    storm.troubles.push(at(20, cut));
-    let leave = Trouble::Leave(Host(3), seconds(1_000));
-    storm.troubles.push((Time::ZERO + seconds(25), leave));
-    storm
+    scenario.actions.push(at(20, cut));
+    let leave = Action::Leave(Host(3), seconds(1_000));
+    scenario.actions.push((Time::ZERO + seconds(25), leave));
+    scenario
 }
 
 #[test]
-fn who_may_not_object_stays_dead() {
+fn without_refutation_a_member_stays_dead_after_a_partition() {
     let edge_defect = EdgeDefect::Core(Defect::NoRefutation);
-    is_caught_by(edge_defect, Promise::HealsCompletely, long_apart);
+    is_caught_by(edge_defect, Invariant::Converges, long_partition);
 }
 
 #[test]
-fn who_may_not_object_dies_of_a_lost_datagram() {
+fn without_refutation_a_lost_datagram_causes_a_false_death() {
     let edge_defect = EdgeDefect::Core(Defect::NoRefutation);
-    is_caught_by(edge_defect, Promise::NoFalseDeath, with_a_staller);
+    is_caught_by(edge_defect, Invariant::NoFalseDeath, with_a_stalling_node);
 }
 
 #[test]
-fn a_life_that_starts_from_the_same_incarnation_is_behind_the_last_one() {
+fn restarting_with_the_same_incarnation_is_detected() {
     let edge_defect = EdgeDefect::LostIncarnation;
-    is_caught_by(edge_defect, Promise::OnlyTheSubjectRaises, back_at_once);
-}
-
-#[test]
-fn a_suspicion_that_waits_for_nobody_kills_the_innocent() {
-    let edge_defect = EdgeDefect::Core(Defect::FixedSuspicion);
-    is_caught_by(edge_defect, Promise::NoFalseDeath, in_a_downpour);
-}
-
-#[test]
-fn who_does_not_doubt_itself_accuses_everybody() {
-    let edge_defect = EdgeDefect::Core(Defect::NoNacks);
-    is_caught_by(edge_defect, Promise::DoubtsItself, with_a_deaf_one);
-}
-
-#[test]
-fn a_suspect_that_nobody_tells_so_objects_too_late() {
-    let edge_defect = EdgeDefect::Core(Defect::NoBuddy);
-    is_caught_by(edge_defect, Promise::NoFalseDeath, with_a_deaf_one);
-}
-
-#[test]
-fn who_takes_its_own_pause_for_silence_kills_the_innocent() {
-    let edge_defect = EdgeDefect::Core(Defect::IgnoresOwnStalls);
-    is_caught_by(edge_defect, Promise::NoFalseDeath, with_a_starved_one);
-}
-
-#[test]
-fn who_forgets_the_dead_never_finds_them_again() {
-    let edge_defect = EdgeDefect::ForgetsDeadSoon;
-    is_caught_by(edge_defect, Promise::HealsCompletely, long_apart);
-}
-
-#[test]
-fn who_goes_without_a_word_is_taken_for_dead() {
-    is_caught_by(EdgeDefect::Abrupt, Promise::NoFalseDeath, |seed| {
-        let mut storm = ever_stormy(seed, 5, seconds(90));
-        let leave = Trouble::Leave(Host(3), seconds(60));
-        storm.troubles.push((Time::ZERO + seconds(30), leave));
-        storm
-    });
-}
-
-#[test]
-fn a_change_that_is_not_said_is_seen() {
-    is_caught_by(EdgeDefect::Tacit, Promise::EveryChangeIsSaid, back_at_once);
-}
-
-#[test]
-fn a_suspicion_that_ends_without_an_objection_is_not_legal() {
     is_caught_by(
-        EdgeDefect::Fickle,
-        Promise::LegalTransitions,
-        with_a_staller,
+        edge_defect,
+        Invariant::OnlyOwnerRaisesIncarnation,
+        quick_restart,
     );
 }
 
 #[test]
-fn who_looks_seldom_notices_a_death_too_late() {
-    is_caught_by(EdgeDefect::Sluggish, Promise::DeathIsNoticed, |seed| {
-        let mut storm = ever_stormy(seed, 5, seconds(120));
-        let crash = Fault::Crash(Host(2), seconds(1_000), DiskAfter::Kept);
-        storm.troubles.push(at(20, crash));
-        storm
+fn a_fixed_suspicion_timeout_causes_a_false_death() {
+    let edge_defect = EdgeDefect::Core(Defect::FixedSuspicion);
+    is_caught_by(edge_defect, Invariant::NoFalseDeath, with_heavy_loss);
+}
+
+#[test]
+fn without_nacks_a_node_with_bad_reception_accuses_too_often() {
+    let edge_defect = EdgeDefect::Core(Defect::NoNacks);
+    is_caught_by(
+        edge_defect,
+        Invariant::FewFalseAccusations,
+        with_bad_reception,
+    );
+}
+
+#[test]
+fn not_notifying_a_suspect_causes_a_false_death() {
+    let edge_defect = EdgeDefect::Core(Defect::NoBuddy);
+    is_caught_by(edge_defect, Invariant::NoFalseDeath, with_bad_reception);
+}
+
+#[test]
+fn a_node_that_ignores_its_own_stalls_causes_a_false_death() {
+    let edge_defect = EdgeDefect::Core(Defect::IgnoresOwnStalls);
+    is_caught_by(edge_defect, Invariant::NoFalseDeath, with_a_starved_node);
+}
+
+#[test]
+fn forgetting_dead_members_early_prevents_a_partition_from_healing() {
+    let edge_defect = EdgeDefect::ForgetsDeadSoon;
+    is_caught_by(edge_defect, Invariant::Converges, long_partition);
+}
+
+#[test]
+fn leaving_without_a_leave_message_causes_a_false_death() {
+    is_caught_by(
+        EdgeDefect::NoLeaveMessage,
+        Invariant::NoFalseDeath,
+        |seed| {
+            let mut scenario = without_healthy_phase(seed, 5, seconds(90));
+            let leave = Action::Leave(Host(3), seconds(60));
+            scenario.actions.push((Time::ZERO + seconds(30), leave));
+            scenario
+        },
+    );
+}
+
+#[test]
+fn an_unreported_table_change_is_detected() {
+    is_caught_by(
+        EdgeDefect::HidesSuspicions,
+        Invariant::EveryChangeIsReported,
+        quick_restart,
+    );
+}
+
+#[test]
+fn clearing_a_suspicion_without_a_refutation_is_an_illegal_transition() {
+    is_caught_by(
+        EdgeDefect::ClearsSuspicions,
+        Invariant::LegalTransitions,
+        with_a_stalling_node,
+    );
+}
+
+#[test]
+fn probing_rarely_detects_a_death_too_late() {
+    is_caught_by(
+        EdgeDefect::ProbesRarely,
+        Invariant::DeathIsNoticed,
+        |seed| {
+            let mut scenario = without_healthy_phase(seed, 5, seconds(120));
+            let crash = Fault::Crash(Host(2), seconds(1_000), DiskAfter::Kept);
+            scenario.actions.push(at(20, crash));
+            scenario
+        },
+    );
+}
+
+#[test]
+fn oversized_datagrams_are_detected() {
+    is_caught_by(EdgeDefect::OversizedDatagrams, Invariant::Bounded, |seed| {
+        Scenario::fault_free(seed, 60, seconds(20))
     });
 }
 
 #[test]
-fn datagrams_above_their_size_are_seen() {
-    is_caught_by(EdgeDefect::Bulky, Promise::Bounded, |seed| {
-        Storm::calm(seed, 60, seconds(20))
-    });
+fn a_spinning_node_is_detected() {
+    is_caught_by(EdgeDefect::Spins, Invariant::NoSpinning, quick_restart);
 }
 
 #[test]
-fn a_node_that_never_waits_is_seen() {
-    is_caught_by(EdgeDefect::Restless, Promise::Rest, back_at_once);
-}
-
-#[test]
-fn two_that_live_under_one_name_are_seen() {
+fn two_live_members_with_one_name_are_detected() {
     let edge_defect = EdgeDefect::Core(Defect::SharedNames);
     is_caught_by(
         edge_defect,
-        Promise::OneNameOneMember,
-        back_without_its_disk,
+        Invariant::OneNameOneMember,
+        restart_without_disk,
     );
 }
 
 #[test]
-fn a_farewell_that_the_rest_does_not_believe_is_seen() {
+fn ignoring_the_leave_message_of_a_dead_member_is_detected() {
     let edge_defect = EdgeDefect::Core(Defect::DeafToFarewells);
-    is_caught_by(edge_defect, Promise::LeftStaysLeft, gone_behind_a_cut);
+    is_caught_by(
+        edge_defect,
+        Invariant::LeftStaysLeft,
+        leave_during_partition,
+    );
 }

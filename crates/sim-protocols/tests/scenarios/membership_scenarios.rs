@@ -1,4 +1,4 @@
-//! Single stories of a cluster's life, each on a few seeds.
+//! Scripted membership scenarios, each run with a few seeds.
 
 use std::collections::BTreeSet;
 
@@ -9,15 +9,15 @@ use world::{DiskAfter, Fault, Happened, Host, Link, Plan, Step, World};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// So many nodes, each of which is told of host 0 (and that one of host 1) when it boots.
-struct Scene {
+/// Nodes that join through host 0 when they boot. Host 0 joins through host 1.
+struct Cluster {
     world: World<Peer>,
     observed: Vec<(Time, Host, Observation)>,
 }
 
-impl Scene {
+impl Cluster {
     fn new(seed: u64, hosts: u32, link: Link) -> Self {
-        let mut plan = Plan::calm(seed, hosts, MINUTE * 60);
+        let mut plan = Plan::fault_free(seed, hosts, MINUTE * 60);
         plan.link = link;
         Self {
             world: World::new(plan, |boot| Peer::new(&boot, None)),
@@ -72,14 +72,14 @@ impl Scene {
         core.members().find(|member| member.id == id).cloned()
     }
 
-    /// What each running node but its bearer holds an identity for.
+    /// The states in which the other running nodes list this identity.
     fn states(&self, id: NodeId) -> BTreeSet<Option<State>> {
         let others = self.world.nodes().filter(|(_, peer)| peer.id() != id);
         let seen = others.map(|(host, _)| self.seen(host.0, id));
         seen.map(|member| member.map(|m| m.state)).collect()
     }
 
-    fn said(&self, wanted: impl Fn(&Observation) -> bool) -> usize {
+    fn reported(&self, wanted: impl Fn(&Observation) -> bool) -> usize {
         self.observed
             .iter()
             .filter(|(.., observation)| wanted(observation))
@@ -92,35 +92,39 @@ fn only(state: State) -> BTreeSet<Option<State>> {
 }
 
 #[test]
-fn who_says_farewell_is_left_everywhere_and_dead_nowhere() {
+fn a_member_that_leaves_is_listed_as_left_everywhere_and_never_as_dead() {
     for seed in 0..30 {
-        let mut scene = Scene::new(seed, 5, Link::lossy(100));
-        scene.until(10);
-        let gone = scene.id(3);
-        scene.call(3, Call::Leave).until(12);
-        assert_eq!(scene.states(gone), only(State::Left), "seed {seed}");
+        let mut cluster = Cluster::new(seed, 5, Link::lossy(100));
+        cluster.until(10);
+        let gone = cluster.id(3);
+        cluster.call(3, Call::Leave).until(12);
+        assert_eq!(cluster.states(gone), only(State::Left), "seed {seed}");
         let dead = |observation: &Observation| matches!(observation, Observation::Changed(m) if m.state == State::Dead);
-        assert_eq!(scene.said(dead), 0, "seed {seed}");
-        scene.until(30);
-        assert_eq!(scene.states(gone), only(State::Alive), "seed {seed}: back");
+        assert_eq!(cluster.reported(dead), 0, "seed {seed}");
+        cluster.until(30);
+        assert_eq!(
+            cluster.states(gone),
+            only(State::Alive),
+            "seed {seed}: back"
+        );
     }
 }
 
 #[test]
-fn a_new_description_and_a_new_address_reach_everybody() {
+fn new_metadata_and_a_new_address_reach_every_node() {
     for seed in 0..30 {
-        let mut scene = Scene::new(seed, 5, Link::lossy(100));
-        scene.until(10);
-        let id = scene.id(2);
+        let mut cluster = Cluster::new(seed, 5, Link::lossy(100));
+        cluster.until(10);
+        let id = cluster.id(2);
         let meta = Meta {
             weight: 7,
-            ..scene.seen(2, id).expect("itself").meta
+            ..cluster.seen(2, id).expect("itself").meta
         };
         let call = Call::Describe(meta.clone());
-        scene.call(2, call).fault(Fault::Move(Host(2))).until(13);
-        let there = scene.world.address(Host(2));
+        cluster.call(2, call).fault(Fault::Move(Host(2))).until(13);
+        let there = cluster.world.address(Host(2));
         for at in 0..5 {
-            let member = scene.seen(at, id).expect("known");
+            let member = cluster.seen(at, id).expect("known");
             assert_eq!(
                 (&member.meta, member.address),
                 (&meta, there),
@@ -131,9 +135,9 @@ fn a_new_description_and_a_new_address_reach_everybody() {
 }
 
 #[test]
-fn the_newcomer_of_two_that_bear_one_name_is_refused() {
+fn a_joining_node_with_a_duplicate_name_is_refused() {
     for seed in 0..30 {
-        let plan = Plan::calm(seed, 4, MINUTE);
+        let plan = Plan::fault_free(seed, 4, MINUTE);
         let make = |boot: world::Boot| {
             let name = if boot.host == Host(3) { 1 } else { boot.host.0 };
             Peer::named(&boot, format!("n{name}").into(), None)
@@ -144,32 +148,32 @@ fn the_newcomer_of_two_that_bear_one_name_is_refused() {
         }
         world.boot_at(Time(10_000_000), Host(3));
         let observed = Vec::new();
-        let mut scene = Scene { world, observed };
-        scene.until(30);
-        let refused: BTreeSet<Host> = scene
+        let mut cluster = Cluster { world, observed };
+        cluster.until(30);
+        let refused: BTreeSet<Host> = cluster
             .observed
             .iter()
             .filter(|(.., observation)| matches!(observation, Observation::Refused(_)))
             .map(|(_, host, _)| *host)
             .collect();
         assert_eq!(refused, BTreeSet::from([Host(3)]), "seed {seed}");
-        let holder = scene.id(1);
-        assert_eq!(scene.states(holder), only(State::Alive), "seed {seed}");
+        let holder = cluster.id(1);
+        assert_eq!(cluster.states(holder), only(State::Alive), "seed {seed}");
     }
 }
 
 #[test]
-fn a_node_that_lost_its_disk_takes_its_old_name_once_the_old_one_is_dead() {
+fn a_node_that_lost_its_disk_reuses_its_name_once_the_old_identity_is_dead() {
     for seed in 0..30 {
-        let mut scene = Scene::new(seed, 5, Link::lan());
-        scene.until(10);
-        let old = scene.id(4);
+        let mut cluster = Cluster::new(seed, 5, Link::lan());
+        cluster.until(10);
+        let old = cluster.id(4);
         let wiped = Fault::Crash(Host(4), Duration::from_secs(1), DiskAfter::Wiped);
-        scene.fault(wiped).until(40);
-        let new = scene.id(4);
+        cluster.fault(wiped).until(40);
+        let new = cluster.id(4);
         assert_ne!(old, new, "seed {seed}");
-        assert_eq!(scene.states(new), only(State::Alive), "seed {seed}");
-        let still = scene.states(old);
+        assert_eq!(cluster.states(new), only(State::Alive), "seed {seed}");
+        let still = cluster.states(old);
         let living = still.contains(&Some(State::Alive)) || still.contains(&Some(State::Suspect));
         assert!(!living, "seed {seed}: {still:?}");
     }
@@ -178,43 +182,43 @@ fn a_node_that_lost_its_disk_takes_its_old_name_once_the_old_one_is_dead() {
 #[test]
 fn a_forgotten_member_stays_forgotten() {
     for seed in 0..30 {
-        let mut scene = Scene::new(seed, 5, Link::lossy(100));
-        scene.until(10);
-        let gone = scene.id(4);
-        let for_good = Fault::Crash(Host(4), MINUTE * 600, DiskAfter::Kept);
-        scene.fault(for_good).until(40);
-        assert_eq!(scene.states(gone), only(State::Dead), "seed {seed}");
-        scene.call(1, Call::Forget(gone)).until(60);
-        assert_eq!(scene.states(gone), BTreeSet::from([None]), "seed {seed}");
+        let mut cluster = Cluster::new(seed, 5, Link::lossy(100));
+        cluster.until(10);
+        let gone = cluster.id(4);
+        let permanent = Fault::Crash(Host(4), MINUTE * 600, DiskAfter::Kept);
+        cluster.fault(permanent).until(40);
+        assert_eq!(cluster.states(gone), only(State::Dead), "seed {seed}");
+        cluster.call(1, Call::Forget(gone)).until(60);
+        assert_eq!(cluster.states(gone), BTreeSet::from([None]), "seed {seed}");
     }
 }
 
 #[test]
 fn a_dead_member_is_remembered_for_a_day_and_no_longer() {
-    let mut scene = Scene::new(1, 3, Link::lan());
-    let mut plan = Plan::calm(1, 3, MINUTE * 60 * 26);
+    let mut cluster = Cluster::new(1, 3, Link::lan());
+    let mut plan = Plan::fault_free(1, 3, MINUTE * 60 * 26);
     plan.link = Link::lan();
-    scene.world = World::new(plan, |boot| Peer::new(&boot, None));
-    scene.until(10);
-    let gone = scene.id(2);
-    let for_good = Fault::Crash(Host(2), MINUTE * 60 * 100, DiskAfter::Kept);
-    scene.fault(for_good).until(23 * 3_600);
-    assert_eq!(scene.states(gone), only(State::Dead));
-    scene.until(25 * 3_600);
-    assert_eq!(scene.states(gone), BTreeSet::from([None]));
+    cluster.world = World::new(plan, |boot| Peer::new(&boot, None));
+    cluster.until(10);
+    let gone = cluster.id(2);
+    let permanent = Fault::Crash(Host(2), MINUTE * 60 * 100, DiskAfter::Kept);
+    cluster.fault(permanent).until(23 * 3_600);
+    assert_eq!(cluster.states(gone), only(State::Dead));
+    cluster.until(25 * 3_600);
+    assert_eq!(cluster.states(gone), BTreeSet::from([None]));
 }
 
 #[test]
-fn all_restart_at_once_and_find_each_other() {
+fn nodes_that_all_restart_at_once_find_each_other() {
     for seed in 0..30 {
-        let mut scene = Scene::new(seed, 12, Link::lan());
-        scene.until(10);
-        scene
+        let mut cluster = Cluster::new(seed, 12, Link::lan());
+        cluster.until(10);
+        cluster
             .fault(Fault::CrashAll(Duration::from_secs(5)))
             .until(25);
         for host in 0..12 {
-            let id = scene.id(host);
-            assert_eq!(scene.states(id), only(State::Alive), "seed {seed}");
+            let id = cluster.id(host);
+            assert_eq!(cluster.states(id), only(State::Alive), "seed {seed}");
         }
     }
 }

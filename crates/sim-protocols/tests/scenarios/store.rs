@@ -1,79 +1,78 @@
-//! The replicated store keeps its promises on every seed; `ROUNDSMAN_SEEDS` raises their number.
+//! Every invariant of the store holds for every seed. `ROUNDSMAN_SEEDS` sets the number of seeds.
 //!
-//! Each kind of course is run on its share of the seeds. That each promise bites is shown in
-//! `store_defects.rs`.
+//! `store_defects.rs` shows that the invariants can fail.
 
 use std::ops::Range;
 
-use sim_protocols::store::{Course, Kind, cut_down, run};
+use sim_protocols::store::{Kind, Scenario, minimize, run};
 
-/// How many seeds of each kind the landing tests take.
-const LANDING: u64 = 40;
+/// The default number of seeds for each kind of scenario.
+const CI_SEEDS: u64 = 40;
 
-/// Runs a course of `kind` for each seed.
-fn promises_hold(kind: Kind, seeds: Range<u64>) {
+/// Runs a scenario of `kind` for each seed.
+fn invariants_hold(kind: Kind, seeds: Range<u64>) {
     for seed in seeds {
-        let course = Course::draw(kind, seed);
-        let Some(broken) = run(&course, |_| {}, 0).broken else {
+        let scenario = Scenario::generate(kind, seed);
+        let Some(violation) = run(&scenario, |_| {}, 0).violation else {
             continue;
         };
-        let least = cut_down(&course, |_| {}, broken.promise);
-        let again = run(&least, |_| {}, 60);
-        let broken = again.broken.unwrap_or(broken);
+        let minimal = minimize(&scenario, |_| {}, violation.invariant);
+        let again = run(&minimal, |_| {}, 60);
+        let violation = again.violation.unwrap_or(violation);
         panic!(
-            "{kind:?}, seed {seed}: {broken}\n{} of {} faults are needed: {:#?}\n{} of {} calls: {:?}\n{}",
-            least.plan.faults.len(),
-            course.plan.faults.len(),
-            least.plan.faults,
-            least.calls.len(),
-            course.calls.len(),
-            least.calls,
+            "{kind:?}, seed {seed}: {violation}\n{} of {} faults are needed: {:#?}\n{} of {} calls: {:?}\n{}",
+            minimal.plan.faults.len(),
+            scenario.plan.faults.len(),
+            minimal.plan.faults,
+            minimal.calls.len(),
+            scenario.calls.len(),
+            minimal.calls,
             again.trace
         );
     }
 }
 
-fn share(kinds: &[Kind]) {
+fn run_kinds(kinds: &[Kind]) {
     for &kind in kinds {
-        promises_hold(kind, world::seeds(LANDING));
+        invariants_hold(kind, world::seeds(CI_SEEDS));
     }
 }
 
 #[test]
-fn every_promise_holds_on_bad_networks() {
-    share(&[Kind::Network, Kind::Cuts]);
+fn every_invariant_holds_on_bad_networks() {
+    run_kinds(&[Kind::Network, Kind::Partitions]);
 }
 
 #[test]
-fn every_promise_holds_over_crashes_and_lost_disks() {
-    share(&[Kind::Crashes, Kind::Disks]);
+fn every_invariant_holds_across_crashes_and_lost_disks() {
+    run_kinds(&[Kind::Crashes, Kind::Disks]);
 }
 
 #[test]
-fn every_promise_holds_while_much_is_deleted_and_forgotten_soon() {
-    share(&[Kind::Deletes]);
+fn every_invariant_holds_with_many_deletes_and_a_short_retention() {
+    run_kinds(&[Kind::Deletes]);
 }
 
 #[test]
-fn every_promise_holds_while_origins_are_retired_and_everything_goes_wrong() {
-    share(&[Kind::Retirement, Kind::All]);
+fn every_invariant_holds_with_retired_origins_and_all_kinds_of_faults() {
+    run_kinds(&[Kind::Retirement, Kind::All]);
 }
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
     for seed in 0..20 {
-        let trace = |seed| run(&Course::draw(Kind::All, seed), |_| {}, 100).trace;
+        let trace = |seed| run(&Scenario::generate(Kind::All, seed), |_| {}, 100).trace;
         assert_eq!(trace(seed), trace(seed), "seed {seed}");
         assert_ne!(trace(seed).sum(), trace(seed + 1).sum(), "seed {seed}");
     }
 }
 
-/// A course that reaches nothing keeps every promise.
+/// Scenarios that exercise nothing would satisfy every invariant.
 #[test]
-fn the_courses_reach_what_they_are_for() {
+fn scenarios_exercise_writes_confirmations_origin_changes_and_retirement() {
     let mut sums = [0; 4];
     for seed in 0..60 {
-        let report = run(&Course::draw(Kind::All, seed), |_| {}, 0);
+        let report = run(&Scenario::generate(Kind::All, seed), |_| {}, 0);
         let reached = [
             report.writes,
             report.confirmed,

@@ -1,6 +1,6 @@
-//! How fast and at what cost changes spread: the goals hold on a few seeds, in simulated time.
+//! Checks the goals for the speed and cost of replication on a few seeds, in simulated time.
 //!
-//! `cargo xtask bench spread` prints the figures beside the goals.
+//! `cargo xtask bench spread` prints the measurements next to the goals.
 
 use base::Duration;
 use sim_protocols::store::reports::{flood, idle, load, lone, visible};
@@ -36,7 +36,7 @@ fn a_change_under_load_costs_at_most_twelve_datagrams() {
 }
 
 #[test]
-fn a_lone_change_is_sent_at_most_twelve_times_by_each_node() {
+fn a_single_change_is_sent_at_most_twelve_times_by_each_node() {
     for nodes in [5, 10, 25, 100] {
         for seed in 0..3 {
             let copies = lone(seed, nodes);
@@ -58,7 +58,7 @@ fn a_hundred_thousand_changes_at_once_are_known_everywhere_within_three_seconds(
 }
 
 #[test]
-fn an_idle_cluster_is_quiet() {
+fn an_idle_node_sends_at_most_500_bytes_a_second() {
     for nodes in [10, 100] {
         let idle = idle(0, nodes);
         assert!(

@@ -1,4 +1,4 @@
-//! What each [`Fault`] does to links, processes, disks and addresses.
+//! Applies each [`Fault`] to links, processes, disks and addresses.
 
 use std::net::SocketAddr;
 
@@ -8,13 +8,13 @@ use super::{Event, World};
 use crate::{DiskAfter, Fault, Happened, Host, Node, Step};
 
 impl<N: Node> World<N> {
-    /// Lets a fault happen now.
+    /// Injects a fault now.
     pub fn inflict(&mut self, fault: Fault) -> Step<N> {
         let mut host = None;
         let mut what = Happened::Faulted(fault.clone());
         match fault {
-            Fault::Weather(link) => self.network.default = link,
-            Fault::Rough(from, to, link) => self.network.set(from, to, Some(link)),
+            Fault::DefaultLink(link) => self.network.default = link,
+            Fault::SetLink(from, to, link) => self.network.set(from, to, Some(link)),
             Fault::Partition(these, span) => {
                 let others: Vec<Host> = self.hosts().filter(|h| !these.contains(h)).collect();
                 self.cut(&these, &others, span);
@@ -48,7 +48,7 @@ impl<N: Node> World<N> {
             Fault::Move(moved) => return self.relocate(moved),
             Fault::Heal => {
                 self.network.heal();
-                // What was written to connections over the old links is lost with them.
+                // Messages in transit are lost with their connections.
                 self.agenda
                     .take_if(|event| matches!(event, Event::Stream(..)));
             }
@@ -71,7 +71,7 @@ impl<N: Node> World<N> {
         for &(a, b) in &links {
             self.network.cut(a, b);
         }
-        self.agenda.push(self.now + span, Event::Mend(links));
+        self.agenda.push(self.now + span, Event::Reconnect(links));
     }
 
     fn crash(&mut self, host: Host, after: DiskAfter) {
@@ -91,19 +91,19 @@ impl<N: Node> World<N> {
         }
     }
 
-    /// Gives a host an address where nobody was before.
+    /// Gives a host an address that was never used before.
     fn refresh(&mut self, host: Host) -> SocketAddr {
-        self.book.remove(&self.address(host));
+        self.hosts_by_address.remove(&self.address(host));
         let machine = &mut self.machines[host.index()];
         machine.moves += 1;
         machine.address = host.address(machine.moves);
-        self.book.insert(machine.address, host);
+        self.hosts_by_address.insert(machine.address, host);
         machine.address
     }
 
     fn relocate(&mut self, host: Host) -> Step<N> {
         let address = self.refresh(host);
-        let given = self.give(host, Happened::Moved, |node, now| {
+        let given = self.invoke(host, Happened::Moved, |node, now| {
             node.moved(now, address);
         });
         given.unwrap_or(Step {

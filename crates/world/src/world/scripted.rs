@@ -1,7 +1,7 @@
-//! The world under a test's script instead of a drawn plan.
+//! Lets a test control the simulation directly, instead of through a generated plan.
 //!
-//! The test starts and kills processes, reaches into nodes and disks, and picks the packets that
-//! arrive. All of it takes effect at once; time passes only in [`World::step_until`] and
+//! The test starts and kills processes, accesses nodes and disks, and chooses the packets that
+//! arrive. These operations take effect at once. Time passes only in [`World::step_until`] and
 //! [`World::skip`].
 
 use std::net::SocketAddr;
@@ -12,28 +12,28 @@ use super::{Event, World};
 use crate::machine::Machine;
 use crate::{Disk, Host, Link, Node, Plan};
 
-/// Bytes on their way.
+/// A message in transit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packet {
     /// The sender's address.
     pub from: SocketAddr,
     /// The receiver's address.
     pub to: SocketAddr,
-    /// As a datagram or on a stream.
+    /// Whether it is a datagram or a stream message.
     pub way: Way,
     /// The payload.
     pub bytes: Vec<u8>,
 }
 
 impl<N: Node> World<N> {
-    /// A world without hosts or an end. The clocks of its hosts are the world's own, so that a test
-    /// can compare times across hosts and restarts.
+    /// Creates a world without hosts or an end. Its hosts' clocks show the simulation time, so that
+    /// a test can compare times across hosts and restarts.
     #[must_use]
     pub fn scripted(seed: u64, link: Link) -> Self {
         let plan = Plan {
             link,
             end: Time(u64::MAX),
-            ..Plan::calm(seed, 0, Duration::ZERO)
+            ..Plan::fault_free(seed, 0, Duration::ZERO)
         };
         Self::empty(plan, |boot| {
             panic!(
@@ -43,37 +43,38 @@ impl<N: Node> World<N> {
         })
     }
 
-    /// The host at this address; a new one if there is none yet.
+    /// Returns the host at this address, and creates it if necessary.
     pub fn host_at(&mut self, address: SocketAddr) -> Host {
-        *self.book.entry(address).or_insert_with(|| {
+        *self.hosts_by_address.entry(address).or_insert_with(|| {
             self.machines.push(Machine::new(address));
             self.plan.hosts += 1;
             Host(self.plan.hosts - 1)
         })
     }
 
-    /// Gives a host another address, without telling its node.
+    /// Gives a host another address, without notifying its node.
     pub fn readdress(&mut self, host: Host, address: SocketAddr) {
-        self.book.retain(|_, holder| *holder != host);
-        self.book.insert(address, host);
+        self.hosts_by_address.retain(|_, holder| *holder != host);
+        self.hosts_by_address.insert(address, host);
         self.machines[host.index()].address = address;
     }
 
-    /// Starts `node` on a host, in place of what ran there. It is first polled by [`Self::act`].
+    /// Starts `node` on a host, replacing any previous process. It is first polled by
+    /// [`Self::act`].
     pub fn start(&mut self, host: Host, node: N) {
         self.machines[host.index()].start(node);
         self.schedule(host);
     }
 
-    /// Ends a host's process and hands its node out. All that it has written reaches the disk.
+    /// Ends a host's process and returns its node. All its pending writes reach the disk.
     pub fn kill(&mut self, host: Host) -> Option<N> {
         let machine = &mut self.machines[host.index()];
         machine.disk.flush();
         machine.node.take()
     }
 
-    /// Calls into a node with its own time, and carries out what it wants done. Returns what it
-    /// reported; nothing if it doesn't run.
+    /// Calls into a node with its local time, performs its effects, and returns its reports. Does
+    /// nothing if the process is not running.
     pub fn act(&mut self, host: Host, call: impl FnOnce(&mut N, Time)) -> Vec<N::Observation> {
         let now = self.local_time(host);
         if let Some(node) = self.node_mut(host) {
@@ -82,7 +83,7 @@ impl<N: Node> World<N> {
         self.drain(host)
     }
 
-    /// Completes a host's writes at once, and those that its node makes when it hears of that.
+    /// Completes a host's pending writes at once, including those that its node makes in response.
     pub fn sync(&mut self, host: Host) -> Vec<N::Observation> {
         let mut observed = Vec::new();
         while let Some(last) = self.disk_mut(host).flush() {
@@ -91,7 +92,7 @@ impl<N: Node> World<N> {
         observed
     }
 
-    /// A running node, behind the world's back: nothing that it wants is done until its next step.
+    /// Returns a running node for direct access. Its effects are not performed until its next step.
     pub fn node_mut(&mut self, host: Host) -> Option<&mut N> {
         self.machines[host.index()].node.as_mut()
     }
@@ -101,7 +102,7 @@ impl<N: Node> World<N> {
         &mut self.machines[host.index()].disk
     }
 
-    /// Takes everything off the network, in the order in which it would have arrived.
+    /// Removes all messages from the network, and returns them in their order of arrival.
     pub fn intercept(&mut self) -> Vec<Packet> {
         let taken = self
             .agenda
@@ -122,7 +123,7 @@ impl<N: Node> World<N> {
         taken.into_iter().map(packet).collect()
     }
 
-    /// Lets time pass while nothing runs. What was due meanwhile happens with the next steps.
+    /// Advances the time without processing events. Overdue events happen in the next steps.
     pub fn skip(&mut self, span: Duration) {
         self.now += span;
     }

@@ -1,4 +1,4 @@
-//! A small node that says hello to everybody once a second and writes down whom it heard.
+//! Tests with a small node that greets all peers once a second and persists each greeting.
 
 use super::*;
 use crate::{DiskAfter, Link, Mix};
@@ -29,8 +29,9 @@ impl Node for Greeter {
 
     fn received(&mut self, _: Time, from: SocketAddr, way: Way, bytes: Vec<u8>) {
         self.transaction += 1;
-        let heard = vec![(from.to_string().into_bytes(), Some(bytes))];
-        self.effects.push(Effect::Persist(self.transaction, heard));
+        let received = vec![(from.to_string().into_bytes(), Some(bytes))];
+        self.effects
+            .push(Effect::Persist(self.transaction, received));
         self.effects
             .push(Effect::Report(format!("{way:?} from {from}")));
     }
@@ -45,7 +46,7 @@ impl Node for Greeter {
     fn persisted(&mut self, _: Time, transaction: u64) {
         assert!(transaction <= self.transaction);
         self.effects
-            .push(Effect::Report(format!("down {transaction}")));
+            .push(Effect::Report(format!("persisted {transaction}")));
     }
 
     fn moved(&mut self, _: Time, to: SocketAddr) {
@@ -75,7 +76,7 @@ fn world(plan: Plan) -> World<Greeter> {
     World::new(plan, move |boot| Greeter::new(&boot, hosts))
 }
 
-fn course(plan: Plan) -> Vec<String> {
+fn steps(plan: Plan) -> Vec<String> {
     let mut world = world(plan);
     let mut lines = Vec::new();
     while let Some(step) = world.step() {
@@ -88,40 +89,40 @@ fn course(plan: Plan) -> Vec<String> {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_course() {
+fn the_same_seed_gives_the_same_steps() {
     for seed in 0..30 {
         let plan = || {
-            let (stormy, calm) = (Duration::from_secs(20), Duration::from_secs(5));
-            Plan::draw(seed, 4, Mix::all(), stormy, calm)
+            let (fault_phase, healthy_phase) = (Duration::from_secs(20), Duration::from_secs(5));
+            Plan::generate(seed, 4, Mix::all(), fault_phase, healthy_phase)
         };
-        assert_eq!(course(plan()), course(plan()), "seed {seed}");
+        assert_eq!(steps(plan()), steps(plan()), "seed {seed}");
     }
 }
 
 #[test]
-fn everybody_hears_everybody_again_once_it_is_calm() {
+fn all_hosts_reach_each_other_after_the_faults_end() {
     for seed in 0..100 {
-        let (stormy, calm) = (Duration::from_secs(20), Duration::from_secs(5));
-        let mut plan = Plan::draw(seed, 4, Mix::all(), stormy, calm);
+        let (fault_phase, healthy_phase) = (Duration::from_secs(20), Duration::from_secs(5));
+        let mut plan = Plan::generate(seed, 4, Mix::all(), fault_phase, healthy_phase);
         plan.faults
             .retain(|(_, fault)| !matches!(fault, Fault::Move(_)));
-        let calm_from = plan.calm_from;
+        let healthy_from = plan.healthy_from;
         let mut world = world(plan);
-        let mut heard = std::collections::BTreeSet::new();
+        let mut received = std::collections::BTreeSet::new();
         while let Some(step) = world.step() {
             if let (Happened::Received(from, ..), Some(host)) = (&step.what, step.host)
-                && step.at > calm_from
+                && step.at > healthy_from
             {
-                heard.insert((host, *from));
+                received.insert((host, *from));
             }
         }
-        assert_eq!(heard.len(), 12, "seed {seed}");
+        assert_eq!(received.len(), 12, "seed {seed}");
     }
 }
 
 #[test]
-fn a_process_that_stands_still_gets_everything_afterwards() {
-    let mut plan = Plan::calm(1, 2, Duration::from_secs(10));
+fn a_stalled_process_receives_its_queued_messages_when_it_resumes() {
+    let mut plan = Plan::fault_free(1, 2, Duration::from_secs(10));
     let pause = Fault::Pause(Host(0), Duration::from_secs(5));
     plan.faults.push((Time(2_500_000), pause));
     let mut world = world(plan);
@@ -137,8 +138,8 @@ fn a_process_that_stands_still_gets_everything_afterwards() {
 }
 
 #[test]
-fn a_stream_dies_with_the_process_it_was_sent_to() {
-    let mut plan = Plan::calm(1, 2, Duration::from_secs(3));
+fn a_stream_message_is_lost_if_its_receiver_restarts() {
+    let mut plan = Plan::fault_free(1, 2, Duration::from_secs(3));
     plan.link = Link::distant(500);
     plan.faults.push((
         Time(1_200_000),
@@ -154,8 +155,8 @@ fn a_stream_dies_with_the_process_it_was_sent_to() {
 }
 
 #[test]
-fn a_moved_host_is_not_found_at_its_old_address() {
-    let mut plan = Plan::calm(1, 2, Duration::from_secs(5));
+fn a_moved_host_is_unreachable_at_its_old_address() {
+    let mut plan = Plan::fault_free(1, 2, Duration::from_secs(5));
     plan.faults.push((Time(2_500_000), Fault::Move(Host(1))));
     let mut world = world(plan);
     let mut after = Vec::new();
@@ -172,15 +173,15 @@ fn a_moved_host_is_not_found_at_its_old_address() {
 }
 
 #[test]
-fn a_disk_that_is_kept_comes_back_and_a_wiped_one_does_not() {
+fn a_kept_disk_survives_a_crash_and_a_wiped_one_does_not() {
     for (after, expected) in [
         (DiskAfter::Kept, "booted with 1"),
         (DiskAfter::Wiped, "booted with 0"),
     ] {
-        let mut plan = Plan::calm(1, 2, Duration::from_secs(5));
+        let mut plan = Plan::fault_free(1, 2, Duration::from_secs(5));
         let crash = Fault::Crash(Host(0), Duration::from_secs(1), after);
         plan.faults.push((Time(2_900_000), crash));
-        let lines = course(plan);
+        let lines = steps(plan);
         assert!(
             lines.iter().any(|line| line.contains(expected)),
             "{after:?}"
@@ -189,8 +190,8 @@ fn a_disk_that_is_kept_comes_back_and_a_wiped_one_does_not() {
 }
 
 #[test]
-fn a_reply_is_lost_with_the_process_that_asked_and_a_call_is_not() {
-    let mut world = world(Plan::calm(1, 1, Duration::from_secs(1)));
+fn a_restart_drops_a_scheduled_reply_but_not_a_call() {
+    let mut world = world(Plan::fault_free(1, 1, Duration::from_secs(1)));
     world.step().expect("it boots");
     world.reply_at(Time(10), Host(0), 1);
     world.reply_at(Time(500), Host(0), 2);
@@ -207,8 +208,8 @@ fn a_reply_is_lost_with_the_process_that_asked_and_a_call_is_not() {
 }
 
 #[test]
-fn what_a_script_intercepts_does_not_arrive_and_what_it_skips_comes_late() {
-    let mut world = world(Plan::calm(1, 2, Duration::from_secs(9)));
+fn intercepted_packets_do_not_arrive_and_skipped_events_happen_late() {
+    let mut world = world(Plan::fault_free(1, 2, Duration::from_secs(9)));
     while world.step_until(Time(100)).is_some() {}
     assert_eq!(world.now(), Time(100));
     world.act(Host(0), |node, now| node.call(now, 7));

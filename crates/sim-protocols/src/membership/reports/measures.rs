@@ -1,18 +1,18 @@
-//! The measurements themselves.
+//! Measures failure detection, convergence and idle traffic.
 
 use ::membership::State;
 use base::{Duration, Rng, Time};
 
 use super::super::node::{Call, meta_of};
-use super::crowd::{Crowd, Spans, Turn};
+use super::cluster::{Cluster, Spans, TableChange};
 use world::{DiskAfter, Fault, Host, Link};
 
-/// How long a crowd may take to find itself before a measurement gives up.
-const GATHERED_BY: Duration = Duration::from_secs(60);
-/// How long it is left alone before something happens.
+/// How long a cluster may take to converge before a measurement gives up.
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a cluster runs undisturbed before a fault is injected.
 const SETTLE: Duration = Duration::from_secs(10);
 
-/// What idle nodes send, on average over all of them.
+/// The average traffic of an idle node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Idle {
     /// Bytes of payload per second and node.
@@ -21,53 +21,53 @@ pub struct Idle {
     pub datagrams_per_100_s: u64,
 }
 
-/// What one member that stands still again and again did to the others.
+/// The effects of one member that stalls repeatedly.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stalls {
-    /// How often it stood still.
+    /// The number of stalls.
     pub stalls: u64,
-    /// How often one of the others was declared dead in anybody's table, the staller's included.
+    /// How often another member was declared dead in any table, including the stalling member's.
     pub false_deaths: u64,
-    /// How often one of the others was suspected in anybody's table.
+    /// How often another member was suspected in any table.
     pub suspicions: u64,
-    /// How often the staller itself was declared dead in somebody's table.
+    /// How often the stalling member was declared dead in any table.
     pub staller_deaths: u64,
-    /// From each wake until everybody held it for alive at once.
+    /// The time from each resumption until all nodes listed the member as alive.
     pub alive_again: Spans,
-    /// From each wake until nobody held it for dead any more, up to the next stall.
+    /// The time from each resumption until no node listed it as dead, capped at the next stall.
     pub dead_no_more: Spans,
 }
 
-/// A crash until every other node holds the crashed one for dead; `crashes` times in one crowd,
-/// after each of which the crashed one comes back. What nobody noticed for a minute counts so.
+/// Measures the time from a crash until all other nodes list the node as dead, capped at a minute.
+/// One cluster has `crashes` crashes, and the node restarts after each.
 #[must_use]
 pub fn crash_known_to_all(seed: u64, hosts: u32, link: Link, crashes: u32) -> Spans {
     let each = Duration::from_secs(90);
-    let mut crowd = gathered(seed, hosts, link, each * (crashes + 1));
+    let mut cluster = converged(seed, hosts, link, each * (crashes + 1));
     let mut rng = Rng::new(seed ^ 0xc4a5);
     let mut spans = Spans::default();
     for _ in 0..crashes {
         let wait = Duration::from_micros(rng.below(5_000_000));
-        let from = crowd.world.now() + SETTLE + wait;
-        crowd.pass(from);
-        let at = crowd.world.now();
+        let from = cluster.world.now() + SETTLE + wait;
+        cluster.pass(from);
+        let at = cluster.world.now();
         let dead = some_host(&mut rng, hosts);
         let away = Duration::from_secs(60);
         let fault = Fault::Crash(dead, away, DiskAfter::Kept);
-        crowd.world.fault_at(at, fault);
-        spans.push(noticed_by_all(&mut crowd, dead, at, at + away));
-        crowd.pass(at + away);
-        let back = crowd.gather(at + away + GATHERED_BY);
+        cluster.world.fault_at(at, fault);
+        spans.push(noticed_by_all(&mut cluster, dead, at, at + away));
+        cluster.pass(at + away);
+        let back = cluster.converge(at + away + CONVERGENCE_TIMEOUT);
         assert!(back, "seed {seed}: a restarted node is not found again");
     }
     spans
 }
 
-fn noticed_by_all(crowd: &mut Crowd, dead: Host, at: Time, until: Time) -> Duration {
-    let mut unaware = crowd.size() - 1;
-    while let Some((now, turns)) = crowd.step() {
-        let about = |turn: &&Turn| turn.of == dead && turn.member.state == State::Dead;
-        unaware -= turns.iter().filter(about).count();
+fn noticed_by_all(cluster: &mut Cluster, dead: Host, at: Time, until: Time) -> Duration {
+    let mut unaware = cluster.size() - 1;
+    while let Some((now, table_changes)) = cluster.step() {
+        let about = |change: &&TableChange| change.of == dead && change.member.state == State::Dead;
+        unaware -= table_changes.iter().filter(about).count();
         if unaware == 0 {
             return now.since(at);
         }
@@ -78,19 +78,19 @@ fn noticed_by_all(crowd: &mut Crowd, dead: Host, at: Time, until: Time) -> Durat
     until.since(at)
 }
 
-/// `hosts` nodes that boot at once, told only of host 0, until everybody finds everybody; a
-/// minute when they don't.
+/// Measures how long `hosts` nodes that boot at once take to converge through host 0, capped at a
+/// minute.
 #[must_use]
 pub fn joined_by_all(seed: u64, hosts: u32, link: Link) -> Duration {
-    let mut crowd = Crowd::new(seed, hosts, link, GATHERED_BY);
-    if crowd.gather(Time::ZERO + GATHERED_BY) {
-        crowd.world.now().since(Time::ZERO)
+    let mut cluster = Cluster::new(seed, hosts, link, CONVERGENCE_TIMEOUT);
+    if cluster.converge(Time::ZERO + CONVERGENCE_TIMEOUT) {
+        cluster.world.now().since(Time::ZERO)
     } else {
-        GATHERED_BY
+        CONVERGENCE_TIMEOUT
     }
 }
 
-/// A crowd in which host 7 (or the last) stands still for `stall` once in `every`, for `span`.
+/// Measures a cluster for `span` in which host 7 (or the last) stalls for `stall` once in `every`.
 #[must_use]
 pub fn stalls(
     seed: u64,
@@ -100,13 +100,20 @@ pub fn stalls(
     span: Duration,
 ) -> Stalls {
     let staller = Host(7.min(hosts - 1));
-    let mut crowd = gathered(seed, hosts, link, GATHERED_BY + SETTLE + span);
+    let mut cluster = converged(seed, hosts, link, CONVERGENCE_TIMEOUT + SETTLE + span);
     let mut report = Stalls::default();
-    let end = crowd.world.now() + span;
-    let mut at = crowd.world.now() + SETTLE;
+    let end = cluster.world.now() + span;
+    let mut at = cluster.world.now() + SETTLE;
     while at + every <= end {
-        crowd.world.fault_at(at, Fault::Pause(staller, stall));
-        one_stall(&mut crowd, staller, at, at + stall, at + every, &mut report);
+        cluster.world.fault_at(at, Fault::Pause(staller, stall));
+        one_stall(
+            &mut cluster,
+            staller,
+            at,
+            at + stall,
+            at + every,
+            &mut report,
+        );
         at += every;
     }
     report
@@ -114,24 +121,24 @@ pub fn stalls(
 
 /// Watches one stall from `at` until the next begins at `until`.
 fn one_stall(
-    crowd: &mut Crowd,
+    cluster: &mut Cluster,
     staller: Host,
     at: Time,
     wake: Time,
     until: Time,
     report: &mut Stalls,
 ) {
-    crowd.pass(at);
+    cluster.pass(at);
     report.stalls += 1;
-    let all = crowd.size();
+    let all = cluster.size();
     let mut alive = None;
     let mut dead_no_more = Since(wake, true);
-    while crowd.world.now() < until {
-        let Some((now, turns)) = crowd.step() else {
+    while cluster.world.now() < until {
+        let Some((now, table_changes)) = cluster.step() else {
             break;
         };
-        for turn in turns {
-            match (turn.of == staller, turn.member.state) {
+        for change in table_changes {
+            match (change.of == staller, change.member.state) {
                 (false, State::Dead) => report.false_deaths += 1,
                 (false, State::Suspect) => report.suspicions += 1,
                 (true, State::Dead) => report.staller_deaths += 1,
@@ -139,9 +146,9 @@ fn one_stall(
             }
         }
         if now >= wake {
-            let everywhere = crowd.alive(staller) == all;
+            let everywhere = cluster.alive(staller) == all;
             alive = alive.or_else(|| everywhere.then_some(now));
-            dead_no_more.is(now, crowd.dead(staller) == 0);
+            dead_no_more.is(now, cluster.dead(staller) == 0);
         }
     }
     report.alive_again.push(alive.unwrap_or(until).since(wake));
@@ -149,7 +156,7 @@ fn one_stall(
     report.dead_no_more.push(span);
 }
 
-/// Since when something has held without a break.
+/// Tracks since when a condition has held without interruption.
 struct Since(Time, bool);
 
 impl Since {
@@ -160,46 +167,46 @@ impl Since {
         self.1 = holds;
     }
 
-    /// How long after `from` that was; until the end when it does not hold.
+    /// The time from `from` until the condition began to hold, or until `end` if it does not hold.
     fn after(&self, from: Time, end: Time) -> Duration {
         if self.1 { self.0 } else { end }.since(from)
     }
 }
 
-/// A crowd that is cut in two halves for `span`; from the heal until everybody finds everybody,
-/// ten minutes when they don't.
+/// Partitions a cluster into halves for `span`, and measures the time from the end of the partition
+/// until convergence, capped at ten minutes.
 #[must_use]
 pub fn heals_after(seed: u64, hosts: u32, link: Link, span: Duration) -> Duration {
-    let patience = Duration::from_secs(600);
-    let whole = GATHERED_BY + SETTLE * 2 + span + patience;
-    let mut crowd = gathered(seed, hosts, link, whole);
-    let from = crowd.world.now() + SETTLE;
-    crowd.pass(from);
-    let at = crowd.world.now();
+    let timeout = Duration::from_secs(600);
+    let whole = CONVERGENCE_TIMEOUT + SETTLE * 2 + span + timeout;
+    let mut cluster = converged(seed, hosts, link, whole);
+    let from = cluster.world.now() + SETTLE;
+    cluster.pass(from);
+    let at = cluster.world.now();
     let half = (0..hosts / 2).map(Host).collect();
-    crowd.world.fault_at(at, Fault::Partition(half, span));
+    cluster.world.fault_at(at, Fault::Partition(half, span));
     let healed = at + span;
-    crowd.pass(healed);
-    crowd.gather(healed + patience);
-    crowd.world.now().since(healed)
+    cluster.pass(healed);
+    cluster.converge(healed + timeout);
+    cluster.world.now().since(healed)
 }
 
-/// What `hosts` nodes send in a minute in which nothing happens.
+/// Measures the traffic of `hosts` idle nodes over a minute.
 #[must_use]
 pub fn idle(seed: u64, hosts: u32, link: Link) -> Idle {
     let span = Duration::from_secs(60);
-    let mut crowd = gathered(seed, hosts, link, GATHERED_BY + SETTLE + span * 2);
-    let from = crowd.world.now() + SETTLE + Duration::from_secs(20);
-    crowd.pass(from);
-    let sent = |crowd: &Crowd| {
-        let all = (0..hosts).map(|host| crowd.world.network.sent(Host(host)));
+    let mut cluster = converged(seed, hosts, link, CONVERGENCE_TIMEOUT + SETTLE + span * 2);
+    let from = cluster.world.now() + SETTLE + Duration::from_secs(20);
+    cluster.pass(from);
+    let sent = |cluster: &Cluster| {
+        let all = (0..hosts).map(|host| cluster.world.network.sent(Host(host)));
         all.fold((0, 0), |(bytes, datagrams), sent| {
             (bytes + sent.total(), datagrams + sent.datagrams)
         })
     };
-    let before = sent(&crowd);
-    crowd.pass(from + span);
-    let after = sent(&crowd);
+    let before = sent(&cluster);
+    cluster.pass(from + span);
+    let after = sent(&cluster);
     let per_node = |count: u64| count / u64::from(hosts) / span.as_secs();
     Idle {
         bytes_per_second: per_node(after.0 - before.0),
@@ -207,30 +214,32 @@ pub fn idle(seed: u64, hosts: u32, link: Link) -> Idle {
     }
 }
 
-/// A node describes itself anew until every node has it; `changes` times, 5 s apart.
+/// Measures the time from a metadata change until every node has it, `changes` times, 5 s apart.
 #[must_use]
 pub fn description_spread(seed: u64, hosts: u32, link: Link, changes: u16) -> Spans {
     let each = Duration::from_secs(5);
-    let span = GATHERED_BY + SETTLE * 2 + each * u32::from(changes + 1);
-    let mut crowd = gathered(seed, hosts, link, span);
+    let span = CONVERGENCE_TIMEOUT + SETTLE * 2 + each * u32::from(changes + 1);
+    let mut cluster = converged(seed, hosts, link, span);
     let mut rng = Rng::new(seed ^ 0xde5c);
     let mut spans = Spans::default();
-    let from = crowd.world.now() + SETTLE;
-    crowd.pass(from);
+    let from = cluster.world.now() + SETTLE;
+    cluster.pass(from);
     for change in 0..changes {
-        let at = crowd.world.now();
+        let at = cluster.world.now();
         let host = some_host(&mut rng, hosts);
         let mut meta = meta_of(host);
         meta.weight = 2 + change % 900;
-        crowd.world.call_at(at, host, Call::Describe(meta.clone()));
-        let mut unaware = crowd.size();
+        cluster
+            .world
+            .call_at(at, host, Call::Describe(meta.clone()));
+        let mut unaware = cluster.size();
         let mut took = each;
-        while crowd.world.now() < at + each {
-            let Some((now, turns)) = crowd.step() else {
+        while cluster.world.now() < at + each {
+            let Some((now, table_changes)) = cluster.step() else {
                 break;
             };
-            let about = |turn: &&Turn| turn.of == host && turn.member.meta == meta;
-            unaware = unaware.saturating_sub(turns.iter().filter(about).count());
+            let about = |change: &&TableChange| change.of == host && change.member.meta == meta;
+            unaware = unaware.saturating_sub(table_changes.iter().filter(about).count());
             if unaware == 0 && took == each {
                 took = now.since(at);
             }
@@ -240,12 +249,12 @@ pub fn description_spread(seed: u64, hosts: u32, link: Link, changes: u16) -> Sp
     spans
 }
 
-/// A crowd in which everybody has found everybody.
-fn gathered(seed: u64, hosts: u32, link: Link, span: Duration) -> Crowd {
-    let mut crowd = Crowd::new(seed, hosts, link, GATHERED_BY + SETTLE + span);
-    let whole = crowd.gather(Time::ZERO + GATHERED_BY);
+/// Returns a cluster that has converged.
+fn converged(seed: u64, hosts: u32, link: Link, span: Duration) -> Cluster {
+    let mut cluster = Cluster::new(seed, hosts, link, CONVERGENCE_TIMEOUT + SETTLE + span);
+    let whole = cluster.converge(Time::ZERO + CONVERGENCE_TIMEOUT);
     assert!(whole, "seed {seed}: {hosts} nodes did not find each other");
-    crowd
+    cluster
 }
 
 fn some_host(rng: &mut Rng, hosts: u32) -> Host {

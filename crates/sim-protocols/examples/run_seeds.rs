@@ -1,9 +1,10 @@
-//! Courses from seed to seed on all cores: prints the broken ones, and how many there were.
+//! Runs a range of seeds on all cores, and prints the scenarios that violate an invariant.
 //!
-//! `cargo run --release -p roundsman-sim-protocols --example courses -- store any 0 1000`, or `groups Wild`.
-//! Every thousand seeds it says how far it is. With `sum` as the last word it also sums up every
-//! line of every trace, at half the speed: two builds with the same sum did exactly the same.
-#![expect(clippy::print_stdout, reason = "a tool for people")]
+//! Usage: `cargo run --release -p roundsman-sim-protocols --example run_seeds -- ARGS`, with
+//! arguments such as `store any 0 1000` or `groups LongPauses 0 1000`. Progress is printed every thousand
+//! seeds. With `sum` as the last argument it also prints a checksum of all traces, at half the
+//! speed. Two builds with the same checksum behaved identically.
+#![expect(clippy::print_stdout, reason = "the example prints its results")]
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -11,7 +12,7 @@ use sim_protocols::{groups, store};
 
 /// The violation, if any, and the checksum of the trace.
 type Ran = (Option<String>, u64);
-/// Runs one course.
+/// Runs the scenario for one seed.
 type Run = Box<dyn Fn(u64) -> Ran + Sync>;
 
 fn kinds(of: &str, name: &str, keep: usize) -> Vec<(String, Run)> {
@@ -19,31 +20,31 @@ fn kinds(of: &str, name: &str, keep: usize) -> Vec<(String, Run)> {
     if of == "store" {
         for kind in store::Kind::ALL {
             let run = move |seed| {
-                let report = store::run(&store::Course::draw(kind, seed), |_| {}, keep);
-                let broken = report.broken.map(|b| b.to_string());
-                (broken, report.trace.sum().1)
+                let report = store::run(&store::Scenario::generate(kind, seed), |_| {}, keep);
+                let violation = report.violation.map(|b| b.to_string());
+                (violation, report.trace.sum().1)
             };
             all.push((format!("{kind:?}"), Box::new(run)));
         }
     } else if of == "groups" {
         for kind in groups::Kind::ALL {
             let run = move |seed| {
-                let report = groups::run(&groups::Course::of(kind, seed), keep);
-                let broken = report.broken.map(|b| b.to_string());
-                (broken, report.trace.sum().1)
+                let report = groups::run(&groups::Scenario::of(kind, seed), keep);
+                let violation = report.violation.map(|b| b.to_string());
+                (violation, report.trace.sum().1)
             };
             all.push((format!("{kind:?}"), Box::new(run)));
         }
     }
     all.retain(|(kind, _)| name == "any" || kind == name);
-    assert!(!all.is_empty(), "no kind of course is called {name}");
+    assert!(!all.is_empty(), "no kind of scenario is called {name}");
     all
 }
 
 fn main() {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let [of, kind, from, until, rest @ ..] = words.as_slice() else {
-        println!("courses store|groups any|KIND FROM UNTIL [sum]");
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let [of, kind, from, until, rest @ ..] = arguments.as_slice() else {
+        println!("run_seeds store|groups any|KIND FROM UNTIL [sum]");
         return;
     };
     let number = |text: &str| text.parse::<u64>().expect("a seed is a number");
@@ -55,16 +56,16 @@ fn main() {
         for (kind, run) in &kinds {
             let ran = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| run(seed)));
             let panicked = || (Some("panicked".to_owned()), 0);
-            let (broken, trace) = ran.unwrap_or_else(|_| panicked());
+            let (violation, trace) = ran.unwrap_or_else(|_| panicked());
             count.fetch_add(1, Relaxed);
             sum.fetch_add(trace, Relaxed);
-            if let Some(broken) = broken {
+            if let Some(violation) = violation {
                 failed.fetch_add(1, Relaxed);
-                println!("{kind}, seed {seed}: {broken}");
+                println!("{kind}, seed {seed}: {violation}");
             }
         }
         if seed % 1_000 == 999 {
-            println!("at {seed}: {} courses", count.load(Relaxed));
+            println!("at {seed}: {} scenarios", count.load(Relaxed));
         }
     };
     std::thread::scope(|scope| {
@@ -79,7 +80,7 @@ fn main() {
     });
     let (count, failed) = (count.into_inner(), failed.into_inner());
     let sum = sum.into_inner();
-    println!("{count} courses, {failed} broken");
+    println!("{count} scenarios, {failed} failed");
     if !rest.is_empty() {
         println!("sum of all traces {sum:016x}");
     }

@@ -1,34 +1,34 @@
-//! What happens in one run: the world's plan, and who writes what when; drawn from a seed.
+//! Generates the faults and writes of a run from a seed.
 
 use base::{Duration, Rng, Time};
 
 use super::node::Call;
 use world::{Host, Mix, Plan};
 
-/// What a course is mostly about.
+/// The focus of a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// Loss, delay, duplication, reordering, slow links; nobody dies.
+    /// Loss, delay, duplication, reordering and slow links, without crashes.
     Network,
-    /// Partitions that outlast the retention, one-way cuts, pauses.
-    Cuts,
-    /// Crashes that keep the disk, and of all at once.
+    /// Partitions that outlast the retention, one-way partitions and pauses.
+    Partitions,
+    /// Crashes that keep the disk, of one process or of all at once.
     Crashes,
     /// Disks that are lost, rolled back, copied or slow.
     Disks,
-    /// Many deletes, and a short retention: floors and resets.
+    /// Many deletes and a short retention, which exercise garbage collection and resets.
     Deletes,
     /// Lost disks and crashes, and the origins of lost disks are retired.
     Retirement,
-    /// Everything at once.
+    /// All of the other kinds at once.
     All,
 }
 
 impl Kind {
-    /// All of them.
+    /// Every kind.
     pub const ALL: [Self; 7] = [
         Self::Network,
-        Self::Cuts,
+        Self::Partitions,
         Self::Crashes,
         Self::Disks,
         Self::Deletes,
@@ -38,25 +38,25 @@ impl Kind {
 
     const fn mix(self) -> Mix {
         let mut mix = Mix {
-            weather: false,
-            cuts: false,
+            bad_links: false,
+            partitions: false,
             crashes: false,
             disks: false,
             pauses: Duration::ZERO,
             moves: false,
         };
         match self {
-            Self::Network => mix.weather = true,
-            Self::Cuts => {
-                (mix.cuts, mix.weather) = (true, true);
+            Self::Network => mix.bad_links = true,
+            Self::Partitions => {
+                (mix.partitions, mix.bad_links) = (true, true);
                 mix.pauses = Duration::from_secs(15);
             }
-            Self::Crashes => (mix.crashes, mix.weather) = (true, true),
+            Self::Crashes => (mix.crashes, mix.bad_links) = (true, true),
             Self::Disks | Self::Retirement => {
-                (mix.disks, mix.crashes, mix.weather, mix.cuts) = (true, true, true, true);
+                (mix.disks, mix.crashes, mix.bad_links, mix.partitions) = (true, true, true, true);
             }
             Self::Deletes => {
-                (mix.cuts, mix.crashes, mix.weather) = (true, true, true);
+                (mix.partitions, mix.crashes, mix.bad_links) = (true, true, true);
                 mix.pauses = Duration::from_secs(15);
             }
             Self::All => {
@@ -67,7 +67,7 @@ impl Kind {
         mix
     }
 
-    /// How many of a hundred writes are deletes.
+    /// The percentage of writes that are deletes.
     const fn deletes(self) -> u64 {
         match self {
             Self::Deletes | Self::All => 40,
@@ -76,10 +76,10 @@ impl Kind {
     }
 }
 
-/// One run, whole.
+/// The settings, faults and writes of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Course {
-    /// What it is mostly about.
+pub struct Scenario {
+    /// The focus of the scenario.
     pub kind: Kind,
     /// The hosts, the faults and the end.
     pub plan: Plan,
@@ -87,26 +87,27 @@ pub struct Course {
     pub retention: Duration,
     /// Whether origins whose disk is gone are retired.
     pub retires: bool,
-    /// Whether news is pushed at all.
+    /// Whether changes are pushed in addition to being pulled.
     pub push: bool,
-    /// Who writes what when, in the order of time.
+    /// The writes, ordered by time.
     pub calls: Vec<(Time, Host, Call)>,
 }
 
-/// How long it stays calm at the end: exchanges with everybody, then floors, then a collapse.
-const CALM: Duration = Duration::from_secs(28);
-/// When, in the calm, somebody collapses what is contested: an exchange whose connection broke is
-/// begun anew only after ten seconds.
+/// The length of the final phase without faults. It allows for exchanges with all peers, garbage
+/// collection and a collapse write.
+const HEALTHY_PHASE: Duration = Duration::from_secs(28);
+/// When the collapse writes occur in the final phase. An exchange whose connection broke is retried
+/// only after ten seconds.
 const COLLAPSE_AFTER: Duration = Duration::from_secs(13);
 
-impl Course {
-    /// Three to five hosts, 10 to 40 seconds of trouble, one to eight keys.
+impl Scenario {
+    /// Generates a scenario with three to five hosts, 10 to 40 s of faults and one to eight keys.
     #[must_use]
-    pub fn draw(kind: Kind, seed: u64) -> Self {
+    pub fn generate(kind: Kind, seed: u64) -> Self {
         let mut rng = Rng::new(seed ^ 0x570_4e5);
         let hosts = 3 + u32::try_from(rng.below(3)).expect("small");
-        let stormy = Duration::from_millis(10_000 + rng.below(30_000));
-        let plan = Plan::draw(seed, hosts, kind.mix(), stormy, CALM);
+        let fault_phase = Duration::from_millis(10_000 + rng.below(30_000));
+        let plan = Plan::generate(seed, hosts, kind.mix(), fault_phase, HEALTHY_PHASE);
         let retention = if kind == Kind::Deletes {
             Duration::from_millis(1_000 + rng.below(6_000))
         } else {
@@ -134,8 +135,8 @@ pub(crate) fn key(n: u64) -> Vec<u8> {
 
 fn writes(kind: Kind, rng: &mut Rng, plan: &Plan) -> Vec<(Time, Host, Call)> {
     let keys = 1 + rng.below(8);
-    let span = plan.calm_from.0;
-    // Either every key has an owner, who changes now and then, or everybody writes everything.
+    let span = plan.healthy_from.0;
+    // Either each key has one writer, which changes periodically, or all hosts write all keys.
     let shift = rng.chance(50).then(|| 2_000_000 + rng.below(10_000_000));
     let mut calls = Vec::new();
     let count = 5 + rng.below(60);
@@ -164,7 +165,7 @@ fn write(kind: Kind, rng: &mut Rng, name: u64, n: u64) -> Call {
     if rng.chance(kind.deletes()) {
         return Call::Delete(key(name));
     }
-    // Often a value that was there before: the same content is not the same write.
+    // Often repeat an earlier value, because equal content must still count as a new write.
     let value = if rng.chance(30) {
         format!("v{}", rng.below(3))
     } else {
@@ -173,9 +174,9 @@ fn write(kind: Kind, rng: &mut Rng, name: u64, n: u64) -> Call {
     Call::Put(key(name), value.into_bytes())
 }
 
-/// More at once than fits the datagrams.
+/// Adds more simultaneous writes than fit into the datagrams of a push.
 fn burst(calls: &mut Vec<(Time, Host, Call)>, rng: &mut Rng, plan: &Plan) {
-    let at = rng.below(plan.calm_from.0);
+    let at = rng.below(plan.healthy_from.0);
     let host = any(rng, plan);
     for n in 0..60 + rng.below(60) {
         let value = vec![b'x'; 20 + usize::try_from(rng.below(100)).expect("small")];
@@ -183,11 +184,11 @@ fn burst(calls: &mut Vec<(Time, Host, Call)>, rng: &mut Rng, plan: &Plan) {
     }
 }
 
-/// In the calm, one host writes once more what is contested.
+/// In the final phase, one host overwrites every key that has siblings.
 fn collapses(calls: &mut Vec<(Time, Host, Call)>, rng: &mut Rng, plan: &Plan) {
     let owner = any(rng, plan);
     for n in (0..8).chain(100..220) {
-        let at = plan.calm_from + COLLAPSE_AFTER;
+        let at = plan.healthy_from + COLLAPSE_AFTER;
         calls.push((at, owner, Call::Collapse(key(n))));
     }
 }
@@ -201,21 +202,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_seed_draws_the_same_course() {
+    fn the_same_seed_generates_the_same_scenario() {
         for seed in 0..50 {
             for kind in Kind::ALL {
-                let draw = || Course::draw(kind, seed);
-                assert_eq!(draw(), draw(), "seed {seed}");
+                let generate = || Scenario::generate(kind, seed);
+                assert_eq!(generate(), generate(), "seed {seed}");
             }
         }
     }
 
     #[test]
-    fn nothing_but_the_collapse_is_written_in_the_calm() {
+    fn only_collapse_writes_occur_after_the_faults_end() {
         for seed in 0..200 {
-            let course = Course::draw(Kind::All, seed);
-            for (at, _, call) in &course.calls {
-                let late = *at > course.plan.calm_from + Duration::from_secs(1);
+            let scenario = Scenario::generate(Kind::All, seed);
+            for (at, _, call) in &scenario.calls {
+                let late = *at > scenario.plan.healthy_from + Duration::from_secs(1);
                 assert!(!late || matches!(call, Call::Collapse(_)), "seed {seed}");
             }
         }

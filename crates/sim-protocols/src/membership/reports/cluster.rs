@@ -1,4 +1,4 @@
-//! Many nodes without promises: who holds whom for what, counted as the words come.
+//! A large cluster without invariant checks, which counts how the nodes list each other.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,80 +9,80 @@ use base::{Duration, NodeId, Time};
 use super::super::node::{Call, Observation, Peer};
 use world::{Happened, Host, Link, Plan, Step, World};
 
-/// How long something took, many times.
+/// A sorted sample of durations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Spans(Vec<Duration>);
 
 impl Spans {
-    /// One more.
+    /// Adds a duration.
     pub fn push(&mut self, span: Duration) {
         let at = self.0.partition_point(|other| *other <= span);
         self.0.insert(at, span);
     }
 
-    /// All of another's.
+    /// Adds all durations of another sample.
     pub fn extend(&mut self, other: Self) {
         self.0.extend(other.0);
         self.0.sort_unstable();
     }
 
-    /// How many there are.
+    /// Returns the size of the sample.
     #[must_use]
     pub const fn count(&self) -> usize {
         self.0.len()
     }
 
-    /// What so many of a hundred do not exceed (nearest rank); zero of nothing.
+    /// Returns a percentile by the nearest-rank method, or zero for an empty sample.
     #[must_use]
     pub fn percentile(&self, percent: usize) -> Duration {
         let rank = (self.0.len() * percent).div_ceil(100).max(1) - 1;
         self.0.get(rank).copied().unwrap_or_default()
     }
 
-    /// The middle one.
+    /// Returns the 50th percentile.
     #[must_use]
     pub fn median(&self) -> Duration {
         self.percentile(50)
     }
 
-    /// The longest.
+    /// Returns the maximum.
     #[must_use]
     pub fn longest(&self) -> Duration {
         self.percentile(100)
     }
 }
 
-/// What changed in one table.
+/// A change in one node's member table.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Turn {
-    /// Whose table.
+pub struct TableChange {
+    /// The host whose table changed.
     pub at: Host,
-    /// The member that it is about.
+    /// The host of the changed member.
     pub of: Host,
-    /// What it is held for now.
+    /// The member's new record.
     pub member: Member,
 }
 
 /// Many nodes in one world, all of which join through host 0.
-pub struct Crowd {
-    /// The world that they are in.
+pub struct Cluster {
+    /// The simulated hosts.
     pub world: World<Peer>,
     hosts: BTreeMap<NodeId, Host>,
-    /// What each holds each for; `[at][of]`.
+    /// The state of each member in each table, indexed as `[at][of]`.
     held: Vec<Vec<Option<State>>>,
-    /// How many hold each for alive, itself included.
+    /// For each host, the number of nodes that list it as alive, including itself.
     alive: Vec<usize>,
-    /// How many hold each for dead.
+    /// For each host, the number of nodes that list it as dead.
     dead: Vec<usize>,
-    /// Pairs held for alive.
+    /// The sum of `alive`.
     pairs: usize,
 }
 
-impl Crowd {
-    /// `hosts` nodes that boot at once and are told of host 0.
+impl Cluster {
+    /// Creates `hosts` nodes that boot at once.
     #[must_use]
     pub fn new(seed: u64, hosts: u32, link: Link, span: Duration) -> Self {
-        let mut plan = Plan::calm(seed, hosts, span);
+        let mut plan = Plan::fault_free(seed, hosts, span);
         plan.link = link;
         let many = hosts as usize;
         Self {
@@ -101,47 +101,47 @@ impl Crowd {
         self.held.len()
     }
 
-    /// Lets the next thing happen; what changed in whose table, `None` at the end.
-    pub fn step(&mut self) -> Option<(Time, Vec<Turn>)> {
+    /// Processes the next event, and returns the table changes. Returns `None` at the end.
+    pub fn step(&mut self) -> Option<(Time, Vec<TableChange>)> {
         let step = self.world.step()?;
-        let mut turns = Vec::new();
+        let mut table_changes = Vec::new();
         if let Some(host) = step.host {
             self.follow(&step, host);
             for observation in step.observed {
-                turns.extend(self.hear(host, observation));
+                table_changes.extend(self.observe(host, observation));
             }
         }
-        Some((step.at, turns))
+        Some((step.at, table_changes))
     }
 
-    /// Steps until everybody holds everybody for alive, or `until` has come; whether they do.
-    pub fn gather(&mut self, until: Time) -> bool {
-        while !self.is_whole() && self.world.now() < until {
+    /// Runs until the cluster has converged or `until` is reached. Returns whether it converged.
+    pub fn converge(&mut self, until: Time) -> bool {
+        while !self.is_converged() && self.world.now() < until {
             if self.step().is_none() {
                 return false;
             }
         }
-        self.is_whole()
+        self.is_converged()
     }
 
-    /// Steps until `until`, through whatever happens.
+    /// Runs until `until`.
     pub fn pass(&mut self, until: Time) {
         while self.world.now() < until && self.step().is_some() {}
     }
 
-    /// Whether everybody holds everybody for alive.
+    /// Returns whether every node lists every node as alive.
     #[must_use]
-    pub const fn is_whole(&self) -> bool {
+    pub const fn is_converged(&self) -> bool {
         self.pairs == self.size() * self.size()
     }
 
-    /// How many hold this one for alive, itself included.
+    /// Returns how many nodes list this host as alive, including itself.
     #[must_use]
     pub fn alive(&self, host: Host) -> usize {
         self.alive[host.index()]
     }
 
-    /// How many hold this one for dead.
+    /// Returns how many nodes list this host as dead.
     #[must_use]
     pub fn dead(&self, host: Host) -> usize {
         self.dead[host.index()]
@@ -164,7 +164,7 @@ impl Crowd {
         }
     }
 
-    fn hear(&mut self, host: Host, observation: Observation) -> Option<Turn> {
+    fn observe(&mut self, host: Host, observation: Observation) -> Option<TableChange> {
         let member = match observation {
             Observation::Began(me) => {
                 self.hosts.insert(me.id, host);
@@ -185,7 +185,7 @@ impl Crowd {
         };
         let of = self.hosts[&member.id];
         self.set(host, of, Some(member.state));
-        Some(Turn {
+        Some(TableChange {
             at: host,
             of,
             member,
@@ -210,7 +210,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentiles_are_those_of_the_nearest_rank() {
+    fn percentiles_use_the_nearest_rank() {
         let mut spans = Spans::default();
         for n in [5, 1, 4, 2, 3] {
             spans.push(Duration::from_secs(n));

@@ -1,8 +1,8 @@
-//! What must hold after every step of a cluster, whatever happens.
+//! Checks the invariants of membership after every step.
 //!
-//! The run shows every step to a [`Watch`], which keeps the truth (who runs, what each member
-//! ever said of itself) beside each node's table, and names the first promise that broke. Every
-//! intermediate transition is looked at: an illegal one that a later one hides is still found.
+//! A [`Checker`] compares each node's member table with the ground truth: which processes run, and
+//! what each member has claimed about itself. It checks every intermediate transition, so it finds
+//! an illegal one even if a later one hides it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -10,154 +10,154 @@ use ::membership::{Incarnation, Member, State};
 use base::{Duration, NodeId, Time};
 
 use super::node::{Call, Observation, PACKET_SIZE, Peer};
-use super::truth::{Skies, Truth};
+use super::truth::{Connectivity, Truth};
 use world::{Happened, Host, Plan, Step, World};
 
-/// One promise of the cluster.
+/// An invariant of the membership protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Promise {
-    /// In one node's table a member only moves forward: to a higher incarnation, or at the same
-    /// one from alive to suspect to dead to left. Nobody calls itself suspect or dead.
+pub enum Invariant {
+    /// In one node's table a member only moves forward: to a higher incarnation, or at the same one
+    /// from alive to suspect to dead to left. No node lists itself as suspect or dead.
     LegalTransitions,
-    /// No incarnation is seen that its subject did not claim, none of a new life is behind an
-    /// older life's, and what is said of a living member is what it said itself.
-    OnlyTheSubjectRaises,
-    /// Every change of a table is said.
-    EveryChangeIsSaid,
-    /// A member that runs, does not stand still and has good links to a majority is not declared
-    /// dead by another that is not cut off, even one that stands still at times or has bad links;
-    /// and one that has said farewell is not dead but left.
+    /// Only a member raises its own incarnation, also across restarts. The address and metadata of
+    /// a live member are those that it published.
+    OnlyOwnerRaisesIncarnation,
+    /// Every change of a table is reported.
+    EveryChangeIsReported,
+    /// A running member that is not stalled and has good links to a majority is not declared dead
+    /// by a node that is not partitioned, even if that node stalls or has bad links. A member that
+    /// left gracefully is listed as left, not as dead.
     NoFalseDeath,
-    /// Nobody accuses running members more than a few times a minute: who hears badly doubts
-    /// itself first.
-    DoubtsItself,
-    /// A dead process is not held alive for long by anybody who can reach the others.
+    /// No node accuses running members more than a few times a minute. A node with bad reception
+    /// lowers its own health score first.
+    FewFalseAccusations,
+    /// No node that can reach the others lists a dead process as alive for long.
     DeathIsNoticed,
-    /// When nothing is wrong any more, every running node finds exactly the running ones alive,
-    /// as they describe themselves. While links lose datagrams: nobody holds one of them for gone.
-    HealsCompletely,
-    /// Who has left stays so, and is not alive or dead in anybody's table once all have talked.
+    /// After the faults have ended, every running node lists exactly the running nodes as alive,
+    /// with their current metadata. While links lose datagrams, suspicions are allowed.
+    Converges,
+    /// Once the cluster has converged, every table that lists a departed member lists it as left.
     LeftStaysLeft,
     /// No table holds two living members of one name.
     OneNameOneMember,
-    /// Datagrams keep to their size, streams and tables to a bound.
+    /// Datagrams, stream messages and tables stay within their size limits.
     Bounded,
-    /// When there is nothing to do, the node waits.
-    Rest,
+    /// An idle node waits instead of spinning.
+    NoSpinning,
 }
 
-/// A promise that was not kept.
-pub type Broken = world::Broken<Promise>;
+/// A violation of a membership invariant.
+pub type Violation = world::Violation<Invariant>;
 
-/// How long things must have been good before a declared death counts as false: longer than any
-/// suspicion that began while they were bad.
+/// How long conditions must have been good before a declared death counts as false. It exceeds any
+/// suspicion that began during a fault.
 const SETTLED: Duration = Duration::from_secs(20);
-/// How often a node may accuse members that run, within a minute.
+/// How often a node may accuse running members within a minute.
 const ACCUSATIONS: usize = 15;
-/// How long a dead process may be held alive by a node that can reach the others.
+/// How long a node that can reach the others may list a dead process as alive.
 const NOTICED: Duration = Duration::from_secs(30);
-/// How long the cluster may take to be whole again.
+/// How long the cluster may take to converge.
 const HEALED: Duration = Duration::from_secs(10);
-/// The bytes of one stream message at most, at the sizes of these worlds.
+/// The maximum size of a stream message, for clusters of the simulated sizes.
 const STREAM_SIZE: usize = 64 * 1024;
-/// Deadlines in a row at one instant that are no rest.
-const RESTLESS: u32 = 50;
+/// More ticks than this at one instant count as spinning.
+const MAX_TICKS_AT_ONCE: u32 = 50;
 
-/// One node's table as its words make it.
+/// One node's member table, reconstructed from its reports.
 #[derive(Debug)]
 struct Table {
     of: NodeId,
     members: BTreeMap<NodeId, Member>,
     /// Since when a member has been known at its incarnation.
     learned: BTreeMap<NodeId, Time>,
-    /// When it accused members that ran, within the last minute.
+    /// When the node accused running members, within the last minute.
     accused: VecDeque<Time>,
 }
 
-/// All that has been seen so far.
+/// The state of the invariant checks.
 #[derive(Debug)]
-pub(super) struct Watch {
-    broken: Option<Broken>,
+pub(super) struct Checker {
+    violation: Option<Violation>,
     now: Time,
     truth: Truth,
-    skies: Skies,
+    connectivity: Connectivity,
     tables: BTreeMap<Host, Table>,
-    /// Each declared death, once.
+    /// The declared deaths that have been checked.
     deaths: BTreeSet<(NodeId, Incarnation)>,
-    calm_from: Time,
-    /// Whether datagrams are lost even when it is calm.
-    rains: bool,
-    /// When the cluster must be whole, unless something happens before.
-    whole_by: Time,
-    /// Whether something was said since the last look at the whole.
-    news: bool,
+    healthy_from: Time,
+    /// Whether links lose datagrams even after the faults have ended.
+    is_lossy: bool,
+    /// When the cluster must have converged, unless it is disturbed again.
+    converged_by: Time,
+    /// Whether any node has reported something since the last convergence check.
+    has_changes: bool,
     ticks: (Option<Host>, Time, u32),
 }
 
-impl Watch {
+impl Checker {
     pub(super) fn new(plan: &Plan) -> Self {
-        let calm_from = plan.calm_from;
+        let healthy_from = plan.healthy_from;
         Self {
-            broken: None,
+            violation: None,
             now: Time::ZERO,
             truth: Truth::default(),
-            skies: Skies::new(plan.hosts),
+            connectivity: Connectivity::new(plan.hosts),
             tables: BTreeMap::new(),
             deaths: BTreeSet::new(),
-            calm_from,
-            rains: plan.link.loss > 0,
-            whole_by: calm_from + HEALED,
-            news: true,
+            healthy_from,
+            is_lossy: plan.link.loss > 0,
+            converged_by: healthy_from + HEALED,
+            has_changes: true,
             ticks: (None, Time::ZERO, 0),
         }
     }
 
-    /// Looks at a step; the first promise that broke, if one did.
-    pub(super) fn after(&mut self, world: &World<Peer>, step: &Step<Peer>) -> Option<Broken> {
+    /// Checks a step, and returns the first violation.
+    pub(super) fn after(&mut self, world: &World<Peer>, step: &Step<Peer>) -> Option<Violation> {
         self.now = step.at;
-        self.news |= !step.observed.is_empty();
+        self.has_changes |= !step.observed.is_empty();
         self.follow_the_world(world, step);
         if let Some(host) = step.host {
             for observation in &step.observed {
-                self.hear(host, observation);
+                self.observe(host, observation);
             }
-            self.look_at(world, host);
+            self.check_table(world, host);
         }
-        self.rest(step);
+        self.check_spinning(step);
         self.deaths_are_noticed();
-        self.whole_again();
-        self.broken.take()
+        self.check_convergence();
+        self.violation.take()
     }
 
-    /// Looks at everything once more at the end of the world; with what broke, whether the
-    /// cluster had the time to be whole.
-    pub(super) fn at_the_end(&mut self, end: Time) -> (Option<Broken>, bool) {
+    /// Runs the final checks. Returns the first violation, and whether the cluster had enough time
+    /// to converge.
+    pub(super) fn at_the_end(&mut self, end: Time) -> (Option<Violation>, bool) {
         self.now = end;
-        self.news = true;
+        self.has_changes = true;
         self.deaths_are_noticed();
-        self.whole_again();
-        (self.broken.take(), end >= self.whole_by)
+        self.check_convergence();
+        (self.violation.take(), end >= self.converged_by)
     }
 
-    /// What people may still change: joins and calls put the moment of wholeness off.
+    /// Postpones the convergence deadline after a restart or an operator's action.
     pub(super) fn disturbed(&mut self) {
-        self.whole_by = self.now.max(self.calm_from) + HEALED;
-        self.news = true;
+        self.converged_by = self.now.max(self.healthy_from) + HEALED;
+        self.has_changes = true;
     }
 
     fn follow_the_world(&mut self, world: &World<Peer>, step: &Step<Peer>) {
         match &step.what {
             Happened::Booted => {
-                self.skies.whole_from(step.host, step.at);
+                self.connectivity.connected_from(step.host, step.at);
                 self.disturbed();
             }
             Happened::Crashed => self.gone(world),
             Happened::Moved => {
-                self.skies.moved(step.host, step.at);
+                self.connectivity.moved(step.host, step.at);
                 self.disturbed();
             }
             Happened::Faulted(fault) => {
-                self.skies.fault(step.at, fault);
+                self.connectivity.fault(step.at, fault);
                 self.gone(world);
             }
             Happened::Called(Call::Join(_)) => {}
@@ -166,7 +166,7 @@ impl Watch {
         }
     }
 
-    /// Ends the lives whose processes run no more.
+    /// Records the end of each process that is no longer running.
     fn gone(&mut self, world: &World<Peer>) {
         let gone: Vec<Host> = self.tables.keys().copied().collect();
         for host in gone.into_iter().filter(|&h| world.node(h).is_none()) {
@@ -176,33 +176,36 @@ impl Watch {
         }
     }
 
-    fn hear(&mut self, host: Host, observation: &Observation) {
+    fn observe(&mut self, host: Host, observation: &Observation) {
         match observation {
             Observation::Began(me) => self.begin(host, me),
             Observation::Changed(member) => self.changed(host, member),
             Observation::Forgotten(id) => {
-                let table = self.tables.get_mut(&host).expect("speaks, so it began");
+                let table = self
+                    .tables
+                    .get_mut(&host)
+                    .expect("a node reports only after it has started");
                 table.members.remove(id);
                 table.learned.remove(id);
             }
             Observation::Accused(whom, by, _) => self.accused(host, *whom, *by),
             Observation::Refused(_) | Observation::MassLoss(..) => {}
-            Observation::Left => self.farewell(host),
+            Observation::Left => self.record_leave(host),
         }
     }
 
-    fn farewell(&mut self, host: Host) {
+    fn record_leave(&mut self, host: Host) {
         let table = &self.tables[&host];
         let mut known = table.members.values();
-        let company = known.any(|m| m.id != table.of && m.state == State::Alive);
-        self.truth.said_farewell(table.of, company);
+        let has_peers = known.any(|m| m.id != table.of && m.state == State::Alive);
+        self.truth.left(table.of, has_peers);
     }
 
     fn begin(&mut self, host: Host, me: &Member) {
         if let Some(before) = self.truth.began(host, me, self.now) {
-            self.fails(Promise::OnlyTheSubjectRaises, || {
+            self.fails(Invariant::OnlyOwnerRaisesIncarnation, || {
                 format!(
-                    "{} starts a new life at {:?}, its last was at {before:?}",
+                    "{} restarts at {:?}, its last was at {before:?}",
                     me.name, me.incarnation
                 )
             });
@@ -227,7 +230,10 @@ impl Watch {
             self.death_is_true(host, member);
         }
         let now = self.now;
-        let table = self.tables.get_mut(&host).expect("speaks, so it began");
+        let table = self
+            .tables
+            .get_mut(&host)
+            .expect("a node reports only after it has started");
         let before = table.members.insert(member.id, member.clone());
         if before.is_none_or(|before| before.incarnation != member.incarnation) {
             table.learned.insert(member.id, now);
@@ -236,9 +242,15 @@ impl Watch {
     }
 
     fn accused(&mut self, host: Host, whom: NodeId, by: NodeId) {
-        let runs = self.truth.life(whom).is_some_and(|life| life.runs);
+        let runs = self
+            .truth
+            .identity(whom)
+            .is_some_and(|identity| identity.runs);
         let now = self.now;
-        let table = self.tables.get_mut(&host).expect("speaks, so it began");
+        let table = self
+            .tables
+            .get_mut(&host)
+            .expect("a node reports only after it has started");
         if !runs || by != table.of {
             return;
         }
@@ -251,7 +263,7 @@ impl Watch {
         table.accused.push_back(now);
         let count = table.accused.len();
         if count > ACCUSATIONS {
-            self.fails(Promise::DoubtsItself, || {
+            self.fails(Invariant::FewFalseAccusations, || {
                 format!(
                     "host {} accuses running members {count} times in a minute",
                     host.0
@@ -263,7 +275,7 @@ impl Watch {
     fn legal(&mut self, host: Host, of: NodeId, member: &Member) {
         let ghost = matches!(member.state, State::Suspect | State::Dead);
         if member.id == of && ghost {
-            self.fails(Promise::LegalTransitions, || {
+            self.fails(Invariant::LegalTransitions, || {
                 format!("host {} calls itself {:?}", host.0, member.state)
             });
         }
@@ -273,7 +285,7 @@ impl Watch {
         let rank = |m: &Member| (m.incarnation, m.state);
         if rank(member) < rank(before) {
             let before = before.clone();
-            self.fails(Promise::LegalTransitions, || {
+            self.fails(Invariant::LegalTransitions, || {
                 format!("at host {}: {} → {}", host.0, brief(&before), brief(member))
             });
         }
@@ -281,8 +293,8 @@ impl Watch {
 
     fn claimed_by_its_subject(&mut self, host: Host, member: &Member) {
         if let Some(why) = self.truth.contradicts(member) {
-            self.fails(Promise::OnlyTheSubjectRaises, || {
-                format!("host {} says {}: {why}", host.0, brief(member))
+            self.fails(Invariant::OnlyOwnerRaisesIncarnation, || {
+                format!("host {} reports {}: {why}", host.0, brief(member))
             });
         }
     }
@@ -291,18 +303,18 @@ impl Watch {
         if !self.deaths.insert((member.id, member.incarnation)) {
             return;
         }
-        let victim = |host| self.skies.are_good_for(host, self.now, SETTLED);
-        let accuser = |host| self.skies.are_whole_for(host, self.now, SETTLED);
-        let Some(life) = self.truth.life(member.id) else {
+        let victim = |host| self.connectivity.is_healthy_for(host, self.now, SETTLED);
+        let accuser = |host| self.connectivity.is_connected_for(host, self.now, SETTLED);
+        let Some(identity) = self.truth.identity(member.id) else {
             return;
         };
-        let current = member.incarnation >= life.first;
-        let there = life.runs || life.farewell_to_others;
-        if there && current && accuser(host) && victim(life.host) {
-            let state = if life.runs { "runs" } else { "has left" };
+        let current = member.incarnation >= identity.first;
+        let there = identity.runs || identity.left_with_peers;
+        if there && current && accuser(host) && victim(identity.host) {
+            let state = if identity.runs { "runs" } else { "has left" };
             let by = host.0;
-            self.fails(Promise::NoFalseDeath, || {
-                format!("host {by} declares {}, who {state}", brief(member))
+            self.fails(Invariant::NoFalseDeath, || {
+                format!("host {by} declares {}, which {state}", brief(member))
             });
         }
     }
@@ -315,15 +327,15 @@ impl Watch {
         let mut all = self.tables[&host].members.values();
         let other = all.find(|m| m.id != member.id && m.name == member.name && living(m));
         if let Some(other) = other.cloned() {
-            self.fails(Promise::OneNameOneMember, || {
+            self.fails(Invariant::OneNameOneMember, || {
                 let (one, two) = (brief(&other), brief(member));
                 format!("host {} holds both {one} and {two}", host.0)
             });
         }
     }
 
-    /// What the node has inside is what it said.
-    fn look_at(&mut self, world: &World<Peer>, host: Host) {
+    /// Checks that a node's table matches its reports and that it respects the size limits.
+    fn check_table(&mut self, world: &World<Peer>, host: Host) {
         let (Some(peer), Some(table)) = (world.node(host), self.tables.get(&host)) else {
             return;
         };
@@ -334,45 +346,45 @@ impl Watch {
             .members()
             .find(|&m| table.members.get(&m.id) != Some(m));
         let differs = differs.map(|m| (m.clone(), table.members.get(&m.id).cloned()));
-        let (has, said) = (core.members().count(), table.members.len());
-        let lives = self.truth.lives();
+        let (has, reported) = (core.members().count(), table.members.len());
+        let identities = self.truth.identities();
         let [datagram, stream] = peer.largest();
-        if let Some((inside, said)) = differs {
-            self.fails(Promise::EveryChangeIsSaid, || {
-                format!("host {} believes {inside:?} and said {said:?}", host.0)
+        if let Some((inside, reported)) = differs {
+            self.fails(Invariant::EveryChangeIsReported, || {
+                format!("host {} holds {inside:?} but reported {reported:?}", host.0)
             });
         }
-        if has != said {
-            self.fails(Promise::EveryChangeIsSaid, || {
-                format!("host {} has {has} members and said {said}", host.0)
+        if has != reported {
+            self.fails(Invariant::EveryChangeIsReported, || {
+                format!("host {} has {has} members but reported {reported}", host.0)
             });
         }
-        if datagram > PACKET_SIZE || stream > STREAM_SIZE || has > lives {
-            self.fails(Promise::Bounded, || {
+        if datagram > PACKET_SIZE || stream > STREAM_SIZE || has > identities {
+            self.fails(Invariant::Bounded, || {
                 format!(
-                    "host {}: {datagram} bytes at once, {stream} in a stream, {has} of {lives} lives",
+                    "host {}: {datagram} bytes at once, {stream} in a stream, {has} of {identities} identities",
                     host.0
                 )
             });
         }
     }
 
-    fn rest(&mut self, step: &Step<Peer>) {
+    fn check_spinning(&mut self, step: &Step<Peer>) {
         if step.what != Happened::Ticked {
             return;
         }
         let (host, at, count) = self.ticks;
         let again = (host, at) == (step.host, step.at);
         self.ticks = (step.host, step.at, if again { count + 1 } else { 0 });
-        if self.ticks.2 > RESTLESS {
-            self.fails(Promise::Rest, || {
+        if self.ticks.2 > MAX_TICKS_AT_ONCE {
+            self.fails(Invariant::NoSpinning, || {
                 format!("{host:?} is due again and again at once")
             });
         }
     }
 
     fn deaths_are_noticed(&mut self) {
-        for (id, life) in self.truth.ended_before(self.now, NOTICED) {
+        for (id, identity) in self.truth.ended_before(self.now, NOTICED) {
             for (host, table) in &self.tables {
                 let Some(member) = table.members.get(&id) else {
                     continue;
@@ -380,60 +392,60 @@ impl Watch {
                 let living = matches!(member.state, State::Alive | State::Suspect);
                 let known = table.learned.get(&id).copied().unwrap_or_default();
                 let long = self.now.since(known) > NOTICED
-                    && self.skies.are_good_for(*host, self.now, NOTICED);
+                    && self.connectivity.is_healthy_for(*host, self.now, NOTICED);
                 if living && long {
                     let what = format!(
                         "host {} still holds {}, whose process ended at {}",
                         host.0,
                         brief(member),
-                        life.since
+                        identity.since
                     );
-                    self.fails(Promise::DeathIsNoticed, || what);
+                    self.fails(Invariant::DeathIsNoticed, || what);
                     return;
                 }
             }
         }
     }
 
-    fn whole_again(&mut self) {
-        if self.now < self.whole_by || !self.news {
+    fn check_convergence(&mut self) {
+        if self.now < self.converged_by || !self.has_changes {
             return;
         }
-        self.news = false;
-        if let Some((promise, what)) = self.not_whole() {
-            self.fails(promise, || what);
+        self.has_changes = false;
+        if let Some((invariant, what)) = self.divergence() {
+            self.fails(invariant, || what);
         }
     }
 
-    fn not_whole(&self) -> Option<(Promise, String)> {
+    fn divergence(&self) -> Option<(Invariant, String)> {
         for (host, table) in &self.tables {
             for other in self.tables.values() {
                 let own = &other.members[&other.of];
                 let seen = table.members.get(&other.of);
                 let there = seen.is_some_and(|m| matches!(m.state, State::Alive | State::Suspect));
-                if seen != Some(own) && !(self.rains && there) {
+                if seen != Some(own) && !(self.is_lossy && there) {
                     let seen = seen.map_or_else(|| "nothing".to_owned(), brief);
-                    let what = format!("host {} sees {seen}, who is {}", host.0, brief(own));
-                    return Some((Promise::HealsCompletely, what));
+                    let what = format!("host {} sees {seen}, which is {}", host.0, brief(own));
+                    return Some((Invariant::Converges, what));
                 }
             }
             for member in table.members.values() {
                 let left = self.left_anywhere(member.id);
-                let gone = self.truth.life(member.id).is_some_and(|life| {
+                let gone = self.truth.identity(member.id).is_some_and(|identity| {
                     let noticed = if left { HEALED } else { NOTICED };
-                    !life.runs && self.now.since(life.since) > noticed
+                    !identity.runs && self.now.since(identity.since) > noticed
                 });
                 if !gone {
                     continue;
                 }
                 if matches!(member.state, State::Alive | State::Suspect) {
-                    let what = format!("host {} sees {}, who is gone", host.0, brief(member));
-                    let promise = [Promise::HealsCompletely, Promise::LeftStaysLeft];
-                    return Some((promise[usize::from(left)], what));
+                    let what = format!("host {} sees {}, which is gone", host.0, brief(member));
+                    let invariant = [Invariant::Converges, Invariant::LeftStaysLeft];
+                    return Some((invariant[usize::from(left)], what));
                 }
                 if left && member.state != State::Left {
-                    let what = format!("host {} sees {}, who has left", host.0, brief(member));
-                    return Some((Promise::LeftStaysLeft, what));
+                    let what = format!("host {} sees {}, which has left", host.0, brief(member));
+                    return Some((Invariant::LeftStaysLeft, what));
                 }
             }
         }
@@ -445,19 +457,19 @@ impl Watch {
         seen.any(|m| m.state == State::Left)
     }
 
-    fn fails(&mut self, promise: Promise, what: impl FnOnce() -> String) {
-        if self.broken.is_none() {
-            self.broken = Some(Broken {
-                promise,
+    fn fails(&mut self, invariant: Invariant, what: impl FnOnce() -> String) {
+        if self.violation.is_none() {
+            self.violation = Some(Violation {
+                invariant,
                 at: self.now,
                 host: None,
-                how: what(),
+                details: what(),
             });
         }
     }
 }
 
-/// A member in one short line.
+/// Formats a member in one short line.
 pub(super) fn brief(member: &Member) -> String {
     format!(
         "{} ({:.6}) {:?} at {}",

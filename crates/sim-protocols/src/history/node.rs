@@ -1,4 +1,4 @@
-//! One node's history as the world drives it. Does not know who owns what.
+//! Adapts one node's history to the [`Node`] interface. The cluster decides target ownership.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use base::{Time, Wall, Way};
 use health::history::{History, Input, Output, Past};
 use world::{Effect, Host, Node};
 
-/// 2026-01-01, in the middle of a week of ours.
+/// 2026-01-01, which is in the middle of one of the history's weekly periods.
 const BEGIN: i64 = 1_767_225_600_000;
 
-pub(super) struct Keeper {
+pub(super) struct HistoryNode {
     pub(super) history: History,
     /// How far its wall clock is ahead.
     pub(super) skew_ms: i64,
@@ -20,7 +20,7 @@ pub(super) fn host(node: usize) -> Host {
     Host(u32::try_from(node).expect("a few nodes"))
 }
 
-/// A node is named by its address, so that an answer finds its way back.
+/// A node is named by its address, so that responses can be routed by name.
 pub(super) fn node_name(node: usize) -> Arc<str> {
     host(node).address(0).to_string().into()
 }
@@ -29,7 +29,7 @@ pub(super) const fn wall(now: Time) -> Wall {
     Wall(BEGIN + (now.0 / 1_000).cast_signed())
 }
 
-impl Node for Keeper {
+impl Node for HistoryNode {
     type Call = Input;
     type Observation = Vec<Past>;
 
