@@ -1,0 +1,249 @@
+//! The cluster's outputs: effects for the node and events for the log.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use base::{Duration, NodeId, Version};
+use ownership::Change;
+
+use super::{Ask, Inquire, Streak, Tell};
+use crate::fleet::Vote;
+use crate::outcome::Finding;
+
+/// Something that the node must act on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Effect {
+    /// Write these records, then report the flush as persisted.
+    Persist(store::FlushId, Vec<store::Record>),
+    /// A target's owner or standbys have changed.
+    Owners(Change),
+    /// A key of the store has changed, and is on disk.
+    Stored(Vec<u8>),
+    /// This write is on two disks, or on the only one.
+    Confirmed(Version),
+    /// A peer requested a vote.
+    Ask(NodeId, Ask),
+    /// This node, as a standby, received an owner's streak counters.
+    Streak(Streak),
+    /// A peer requested the owner statistics of a target.
+    Inquire(NodeId, Inquire),
+    /// An owner responded to a request for its statistics.
+    Tell(NodeId, Tell),
+    /// A peer sent a history message.
+    History(NodeId, Vec<u8>),
+    /// The first sync has begun or ended.
+    FirstSync,
+    /// This member is alive; its yielded targets must be passed to ownership again.
+    Seated(Arc<str>),
+    /// This member is suspected (`true`), or no longer is.
+    Suspect(Arc<str>, bool),
+    /// The member list or a member's state has changed.
+    Members,
+    /// A newer watermark was accepted.
+    Watermarks,
+    /// This node may own targets from now on.
+    Ready,
+    /// The member with this id and name was removed permanently.
+    Forgotten(NodeId, Arc<str>),
+    /// This member was forgotten only because it has been dead for a long time.
+    Dropped(Arc<str>),
+    /// Another live node has this name, so this one must exit.
+    Refused(Arc<str>, SocketAddr),
+    /// This node has finished leaving the cluster.
+    Left,
+    /// For the log.
+    Notice(Notice),
+}
+
+/// An event for the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Notice {
+    /// A member reported that another one is unresponsive.
+    Accused {
+        /// The unresponsive member.
+        member: Arc<str>,
+        /// The member that reported it.
+        by: Arc<str>,
+    },
+    /// A member's state has changed.
+    Member {
+        /// The member's name.
+        member: Arc<str>,
+        /// Its new state.
+        state: &'static str,
+        /// Its incarnation.
+        incarnation: u64,
+    },
+    /// More than a third of the members vanished at once, which suggests a network failure.
+    MassLoss {
+        /// The number of members lost.
+        lost: usize,
+        /// The total number of members.
+        of: usize,
+    },
+    /// The data directory was written under another name or address, so it may be a copy of another
+    /// node's. This node has taken a new id.
+    CopiedDisk {
+        /// The name under which it was written.
+        name: Arc<str>,
+        /// The address under which it was written.
+        address: SocketAddr,
+    },
+    /// A dead member was forgotten because the join list no longer resolves to it.
+    Unlisted {
+        /// Its name.
+        name: Arc<str>,
+        /// Its last address.
+        address: SocketAddr,
+    },
+    /// A different cluster responded at a former member's address. The clusters do not merge.
+    Apart {
+        /// The address.
+        at: SocketAddr,
+    },
+    /// The store has switched to a new origin, for this reason.
+    Renamed(&'static str),
+    /// A peer keeps sending packets in a wire version that this node does not support.
+    TooNew {
+        /// The peer's address.
+        from: SocketAddr,
+        /// The peer's wire version.
+        version: u8,
+        /// The newest version that this node supports.
+        ours: u8,
+    },
+    /// This target was defined by a newer release, and this node cannot decode its probe.
+    Unread(Arc<str>),
+    /// A config source's revision took effect.
+    Revision {
+        /// The revision number.
+        revision: u64,
+        /// The node that wrote it.
+        by: Arc<str>,
+        /// `false` if it took effect after a timeout, with entries missing.
+        complete: bool,
+    },
+    /// A part of this node's config file is no longer in effect, or is in effect again.
+    File {
+        /// The part: `targets`, or the name of a section.
+        part: Arc<str>,
+        /// Whether this node's version is in effect.
+        is_in_effect: bool,
+        /// The node whose file took effect.
+        by: Arc<str>,
+        /// The members whose file matches the revision in effect.
+        holders: Vec<Arc<str>>,
+    },
+    /// A target failed on its owner, which requested votes.
+    Asked {
+        /// The target.
+        target: Arc<str>,
+        /// The round's number on this node.
+        vote_round: u64,
+        /// The voters.
+        of: Vec<Arc<str>>,
+    },
+    /// This node ran a confirmation probe and sent its vote.
+    Opinion {
+        /// The target.
+        target: Arc<str>,
+        /// The owner's number for the round.
+        vote_round: u64,
+        /// The owner.
+        to: Arc<str>,
+        /// The result of the probe.
+        finding: Finding,
+    },
+    /// A vote round was decided.
+    Ruled {
+        /// The target.
+        target: Arc<str>,
+        /// The round's number on this node.
+        vote_round: u64,
+        /// Down, unconfirmed or outvoted.
+        ruling: &'static str,
+        /// Each voter's result.
+        votes: Vec<Vote>,
+    },
+    /// Targets are failing, but too few members respond to confirm it.
+    Lacking {
+        /// The number of members.
+        members: usize,
+        /// The names of those that do not respond.
+        silent: Vec<Arc<str>>,
+        /// The number of join addresses that count as members but have never responded.
+        unmet: usize,
+    },
+    /// This node's uplink was lost or restored.
+    Uplink {
+        /// Whether no external witness responds.
+        is_lost: bool,
+    },
+    /// Concurrent status writes were collapsed into one.
+    Collapsed {
+        /// The target.
+        target: Arc<str>,
+    },
+    /// Targets moved between this node and another during the last second.
+    Moved {
+        /// Whether they moved to this node rather than away from it.
+        is_taken: bool,
+        /// The other node.
+        other: Arc<str>,
+        /// Why they left their owner.
+        why: &'static str,
+        /// The number of targets.
+        count: usize,
+        /// The names of the first few.
+        first: Vec<Arc<str>>,
+    },
+    /// An owner's watermark has become late, which makes its targets stale, or has recovered.
+    WatermarkLate {
+        /// The owner's name.
+        owner: Arc<str>,
+        /// The check interval of the targets that it covers.
+        interval: Duration,
+        /// The watermark's age.
+        age: Duration,
+        /// Whether it became late rather than recovered.
+        is_late: bool,
+    },
+    /// This node's own watermark, reported every second.
+    WatermarkAdvanced {
+        /// The check interval of the targets that it covers.
+        interval: Duration,
+        /// The watermark's age.
+        age: Duration,
+        /// The number of targets that it does not cover.
+        except: usize,
+    },
+    /// Log events were suppressed by the per-second rate limit.
+    Untold {
+        /// The number of suppressed events.
+        count: u32,
+    },
+}
+
+/// Counters of dropped input.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Dropped {
+    /// Packets of a newer wire version.
+    pub too_new: u64,
+    /// Packets that could not be decoded.
+    pub malformed: u64,
+    /// Packets that carry this node's own id.
+    pub from_myself: u64,
+    /// Watermarks beyond the limit on owners and intervals.
+    pub watermarks: u64,
+    /// Requests for owner statistics: local ones while too many were pending, and those from peers
+    /// beyond the per-second limit.
+    pub inquiries: u64,
+    /// Responses with owner statistics that match no pending request or cannot be decoded.
+    pub accounts: u64,
+    /// Members that were rejected, or forgotten early, because there are too many.
+    pub members: u64,
+    /// Members that were rejected because a live member has the same name.
+    pub names: u64,
+    /// Store messages that would exceed the limit on origins.
+    pub origins: u64,
+}

@@ -1,0 +1,486 @@
+//! Accumulates the period in progress for one target that this node owns.
+//!
+//! A state counts until it changes, but only while checks confirm it: time after the last result
+//! has expired is unobserved. A pause, a dead checker or a partition therefore counts neither as up
+//! nor as down.
+
+use base::{Duration, Wall};
+
+use super::cell::{Cell, RANKS, Sum};
+use super::ring::Ring;
+use super::step::Step;
+use crate::status::State;
+
+/// The settings needed to record a target's history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Terms {
+    /// The hash of its name.
+    pub name: u64,
+    /// How long a result is valid: two intervals, the timeout and a margin.
+    pub good_for: Duration,
+    /// The Apdex threshold. Zero for a target that has no response times of its own.
+    pub content: Duration,
+}
+
+/// One check of a target by its owner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Seen {
+    /// When the result arrived.
+    pub at: Wall,
+    /// The target's state as it is shown.
+    pub state: State,
+    /// How long it took if it passed.
+    pub passed: Option<Duration>,
+    /// Whether the result was conclusive and outside maintenance.
+    pub counts: bool,
+    /// No result is expected: the target is in maintenance, or waits for its first heartbeat.
+    pub is_excused: bool,
+}
+
+/// The observations of a target since the period began.
+#[derive(Clone, Debug)]
+pub(super) struct Accumulator {
+    pub(super) terms: Terms,
+    is_owner: bool,
+    /// The last check did not count, as during maintenance.
+    is_excluded: bool,
+    /// The time of this period that was left out after inconclusive checks.
+    omitted_ms: u32,
+    /// The time of the last valid result; `None` while this node does not have to check the target.
+    checked: Option<Wall>,
+    /// No result was expected at the last check.
+    is_excused: bool,
+    /// A period and its stored time, as last saved while results were valid.
+    shared: Option<(u32, u64)>,
+    /// Until when an inherited state holds, once it proves to be recent.
+    inherited: Option<Wall>,
+    /// Durations and flags of this period, and how much of them is in the stored cell.
+    counted: Cell,
+    saved: Cell,
+    has_outage: bool,
+    /// When the state began, and when it was last saved since.
+    since: Wall,
+    saved_at: Option<Wall>,
+    /// The time up to which durations have been counted.
+    at: Wall,
+    /// When the last result expires.
+    until: Wall,
+    state: State,
+    /// Apdex points (two per satisfied check, one per tolerated check), and the number of checks.
+    content: (u32, u32),
+    /// A histogram of the response times of passed checks, fastest first.
+    times: Vec<(Step, u16)>,
+}
+
+impl Accumulator {
+    pub(super) fn new(terms: Terms, now: Wall) -> Self {
+        Self {
+            terms,
+            is_owner: false,
+            is_excluded: false,
+            omitted_ms: 0,
+            checked: None,
+            is_excused: false,
+            shared: None,
+            inherited: None,
+            counted: Cell::default(),
+            saved: Cell::default(),
+            has_outage: false,
+            since: now,
+            saved_at: None,
+            at: now,
+            until: now,
+            state: State::Unknown,
+            content: (0, 0),
+            times: Vec::new(),
+        }
+    }
+
+    /// Adds the time since the last call to the current state's duration.
+    pub(super) fn advance(&mut self, now: Wall) {
+        if now < self.at && !is_set_back(self.at, now) {
+            return;
+        }
+        if now < self.at {
+            self.move_to(now);
+        }
+        let span = now.0.min(self.until.0) - self.at.0;
+        // Count at most one period at a time: a longer span means that the clock jumped.
+        let span = u32::try_from(span.clamp(0, 300_000)).unwrap_or(0);
+        match self.state {
+            State::Up => self.counted.up_ms = self.counted.up_ms.saturating_add(span),
+            State::Down if self.is_owner && self.is_excluded => self.counted.has_exclusion = true,
+            State::Down => self.counted.down_ms = self.counted.down_ms.saturating_add(span),
+            State::Unknown | State::Paused => {}
+        }
+        self.at = now;
+    }
+
+    /// Follows a jump of the clock. The last check stays valid for as long as it would have.
+    pub(super) fn move_to(&mut self, now: Wall) {
+        let by = now.0 - self.at.0;
+        let optional = self.inherited.iter_mut().chain(&mut self.saved_at);
+        let optional = optional.chain(&mut self.checked);
+        for time in optional.chain([&mut self.at, &mut self.until, &mut self.since]) {
+            time.0 = time.0.saturating_add(by);
+        }
+    }
+
+    pub(super) fn seen(&mut self, seen: &Seen) {
+        if self.is_owner && self.is_excluded && !self.is_excused && self.state == State::Up {
+            // Several short gaps together can exceed the validity of a result.
+            let span = (seen.at.0 - self.until.0).clamp(0, millis(self.terms.good_for));
+            self.omitted_ms = self
+                .omitted_ms
+                .saturating_add(u32::try_from(span).unwrap_or(0));
+            self.counted.is_partial |=
+                i64::from(self.omitted_ms) > millis(self.terms.good_for) * 3 / 2;
+        }
+        self.advance(seen.at);
+        (self.is_owner, self.is_excluded, self.inherited) = (true, !seen.counts, None);
+        self.enter(seen.state);
+        // Results that leave the state unknown add no uptime, so they do not end a gap.
+        if seen.counts && seen.state != State::Unknown || seen.is_excused || self.checked.is_none()
+        {
+            self.expect(seen.at, seen.is_excused);
+        }
+        if !seen.counts {
+            self.until = seen.at;
+            return;
+        }
+        self.until = Wall(seen.at.0.saturating_add(millis(self.terms.good_for)));
+        if !matches!(seen.state, State::Up | State::Down) || self.terms.content.is_zero() {
+            return;
+        }
+        let content = self.terms.content;
+        let points = match seen.passed {
+            Some(took) if took <= content => 2,
+            Some(took) if took <= content * 4 => 1,
+            Some(_) | None => 0,
+        };
+        self.content = (self.content.0 + points, self.content.1 + 1);
+        if let Some(took) = seen.passed.filter(|_| seen.state == State::Up) {
+            let step = Step::of(u32::try_from(took.as_micros()).unwrap_or(u32::MAX));
+            match self.times.binary_search_by_key(&step, |(step, _)| *step) {
+                Ok(at) => self.times[at].1 = self.times[at].1.saturating_add(1),
+                Err(at) => self.times.insert(at, (step, 1)),
+            }
+        }
+    }
+
+    /// Expects the next result before one from `checked` would expire.
+    fn expect(&mut self, checked: Wall, is_excused: bool) {
+        self.checked = (self.state != State::Paused).then_some(checked);
+        self.is_excused = is_excused;
+    }
+
+    /// Continues the checks of a previous owner, which went on until `checked`.
+    pub(super) fn resume(&mut self, checked: Wall, is_excused: bool) {
+        if self.checked.is_none() {
+            (self.checked, self.is_excused) = (Some(checked), is_excused);
+        }
+    }
+
+    /// Restarts the validity of the last result at `now`.
+    pub(super) fn renew(&mut self, now: Wall) {
+        self.checked = self.checked.map(|checked| checked.max(now));
+    }
+
+    /// Expects results again, so that a long time since the last check counts as a gap.
+    pub(super) const fn expect_results(&mut self) {
+        self.is_excused = false;
+    }
+
+    /// The time of the last result, if that has expired by `now`.
+    pub(super) fn expired(&self, now: Wall) -> Option<Wall> {
+        let checked = self.checked.filter(|_| !self.is_excused)?;
+        let expiry = Wall(checked.0.saturating_add(millis(self.terms.good_for)));
+        (expiry < now).then_some(checked)
+    }
+
+    /// The observed time of a period that peers have received from this node, if it has saved any.
+    pub(super) fn shared(&self, period: u32) -> Option<u64> {
+        let (last, seen_ms) = self.shared.filter(|(last, _)| *last <= period)?;
+        Some(if last == period { seen_ms } else { 0 })
+    }
+
+    fn enter(&mut self, state: State) {
+        if state == State::Paused {
+            self.checked = None;
+        }
+        if std::mem::replace(&mut self.state, state) != state {
+            (self.since, self.saved_at) = (self.at, None);
+        }
+        if self.is_owner && state == State::Down {
+            self.has_outage |= !self.is_excluded;
+            self.counted.has_exclusion |= self.is_excluded;
+        }
+    }
+
+    /// Takes over the previous owner's state. It counts only after [`Self::trust`].
+    pub(super) fn inherit(&mut self, at: Wall, state: State, span: Duration) {
+        self.advance(at);
+        if !self.is_owner {
+            (self.is_owner, self.is_excluded, self.state) = (true, false, state);
+            self.inherited = Some(Wall(at.0.saturating_add(millis(span))));
+        }
+    }
+
+    pub(super) const fn is_owner(&self) -> bool {
+        self.is_owner
+    }
+
+    pub(super) const fn is_waiting(&self) -> bool {
+        self.inherited.is_some()
+    }
+
+    pub(super) fn trust(&mut self) {
+        self.until = self.inherited.take().unwrap_or(self.until);
+    }
+
+    /// Records a change of state.
+    pub(super) fn turned(&mut self, at: Wall, to: State) {
+        self.advance(at.max(self.at));
+        self.enter(to);
+    }
+
+    /// Stops counting, because another node owns the target.
+    pub(super) fn leave(&mut self, at: Wall) {
+        self.advance(at);
+        (self.is_owner, self.until, self.inherited) = (false, self.at, None);
+        self.checked = None;
+    }
+
+    /// Stops counting until the next check, because results were dropped.
+    pub(super) const fn interrupt(&mut self) {
+        self.until = self.at;
+        self.counted.is_partial |= self.is_owner;
+    }
+
+    /// An outage counts for a millisecond as soon as it begins.
+    fn durations(&self) -> Cell {
+        Cell {
+            down_ms: self.counted.down_ms.max(self.has_outage.into()),
+            ..self.counted
+        }
+    }
+
+    pub(super) fn is_unsaved(&self) -> bool {
+        self.durations() != self.saved
+    }
+
+    /// Whether to save now: the state has changed, or an outage has doubled in length.
+    pub(super) fn is_urgent(&self) -> bool {
+        self.saved_at.is_none_or(|saved| {
+            self.state == State::Down && self.at.0 - saved.0 >= saved.0 - self.since.0
+        })
+    }
+
+    /// Records that `cell` was stored for `period` at `now`.
+    pub(super) fn saved(&mut self, now: Wall, period: u32, cell: Cell) {
+        if now <= self.until {
+            self.shared = Some((period, cell.seen_ms()));
+        }
+        (self.saved, self.saved_at) = (self.durations(), Some(self.at));
+    }
+
+    /// This node's observations in this period.
+    fn cell(&self) -> Cell {
+        let (points, checks) = self.content;
+        let score = (points * 127 + checks / 2).checked_div(checks);
+        Cell {
+            score: score.map_or(0, |score| 1 + score as u8),
+            steps: self.steps(),
+            ..self.durations()
+        }
+    }
+
+    /// Adds the unsaved time to the stored cell, which may also hold the time of earlier owners.
+    pub(super) fn added_to(&self, stored: Cell, period: u32) -> Cell {
+        // Both sides of a partition count the same time, and the stored cell may be the other's.
+        let elapsed = u32::try_from(self.at.0 - Ring::Minutes.start(period).0).unwrap_or(0);
+        let unsaved = |counted: u32, saved: u32| counted.saturating_sub(saved);
+        let up = unsaved(self.counted.up_ms, self.saved.up_ms);
+        let down = unsaved(self.counted.down_ms, self.saved.down_ms);
+        let excess = [stored.down_ms, up, down]
+            .into_iter()
+            .fold(stored.up_ms, u32::saturating_add)
+            .saturating_sub(elapsed);
+        let stored = Cell {
+            down_ms: stored.down_ms.saturating_sub(excess.min(down)),
+            up_ms: stored
+                .up_ms
+                .saturating_sub(excess.saturating_sub(down).min(up)),
+            ..stored
+        };
+        let others = Cell {
+            up_ms: stored.up_ms.saturating_sub(self.saved.up_ms),
+            down_ms: stored.down_ms.saturating_sub(self.saved.down_ms),
+            ..stored
+        };
+        match others.is_empty() {
+            true => self.cell().rounded(Ring::Minutes),
+            false => Sum::of([others, self.cell()]).within(Ring::Minutes),
+        }
+    }
+
+    /// A copy that has counted until `now`.
+    pub(super) fn as_of(&self, now: Wall) -> Self {
+        let mut ahead = self.clone();
+        ahead.advance(now.max(self.at));
+        ahead
+    }
+
+    /// Begins a new period and returns whether any time was counted in the old one.
+    pub(super) fn reset(&mut self) -> bool {
+        (self.saved, self.has_outage, self.content) = (Cell::default(), false, (0, 0));
+        self.times.clear();
+        self.omitted_ms = 0;
+        !std::mem::take(&mut self.counted).is_empty()
+    }
+
+    fn steps(&self) -> [Step; 5] {
+        let all: u64 = self.times.iter().map(|(_, count)| u64::from(*count)).sum();
+        RANKS.map(|rank| {
+            let mut below = 0;
+            let found = self.times.iter().find(|(_, count)| {
+                below += u64::from(*count) * 100;
+                below >= all * rank
+            });
+            found.map_or(Step::NONE, |(step, _)| *step)
+        })
+    }
+}
+
+/// Whether the clock was set back, as opposed to an event arriving slightly late.
+pub(super) const fn is_set_back(from: Wall, to: Wall) -> bool {
+    to.0 < from.0 - 60_000
+}
+
+fn millis(span: Duration) -> i64 {
+    i64::try_from(span.as_millis()).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TERMS: Terms = Terms {
+        name: 1,
+        good_for: Duration::from_secs(27),
+        content: Duration::from_millis(500),
+    };
+
+    fn check(at: i64, state: State, millis: Option<u64>) -> Seen {
+        Seen {
+            at: Wall(at * 1_000),
+            state,
+            passed: millis.map(Duration::from_millis),
+            counts: true,
+            is_excused: false,
+        }
+    }
+
+    fn spans(accumulator: &Accumulator, at: i64) -> (u32, u32) {
+        let cell = accumulator.as_of(Wall(at * 1_000)).cell();
+        (cell.up_ms / 1_000, cell.down_ms / 1_000)
+    }
+
+    /// A target that is up since its first check at 0.
+    fn up() -> Accumulator {
+        let mut accumulator = Accumulator::new(TERMS, Wall(0));
+        accumulator.seen(&check(0, State::Unknown, Some(5)));
+        accumulator.turned(Wall(0), State::Up);
+        accumulator
+    }
+
+    #[test]
+    fn downtime_runs_from_the_down_transition_to_the_recovery() {
+        let mut accumulator = up();
+        for at in [10, 20, 30] {
+            accumulator.seen(&check(at, State::Up, None));
+        }
+        accumulator.turned(Wall(30_400), State::Down);
+        accumulator.seen(&check(40, State::Down, Some(5)));
+        accumulator.turned(Wall(50_400), State::Up);
+        let cell = accumulator.as_of(Wall(60_000)).cell();
+        assert_eq!((cell.up_ms, cell.down_ms), (40_000, 20_000));
+    }
+
+    /// uptime-kuma #5401: 99.92 % without any outage, because single checks had failed.
+    #[test]
+    fn a_single_failed_check_lowers_the_apdex_but_not_the_uptime() {
+        let mut accumulator = up();
+        accumulator.seen(&check(10, State::Up, Some(5)));
+        accumulator.seen(&check(20, State::Up, None));
+        assert_eq!(spans(&accumulator, 30), (30, 0));
+        assert_eq!(accumulator.cell().score, 1 + 127);
+    }
+
+    /// uptime-kuma #2401: the checker was down, and the target's uptime fell.
+    #[test]
+    fn time_after_a_result_expires_counts_neither_as_up_nor_as_down() {
+        let mut accumulator = up();
+        assert_eq!(spans(&accumulator, 3_000), (27, 0));
+        accumulator.seen(&check(3_000, State::Up, Some(5)));
+        assert_eq!(spans(&accumulator, 3_010), (37, 0));
+    }
+
+    #[test]
+    fn paused_unknown_and_maintenance_count_neither_as_up_nor_as_down() {
+        let mut accumulator = up();
+        accumulator.turned(Wall(10_000), State::Paused);
+        assert_eq!(spans(&accumulator, 20), (10, 0));
+        let mut accumulator = up();
+        let window = Seen {
+            counts: false,
+            ..check(10, State::Down, None)
+        };
+        accumulator.seen(&window);
+        accumulator.turned(Wall(11_000), State::Down);
+        assert_eq!(spans(&accumulator, 20), (10, 0));
+    }
+
+    #[test]
+    fn a_clock_that_jumps_adds_no_time() {
+        let mut accumulator = up();
+        accumulator.seen(&check(7_200, State::Up, Some(5)));
+        assert_eq!(spans(&accumulator, 7_200), (27, 0));
+        accumulator.seen(&check(10, State::Up, Some(5)));
+        assert_eq!(spans(&accumulator, 20), (37, 0));
+    }
+
+    #[test]
+    fn response_times_are_those_of_checks_that_passed_while_it_was_up() {
+        let mut accumulator = up();
+        for at in 1..=100 {
+            accumulator.seen(&check(at, State::Up, Some(if at > 97 { 900 } else { 10 })));
+            accumulator.seen(&check(at, State::Up, None));
+        }
+        let steps = accumulator.cell().steps;
+        let near = |step: Step, millis: f64| {
+            let estimate = step.micros().unwrap() as f64 / 1_000.0;
+            (estimate / millis - 1.0).abs() < 0.031
+        };
+        assert!(near(steps[1], 10.0) && near(steps[2], 10.0), "{steps:?}");
+        assert!(near(steps[3], 900.0) && near(steps[4], 900.0), "{steps:?}");
+    }
+
+    /// uptime-kuma #4396: one push a day, and 0.08 % uptime.
+    #[test]
+    fn a_target_that_is_checked_once_a_day_is_up_all_day() {
+        let day = Duration::from_hours(24);
+        let terms = Terms {
+            good_for: day * 2,
+            ..TERMS
+        };
+        let mut accumulator = Accumulator::new(terms, Wall(0));
+        accumulator.seen(&check(0, State::Up, Some(5)));
+        let closed = (1..=288).map(|period| {
+            accumulator.reset();
+            accumulator.advance(Wall(period * 300_000));
+            accumulator.cell().up_ms
+        });
+        assert_eq!(closed.sum::<u32>(), 86_400_000);
+    }
+}

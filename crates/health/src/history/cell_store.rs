@@ -1,0 +1,362 @@
+//! The stored cells of all targets: their locations, their retention, and the roll-up into longer
+//! periods.
+//!
+//! Retention counts recorded periods, not elapsed time: a period is dropped only to make room for a
+//! new one. A clock jump of any size therefore uses up one spare period per ring and deletes
+//! nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base::Wall;
+
+use super::Defect;
+use super::block::{GROUP, Key, entry_of, name_in};
+use super::cell::{BYTES, Cell, Sum};
+use super::message::Slice;
+use super::pager::{Pager, Pages};
+use super::ring::Ring;
+
+/// Periods that each ring keeps beyond [`Ring::count`].
+const SPARE: usize = 6;
+/// The maximum number of targets in one file.
+const TARGETS_MAX: usize = 1 << 20;
+
+/// A target's group and its index in that group's blocks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Location(u32, u8);
+
+#[derive(Debug)]
+pub(super) struct CellStore {
+    pub(super) pager: Pager,
+    pub(super) locations: BTreeMap<u64, Location>,
+    free: BTreeSet<Location>,
+    groups: u32,
+    /// By ring, period and group: blocks whose parts have changed since their last roll-up.
+    stale: BTreeSet<(Ring, u32, u32)>,
+    defect: Option<Defect>,
+}
+
+fn locations_of(group: u32) -> impl Iterator<Item = Location> {
+    (0..GROUP as u8).map(move |at| Location(group, at))
+}
+
+impl CellStore {
+    pub(super) fn open(pages: Box<dyn Pages>, now: Wall, defect: Option<Defect>) -> Self {
+        let (mut names, mut used) = (BTreeMap::new(), BTreeMap::<u32, u128>::new());
+        let pager = Pager::open(pages, now, defect, |key, entries| match key {
+            Key::Names(group, _) => {
+                used.entry(group).or_default();
+                let named = locations_of(group).zip(entries);
+                names.extend(
+                    named.filter_map(|(location, entry)| Some((location, name_in(entry)?))),
+                );
+            }
+            Key::Cells(group, ..) => {
+                let filled = (0..GROUP).filter(|at| entries[*at] != [0; BYTES]);
+                *used.entry(group).or_default() |= filled.fold(0, |all, at| all | 1 << at);
+            }
+            Key::Free => {}
+        });
+        let mut cell_store = Self {
+            pager,
+            // A restored backup may hold a name twice; the later location has the newer copy.
+            locations: names
+                .iter()
+                .map(|(location, name)| (*name, *location))
+                .collect(),
+            free: BTreeSet::new(),
+            groups: used.keys().last().map_or(0, |last| last.saturating_add(1)),
+            stale: BTreeSet::new(),
+            defect,
+        };
+        for (group, used) in used {
+            for location in locations_of(group).filter(|location| !names.contains_key(location)) {
+                // The next target at this location must not inherit cells whose name is lost.
+                if used >> location.1 & 1 == 1 {
+                    cell_store.clear(location);
+                    if cell_store.pager.damaged > 0 {
+                        cell_store.pager.lose(None);
+                    }
+                }
+                cell_store.free.insert(location);
+            }
+        }
+        cell_store.rebuild();
+        cell_store
+    }
+
+    /// Rebuilds the redundant blocks: both copies of the names, and the roll-ups.
+    pub(super) fn rebuild(&mut self) {
+        let mut names: Vec<(Location, u64)> = self
+            .locations
+            .iter()
+            .map(|(name, location)| (*location, *name))
+            .collect();
+        names.sort_unstable();
+        for (location, name) in names {
+            self.set_name(location, entry_of(name));
+        }
+        for key in self.pager.index.keys() {
+            if let Key::Cells(group, ring, period) = *key {
+                self.stale.extend(ancestors(group, ring, period));
+            }
+        }
+    }
+
+    pub(super) fn find(&self, name: u64) -> Option<Location> {
+        self.locations.get(&name).copied()
+    }
+
+    /// The location of a target, assigned if necessary; `None` if the file is at its limit.
+    pub(super) fn location(&mut self, name: u64) -> Option<Location> {
+        if let Some(location) = self.find(name) {
+            return Some(location);
+        }
+        if self.locations.len() >= TARGETS_MAX {
+            self.pager.failures += 1;
+            return None;
+        }
+        if self.free.is_empty() {
+            self.free.extend(locations_of(self.groups));
+            self.groups = self.groups.saturating_add(1);
+        }
+        let location = self.free.pop_first()?;
+        self.set_name(location, entry_of(name));
+        self.locations.insert(name, location);
+        Some(location)
+    }
+
+    fn set_name(&mut self, location: Location, entry: [u8; BYTES]) {
+        for copy in 0..2 {
+            self.set(Key::Names(location.0, copy), location, entry);
+        }
+    }
+
+    fn entry(&mut self, key: Key, location: Location) -> [u8; BYTES] {
+        self.pager
+            .get(key)
+            .map_or([0; BYTES], |entries| entries[usize::from(location.1)])
+    }
+
+    /// Returns whether the entry changed.
+    fn set(&mut self, key: Key, location: Location, entry: [u8; BYTES]) -> bool {
+        if self.entry(key, location) == entry {
+            return false;
+        }
+        self.pager
+            .edit(key)
+            .map(|entries| entries[usize::from(location.1)] = entry)
+            .is_some()
+    }
+
+    fn clear(&mut self, location: Location) {
+        for ring in Ring::ALL {
+            for period in self.stored(location.0, (ring, 0, u32::MAX)) {
+                self.set(Key::Cells(location.0, ring, period), location, [0; BYTES]);
+            }
+        }
+    }
+
+    /// Deletes those of `names` that have no data in the last eight days on which anything was recorded.
+    pub(super) fn forget_idle(&mut self, names: Vec<u64>) {
+        let until_today = (Ring::Days, 0, Ring::Days.period_at(self.pager.now));
+        let days: BTreeSet<u32> = (0..self.groups)
+            .flat_map(|group| self.stored(group, until_today))
+            .collect();
+        let Some(first) = days.into_iter().nth_back(7) else {
+            return;
+        };
+        // On a full disk, clearing a location could stop halfway.
+        if self.pager.is_failing() {
+            return;
+        }
+        for name in names {
+            let Some(location) = self.find(name) else {
+                continue;
+            };
+            if self
+                .cells(location, (Ring::Days, first, u32::MAX), None)
+                .is_empty()
+            {
+                self.clear(location);
+                self.set_name(location, [0; BYTES]);
+                self.locations.remove(&name);
+                self.free.insert(location);
+            }
+        }
+    }
+
+    /// The periods of a slice for which a group has a block.
+    fn stored(&self, group: u32, (ring, from, to): Slice) -> Vec<u32> {
+        let keys = self.pager.index.range(Key::Cells(group, ring, from)..);
+        let period = |(key, _): (&Key, _)| match *key {
+            Key::Cells(.., period) if *key <= Key::Cells(group, ring, to) => Some(period),
+            _ => None,
+        };
+        keys.map_while(period).collect()
+    }
+
+    pub(super) fn get(&mut self, location: Location, ring: Ring, period: u32) -> Cell {
+        Cell::unpack(
+            ring,
+            &self.entry(Key::Cells(location.0, ring, period), location),
+        )
+    }
+
+    /// Joins a cell with the stored one and returns whether that changed.
+    pub(super) fn put(&mut self, location: Location, ring: Ring, period: u32, cell: Cell) -> bool {
+        let stored = self.get(location, ring, period);
+        let joined = stored.or(cell);
+        let is_changed = joined != stored
+            && self.evict_if_full(location.0, ring, period)
+            && self.set(
+                Key::Cells(location.0, ring, period),
+                location,
+                joined.pack(ring),
+            );
+        if is_changed {
+            self.stale.extend(ancestors(location.0, ring, period));
+        }
+        is_changed
+    }
+
+    /// Drops one period if the ring is full. Returns `false` if that would be `period` itself.
+    fn evict_if_full(&mut self, group: u32, ring: Ring, period: u32) -> bool {
+        if self
+            .pager
+            .index
+            .contains_key(&Key::Cells(group, ring, period))
+        {
+            return true;
+        }
+        let stored = self.stored(group, (ring, 0, u32::MAX));
+        let (now, capacity) = (
+            ring.period_at(self.pager.now),
+            ring.count() as usize + SPARE,
+        );
+        if Defect::ExpiresByClock.is_in(self.defect) {
+            for old in stored.iter().filter(|old| **old + ring.count() <= now) {
+                self.pager.remove(Key::Cells(group, ring, *old));
+            }
+        }
+        // Future periods have their own quota: either they or the current clock may be wrong.
+        let is_past = |period: &u32| period.saturating_sub(1) <= now;
+        let victim = if is_past(&period) && stored.partition_point(is_past) >= capacity {
+            stored[0].min(period)
+        } else if stored.len() >= 2 * capacity {
+            stored[stored.len() - 1].max(period)
+        } else {
+            return true;
+        };
+        if victim == period {
+            return false;
+        }
+        if let Some(parent) = ancestors(group, ring, victim).next() {
+            self.roll_up(parent);
+        }
+        self.pager.remove(Key::Cells(group, ring, victim));
+        true
+    }
+
+    /// The non-empty cells of a slice. `in_progress` is joined with the stored cell of its period.
+    pub(super) fn cells(
+        &mut self,
+        location: Location,
+        slice: Slice,
+        in_progress: Option<(u32, Cell)>,
+    ) -> Vec<(u32, Cell)> {
+        let (ring, from, to) = slice;
+        let mut periods = self.stored(location.0, slice);
+        let mut next = Some(from);
+        while let Some(&(_, period, _)) = next
+            .and_then(|next| self.stale.range((ring, next, 0)..).next())
+            .filter(|stale| stale.0 == ring && stale.1 <= to)
+        {
+            periods.push(period);
+            next = period.checked_add(1);
+        }
+        let current = in_progress.map(|(period, _)| ring.period_at(Ring::Minutes.start(period)));
+        periods.extend(current.filter(|period| (from..=to).contains(period)));
+        periods.sort_unstable();
+        periods.dedup();
+        let cells = periods.into_iter().map(|period| {
+            (
+                period,
+                self.aggregated(
+                    location,
+                    ring,
+                    period,
+                    in_progress.filter(|_| current == Some(period)),
+                ),
+            )
+        });
+        cells.filter(|(_, cell)| *cell != Cell::default()).collect()
+    }
+
+    fn aggregated(
+        &mut self,
+        location: Location,
+        ring: Ring,
+        period: u32,
+        in_progress: Option<(u32, Cell)>,
+    ) -> Cell {
+        let stored = self.get(location, ring, period);
+        let Some(finer) = ring.finer() else {
+            return in_progress.map_or(stored, |(_, cell)| stored.or(cell));
+        };
+        // Roll-ups are rounded, and all windows must agree on the last hour.
+        let now = self.pager.now;
+        let hour_ago = Wall(now.0.saturating_sub(Ring::Hours.period_ms()));
+        let is_recent = (ring.period_at(hour_ago)..=ring.period_at(now)).contains(&period);
+        if in_progress.is_none() && !is_recent && !self.stale.contains(&(ring, period, location.0))
+        {
+            return stored;
+        }
+        let parts = ring.parts(period);
+        let parts = self.cells(location, (finer, parts.start, parts.end - 1), in_progress);
+        let sum = Sum::of(parts.into_iter().map(|(_, cell)| cell)).within(ring);
+        // The parts are more precise, so they win unless the stored cell has more than rounding adds.
+        match stored.up_ms <= sum.up_ms
+            && stored.down_ms <= sum.down_ms.next_multiple_of(ring.unit_ms())
+        {
+            true => sum.with_flags(sum.flags() | stored.flags()),
+            false => stored.or(sum),
+        }
+    }
+
+    /// A block to roll up. Periods in progress wait, because they would be rewritten every minute.
+    pub(super) fn next_roll_up(&self) -> Option<(Ring, u32, u32)> {
+        Ring::ALL.into_iter().find_map(|ring| {
+            let ended = (ring, 0, 0)..(ring, ring.period_at(self.pager.now), 0);
+            self.stale.range(ended).next().copied()
+        })
+    }
+
+    /// Rolls up at most `count` blocks, periods in progress included.
+    pub(super) fn roll_up_all(&mut self, count: usize) {
+        for block in self.stale.iter().copied().take(count).collect::<Vec<_>>() {
+            self.roll_up(block);
+        }
+    }
+
+    /// Stores a period of a group as the sum of its parts.
+    pub(super) fn roll_up(&mut self, block: (Ring, u32, u32)) {
+        let (ring, period, group) = block;
+        if !self.stale.contains(&block) {
+            return;
+        }
+        for location in locations_of(group) {
+            if !self.free.contains(&location) {
+                let cell = self.aggregated(location, ring, period, None);
+                self.put(location, ring, period, cell.rounded(ring));
+            }
+        }
+        self.stale.remove(&block);
+    }
+}
+
+/// The longer periods that contain this one, shortest first.
+fn ancestors(group: u32, ring: Ring, period: u32) -> impl Iterator<Item = (Ring, u32, u32)> {
+    let longer = Ring::ALL.into_iter().filter(move |longer| *longer > ring);
+    longer.map(move |longer| (longer, longer.period_at(ring.start(period)), group))
+}

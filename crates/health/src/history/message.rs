@@ -1,0 +1,386 @@
+//! History messages between nodes.
+//!
+//! A message is one field, optionally followed by an [`Extension`]. Older releases read only the first
+//! field, so they respond to an offer as to an empty read. Unknown kinds are skipped.
+
+use base::Wall;
+use base::wire::{DecodeError, Reader, Writer};
+
+use super::cell::{BYTES, Cell};
+use super::clock::TOLERANCE;
+use super::ring::Ring;
+
+/// One period of one target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Record {
+    /// The hash of the target's name.
+    pub name: u64,
+    /// The ring of the period.
+    pub ring: Ring,
+    /// The period's number.
+    pub period: u32,
+    /// The observations in that period.
+    pub cell: Cell,
+}
+
+impl Record {
+    pub(super) fn all(
+        name: u64,
+        ring: Ring,
+        cells: Vec<(u32, Cell)>,
+    ) -> impl Iterator<Item = Self> {
+        cells.into_iter().map(move |(period, cell)| Self {
+            name,
+            ring,
+            period,
+            cell,
+        })
+    }
+}
+
+/// Periods of one ring, both ends included.
+pub type Slice = (Ring, u32, u32);
+
+/// A history message between nodes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Message {
+    /// Cells to store.
+    Cells(Vec<Record>),
+    /// Requests all history of these names from the given hour on. Used only with older releases.
+    Pull(Vec<(u64, u32)>),
+    /// A numbered read of these names. With an extension it is an offer.
+    Ask(u64, Vec<Slice>, Vec<u64>),
+    /// The response to the request with this number.
+    Told(u64, Vec<Record>),
+}
+
+/// The sender's state, and the parts of replication that older releases lack.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Extension {
+    /// The number of a request.
+    pub(super) number: u64,
+    pub(super) session: u64,
+    /// The sender's wall clock, and its correction in milliseconds.
+    pub(super) wall: Wall,
+    pub(super) offset: i64,
+    /// The sender has sent all its history of the receiver's targets, which have this checksum.
+    pub(super) copied: Option<u64>,
+    /// The span in which the sender has lost data.
+    pub(super) gap: Option<(Wall, Wall)>,
+    /// The sender has been a replica and has lost nothing, so its copy replaces lost data.
+    pub(super) can_repair: bool,
+    /// In an offer: names with a digest for each ring.
+    pub(super) digests: Vec<(u64, [u64; 4])>,
+    /// In the response to an offer: the rings that differ.
+    pub(super) wanted: Vec<(u64, Ring)>,
+    /// In the response to a read: names of which the sender lacks data.
+    pub(super) incomplete: Vec<u64>,
+}
+
+impl Extension {
+    /// Whether the sender records by a clock that disagrees with `wall`.
+    pub(super) const fn is_skewed(&self, wall: Wall) -> bool {
+        self.wall.0.saturating_add(self.offset).abs_diff(wall.0) > TOLERANCE
+    }
+
+    fn put(&self, w: &mut Writer, records: &[Record]) {
+        w.number(self.number);
+        w.number(self.session);
+        w.signed(self.wall.0);
+        w.signed(self.offset);
+        w.number(self.can_repair.into());
+        if let Some((from, until)) = self.gap {
+            w.field(6, |w| {
+                w.signed(from.0);
+                w.signed(until.0);
+            });
+        }
+        self.copied
+            .iter()
+            .for_each(|share| w.field_number(1, *share));
+        for (name, digests) in &self.digests {
+            w.field(2, |w| {
+                w.raw(&name.to_le_bytes());
+                w.raw(digests.map(u64::to_le_bytes).as_flattened());
+            });
+        }
+        for (name, ring) in &self.wanted {
+            w.field(3, |w| {
+                w.raw(&name.to_le_bytes());
+                w.number(*ring as u64);
+            });
+        }
+        self.incomplete
+            .iter()
+            .for_each(|name| w.field_number(4, *name));
+        w.field(5, |w| {
+            records
+                .iter()
+                .for_each(|record| w.raw(&[record.cell.flags()]))
+        });
+    }
+
+    fn get(mut r: Reader<'_>, records: &mut [Record]) -> Result<Self, DecodeError> {
+        let mut this = Self {
+            number: r.number()?,
+            session: r.number()?,
+            wall: Wall(r.signed()?.clamp(0, WALL_MAX)),
+            offset: r.signed()?,
+            can_repair: r.number()? != 0,
+            ..Self::default()
+        };
+        while let Some((tag, mut field)) = r.field()? {
+            let r = &mut field;
+            match tag {
+                1 => this.copied = Some(r.number()?),
+                2 => this
+                    .digests
+                    .push((fixed(r)?, [fixed(r)?, fixed(r)?, fixed(r)?, fixed(r)?])),
+                3 => this.wanted.push((fixed(r)?, get_ring(r)?)),
+                4 => this.incomplete.push(r.number()?),
+                5 => {
+                    for (record, flags) in records.iter_mut().zip(r.raw(r.left())?) {
+                        record.cell = record.cell.with_flags(*flags);
+                    }
+                }
+                6 => this.gap = Some((Wall(r.signed()?), Wall(r.signed()?))),
+                _ => {}
+            }
+        }
+        Ok(this)
+    }
+}
+
+const EXTENSION: u64 = 5;
+/// Later clocks, beyond the year 10,000, could overflow calculations.
+const WALL_MAX: i64 = 1 << 48;
+/// Records per message. They take at most 28 bytes each, and a message may have 1 MiB.
+pub(super) const RECORDS_MAX: usize = 20_000;
+/// The maximum number of names in one message.
+pub(super) const NAMES_MAX: usize = 1_000;
+/// The maximum number of slices in one query, which is more than there are rings.
+const SLICES_MAX: usize = 8;
+
+impl Message {
+    /// Encodes the message without an extension.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let mut w = Writer::new();
+        match self {
+            Self::Cells(records) => w.field(1, |w| put_records(w, records)),
+            Self::Pull(names) => w.field(2, |w| {
+                for (name, since) in names {
+                    w.raw(&name.to_le_bytes());
+                    w.number(u64::from(*since));
+                }
+            }),
+            Self::Ask(number, slices, names) => w.field(3, |w| {
+                w.raw(&number.to_le_bytes());
+                w.number(slices.len() as u64);
+                for (ring, from, to) in slices {
+                    w.number(*ring as u64);
+                    w.number(u64::from(*from));
+                    w.number(u64::from(*to));
+                }
+                names.iter().for_each(|name| w.raw(&name.to_le_bytes()));
+            }),
+            Self::Told(number, records) => w.field(4, |w| {
+                w.raw(&number.to_le_bytes());
+                put_records(w, records);
+            }),
+        }
+        w.finish()
+    }
+
+    pub(super) fn encode_with(&self, extension: &Extension) -> Vec<u8> {
+        let records = match self {
+            Self::Cells(records) | Self::Told(_, records) => &records[..],
+            Self::Pull(_) | Self::Ask(..) => &[],
+        };
+        let mut w = Writer::new();
+        w.raw(&self.encode());
+        w.field(EXTENSION, |w| extension.put(w, records));
+        w.finish()
+    }
+
+    /// Whether these bytes are a peer's read, which has a lower priority than replication.
+    #[must_use]
+    pub fn is_read(bytes: &[u8]) -> bool {
+        let mut r = Reader::new(bytes);
+        matches!(r.field(), Ok(Some((3, _)))) && r.is_empty()
+    }
+
+    /// Returns `None` for a newer kind of message.
+    pub(super) fn decode(bytes: &[u8]) -> Result<Option<(Self, Option<Extension>)>, DecodeError> {
+        let mut fields = Reader::new(bytes);
+        let Some((tag, mut r)) = fields.field()? else {
+            return Ok(None);
+        };
+        let mut message = match tag {
+            1 => Self::Cells(get_records(&mut r)?),
+            2 => {
+                let mut names = Vec::new();
+                while !r.is_empty() {
+                    names.push((fixed(&mut r)?, r.small("since")?));
+                }
+                Self::Pull(names)
+            }
+            3 => {
+                let number = fixed(&mut r)?;
+                let count = r.small::<usize>("slices")?;
+                if count > SLICES_MAX {
+                    return Err(DecodeError::TooLong);
+                }
+                let mut slices = Vec::new();
+                for _ in 0..count {
+                    let ring = get_ring(&mut r)?;
+                    slices.push((ring, r.small("from")?, r.small("to")?));
+                }
+                let mut names = Vec::new();
+                while !r.is_empty() {
+                    names.push(fixed(&mut r)?);
+                }
+                Self::Ask(number, slices, names)
+            }
+            4 => Self::Told(fixed(&mut r)?, get_records(&mut r)?),
+            _ => return Ok(None),
+        };
+        let records = match &mut message {
+            Self::Cells(records) | Self::Told(_, records) => &mut records[..],
+            Self::Pull(_) | Self::Ask(..) => &mut [],
+        };
+        let Some((EXTENSION, r)) = fields.field()? else {
+            // Older releases do not record where maintenance excluded an outage.
+            records
+                .iter_mut()
+                .for_each(|record| record.cell.has_exclusion = true);
+            return Ok(Some((message, None)));
+        };
+        let extension = Extension::get(r, records)?;
+        Ok(Some((message, Some(extension))))
+    }
+}
+
+/// Consecutive records with the same name and ring share one header.
+fn put_records(w: &mut Writer, records: &[Record]) {
+    for same in records.chunk_by(|a, b| (a.name, a.ring) == (b.name, b.ring)) {
+        w.raw(&same[0].name.to_le_bytes());
+        w.number(same[0].ring as u64);
+        w.number(same.len() as u64);
+        for record in same {
+            w.number(u64::from(record.period));
+            w.raw(&record.cell.encode(record.ring, record.period));
+        }
+    }
+}
+
+fn get_records(r: &mut Reader<'_>) -> Result<Vec<Record>, DecodeError> {
+    let mut records = Vec::new();
+    while !r.is_empty() {
+        let (name, ring) = (fixed(r)?, get_ring(r)?);
+        for _ in 0..r.number()? {
+            let period = r.small("period")?;
+            let bytes: &[u8; BYTES] = r
+                .raw(BYTES)?
+                .try_into()
+                .expect("the slice has the size of a cell");
+            records.push(Record {
+                name,
+                ring,
+                period,
+                cell: Cell::decode(ring, period, bytes),
+            });
+        }
+    }
+    Ok(records)
+}
+
+fn get_ring(r: &mut Reader<'_>) -> Result<Ring, DecodeError> {
+    let ring = r.small::<usize>("ring")?;
+    Ring::ALL.get(ring).copied().ok_or(DecodeError::TooLong)
+}
+
+fn fixed(r: &mut Reader<'_>) -> Result<u64, DecodeError> {
+    let bytes = r.raw(8)?.try_into().expect("the slice has eight bytes");
+    Ok(u64::from_le_bytes(bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn extension() -> Extension {
+        Extension {
+            number: 1,
+            session: 2,
+            wall: Wall(3),
+            offset: -4,
+            copied: Some(0),
+            gap: Some((Wall(12), Wall(13))),
+            can_repair: true,
+            digests: vec![(5, [6, 7, 8, 9])],
+            wanted: vec![(10, Ring::Days)],
+            incomplete: vec![11],
+        }
+    }
+
+    fn messages() -> Vec<Message> {
+        let record = |name, ring, period| Record {
+            name,
+            ring,
+            period,
+            cell: Cell {
+                up_ms: 1_000,
+                down_ms: 2_000,
+                is_partial: name == 2,
+                ..Cell::default()
+            },
+        };
+        let records = vec![
+            record(1, Ring::Hours, 5),
+            record(1, Ring::Hours, 6),
+            record(2, Ring::Weeks, 6),
+        ];
+        vec![
+            Message::Cells(records.clone()),
+            Message::Pull(vec![(u64::MAX, 3), (4, 0)]),
+            Message::Ask(9, vec![(Ring::Days, 1, 30)], vec![5, 6]),
+            Message::Told(7, records),
+        ]
+    }
+
+    #[test]
+    fn every_message_round_trips_and_an_unknown_kind_is_skipped() {
+        for message in messages() {
+            let bytes = message.encode_with(&extension());
+            assert!(
+                bytes.starts_with(&message.encode()),
+                "older releases read the first field"
+            );
+            assert_eq!(
+                Message::decode(&bytes),
+                Ok(Some((message, Some(extension()))))
+            );
+        }
+        let mut w = Writer::new();
+        w.field_bytes(9, b"of tomorrow");
+        assert_eq!(Message::decode(&w.finish()), Ok(None));
+    }
+
+    #[test]
+    fn decoding_corrupt_bytes_never_panics() {
+        let mut rng = base::Rng::new(4);
+        for message in messages() {
+            let bytes = message.encode_with(&extension());
+            for len in 0..bytes.len() {
+                let _ = Message::decode(&bytes[..len]);
+            }
+            for _ in 0..20_000 {
+                let mut broken = bytes.clone();
+                let at = rng.below(bytes.len() as u64) as usize;
+                broken[at] = rng.below(256) as u8;
+                let _ = Message::decode(&broken);
+            }
+        }
+    }
+}

@@ -1,0 +1,319 @@
+//! Sequences a session's writes: one at a time, each conditional on the previous one, and each a
+//! heartbeat.
+//!
+//! Every write compares the session's heartbeat with the version it last wrote, and writes a new
+//! one. A write with unknown outcome therefore cannot be applied after a later one. A member that
+//! was evicted, or whose registry lost writes, detects that at its next write. The lease is
+//! measured from the time at which the last acknowledged write was *sent*.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use registry::{Change, Compare, Entry, Key, Op, Reply, Revision};
+
+use super::record::{Failing, Heartbeat, Keys, Name, SessionId, millis, read, write};
+use super::{Config, Defect, Response, Ticket};
+
+/// The purpose of a write, which determines how its outcome is handled.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Join,
+    Heartbeat,
+    Acquire(Vec<Name>),
+    Release(Vec<Name>),
+    Ready,
+    Stopped,
+    Report(Vec<(Name, Option<Failing>)>),
+    Evict(Vec<SessionId>),
+    Collect,
+    Lead,
+    Plan,
+    Housekeeping,
+    AnnounceLeave,
+    Leave,
+}
+
+/// A requested write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct WriteRequest {
+    pub purpose: Purpose,
+    pub compares: Vec<Compare>,
+    pub changes: Vec<Change>,
+}
+
+impl WriteRequest {
+    pub(crate) const fn new(purpose: Purpose) -> Self {
+        Self {
+            purpose,
+            compares: Vec::new(),
+            changes: Vec::new(),
+        }
+    }
+
+    /// Adds a comparison unless the write has it already.
+    pub(crate) fn compare(&mut self, compare: Compare) {
+        if !self.compares.contains(&compare) {
+            self.compares.push(compare);
+        }
+    }
+}
+
+/// The interpretation of a response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    /// No action is needed.
+    Nothing,
+    /// The write may have been applied, or may still be.
+    Unknown,
+    /// The write was applied.
+    Applied(WriteRequest, Revision),
+    /// The write was rejected by a comparison other than the session's heartbeat.
+    Refused(WriteRequest, Revision, Vec<Option<Entry>>),
+    /// An earlier write turned out to be applied. It only renewed the lease, so it was not
+    /// recorded.
+    AppliedEarlier,
+    /// The session's heartbeat is missing or was overwritten, so the session has ended.
+    SessionEnded { went_back: bool },
+    /// The registry returned an error.
+    Failed(Purpose, String),
+}
+
+#[derive(Clone, Debug)]
+struct Sent {
+    ticket: Ticket,
+    at: Duration,
+    count: u64,
+    request: WriteRequest,
+    /// The latest known revision when the write was sent.
+    latest: Revision,
+    awaited: bool,
+}
+
+/// The maximum number of recorded writes with unknown outcome.
+const REMEMBERED: usize = 16;
+
+#[derive(Clone, Debug)]
+pub(crate) struct WriteSequencer {
+    key: Key,
+    name: Name,
+    config: Config,
+    /// How long a response is awaited.
+    timeout: Duration,
+    /// The revision and count of the session's last heartbeat.
+    base: Option<(Revision, u64)>,
+    count: u64,
+    /// When the last acknowledged write was sent.
+    renewed: Duration,
+    latest: Revision,
+    sent: VecDeque<Sent>,
+}
+
+impl WriteSequencer {
+    pub(crate) fn new(
+        keys: &Keys,
+        session: SessionId,
+        name: Name,
+        config: Config,
+        timeout: Duration,
+        now: Duration,
+    ) -> Self {
+        Self {
+            key: keys.heartbeat(session),
+            name,
+            config,
+            timeout,
+            base: None,
+            count: 0,
+            renewed: now,
+            latest: Revision(0),
+            sent: VecDeque::new(),
+        }
+    }
+
+    /// Whether the ticket belongs to one of this session's writes.
+    pub(crate) fn knows(&self, ticket: Ticket) -> bool {
+        self.sent.iter().any(|sent| sent.ticket == ticket)
+    }
+
+    /// Whether the registry is known to have a heartbeat of this session.
+    pub(crate) const fn has_heartbeat(&self) -> bool {
+        self.base.is_some()
+    }
+
+    /// Records a revision. If the registry later returns a lower one, it has lost writes.
+    pub(crate) fn observe_revision(&mut self, revision: Revision) {
+        self.latest = self.latest.max(revision);
+    }
+
+    /// Whether no response is pending.
+    pub(crate) fn is_free(&self) -> bool {
+        self.sent.back().is_none_or(|sent| !sent.awaited)
+    }
+
+    /// Whether an earlier write has an unknown outcome.
+    pub(crate) fn has_unknown_outcome(&self) -> bool {
+        !self.sent.is_empty()
+    }
+
+    /// Whether a write with unknown outcome releases this resource. A leave releases all resources,
+    /// including those that were handed to this member after it was sent.
+    pub(crate) fn may_have_released(&self, name: &Name) -> bool {
+        let mut sent = self.sent.iter().map(|sent| &sent.request.purpose);
+        sent.any(|purpose| match purpose {
+            Purpose::Release(names) => names.contains(name),
+            Purpose::Leave => true,
+            _ => false,
+        })
+    }
+
+    /// When the last acknowledged write was sent.
+    pub(crate) const fn renewed(&self) -> Duration {
+        self.renewed
+    }
+
+    /// The deadline for all work, unless another write is acknowledged.
+    pub(crate) fn until(&self) -> Duration {
+        if self.config.defect == Some(Defect::NoMargin) {
+            return self.renewed + self.config.ttl;
+        }
+        // Allow 1 % for differences in clock rate.
+        self.renewed + self.config.ttl - self.config.ttl / 100
+    }
+
+    /// When the pending write times out.
+    pub(crate) fn deadline(&self) -> Option<Duration> {
+        let last = self.sent.back().filter(|sent| sent.awaited)?;
+        Some(last.at + self.timeout)
+    }
+
+    /// Times out an overdue write.
+    pub(crate) fn tick(&mut self, now: Duration) {
+        if self.deadline().is_some_and(|at| at <= now)
+            && let Some(last) = self.sent.back_mut()
+        {
+            last.awaited = false;
+        }
+    }
+
+    /// Builds the write that applies `request` and renews the lease.
+    pub(crate) fn write(&mut self, now: Duration, ticket: Ticket, request: WriteRequest) -> Op {
+        self.count += 1;
+        let heartbeat = Heartbeat {
+            name: self.name.clone(),
+            count: self.count,
+            ttl_ms: millis(self.config.ttl),
+            silence: self.config.silence,
+        };
+        let mut compares = Vec::with_capacity(request.compares.len() + 1);
+        if self.config.defect != Some(Defect::WritesUnguarded) {
+            compares.push(match self.base {
+                Some((revision, _)) => Compare::Unchanged(self.key.clone(), revision),
+                None => Compare::Absent(self.key.clone()),
+            });
+        }
+        compares.extend(request.compares.iter().cloned());
+        let mut changes = Vec::with_capacity(request.changes.len() + 1);
+        if request.purpose == Purpose::Leave {
+            changes.push(Change::Delete(self.key.clone()));
+        } else {
+            changes.push(Change::Put(self.key.clone(), write(&heartbeat)));
+        }
+        changes.extend(request.changes.iter().cloned());
+        if self.sent.len() >= REMEMBERED {
+            // While an outcome is unknown, only heartbeats are sent, so only the first such write
+            // can contain more.
+            self.sent.remove(1);
+        }
+        self.sent.push_back(Sent {
+            ticket,
+            at: now,
+            count: self.count,
+            request,
+            latest: self.latest,
+            awaited: true,
+        });
+        Op::Write { compares, changes }
+    }
+
+    /// Interprets the response to a write.
+    pub(crate) fn handle_response(
+        &mut self,
+        now: Duration,
+        ticket: Ticket,
+        response: Response,
+    ) -> Outcome {
+        let Some(at) = self.sent.iter().position(|sent| sent.ticket == ticket) else {
+            return Outcome::Nothing;
+        };
+        match response {
+            Response::Reply(Reply::Written(revision)) => self.applied(now, at, revision),
+            Response::Reply(Reply::Refused { revision, present }) => {
+                self.refused(at, revision, present)
+            }
+            Response::Reply(Reply::Entries { .. }) => Outcome::Nothing,
+            Response::Unknown => {
+                self.sent[at].awaited = false;
+                Outcome::Unknown
+            }
+            Response::Failed(why) => {
+                let sent = self.sent.remove(at);
+                sent.map_or(Outcome::Nothing, |s| {
+                    Outcome::Failed(s.request.purpose, why)
+                })
+            }
+        }
+    }
+
+    fn applied(&mut self, now: Duration, at: usize, revision: Revision) -> Outcome {
+        let Some(sent) = self.sent.remove(at) else {
+            return Outcome::Nothing;
+        };
+        if revision < sent.latest {
+            return Outcome::SessionEnded { went_back: true };
+        }
+        self.base = Some((revision, sent.count));
+        self.latest = self.latest.max(revision);
+        let counts_from_response = self.config.defect == Some(Defect::NoMargin);
+        self.renewed = if counts_from_response { now } else { sent.at };
+        // All other pending writes compare the heartbeat that this one has replaced.
+        self.sent.clear();
+        Outcome::Applied(sent.request, revision)
+    }
+
+    fn refused(&mut self, at: usize, now: Revision, present: Vec<Option<Entry>>) -> Outcome {
+        let Some(sent) = self.sent.remove(at) else {
+            return Outcome::Nothing;
+        };
+        if self.config.defect == Some(Defect::WritesUnguarded) {
+            return Outcome::Refused(sent.request, now, present);
+        }
+        let mut present = present.into_iter();
+        let own = present.next().flatten();
+        let went_back = now < sent.latest;
+        self.latest = self.latest.max(now);
+        match (self.base, own) {
+            (Some((base, _)), Some(own)) if own.revision == base && !went_back => {
+                Outcome::Refused(sent.request, now, present.collect())
+            }
+            (None, None) if !went_back => Outcome::Refused(sent.request, now, present.collect()),
+            (base, Some(own)) if !went_back => {
+                let count = read::<Heartbeat>(&own.value).map_or(0, |heartbeat| heartbeat.count);
+                if count <= base.map_or(0, |(_, count)| count) {
+                    return Outcome::SessionEnded { went_back: true };
+                }
+                let applied = self.sent.iter().position(|sent| sent.count == count);
+                let applied = applied.and_then(|at| self.sent.remove(at));
+                self.base = Some((own.revision, count));
+                self.sent.clear();
+                match applied {
+                    Some(sent) => {
+                        self.renewed = sent.at;
+                        Outcome::Applied(sent.request, own.revision)
+                    }
+                    None => Outcome::AppliedEarlier,
+                }
+            }
+            _ => Outcome::SessionEnded { went_back },
+        }
+    }
+}
