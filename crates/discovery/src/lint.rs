@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::address::HOSTNAME;
-use crate::config::Template;
+use crate::config::{MODULE, Template};
 use crate::relabel::Rule;
 use crate::source::Source;
 
@@ -36,7 +36,17 @@ pub(crate) fn warnings(source: &Source, template: &Template) -> Vec<&'static str
                 && !rules[index + 1..].iter().any(|later| later.reads(label))
         })
     };
+    let selects_missing = |rule: &Rule| {
+        let module = rule
+            .writes(MODULE)
+            .filter(|it| !it.is_empty() && !it.contains('$'));
+        module.is_some_and(|it| !template.probes.is_empty() && !template.probes.contains_key(it))
+    };
     let checks = [
+        (
+            !template.initial.contains_key("__param_module") && rules.iter().any(selects_missing),
+            "a relabeling rule sets 'module' to a name that is not a key of 'probes' of",
+        ),
         (
             rules.iter().enumerate().any(writes_in_vain),
             "a relabeling rule sets a label that is dropped because it starts with '__'; check \

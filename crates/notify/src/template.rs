@@ -47,13 +47,37 @@ impl Template {
         }
     }
 
+    fn source(&self) -> String {
+        match self {
+            Self::Default => String::new(),
+            Self::Tree(tree) => tree.to_string(),
+            Self::Json(text) | Self::Text(text) => text.clone(),
+        }
+    }
+
+    /// Whether `state` or `event` is compared with a value that it never has.
+    pub(crate) fn compares_in_vain(&self) -> bool {
+        let text = self.source().replace("!=", "==");
+        let sides = text.split("==");
+        sides.clone().zip(sides.skip(1)).any(|(left, right)| {
+            let is_in_name = |c: char| c.is_alphanumeric() || c == '_' || c == '.';
+            let name = left.trim_end().rsplit(|c| !is_in_name(c)).next();
+            let values: &[&str] = match name {
+                Some("state") => &["down", "unknown", "warning", "up"],
+                Some("event") => &["problem", "recovery"],
+                _ => return false,
+            };
+            let literal = right
+                .trim_start_matches([' ', '\\'])
+                .strip_prefix(['\'', '"']);
+            let value = literal.and_then(|it| it.split(['\'', '"', '\\']).next());
+            value.is_some_and(|it| !values.contains(&it))
+        })
+    }
+
     /// The names that follow `labels.` in expressions without a fallback.
     pub(crate) fn labels(&self) -> Vec<String> {
-        let text = match self {
-            Self::Default => return Vec::new(),
-            Self::Tree(tree) => &tree.to_string(),
-            Self::Json(text) | Self::Text(text) => text,
-        };
+        let text = self.source();
         let expressions = text.split("{{").skip(1);
         let expressions = expressions.filter_map(|rest| Some(rest.split_once("}}")?.0));
         let has_fallback = |it: &&str| {

@@ -161,16 +161,15 @@ impl<'a> Known<'a> {
         let is_for_nodes = names.flat_map(listed_values).any(|it| {
             is_alert_name(&it) && !it.starts_with("Target") && !it.starts_with("Certificate")
         });
-        let has_alertname = matchers.iter().any(|it| &*it.name == "alertname");
         for matcher in matchers {
             let label = &*matcher.name;
             let is_listed = listed_values(matcher).into_iter().any(|it| !it.is_empty());
             // Unlike a node's name, a zone is easily taken for a property of its targets.
             let is_zone = label == "zone" && self.is_about_nodes(label);
-            if self.is_complete && is_listed && is_zone && !has_alertname {
+            if self.is_complete && is_listed && is_zone && !is_for_nodes {
                 warn(format!(
                     "'match' of {subject} selects only alerts about a zone, not about its \
-                     targets; add the label 'zone' to the targets, or 'alertname' to 'match'"
+                     targets; add the label 'zone' to the targets, or match 'alertname: ZoneUnreachable'"
                 ));
             }
             for value in listed_values(matcher) {

@@ -34,6 +34,11 @@ const RULES: &[(&str, &str)] = &[
     ("icmp max_loss packets", "{ icmp: { address: a, packets: <5~3>, max_loss: 20 } }"),
     ("send", r#"{ tcp: { address: 'a:1', dialogue: [{ send: <"PING\r\n"~'PING\r\n'> }] } }"#),
     ("records", "{ dns: { name: a.example, type: <MX~A>, expect: { records: '10 mx.a.example.' } } }"),
+    ("records", "{ dns: { name: a.example, type: <AAAA~A>, expect: { records: '2001:db8::1' } } }"),
+    ("matches", "{ http: { url: 'http://a', expect: { body: { matches: '<~[BODY].>status == UP' } } } }"),
+    ("probes", "discover: [{ name: vms, file_sd: { files: a.yml }, probes: { ssh: tcp }, relabel_configs: [{ target_label: module, replacement: <ssh~http_2xx> }] }]"),
+    ("webhook", r#"alerts: [{ name: s, webhook: { url: 'http://a', body: { open: '{{ state == "<down~firing>" }}' } } }]"#),
+    ("match", "alerts: [{ name: s, slack: 'http://a', match: { zone: eu, alertname: <ZoneUnreachable~TargetDown> } }, { name: t, slack: 'http://a' }]\ntargets: [{ name: a, tcp: 'a:1' }]"),
     ("command", "node: { exec: true }\ntargets: [{ name: a, exec: <'a | b'~[a, '|', b]> }]"),
     ("exec", "node: { exec: <true~false> }\ntargets: [{ name: a, exec: a }]"),
     ("confirm", "{ tcp: 'a:1', <fall~confirm>: 1 }"),
@@ -84,7 +89,7 @@ const RULES: &[(&str, &str)] = &[
 const EXEMPT: &[(&str, &str)] = &[
     ("It selects or contains other keys.",
      "alerts api auth authorization basic basic_auth bearer cluster dialogue discord discover dns_sd expect \
-      file_sd gotify http http_sd kubernetes_sd maintenance metrics namespaces node ntfy oauth2 pagerduty probes pushover \
+      file_sd gotify http http_sd kubernetes_sd maintenance metrics namespaces node ntfy oauth2 pagerduty pushover \
       selectors slack status_page steps targets teams telegram tls_config tokens udp"),
     ("It is always sent or used to connect, so a wrong value makes a check, a list or a delivery fail.",
      "address advertise api_server bearer_token bearer_token_file ca_file cert_file chat client_id client_secret \

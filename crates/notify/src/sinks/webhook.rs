@@ -32,6 +32,12 @@ impl SinkKind for Webhook {
             let rendered = body.render(&context(&message, &origin));
             parser.decoder.value(parser.at, rendered)?;
         }
+        if body.compares_in_vain() {
+            parser.warn(
+                "'state' is down, unknown, warning or up, and 'event' is problem or recovery; \
+                 correct the comparison in the template of",
+            );
+        }
         Some(Self(endpoint, body))
     }
 

@@ -40,10 +40,8 @@ pub(super) fn check(
         Probe::Tcp(tcp) => lint.dialogue(&tcp.dialogue),
         Probe::Udp(udp) => lint.dialogue(&udp.dialogue),
         Probe::Dns(dns) => lint.rule(
-            ["A", "AAAA"].contains(&&*dns.kind)
-                && (dns.records.iter())
-                    .any(|it| !it.contains('$') && it.parse::<IpAddr>().is_err()),
-            "'expect.records' lists a record that is not an IP address; set 'type' of",
+            dns.records.iter().any(|it| !may_be_record(&dns.kind, it)),
+            "'expect.records' lists a record of another type than is queried; set 'type' of",
         ),
         Probe::Exec(exec) => lint.rule(
             // An option may take such a value, and ssh passes it to a remote shell.
@@ -64,6 +62,17 @@ pub(super) fn check(
             if zones.len() == 1 && *rule != DownIf::default()),
         "'down_if' has no effect with one zone in 'each'; remove it from",
     );
+}
+
+fn may_be_record(kind: &str, record: &str) -> bool {
+    let address = record.parse::<IpAddr>();
+    match kind {
+        _ if record.contains('$') => true,
+        "A" => address.is_ok_and(|it| it.is_ipv4()),
+        "AAAA" => address.is_ok_and(|it| it.is_ipv6()),
+        "CNAME" | "MX" | "NS" | "PTR" | "SRV" => address.is_err(),
+        _ => true,
+    }
 }
 
 struct Lint<'a> {
@@ -118,6 +127,13 @@ impl Lint<'_> {
             (expect.body.iter())
                 .any(|it| matches!(it, BodyRule::Matches(it) if ["", ".*"].contains(&&**it))),
             "every body matches an empty regex or '.*'; change 'expect.body.matches' of",
+        );
+        self.rule(
+            (expect.body.iter()).any(|it| {
+                matches!(it, BodyRule::Matches(it) | BodyRule::NotMatches(it)
+                    if it.starts_with("[BODY]") || it.starts_with("$."))
+            }),
+            "a body regex is not a condition or a JSON path; use 'expect.body.json' in",
         );
         let is_redirect = |range: &(u16, u16)| range.0 >= 300 && range.1 <= 399;
         self.rule(
