@@ -387,7 +387,7 @@ fn token(node: &NodeAddress) -> Result<Option<String>, Failure> {
             ))
         })?),
     };
-    let token = token.map(|token| token.trim().to_owned());
+    let token = token.map(|token| token.trim_start_matches('\u{feff}').trim().to_owned());
     match token {
         Some(token) if token.chars().any(|c| !c.is_ascii_graphic()) => Err(Failure::Input(
             "the API token must contain only printable ASCII characters, without spaces".to_owned(),

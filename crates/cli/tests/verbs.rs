@@ -453,7 +453,7 @@ fn reload_sends_the_token_and_prints_what_changed() {
     let node = Node::start(move |_| json(&diff));
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("token");
-    std::fs::write(&file, "from-file\n").expect("written");
+    std::fs::write(&file, "\u{feff}from-file\r\n").expect("written");
     let file = file.to_str().expect("UTF-8");
     let environment = [("ROUNDSMAN_TOKEN", "from-env")];
     let ended = roundsman_with(&["reload", "--api", &node.url], &environment);

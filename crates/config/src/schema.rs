@@ -164,12 +164,10 @@ impl<'a> Builder<'a> {
             );
         }
         if kind.contains('/') {
-            // YAML reads an unquoted version, such as 1.2, as a number.
-            let numbers = kind.split('/').filter_map(|it| it.parse::<f64>().ok());
-            let names = kind
-                .split('/')
-                .map(Value::from)
-                .chain(numbers.map(Value::from));
+            // YAML reads an unquoted version, such as 1.2, as a number. The pattern accepts its text,
+            // which Helm would take for a duplicate in the list.
+            let value = |name: &str| name.parse::<f64>().map_or(name.into(), Value::from);
+            let names = kind.split('/').map(value);
             return or_text(json!({ "enum": names.collect::<Value>() }), &any_case(kind));
         }
         match kind {

@@ -270,24 +270,39 @@ fn documented_and_example_configs_match_the_schema() {
     }
 }
 
-/// The chart checks the sections and their types. A node reports all other errors with their causes.
+/// Removes the descriptions, which Helm does not use.
+fn strip(schema: &mut Value) {
+    if let Some(keys) = schema.as_object_mut() {
+        keys.retain(|key, value| key != "description" || !value.is_string());
+        keys.values_mut().for_each(strip);
+    }
+    schema.as_array_mut().into_iter().flatten().for_each(strip);
+}
+
+/// The chart's `definitions` are generated, with one line each. `ROUNDSMAN_UPDATE=1` rewrites them.
 #[test]
-fn the_helm_chart_accepts_the_sections_of_the_schema() {
-    let path = "packaging/helm/roundsman/values.schema.json";
-    let chart: Value =
-        serde_json::from_slice(&fs::read(root().join(path)).expect("a file")).expect("JSON");
-    let sections = SCHEMA["properties"].as_object().expect("sections").iter();
-    let expected = Value::from_iter(sections.map(|(name, section)| {
-        let reference = section["allOf"][0]["$ref"].as_str();
-        let resolved = reference.and_then(|it| SCHEMA.pointer(&it[1..]));
-        let kind = &resolved.unwrap_or(section)["type"];
-        (
-            name,
-            json!({ "type": kind, "description": section["description"] }),
-        )
-    }));
+fn the_helm_chart_has_the_config_schema() {
+    let path = root().join("packaging/helm/roundsman/values.schema.json");
+    let actual = fs::read_to_string(&path).expect("a file");
+    let mut config = SCHEMA.clone();
+    strip(&mut config);
+    let keys = config.as_object_mut().expect("an object");
+    keys.remove("$schema");
+    let mut definitions = keys.remove("definitions").expect("definitions");
+    definitions["helm_config"] = config;
+    let definitions = definitions.as_object().expect("an object").iter();
+    let lines = Vec::from_iter(definitions.map(|(name, it)| format!("    \"{name}\": {it}")));
+    let (values, _) = actual.split_once("  \"definitions\"").expect("definitions");
+    let expected = format!(
+        "{values}  \"definitions\": {{\n{}\n  }}\n}}\n",
+        lines.join(",\n")
+    );
+    if std::env::var_os("ROUNDSMAN_UPDATE").is_some() {
+        return fs::write(&path, expected).expect("a writable file");
+    }
     assert!(
-        chart["properties"]["config"]["properties"] == expected,
-        "{path}: replace the properties of 'config' with {expected:#}"
+        actual == expected,
+        "{} is outdated; run this test with ROUNDSMAN_UPDATE=1",
+        path.display()
     );
 }

@@ -15,6 +15,9 @@ spec:
     {{- include "roundsman.selector" . | nindent 4 }}
   ports:
     - { name: api, port: {{ .Values.service.port }}, targetPort: api }
+    {{- with dig "api" "public_listen" "" .Values.config }}
+    - { name: public, port: {{ splitList ":" . | last }} }
+    {{- end }}
 ---
 apiVersion: v1
 kind: Service

@@ -40,8 +40,15 @@ pub(super) fn rejoin(uri: Uri, is_target: &dyn Fn(&str) -> bool) -> Uri {
             with_scheme(name),
             name.replace(":/", "://"),
         ];
+        // A slash at either end of the name was merged with that of the route. A request to create a
+        // plain name must not replace such a target.
+        let is_plain = (before, after) == ("/v1/targets/", "") && !name.contains('/');
+        let end = if after.is_empty() { "" } else { "/" };
+        let ends = [("", ""), ("", end), ("/", ""), ("/", end)].into_iter();
+        let mut names = (ends.take(if is_plain { 1 } else { 4 }))
+            .flat_map(|(start, end)| names.each_ref().map(|it| format!("{start}{it}{end}")));
         let exists = |name: &String| is_target(&percent_decode_str(name).decode_utf8_lossy());
-        Some((before, names.into_iter().find(exists)?, after))
+        Some((before, names.find(exists)?, after))
     });
     let first = readings.first().filter(|(_, name, _)| !name.ends_with('/'));
     let first = first.map(|&(before, name, after)| (before, with_scheme(name), after));
@@ -72,13 +79,26 @@ mod tests {
 
     #[test]
     fn a_decoded_name_becomes_one_segment() {
-        let targets = ["a", "b/edit", "vms/http://h/", "c/badge.svg", "tcp://db"];
+        let targets = [
+            "a",
+            "b/edit",
+            "vms/http://h/",
+            "c/badge.svg",
+            "tcp://db",
+            "/var",
+        ];
         for (path, expected) in [
             ("/targets/x/y?over=1d", "/targets/x%2Fy?over=1d"),
             ("/targets/x/y/edit", "/targets/x%2Fy/edit"),
             ("/targets/a/edit", "/targets/a/edit"),
             ("/targets/b/edit", "/targets/b%2Fedit"),
             ("/targets/vms/http:/h/", "/targets/vms%2Fhttp:%2F%2Fh%2F"),
+            (
+                "/targets/vms/http:/h/edit",
+                "/targets/vms%2Fhttp:%2F%2Fh%2F/edit",
+            ),
+            ("/v1/push/var", "/v1/push/%2Fvar"),
+            ("/v1/targets/var", "/v1/targets/var"),
             ("/targets/tcp:/db", "/targets/tcp:%2F%2Fdb"),
             ("/v1/targets/a/", "/v1/targets/a/"),
             ("/v1/targets/c/badge.svg", "/v1/targets/c/badge.svg"),

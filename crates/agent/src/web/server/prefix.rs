@@ -3,19 +3,30 @@
 //! A proxy may forward only the public paths, and the node may have no other protection. A request
 //! that such a proxy would forward therefore reaches a public route or none, whatever the prefix.
 
+use std::sync::LazyLock;
+
 use axum::http::Uri;
 use config::public_paths::{is_public, segments};
 
 use crate::web::ui;
+
+static PATHS: LazyLock<Vec<&str>> = LazyLock::new(crate::web::paths);
 
 /// The URI for the router, or `None` for a public path without a public route. `rejoin` repairs
 /// names with slashes.
 pub(super) fn route(prefix: &str, uri: &Uri, rejoin: &dyn Fn(Uri) -> Uri) -> Option<Uri> {
     let short = shortened(prefix, uri);
     if !is_public(&segments(uri.path())) && !is_public_below(prefix, uri) {
+        // A prefix such as `/targets` can also be the start of a path that the proxy has stripped.
+        let short = short.filter(|it| starts_route(it) || !starts_route(uri));
         return Some(rejoin(short.unwrap_or_else(|| uri.clone())));
     }
     public_route(&rejoin(uri.clone())).or_else(|| public_route(&rejoin(short?)))
+}
+
+fn starts_route(uri: &Uri) -> bool {
+    let first = uri.path().split('/').nth(1);
+    PATHS.iter().any(|it| it.split('/').nth(1) == first)
 }
 
 /// Whether a proxy for the public paths below a prefix forwards this URI.
@@ -34,6 +45,8 @@ pub(super) fn below_page(prefix: &str, uri: &Uri, is_root_public: bool) -> Optio
     match short.path() {
         // Without the slash, the page's relative links would lead out of the prefix.
         "/" if is_root_public && uri.path().ends_with('/') => Some(Uri::from_static("/status")),
+        // A proxy that publishes the page at `/status/` may strip that.
+        path @ ("/feed.atom" | "/logo") if is_root_public => format!("/status{path}").parse().ok(),
         path if path.starts_with("/v1/") && !path.ends_with("/badge.svg") => None,
         _ => public_route(&short).or_else(|| path_of_badge(&short)),
     }
@@ -87,6 +100,8 @@ mod tests {
             ("/up", "/up/status/logo?v=1", Some("/status/logo?v=1")),
             ("/up", "/up/v1/push/a%2Fb", Some("/v1/push/a%2Fb")),
             ("/up", "/up/targets/..%2Fstatus", None),
+            ("/targets", "/targets/web", Some("/targets/web")),
+            ("/targets", "/targets/targets/web", Some("/targets/web")),
             ("/v1", "/v1/push/job", Some("/v1/push/job")),
             ("/status", "/status/metrics", None),
             (
