@@ -650,6 +650,11 @@ impl Cluster {
         members.filter(|m| self.living(&m.name) == Some(m.id))
     }
 
+    fn release_of(&self, node: NodeId) -> Arc<str> {
+        let entry = self.store.get(&origins_key(node)).map(NodeOrigins::decode);
+        entry.and_then(Result::ok).unwrap_or_default().release
+    }
+
     /// All known members, sorted by name.
     pub(crate) fn seats(&self, sections: &[(&str, &Manifest)]) -> Vec<Seat> {
         let members = self.membership.members().map(|m| Seat {
@@ -667,6 +672,7 @@ impl Cluster {
                 0
             },
             wire: m.meta.wire.1,
+            release: self.release_of(m.id),
             file: self.is_file_in_effect(m.id, sections),
         });
         let remembered = self.peers.remembered().map(|other| Seat {
@@ -680,6 +686,7 @@ impl Cluster {
             is_draining: false,
             owned: 0,
             wire: 0,
+            release: "".into(),
             file: None,
         });
         let mut seats: Vec<Seat> = members.chain(remembered).collect();

@@ -33,6 +33,8 @@ pub struct Seat {
     pub owned: u32,
     /// The newest wire version that it understands.
     pub wire: u8,
+    /// The release that it runs; empty if unknown, as for releases before 0.2.0.
+    pub release: Arc<str>,
     /// Whether all cluster-wide parts of its config file are in effect; `None` if it has none, or
     /// the file is unknown.
     pub file: Option<bool>,
@@ -342,6 +344,7 @@ mod tests {
             is_draining: false,
             owned: 0,
             wire: 1,
+            release: "".into(),
             file: None,
         }
     }

@@ -73,7 +73,7 @@ impl Origins {
 
     /// Publishes this node's origins after its first write, and its earlier statuses once it has
     /// caught up. Call it before publishing watermarks, so that they cover this write.
-    pub(crate) fn publish(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn publish(&mut self, cx: &mut Context<'_>, release: &str) {
         let now = cx.now;
         let store = &cx.cluster.store;
         let origin = store.origin();
@@ -90,6 +90,7 @@ impl Origins {
             origins,
             found,
             former,
+            release: release.into(),
         };
         let written = written.encode();
         let key = origins_key(cx.cluster.me);

@@ -132,6 +132,7 @@ impl Boot {
             fresh_origin: Origin(entropy(handle.clock)),
             cluster: self.cluster_config(own),
             probes: probes::PROBE_KINDS,
+            release: env!("CARGO_PKG_VERSION"),
             ..health::Config::default()
         })
         .map_err(|error| RunError::Machine(error.to_string()))?;

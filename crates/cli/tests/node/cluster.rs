@@ -121,6 +121,8 @@ fn nodes_with_unreachable_addresses_are_full_members_and_show_their_links() {
             )
             && has("/metrics", r#"roundsman_link_rtt_seconds{peer="n2"}"#)
             && has("/", "relay via n0")
+            && (members["items"][2]["version"].as_str())
+                .is_some_and(|it| it.contains(env!("CARGO_PKG_VERSION")))
             && fleet.alive()
             && fleet.agrees()
     });

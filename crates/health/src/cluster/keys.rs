@@ -100,6 +100,9 @@ pub(crate) struct NodeOrigins {
     pub(crate) found: Vec<Version>,
     /// The node ids that its data directory had before.
     pub(crate) former: Vec<NodeId>,
+    /// The release that it runs; empty before 0.2.0. Each process rewrites the entry, so this is also
+    /// right after a downgrade.
+    pub(crate) release: Arc<str>,
 }
 
 /// The maximum length of each list in [`NodeOrigins`], when encoding and decoding.
@@ -120,6 +123,9 @@ impl NodeOrigins {
         for former in self.former.iter().take(ORIGINS_MAX) {
             w.field(3, |w| w.raw(&former.0.to_be_bytes()));
         }
+        if !self.release.is_empty() {
+            w.field(4, |w| w.raw(self.release.as_bytes()));
+        }
         w.finish()
     }
 
@@ -127,6 +133,9 @@ impl NodeOrigins {
         let mut r = Reader::new(bytes);
         let mut node_origins = Self::default();
         while let Some((tag, mut field)) = r.field()? {
+            if tag == 4 {
+                node_origins.release = field.rest_text()?.into();
+            }
             if !matches!(tag, 1..=3) {
                 continue;
             }
@@ -231,6 +240,7 @@ mod tests {
         let found: Vec<Version> = origins.iter().map(version).collect();
         let former = vec![NodeId(1 << 63), NodeId(2)];
         let node_origins = NodeOrigins {
+            release: "0.2.0".into(),
             origins,
             found,
             former,

@@ -64,14 +64,14 @@ impl Pages for File {
 }
 
 /// A node whose targets are named by the numbers of their slots.
-struct Node {
+struct Keeper {
     history: History,
     file: File,
     now: Time,
     wall: Wall,
 }
 
-impl Node {
+impl Keeper {
     fn open(file: File, wall: Wall) -> Self {
         let history = History::new(Box::new(file.clone()), wall, 9);
         Self {
@@ -240,11 +240,11 @@ fn cell(up_ms: u32, down_ms: u32) -> Cell {
 }
 
 /// Lets nodes `a` and `b` exchange messages for two seconds, and returns the bytes sent.
-fn exchange(a: &mut Node, b: &mut Node, targets: u64) -> usize {
+fn exchange(a: &mut Keeper, b: &mut Keeper, targets: u64) -> usize {
     a.set_layout("a", &["a", "b"], 0..targets);
     b.set_layout("b", &["a", "b"], 0..targets);
     let mut total = 0;
-    let mut deliver = |from: &mut Node, name: &str, to: &mut Node| {
+    let mut deliver = |from: &mut Keeper, name: &str, to: &mut Keeper| {
         from.advance(10);
         while let Some(bytes) = from.sent() {
             assert!(bytes.len() < 1 << 20);
@@ -261,7 +261,7 @@ fn exchange(a: &mut Node, b: &mut Node, targets: u64) -> usize {
 
 #[test]
 fn an_outage_survives_a_kill_from_its_first_moment_in_every_ring() {
-    let mut node = Node::new();
+    let mut node = Keeper::new();
     node.check(0..1, State::Up, 20);
     node.check(0..1, State::Down, 0);
     assert!(
@@ -281,7 +281,7 @@ fn an_outage_survives_a_kill_from_its_first_moment_in_every_ring() {
 fn a_wrong_clock_deletes_nothing_from_full_rings_and_recording_resumes() {
     for days in [1, 93, 371, 3_650, -1, -93, -371, -20_000] {
         for is_restart in [false, true] {
-            let mut node = Node::after_a_year();
+            let mut node = Keeper::after_a_year();
             let before = node.read_history(0, &Ring::ALL);
             node.check(0..1, State::Up, 0);
             for (by, seconds) in [(days * DAY, 600), (-days * DAY - 600_000, 100)] {
@@ -311,7 +311,7 @@ fn a_wrong_clock_deletes_nothing_from_full_rings_and_recording_resumes() {
 #[test]
 fn a_new_replica_with_a_wrong_clock_receives_all_history() {
     for skew in [400 * DAY, -400 * DAY] {
-        let (mut a, mut b) = (Node::after_a_year(), Node::new().restarted(skew));
+        let (mut a, mut b) = (Keeper::after_a_year(), Keeper::new().restarted(skew));
         exchange(&mut a, &mut b, 1);
         assert_eq!(
             b.restarted(-skew).read_history(0, &Ring::ALL),
@@ -322,12 +322,12 @@ fn a_new_replica_with_a_wrong_clock_receives_all_history() {
 
 #[test]
 fn a_year_of_one_target_takes_under_five_kibibytes() {
-    assert!(Node::after_a_year().file.size() / (block::GROUP as u64) < 4_700);
+    assert!(Keeper::after_a_year().file.size() / (block::GROUP as u64) < 4_700);
 }
 
 #[test]
 fn damage_anywhere_is_reported_and_loses_only_the_damaged_blocks() {
-    let mut node = Node::new();
+    let mut node = Keeper::new();
     node.check(0..2, State::Down, 7_000);
     node.handle(Input::Checkpoint);
     let whole = node.file.content().bytes.clone();
@@ -346,7 +346,7 @@ fn damage_anywhere_is_reported_and_loses_only_the_damaged_blocks() {
             .for_each(|byte| *byte = if most == 1 { !*byte } else { 0 });
         let mut file = File::of(bytes);
         assert_eq!(Format::of(&mut file), Ok(Format::Current));
-        let mut damaged = Node::open(file, node.wall);
+        let mut damaged = Keeper::open(file, node.wall);
         damaged.handle(Input::Tick);
         assert!(damaged.history.tally().damaged > 0, "{range:?}");
         // The file is consistent again, and still records the loss.
@@ -366,7 +366,7 @@ fn damage_anywhere_is_reported_and_loses_only_the_damaged_blocks() {
 
 #[test]
 fn damage_at_run_time_is_found_and_repaired_from_a_peer() {
-    let (mut a, mut b) = (Node::after_a_year(), Node::new());
+    let (mut a, mut b) = (Keeper::after_a_year(), Keeper::new());
     exchange(&mut a, &mut b, 1);
     b = b.restarted(0);
     b.file.content().bytes.truncate(100_000);
@@ -381,7 +381,7 @@ fn damage_at_run_time_is_found_and_repaired_from_a_peer() {
 
 #[test]
 fn thousands_of_targets_are_copied_and_equal_copies_exchange_only_digests() {
-    let (mut a, mut b) = (Node::new(), Node::new().restarted(1_800_000));
+    let (mut a, mut b) = (Keeper::new(), Keeper::new().restarted(1_800_000));
     a.check(0..2_000, State::Down, 1_800);
     a.check(0..2_000, State::Paused, 0);
     exchange(&mut a, &mut b, 2_000);
@@ -392,7 +392,7 @@ fn thousands_of_targets_are_copied_and_equal_copies_exchange_only_digests() {
 
 #[test]
 fn a_silent_peer_delays_readiness_for_ten_seconds_and_results_stay_partial() {
-    let mut node = Node::new();
+    let mut node = Keeper::new();
     node.set_layout("a", &["a", "b"], 0..1);
     node.advance(9_999);
     assert!(!node.history.tally().is_ready);
@@ -402,7 +402,7 @@ fn a_silent_peer_delays_readiness_for_ten_seconds_and_results_stay_partial() {
 
 #[test]
 fn history_is_copied_to_and_from_an_older_release() {
-    let (mut node, mut received) = (Node::after_a_year(), 0);
+    let (mut node, mut received) = (Keeper::after_a_year(), 0);
     let record = Record {
         name: 1,
         ring: Ring::Days,
@@ -459,7 +459,7 @@ fn format_1_is_imported_whole_even_with_a_wrong_clock_or_a_damaged_header() {
     ] {
         old.write(0, magic.as_bytes()).unwrap();
         assert_eq!(Format::of(&mut old), Ok(Format::One));
-        let mut node = Node::new().restarted(skew);
+        let mut node = Keeper::new().restarted(skew);
         node.history.import(&mut old).unwrap();
         let read_history = node
             .restarted(-skew)
@@ -477,12 +477,12 @@ fn format_1_is_imported_whole_even_with_a_wrong_clock_or_a_damaged_header() {
 #[test]
 fn a_full_disk_loses_history_only_on_a_restart_which_marks_it_partial() {
     for is_full_from_the_start in [true, false] {
-        let mut node = Node::new();
+        let mut node = Keeper::new();
         node.file.content().limit = Some(if is_full_from_the_start { 0 } else { 16_384 });
         node.check(0..1, State::Down, 10_800);
         assert!(node.history.tally().failures > 0);
         assert_eq!(node.sum(0, Ring::Hours), (0, 10_800, false));
-        let mut killed = Node::open(File::of(node.file.content().bytes.clone()), node.wall);
+        let mut killed = Keeper::open(File::of(node.file.content().bytes.clone()), node.wall);
         assert!(is_full_from_the_start || killed.sum(0, Ring::Hours).2);
         node.file.content().limit = None;
         node.advance(2_000);
@@ -492,7 +492,7 @@ fn a_full_disk_loses_history_only_on_a_restart_which_marks_it_partial() {
 
 #[test]
 fn fifty_targets_with_frequent_outages_write_under_15_mb_a_day() {
-    let (mut node, mut pages) = (Node::new(), 0);
+    let (mut node, mut pages) = (Keeper::new(), 0);
     for step in 0..240 {
         node.check(
             0..1,
@@ -515,7 +515,7 @@ fn fifty_targets_with_frequent_outages_write_under_15_mb_a_day() {
 
 #[test]
 fn a_deleted_target_is_forgotten_after_a_week_of_recording_and_not_by_the_clock() {
-    let mut node = Node::new();
+    let mut node = Keeper::new();
     node.check(0..3, State::Up, 10);
     node.handle(Input::Notes(vec![Note::Gone(Slot(1)), Note::Gone(Slot(2))]));
     node.set_layout("a", &[], 0..2);
@@ -531,7 +531,7 @@ fn a_deleted_target_is_forgotten_after_a_week_of_recording_and_not_by_the_clock(
 #[test]
 fn an_inherited_state_counts_only_if_it_was_recorded_recently() {
     for (pause, up) in [(0, 3_660), (DAY, 60)] {
-        let mut node = Node::new();
+        let mut node = Keeper::new();
         node.check(0..1, State::Up, 60);
         node.handle(Input::Checkpoint);
         node = node.restarted(pause);
@@ -546,7 +546,7 @@ fn an_inherited_state_counts_only_if_it_was_recorded_recently() {
 
 #[test]
 fn dropped_results_make_their_period_partial() {
-    let mut node = Node::new();
+    let mut node = Keeper::new();
     node.check(0..1, State::Up, 10);
     node.handle(Input::Notes(vec![Note::Dropped]));
     node.advance(600_000);
@@ -585,9 +585,9 @@ fn an_outage_in_the_status_is_never_shown_as_100_percent_unless_it_was_excluded(
 
 #[test]
 fn a_new_peer_inherits_a_gap_instead_of_clearing_it() {
-    let mut a = Node::after_a_year();
+    let mut a = Keeper::after_a_year();
     a.file.content().bytes.truncate(100_000);
-    let mut b = Node::new();
+    let mut b = Keeper::new();
     b.check(0..1, State::Up, 1);
     for _ in 0..2 {
         (a, b) = (a.restarted(0), b.restarted(0));
@@ -598,8 +598,8 @@ fn a_new_peer_inherits_a_gap_instead_of_clearing_it() {
 
 #[test]
 fn targets_appended_to_an_export_are_restored_and_supersede_stale_copies() {
-    let year = Node::after_a_year().read_history(0, &Ring::ALL);
-    let mut node = Node::new();
+    let year = Keeper::after_a_year().read_history(0, &Ring::ALL);
+    let mut node = Keeper::new();
     node.check(0..2, State::Down, 7);
     node.handle(Input::Checkpoint);
     let (mut export, mut copy) = (Export::START, File::default());
@@ -610,7 +610,7 @@ fn targets_appended_to_an_export_are_restored_and_supersede_stale_copies() {
         let (at, bytes) = export.append(names.map(|name| (name, year.clone())));
         copy.write(at, &bytes).unwrap();
     }
-    let mut restored = Node::open(copy, node.wall);
+    let mut restored = Keeper::open(copy, node.wall);
     assert_eq!(restored.sum(0, Ring::Days), (0, 7, false));
     restored = restored.restarted(0);
     for name in [1, 89, 91] {
@@ -621,7 +621,7 @@ fn targets_appended_to_an_export_are_restored_and_supersede_stale_copies() {
 #[test]
 fn all_rings_agree_to_the_millisecond_after_a_week_has_ended() {
     let end = Ring::Weeks.start(Ring::Weeks.period_at(Wall(BEGIN)));
-    let mut node = Node::open(File::default(), Wall(end.0 - 61_237));
+    let mut node = Keeper::open(File::default(), Wall(end.0 - 61_237));
     node.check(0..1, State::Up, 3_000);
     for ring in Ring::ALL {
         let sum = Sum::of(node.read_history(0, &[ring]).into_values());
@@ -630,8 +630,8 @@ fn all_rings_agree_to_the_millisecond_after_a_week_has_ended() {
 }
 
 /// A standalone node that has checked target 0 for 50 s, of which it has saved nothing.
-fn standalone_node() -> Node {
-    let mut node = Node::new().take_over("a", &[]);
+fn standalone_node() -> Keeper {
+    let mut node = Keeper::new().take_over("a", &[]);
     node.run_checks(50, PASSED);
     node
 }
@@ -697,7 +697,7 @@ fn a_nodes_downtime_leaves_no_gap_if_a_peer_took_over() {
         let mut a = standalone_node()
             .restarted(100_000)
             .take_over("a", &["a", "b"]);
-        let mut b = Node::new().restarted(50_000);
+        let mut b = Keeper::new().restarted(50_000);
         b.check(
             0..1,
             if is_covered {
@@ -717,7 +717,7 @@ fn a_nodes_downtime_leaves_no_gap_if_a_peer_took_over() {
 
 #[test]
 fn an_upgrade_does_not_mark_the_history_of_an_older_release_partial() {
-    let mut old = Node::new();
+    let mut old = Keeper::new();
     old.check(0..1, State::Up, 100);
     old.check(0..1, State::Paused, 4_000);
     old.check(0..1, State::Up, 170);

@@ -32,6 +32,8 @@ pub struct Config {
     pub calendar: Calendar,
     /// Validates and describes probes. Default: every probe is valid.
     pub probes: ProbeKinds,
+    /// The program's version, which other members show. Default: empty.
+    pub release: &'static str,
     /// A planted defect, to prove that the tests catch it.
     #[doc(hidden)]
     pub defect: Option<Defect>,
@@ -49,6 +51,7 @@ impl Default for Config {
             patterns: Patterns::default(),
             calendar: Calendar::default(),
             probes: ProbeKinds::default(),
+            release: "",
             defect: None,
         }
     }

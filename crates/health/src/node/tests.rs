@@ -8,7 +8,11 @@ use std::collections::BTreeMap;
 
 use base::Wall;
 
+use base::{Duration, Origin, Version};
+
 use super::*;
+use crate::cluster::ClusterConfig;
+use crate::status::State;
 use crate::definition::{Definition, Rule, Source};
 use crate::input::{Batch, Check, Diff, Event, Key, Probed, Record, Write};
 use crate::outcome::{Finding, Phase, Reason};

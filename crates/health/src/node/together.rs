@@ -40,7 +40,11 @@ mod zones;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use base::{Duration, Origin, Version};
+
 use super::*;
+use crate::defect::Defect;
+use crate::status::State;
 use crate::account::{Account, Findings, Missing, Past};
 use crate::cluster::{ClusterConfig, WIRE};
 use crate::definition::Definition;

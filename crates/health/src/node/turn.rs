@@ -126,7 +126,7 @@ impl Node {
     fn cluster_housekeeping(&mut self) {
         self.verdicts(Verdicts::decide_alone);
         // Must precede the watermarks, which make receivers wait for this write.
-        self.origins.publish(&mut self.shared.context());
+        self.origins.publish(&mut self.shared.context(), self.config.release);
         self.incidents
             .publish_sinks(&mut self.shared.context(), self.verdicts.uplink());
         self.apply_effects();
@@ -248,7 +248,10 @@ impl Node {
                 self.verdicts(|it, cx| it.yield_stored(cx, &node, &target, key))
             }
             Kind::Pause(selector) => self.pauses.pause_stored(cx, selector),
-            Kind::Origins(node) => self.origins.list_stored(cx, node, key),
+            Kind::Origins(node) => {
+                self.origins.list_stored(cx, node, key);
+                self.snapshot.invalidate_members();
+            }
             Kind::Gone(node) => self.origins.retirement_stored(cx, node, key),
             Kind::Alerts(Key::Heartbeat(target)) => {
                 self.push_targets(|it, cx| it.record_stored(cx, &target))

@@ -114,7 +114,10 @@ fn member(seat: &Seat, link: Option<MemberLink>, (targets, zone_checks): (u32, u
         "owned": targets,
         "zone_checks": zone_checks,
         "draining": seat.is_draining,
-        "version": format!("wire {}", seat.wire),
+        "version": match &*seat.release {
+            "" => format!("wire {}", seat.wire),
+            release => format!("wire {} ({release})", seat.wire),
+        },
         "file_in_effect": seat.file,
         "link": link.map(|link| json!({
             "transport": link.transport,

@@ -144,15 +144,15 @@ fn a_stream_in_response_to_a_rewritten_datagram_goes_to_the_advertised_address()
     cluster.run(12);
     // The response to a request for the whole table is a stream.
     let now = cluster.now();
-    let requester = &mut cluster.node_mut(1).cluster.membership;
+    let requester = &mut cluster.node_mut(1).shared.cluster.membership;
     requester.handle(now, membership::Input::Join(vec![address(0)]));
     let Some(membership::Output::Send(_, _, request)) = requester.poll() else {
         panic!("no request");
     };
-    let section = crate::cluster::Section::Membership(request).encode();
+    let section = Section::Membership(request).encode();
     let packet = crate::cluster::pack(WIRE_OLDEST, NodeId(2), &section);
     let source = "192.0.2.1:40000".parse().unwrap();
-    let receiver = &mut cluster.node_mut(0).cluster;
+    let receiver = &mut cluster.node_mut(0).shared.cluster;
     receiver.received(now, source, Way::Datagram, &packet);
     let sent = std::iter::from_fn(|| receiver.send());
     let streams: Vec<_> = sent.filter(|(_, way, _)| *way == Way::Stream).collect();

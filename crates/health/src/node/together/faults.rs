@@ -169,7 +169,7 @@ fn the_warning_of_a_stopped_node_lasts_until_the_node_is_forgotten() {
 fn a_pause_without_expiry_is_a_warning_from_its_eighth_day_until_the_resume() {
     for hosts in [1, 3] {
         let mut cluster = new_cluster(hosts);
-        let now = cluster.node(0).clock.wall(cluster.now());
+        let now = cluster.node(0).shared.clock.wall(cluster.now());
         let names = |names: &[&str]| -> Vec<Selector> {
             let names = names.iter();
             names.map(|name| Selector::Name((*name).into())).collect()

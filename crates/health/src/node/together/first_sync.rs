@@ -64,7 +64,7 @@ fn begin_sync(cluster: &mut TestCluster, new: usize) {
     }
     for _ in 0..1_000 {
         cluster.run_ms(20);
-        if cluster.node(0).cluster.names_in_file().count() > 1 {
+        if cluster.node(0).shared.cluster.names_in_file().count() > 1 {
             return cluster.run_ms(20);
         }
     }
@@ -86,7 +86,7 @@ fn assert_config_is_kept(cluster: &mut TestCluster, source: usize) {
     for _ in 0..120 {
         cluster.run_ms(250);
         assert!(shown(cluster, source) >= TARGETS);
-        assert!(cluster.node(source).cluster.names_in_file().count() >= TARGETS);
+        assert!(cluster.node(source).shared.cluster.names_in_file().count() >= TARGETS);
     }
     for at in cluster.running() {
         assert_eq!(shown(cluster, at), TARGETS, "n{at}");
@@ -136,7 +136,7 @@ fn new_nodes_wait_for_a_source_that_died_during_the_sync_even_after_a_restart() 
             (0..new).for_each(|at| cluster.boot(at));
         }
         cluster.run(700);
-        assert!(cluster.node(0).cluster.names_in_file().count() < TARGETS);
+        assert!(cluster.node(0).shared.cluster.names_in_file().count() < TARGETS);
         assert!(!(0..new).any(|at| has_published(&cluster, at)));
         cluster.heal();
         (0..new).for_each(|at| set_link(&mut cluster, new, at, None));

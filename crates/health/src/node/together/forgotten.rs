@@ -6,7 +6,7 @@ use store::Store;
 
 impl TestCluster {
     pub(super) fn store(&self, at: usize) -> &Store {
-        &self.node(at).cluster.store
+        &self.node(at).shared.cluster.store
     }
 
     /// Makes node `on` forget the dead node `name`.

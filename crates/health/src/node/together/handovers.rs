@@ -16,7 +16,7 @@ fn the_previous_owner_keeps_checking_for_one_interval_in_each_of_two_handovers()
         .find(|name| cluster.owner_host(name) == 1)
         .expect("it owns a target");
     let slot = cluster.node(0).view().get(&name).expect("defined").slot;
-    let role = |cluster: &TestCluster| cluster.node(0).active[slot.index()].role;
+    let role = |cluster: &TestCluster| cluster.node(0).shared.active[slot.index()].role;
     let until = |cluster: &mut TestCluster, wanted: Role| {
         for _ in 0..5_000 {
             if role(cluster) == wanted {

@@ -160,7 +160,7 @@ fn run_scenario(seed: u64) {
         let now = cluster.now();
         if key.len() < store::KEY_MAX {
             let node = cluster.node_mut(1);
-            node.cluster.write(now, key, value);
+            node.shared.cluster.write(now, key, value);
             cluster.handle(1, Input::Tick);
         }
         if rng.chance(20) {

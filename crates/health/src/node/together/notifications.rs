@@ -33,7 +33,7 @@ fn summary(act: Act, name: &str) -> (Act, usize, Arc<str>) {
 fn sent(cluster: &mut TestCluster) -> Vec<(Act, usize, Arc<str>)> {
     let hosts = cluster.hosts.iter_mut();
     let messages = hosts.flat_map(|host| std::mem::take(&mut host.alerts));
-    let short = |message: crate::alerts::Message| {
+    let short = |message: alerts::Message| {
         let name = Arc::clone(&message.items[0].subject.name);
         (message.act, message.items.len(), name)
     };

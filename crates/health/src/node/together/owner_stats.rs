@@ -31,7 +31,7 @@ impl TestCluster {
     }
 
     fn inject(&mut self, from: usize, to: usize, section: &Section) {
-        let id = self.node(from).cluster.me;
+        let id = self.node(from).shared.cluster.me;
         let bytes = pack(WIRE, id, &section.encode());
         let input = Input::Received(address(from), Way::Datagram, bytes);
         self.handle(to, input);
@@ -152,7 +152,7 @@ fn a_node_that_does_not_own_the_target_responds_without_statistics() {
     let owner_name = format!("n{owner}");
     cluster.hosts[owner].ignores_stats_requests = true;
     cluster.handle(one, Input::Inquire(Request(9), "t0".into()));
-    let waiting = &cluster.node(one).inquiries;
+    let waiting = &cluster.node(one).stats;
     let number = waiting.numbers()[0];
     let account = None;
     cluster.inject(owner, one, &Section::Tell(Tell { number, account }));
@@ -168,7 +168,7 @@ fn an_unsolicited_or_malformed_stats_response_is_dropped_and_counted() {
     let (reader, other) = ((owner + 1) % 3, (owner + 2) % 3);
     cluster.hosts[owner].ignores_stats_requests = true;
     cluster.handle(reader, Input::Inquire(Request(9), "t0".into()));
-    let waiting = &cluster.node(reader).inquiries;
+    let waiting = &cluster.node(reader).stats;
     let number = waiting.numbers()[0];
     let forged = crate::account::tests::account().encode(cluster.now());
     let broken = forged[..forged.len() - 1].to_vec();

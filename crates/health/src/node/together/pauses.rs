@@ -28,7 +28,7 @@ fn teams() -> TestCluster {
 }
 
 fn pause(cluster: &mut TestCluster, at: usize, selector: Selector, seconds: Option<i64>) {
-    let since = cluster.node(at).clock.wall(cluster.now());
+    let since = cluster.node(at).shared.clock.wall(cluster.now());
     let pause = Pause {
         since,
         until: seconds.map(|seconds| Wall(since.0 + seconds * 1_000)),

@@ -197,9 +197,9 @@ fn peers_wait_for_an_author_whose_disk_is_slower_than_their_timeouts() {
     load(&mut cluster, 0, new());
     cluster.run_ms(1_200);
     cluster.disk(0).latency = Some(Duration::from_secs(15));
-    let before = cluster.node(1).cluster.names_in_file().count();
+    let before = cluster.node(1).shared.cluster.names_in_file().count();
     cluster.run(14);
-    assert!(before > 60 && cluster.node(1).cluster.names_in_file().count() >= before);
+    assert!(before > 60 && cluster.node(1).shared.cluster.names_in_file().count() >= before);
     assert!(shows(&cluster, 1, old()));
     cluster.disk(0).latency = Some(Duration::from_millis(3));
     settles_on(&mut cluster, &new(), "slow");

@@ -29,7 +29,7 @@ fn a_revision_that_several_nodes_write_at_once_is_logged_once_by_each() {
 /// Asserts that a node's running checksum and count of the file's entries match its store. Most of
 /// the hashes are kept only in the rows.
 fn assert_checksum(cluster: &TestCluster, at: usize) {
-    let state = &cluster.node(at).cluster;
+    let state = &cluster.node(at).shared.cluster;
     let store = &state.store;
     let contents: Vec<Vec<u8>> = state
         .names_in_file()

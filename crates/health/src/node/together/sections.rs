@@ -198,7 +198,7 @@ fn a_section_larger_than_a_store_entry_replicates_and_is_deleted_when_unused() {
     assert_applies(&cluster, &large);
     reload(&mut cluster, 1, "a=1");
     cluster.run(70);
-    let entries = cluster.node(2).cluster.store.iter();
+    let entries = cluster.node(2).shared.cluster.store.iter();
     assert_eq!(
         entries
             .filter(|(key, held)| key[0] == b'd' && held.value.is_some())

@@ -9,7 +9,7 @@ fn duplicates(cluster: &TestCluster, at: usize) -> Vec<String> {
     // A clone of the store shares exactly the same allocations with the rows as the original.
     let mut store = cluster.store(at).clone();
     let mut duplicates = Vec::new();
-    for (_, row) in node.rows.iter() {
+    for (_, row) in node.shared.targets.rows().iter() {
         let definition = store.share(&definition_key(row.source, row.name()));
         if !definition.is_some_and(|(bytes, _)| row.keeps(&bytes)) {
             duplicates.push(format!("the definition of {}", row.name()));
@@ -19,8 +19,8 @@ fn duplicates(cluster: &TestCluster, at: usize) -> Vec<String> {
             duplicates.push(format!("the status of {}", row.name()));
         }
     }
-    let chunks = node.rows.iter().count().div_ceil(crate::rows::CHUNK);
-    if node.view().shared_with(&node.rows) != chunks {
+    let chunks = node.shared.targets.rows().iter().count().div_ceil(crate::rows::CHUNK);
+    if node.view().shared_with(&node.shared.targets.rows()) != chunks {
         duplicates.push("chunks".to_owned());
     }
     duplicates

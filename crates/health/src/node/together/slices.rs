@@ -36,7 +36,7 @@ fn sliced_scans_keep_healthy_targets_fresh_while_verdicts_are_pending() {
                 let age = covered.map(|at| at.age(cluster.now()));
                 assert!(!view.is_stale(row, age), "{failing}: {name} on n{at}");
             }
-            assert_eq!(node.active.longest_part.get(), 64, "{failing}");
+            assert_eq!(node.shared.active.longest_part.get(), 64, "{failing}");
         }
     }
 }

@@ -74,7 +74,7 @@ pub(super) struct Agent {
     pub(super) ignores_stats_requests: bool,
     pub(super) notices: Vec<crate::cluster::Notice>,
     /// The notifications that it has sent. Every delivery succeeds.
-    pub(super) alerts: Vec<crate::alerts::Message>,
+    pub(super) alerts: Vec<alerts::Message>,
     pub(super) has_left: bool,
     /// The results of its loads, each with the number of targets that it showed then.
     pub(super) loads: Vec<(crate::Diff, usize)>,
@@ -384,7 +384,7 @@ impl TestCluster {
         match reply {
             Reply::WallClock => self.send_wall_clock(at),
             Reply::Alerted(id) => {
-                self.handle(at, Input::Alerted(id, crate::alerts::Answer::Delivered))
+                self.handle(at, Input::Alerted(id, alerts::Answer::Delivered))
             }
             Reply::Connected(server) => {
                 let connection = crate::Connection::Prompt(crate::Scope::Public);

@@ -56,7 +56,7 @@ fn is_stale(cluster: &TestCluster, at: usize, name: &str) -> bool {
 
 fn cluster_state(cluster: &mut TestCluster, at: usize) -> &mut Cluster {
     let node = cluster.node_mut(at);
-    &mut node.cluster
+    &mut node.shared.cluster
 }
 
 fn write(cluster: &mut TestCluster, at: usize, key: Vec<u8>, value: Vec<u8>) {

@@ -94,6 +94,7 @@ impl TestNode {
     /// Three live nodes whose watermarks cover all their targets now.
     fn fleet(&self) -> Fleet {
         let member = |name: &str| Seat {
+            release: "".into(),
             id: NodeId(1),
             name: name.into(),
             address: ([127, 0, 0, 1], 7718).into(),
