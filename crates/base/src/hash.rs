@@ -1,15 +1,16 @@
-//! One hash of bytes that is the same on every machine and in every version.
+//! A hash of bytes that is stable across machines and versions.
 
-/// A 64-bit hash of `bytes`, fixed for ever: phases and, later, owners are computed from it.
+/// A 64-bit hash of `bytes`. It must never change, because check schedules and ownership depend on
+/// it.
 ///
 /// FNV-1a (Fowler, Noll, Vo) followed by the finaliser of SplitMix64 (Steele, Lea, Flood 2014),
-/// because FNV alone leaves similar names close together. Not for adversaries.
+/// because FNV alone leaves similar names close together. Not cryptographic.
 #[must_use]
 pub fn hash64(bytes: &[u8]) -> u64 {
     hash64_of([bytes, &[]])
 }
 
-/// The same of two pieces, one after the other.
+/// [`hash64`] of the concatenation of two slices.
 #[must_use]
 pub fn hash64_of(pieces: [&[u8]; 2]) -> u64 {
     let mut h: u64 = 0xcbf2_9ce4_8422_2325;

@@ -1,8 +1,8 @@
-//! Names for things, each a type of its own so that none is taken for another.
+//! Identifiers, each a newtype so that they cannot be confused.
 
 use std::fmt;
 
-/// Where a target's state lies in a node's dense arrays; reused after the target is gone.
+/// A target's index in a node's dense arrays; reused after the target is removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Slot(pub u32);
 
@@ -14,7 +14,7 @@ impl Slot {
     }
 }
 
-/// One node, for as long as its data directory lives. Random, made when the directory is.
+/// Identifies a node. Generated randomly when its data directory is created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u64);
 
@@ -24,11 +24,12 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// Which start of a check an outcome belongs to; an outcome with an older ticket is dropped.
+/// Identifies one run of a check; an outcome with an older ticket is dropped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u32);
 
-/// A writer of the store, new with every process; also names a node's event counter. Random.
+/// Identifies a writer of the store, and a node's event counter. Generated randomly by each
+/// process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Origin(pub u64);
 
@@ -38,12 +39,12 @@ impl fmt::Display for Origin {
     }
 }
 
-/// What a reader has seen: writes of `origin` up to and including number `seq`.
+/// A position in one writer's history: the writes of `origin` up to and including `seq`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Version {
-    /// Whose writes.
+    /// The writer.
     pub origin: Origin,
-    /// The last of them; 0 before the first.
+    /// The sequence number of the last write; 0 before the first.
     pub seq: u64,
 }
 

@@ -1,7 +1,6 @@
-//! What every room needs and nobody decides on: time, ids, randomness, bytes.
+//! Basic types shared by all crates: time, ids, seeded randomness and wire encoding.
 //!
-//! Plain values without verbs. Start reading anywhere; each file stands alone.
-//! Does not know what a target, a node or a packet is for.
+//! Each file is independent of the others. Does not know what a target, a node or a packet is for.
 
 mod hash;
 mod id;

@@ -1,4 +1,4 @@
-//! Randomness as a value: the same seed gives the same run.
+//! Deterministic randomness: the same seed gives the same run.
 
 use crate::hash::mix;
 
@@ -27,7 +27,7 @@ impl Rng {
         u64::try_from(wide >> 64).expect("the upper half of a product of two u64 fits")
     }
 
-    /// True `percent` times in a hundred.
+    /// Returns true with a probability of `percent` in 100.
     pub fn chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn below_stays_below_and_reaches_every_number() {
+    fn below_yields_every_number_under_the_bound_and_no_other() {
         let mut rng = Rng::new(1);
         let mut seen = [false; 6];
         for _ in 0..1_000 {

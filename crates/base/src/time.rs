@@ -1,4 +1,4 @@
-//! Time as the pure cores see it: handed in, never read.
+//! Time values. The pure crates receive them as arguments and never read a clock.
 
 use std::fmt;
 use std::ops::{Add, AddAssign, Sub};
@@ -16,7 +16,7 @@ impl Time {
     /// The moment at which the process started.
     pub const ZERO: Self = Self(0);
 
-    /// How long after `earlier` this is; zero if it is not.
+    /// The time elapsed since `earlier`; zero if `earlier` is later.
     #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_micros(self.0.saturating_sub(earlier.0))
@@ -51,7 +51,7 @@ impl fmt::Display for Time {
     }
 }
 
-/// Milliseconds since the Unix epoch, for people to read; no decision compares two of them.
+/// Milliseconds since the Unix epoch, for display; no decision compares two of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Wall(pub i64);
 
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn wall_moves_both_ways() {
+    fn wall_time_shifts_forward_and_backward() {
         assert_eq!(Wall(10).plus_micros(-3_000), Wall(7));
         assert_eq!(Wall(10).plus_micros(3_999), Wall(13));
     }

@@ -1,10 +1,10 @@
-//! The two ways from node to node.
+//! The two transports between nodes.
 
-/// How bytes travel; both ways carry whole messages.
+/// The transport of a message between nodes; both preserve message boundaries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Way {
-    /// One datagram: may be lost, doubled, late or out of order; bounded by the packet size.
+    /// One datagram, bounded by the packet size. May be lost, duplicated, delayed or reordered.
     Datagram,
-    /// One framed message on a connection: whole and in order, or not at all.
+    /// One framed message on a connection. Arrives complete and in order, or not at all.
     Stream,
 }

@@ -1,4 +1,4 @@
-//! Bytes in and out: varints, lengths that are checked before anything is allocated, tagged fields.
+//! Binary encoding: varints, tagged fields, and lengths that are checked before allocating.
 //!
 //! A record is a list of fields, each `tag, length, bytes`; a reader skips the tags that it does
 //! not know, so that a newer writer never breaks an older reader. Numbers are LEB128.
@@ -6,7 +6,7 @@
 
 use thiserror::Error;
 
-/// Bytes that do not hold what they should. State is unchanged.
+/// Malformed input. State is unchanged.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum DecodeError {
     /// The bytes ended early.
@@ -26,9 +26,9 @@ pub enum DecodeError {
     /// A value outside its range.
     #[error("unsupported {what}: {value}")]
     Unknown {
-        /// Which value.
+        /// The name of the value.
         what: &'static str,
-        /// What it was.
+        /// The rejected value.
         value: u64,
     },
     /// A record lacks a field that it must have.
@@ -57,12 +57,12 @@ impl Writer {
         self.0.push(u8::try_from(n).expect("below 128"));
     }
 
-    /// A signed number, small magnitudes short (zigzag).
+    /// A signed number in zigzag encoding, which keeps small magnitudes short.
     pub fn signed(&mut self, n: i64) {
         self.number((n.cast_unsigned() << 1) ^ (n >> 63).cast_unsigned());
     }
 
-    /// Appends bytes as they are; the reader must know how many.
+    /// Appends bytes without a length prefix; the reader must know the length.
     pub fn raw(&mut self, bytes: &[u8]) {
         self.0.extend_from_slice(bytes);
     }
@@ -79,7 +79,7 @@ impl Writer {
         self.0.is_empty()
     }
 
-    /// Bytes with their length in front.
+    /// Length-prefixed bytes.
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.number(bytes.len() as u64);
         self.0.extend_from_slice(bytes);
@@ -103,7 +103,7 @@ impl Writer {
         self.field_bytes(tag, &inner.0);
     }
 
-    /// What was written.
+    /// Returns the encoded bytes.
     #[must_use]
     pub fn finish(self) -> Vec<u8> {
         self.0
@@ -160,7 +160,7 @@ impl<'a> Reader<'a> {
         T::try_from(value).map_err(|_| DecodeError::Unknown { what, value })
     }
 
-    /// The next `count` bytes as they are.
+    /// The next `count` bytes, without a length prefix.
     pub fn raw(&mut self, count: usize) -> Result<&'a [u8], DecodeError> {
         if count > self.0.len() {
             return Err(DecodeError::Truncated {
@@ -173,24 +173,24 @@ impl<'a> Reader<'a> {
         Ok(taken)
     }
 
-    /// How many bytes are left: no count of anything can be more.
+    /// The number of remaining bytes, which bounds any valid element count.
     #[must_use]
     pub const fn left(&self) -> usize {
         self.0.len()
     }
 
-    /// Bytes with their length in front, borrowed: nothing is allocated on the word of a length.
+    /// Length-prefixed bytes. They are borrowed, so an untrusted length allocates nothing.
     pub fn bytes(&mut self) -> Result<&'a [u8], DecodeError> {
         let need = usize::try_from(self.number()?).map_err(|_| DecodeError::TooLong)?;
         self.raw(need)
     }
 
-    /// Text with its length in front.
+    /// Length-prefixed text.
     pub fn text(&mut self) -> Result<&'a str, DecodeError> {
         std::str::from_utf8(self.bytes()?).map_err(|_| DecodeError::NotText)
     }
 
-    /// What is left, as text.
+    /// The remaining bytes as text.
     pub fn rest_text(&self) -> Result<&'a str, DecodeError> {
         std::str::from_utf8(self.0).map_err(|_| DecodeError::NotText)
     }
@@ -210,7 +210,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_come_back_as_written() {
+    fn numbers_survive_an_encode_decode_round_trip() {
         for n in [0, 1, 127, 128, 300, u64::from(u32::MAX), u64::MAX] {
             let mut w = Writer::new();
             w.number(n);
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn no_bytes_whatever_make_the_reader_panic() {
+    fn arbitrary_bytes_never_make_the_reader_panic() {
         let mut rng = crate::Rng::new(3);
         for _ in 0..20_000 {
             let len = rng.below(40);

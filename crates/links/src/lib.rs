@@ -45,8 +45,8 @@ pub struct Router {
     connections: usize,
     /// Counts opened connections.
     topology: u64,
-    /// The budgets do not apply until then, because some peer recently needed a fallback.
-    wary_until: Time,
+    /// The probe budgets do not apply until then, because some peer recently needed a fallback.
+    unbudgeted_until: Time,
     small_probes: Budget,
     large_probes: Budget,
     /// Messages that wait for a route, with their peer and expiry, oldest first.
@@ -82,7 +82,7 @@ impl Router {
             tick_at: Time::ZERO,
             connections: 0,
             topology: 0,
-            wary_until: Time::ZERO,
+            unbudgeted_until: Time::ZERO,
             small_probes: Budget::one_per(Duration::from_secs(10)),
             large_probes: Budget::one_per(Duration::from_secs(1)),
             held: VecDeque::new(),
@@ -101,7 +101,7 @@ impl Router {
                     (peer.tcp.is_undialable, peer.listener) = (false, None);
                 }
                 peer.is_legacy = is_legacy;
-                peer.udp.hear(now);
+                peer.udp.on_datagram(now);
             }),
             Input::Control(source, bytes) => self.control(source, &bytes),
             Input::StreamFailed(to, bytes) => self.with_peer(to, |router, peer| {
@@ -299,7 +299,7 @@ impl Router {
                         peer.tcp.want(now);
                     }
                 }
-                Some(Message::Pong(sent)) => router.ponged(peer, connection, sent),
+                Some(Message::Pong(sent)) => router.on_pong(peer, connection, sent),
                 _ => {}
             }
         });

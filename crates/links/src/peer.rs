@@ -9,7 +9,7 @@ use crate::relay::Relay;
 use crate::tcp::Tcp;
 use crate::udp::Udp;
 
-/// How long after its last message a peer without a connection is still sought.
+/// How long after the last message to a peer a connection or relay to it is still sought.
 const DEMAND: Duration = Duration::from_secs(5);
 /// How long after its last message a peer keeps its connection and its entry.
 pub(crate) const RETENTION: Duration = Duration::from_secs(600);
@@ -64,7 +64,7 @@ impl Peer {
         if self.udp.has_failed || self.listener.is_some() {
             return self.fallback();
         }
-        self.udp.heard.map(|_| Link {
+        self.udp.last_received.map(|_| Link {
             route: Route::Udp,
             rtt: self.udp.rtt.get(),
         })
@@ -135,7 +135,8 @@ impl Rtt {
         }
     }
 
-    /// Takes a sample as it is, for rare samples. Returns whether it is close to the previous one.
+    /// Replaces the estimate, for infrequent samples. Returns whether it is close to the previous
+    /// one.
     pub(crate) fn replace(&mut self, sample: Duration) -> bool {
         let before = self.0.replace(sample.min(Self::MAX));
         before.is_some_and(|it| it.abs_diff(sample) <= it / 4 + Duration::from_millis(1))

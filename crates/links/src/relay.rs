@@ -64,7 +64,7 @@ impl Router {
             peer.tcp.want_for_relay(router.now);
             match peer.tcp.any() {
                 Some(connection) => router.write(peer, connection, frame),
-                // A datagram may be lost, but it must not be late: some state their own age.
+                // Drop a datagram rather than delay it, because some messages carry their own age.
                 None if carries_datagram(&frame) => {}
                 None => router.hold(to, crate::Held::Frame(frame)),
             }
@@ -203,5 +203,5 @@ impl Router {
 
 /// Whether a peer has a router and is reachable by UDP.
 fn is_candidate(peer: &Peer) -> bool {
-    !peer.is_legacy && !peer.udp.has_failed && peer.udp.heard.is_some()
+    !peer.is_legacy && !peer.udp.has_failed && peer.udp.last_received.is_some()
 }

@@ -59,7 +59,7 @@ pub(crate) struct Open {
     is_alias: bool,
     is_stale: bool,
     opened: Time,
-    heard: Time,
+    last_received: Time,
     sent: Time,
     ping_at: Time,
 }
@@ -178,7 +178,7 @@ impl Router {
             is_alias,
             is_stale: false,
             opened: now,
-            heard: now,
+            last_received: now,
             sent: now,
             ping_at: now,
         });
@@ -212,15 +212,16 @@ impl Router {
         let Some(open) = peer.tcp.find(connection) else {
             return;
         };
-        (open.heard, open.is_stale) = (now, false);
+        (open.last_received, open.is_stale) = (now, false);
         if now.since(open.opened) > BACKOFF[1] {
             peer.tcp.backoff = Duration::ZERO;
         }
     }
 
-    /// Handles the response to a ping, and rejects one of two live processes that share the address.
-    /// No other frame proves that its sender lives: the kernel retransmits it after an exit.
-    pub(crate) fn ponged(&mut self, peer: &mut Peer, connection: Connection, sent: Time) {
+    /// Handles the response to a ping, and rejects one of two live processes that share the
+    /// address. No other frame proves that its sender is alive, because the kernel retransmits
+    /// after an exit.
+    pub(crate) fn on_pong(&mut self, peer: &mut Peer, connection: Connection, sent: Time) {
         peer.tcp.rtt.add(self.now.since(sent));
         let Some(open) = peer.tcp.find(connection).filter(|it| !it.is_alias) else {
             return;
@@ -231,7 +232,7 @@ impl Router {
         };
         let mut others = peer.tcp.open.iter().filter(|it| !it.is_alias);
         let newer = others.find(|it| !it.is_stale && overlaps(it.instance, it.opened));
-        // A process that this node reached at the address is its rightful user.
+        // A process that this node reached by dialing the address is its legitimate owner.
         let loser = match newer {
             Some(newer) if !newer.is_dialed => Some(newer.connection),
             Some(_) => Some(connection),
@@ -260,18 +261,18 @@ impl Router {
         if is_needed && peer.tcp.healthy().is_some() {
             peer.tcp.want(now);
         }
-        let is_wanted = is_needed || now < peer.tcp.wanted_until || peer.udp.is_doubtful();
+        let is_wanted = is_needed || now < peer.tcp.wanted_until || peer.udp.is_likely_failing();
         // Frames on an alias count as the peer's, which is wrong once the peer itself is found.
         let is_found = peer.fallback().is_some();
         self.close_if(peer, |open| {
             let is_unused = !is_wanted && open.is_dialed && now.since(open.opened) > LINGER;
-            is_unused || open.is_alias && is_found || now.since(open.heard) > DEAD
+            is_unused || open.is_alias && is_found || now.since(open.last_received) > DEAD
         });
         let limit = KEEPALIVE + GRACE + peer.tcp.rtt.timeout();
         for open in &mut peer.tcp.open {
-            open.is_stale = now.since(open.heard) > limit;
+            open.is_stale = now.since(open.last_received) > limit;
             if open.is_stale {
-                peer.tcp.has_stalled_early = open.heard.since(open.opened) < LINGER;
+                peer.tcp.has_stalled_early = open.last_received.since(open.opened) < LINGER;
             }
             if now.since(open.sent) >= KEEPALIVE || now >= open.ping_at {
                 (open.sent, open.ping_at) = (now, now + MEASURE);

@@ -24,7 +24,7 @@ const SMALL_VALID: Duration = Duration::from_secs(20);
 /// include a handshake or a stall.
 const REMEASURE: Duration = Duration::from_secs(2);
 /// How long the budgets do not apply after a fallback was used.
-const WARY: Duration = Duration::from_secs(60);
+const UNBUDGETED_PERIOD: Duration = Duration::from_secs(60);
 /// A datagram that is sent this soon after one was received may be a response, and expects none.
 const RESPONSE_WINDOW: Duration = Duration::from_secs(1);
 /// The interval between probes after a failure, at first and once the fallback has settled.
@@ -40,7 +40,7 @@ pub(crate) struct Udp {
     pub(crate) rtt: Rtt,
     is_rtt_steady: bool,
     /// When the last datagram arrived from the peer.
-    pub(crate) heard: Option<Time>,
+    pub(crate) last_received: Option<Time>,
     /// A datagram was sent since then.
     is_unanswered: bool,
     /// When a probe last succeeded, and when a large one did.
@@ -74,24 +74,24 @@ impl Udp {
     }
 
     /// Whether a failure is likely enough to open a connection in advance.
-    pub(crate) const fn is_doubtful(&self) -> bool {
+    pub(crate) const fn is_likely_failing(&self) -> bool {
         matches!(self.test, Test::Last(..))
     }
 
     /// Whether a working fallback is preferred: UDP has failed, or its running test is likely to.
     pub(crate) fn is_avoided(&self) -> bool {
-        self.has_failed || self.is_doubtful() || self.is_testing() && self.confirmed.is_none()
+        self.has_failed || self.is_likely_failing() || self.is_testing() && self.confirmed.is_none()
     }
 
     const fn is_probing(&self) -> bool {
         self.has_failed || matches!(self.test, Test::First(..) | Test::Last(..))
     }
 
-    pub(crate) fn hear(&mut self, now: Time) {
-        if self.has_failed && is_older(self.heard, now, RETRY[1]) {
+    pub(crate) fn on_datagram(&mut self, now: Time) {
+        if self.has_failed && is_older(self.last_received, now, RETRY[1]) {
             self.retry_at = now;
         }
-        (self.heard, self.is_unanswered) = (Some(now), false);
+        (self.last_received, self.is_unanswered) = (Some(now), false);
         if matches!(self.test, Test::Listening(_)) {
             self.test = Test::None;
         }
@@ -113,11 +113,11 @@ impl Router {
         if udp.is_probing() {
             return;
         }
-        let is_wary = now < self.wary_until;
-        let is_known = udp.heard.is_some();
+        let is_unbudgeted = now < self.unbudgeted_until;
+        let is_known = udp.last_received.is_some();
         let is_large =
             len > SMALL && (is_larger || is_older(udp.large_confirmed, now, LARGE_VALID));
-        if is_known && is_large && (is_wary || self.large_probes.take(now)) {
+        if is_known && is_large && (is_unbudgeted || self.large_probes.take(now)) {
             let size = udp.largest;
             self.start_test(to, peer, size);
         } else if is_known
@@ -130,12 +130,12 @@ impl Router {
                     REMEASURE
                 },
             )
-            && (is_wary || self.small_probes.take(now))
+            && (is_unbudgeted || self.small_probes.take(now))
         {
             self.start_test(to, peer, 0);
-        } else if (is_wary || !is_known)
+        } else if (is_unbudgeted || !is_known)
             && udp.test == Test::None
-            && is_older(udp.heard, now, RESPONSE_WINDOW)
+            && is_older(udp.last_received, now, RESPONSE_WINDOW)
         {
             udp.test = Test::Listening(now + udp.rtt.timeout());
         }
@@ -150,7 +150,8 @@ impl Router {
             return;
         }
         if udp.is_unanswered && len <= PING_MAX
-            || udp.heard.is_none() && (now < self.wary_until || self.small_probes.take(now))
+            || udp.last_received.is_none()
+                && (now < self.unbudgeted_until || self.small_probes.take(now))
         {
             self.start_test(to, peer, 0);
         }
@@ -188,7 +189,7 @@ impl Router {
         let now = self.now;
         let needed = if peer.is_settled(now) { RECOVERY } else { 1 };
         let udp = &mut peer.udp;
-        udp.hear(now);
+        udp.on_datagram(now);
         udp.is_rtt_steady = udp.rtt.replace(now.since(echo.sent));
         let required = match udp.test {
             _ if udp.has_failed && udp.largest > SMALL => udp.largest,
@@ -215,7 +216,7 @@ impl Router {
         match peer.udp.test {
             Test::Listening(due) if now >= due => {
                 peer.udp.test = Test::None;
-                if now < self.wary_until || self.small_probes.take(now) {
+                if now < self.unbudgeted_until || self.small_probes.take(now) {
                     self.start_test(to, peer, 0);
                 }
             }
@@ -248,7 +249,7 @@ impl Router {
         let len = u16::try_from(len).unwrap_or(u16::MAX);
         peer.udp.largest = peer.udp.largest.max(len);
         if peer.udp.has_failed {
-            self.wary_until = self.now + WARY;
+            self.unbudgeted_until = self.now + UNBUDGETED_PERIOD;
         }
     }
 }

@@ -1,13 +1,12 @@
-//! How healthy this node believes itself to be.
+//! Lifeguard's local health multiplier (Dadgar, Phillips, Currey 2017).
 //!
-//! Lifeguard (Dadgar, Phillips, Currey 2017), local health: a node whose own probes go wrong waits
-//! longer before it blames others.
-//! Does not know what a probe is.
+//! A node whose own probes fail waits longer before it suspects other members. Does not know what a
+//! probe is.
 
-/// The worst score: every span of probing is then nine times as long.
+/// The worst score, at which probe intervals and timeouts are nine times as long.
 const WORST: u8 = 8;
 
-/// 0 when all is well, up to 8.
+/// The local health score, from 0 (healthy) to 8.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Awareness {
     score: u8,
@@ -15,12 +14,12 @@ pub(crate) struct Awareness {
 }
 
 impl Awareness {
-    /// Perfect health; for ever so, if `off`.
+    /// Starts at 0. If `off` is set, the score never changes.
     pub(crate) const fn new(off: bool) -> Self {
         Self { score: 0, off }
     }
 
-    /// Something went wrong that may be this node's own fault.
+    /// Records a failure that this node may have caused itself.
     pub(crate) fn worse(&mut self, by: usize) {
         let by = u8::try_from(by).unwrap_or(WORST);
         self.score = self.score.saturating_add(by).min(WORST);
@@ -29,7 +28,7 @@ impl Awareness {
         }
     }
 
-    /// A probe went well.
+    /// Records a successful probe.
     pub(crate) const fn better(&mut self) {
         self.score = self.score.saturating_sub(1);
     }
@@ -38,7 +37,7 @@ impl Awareness {
         self.score
     }
 
-    /// How many times as long as usual to wait.
+    /// The multiplier for probe intervals and timeouts.
     pub(crate) fn scale(&self) -> u32 {
         u32::from(self.score) + 1
     }
@@ -49,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_score_stays_between_its_ends() {
+    fn the_score_stays_between_0_and_8() {
         let mut health = Awareness::new(false);
         health.better();
         assert_eq!(health.score(), 0);
@@ -61,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn switched_off_it_never_changes() {
+    fn the_score_never_changes_when_disabled() {
         let mut health = Awareness::new(true);
         health.worse(3);
         assert_eq!(health.scale(), 1);

@@ -1,4 +1,4 @@
-//! A node's own description and the protocol's numbers, with their bounds.
+//! The node's identity and the protocol's parameters, with their bounds.
 
 use base::Duration;
 use thiserror::Error;
@@ -9,57 +9,57 @@ use crate::message::{MAX_NAME, MAX_ZONE};
 /// Settings that are fixed for the lifetime of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// This node as others shall see it. The incarnation is its first: from the boot's wall time,
-    /// so that it is higher than that of any earlier life.
+    /// This node as advertised to its peers. Derive the initial incarnation from the wall time at
+    /// startup, so that it exceeds that of any earlier run.
     pub me: Member,
-    /// All randomness comes from here.
+    /// The seed of the random number generator.
     pub seed: u64,
-    /// Bytes of one datagram of membership at most. Default 1,200; 512 to 65,000, so that the
-    /// longest name always fits.
+    /// The maximum size of a membership datagram in bytes. Default 1,200; 512 to 65,000, so that
+    /// the longest name always fits.
     pub packet_size: usize,
-    /// One member is probed this often. Default 1 s; 10 ms to 60 s. Every other span of the
-    /// protocol is a multiple of it.
+    /// The probe interval (SWIM's protocol period). Default 1 s; 10 ms to 60 s. The protocol's
+    /// other intervals and timeouts scale with it.
     pub probe_every: Duration,
-    /// The dead, the departed and the forgotten are remembered for this long. Default one day.
+    /// How long dead members, departed members and tombstones are retained. Default one day.
     pub remember_dead: Duration,
-    /// As many dead, and as many forgotten, are remembered at most; the oldest go first.
+    /// The maximum number of retained dead members and tombstones; the oldest are evicted first.
     /// Default 4,096.
     pub max_dead: usize,
-    /// As many living members are taken in at most, this node not counted; more are refused and
-    /// counted. Default 4,096; up to 65,536.
+    /// The maximum number of live members besides this node; more are rejected and counted. Default
+    /// 4,096; up to 65,536.
     pub max_members: usize,
-    /// A defect put in on purpose, so that tests can show that they would find it.
+    /// A deliberately injected bug, to verify that the tests detect it.
     #[doc(hidden)]
     pub defect: Defect,
 }
 
-/// Defects put in on purpose; each must be caught by a promise of the simulator.
+/// Deliberately injected bugs; each must violate an invariant of the simulator.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Defect {
     /// No defect.
     #[default]
     None,
-    /// Claims about oneself are never answered.
+    /// The node never refutes claims about itself.
     NoRefutation,
-    /// Suspicion lasts its minimum, confirmed or not.
+    /// The suspicion timeout is always its minimum, even without confirmations.
     FixedSuspicion,
-    /// No nacks are sent and the own health is always believed to be perfect.
+    /// No nacks are sent, and the local health score stays 0.
     NoNacks,
-    /// A suspect is not told that it is one.
+    /// Pings do not notify a suspect of the suspicion.
     NoBuddy,
-    /// A pause of the own process is taken for silence of the others.
+    /// Timeouts keep running while this process is stalled.
     IgnoresOwnStalls,
-    /// A member is taken in though another one lives under its name.
+    /// A member is accepted although another live member has its name.
     SharedNames,
-    /// Who is held for dead is not believed to have left.
+    /// A leave announcement is ignored if the member is already considered dead.
     DeafToFarewells,
 }
 
 impl Defect {
-    /// Whether this defect is planted. Always false outside tests and the feature `defects`.
-    pub(crate) fn is_in(self, planted: Self) -> bool {
-        cfg!(any(test, feature = "defects")) && planted == self
+    /// Whether this defect is enabled. Always false outside tests and the feature `defects`.
+    pub(crate) fn is_in(self, enabled: Self) -> bool {
+        cfg!(any(test, feature = "defects")) && enabled == self
     }
 }
 
@@ -79,7 +79,7 @@ impl Config {
         }
     }
 
-    /// The same settings, if each is within its bounds.
+    /// Validates the settings against their bounds.
     pub(crate) fn checked(self) -> Result<Self, ConfigError> {
         let name = self.me.name.len();
         let weight = self.me.meta.weight;
@@ -98,8 +98,8 @@ impl Config {
             ("max_dead", self.max_dead, 1, 65_536, "1 to 65,536"),
             ("max_members", self.max_members, 1, 65_536, "1 to 65,536"),
         ];
-        for (name, value, least, most, bounds) in bounded {
-            if !(least..=most).contains(&value) {
+        for (name, value, min, max, bounds) in bounded {
+            if !(min..=max).contains(&value) {
                 let value = value.to_string();
                 return Err(ConfigError::OutOfBounds {
                     name,
@@ -120,17 +120,17 @@ impl Config {
     }
 }
 
-/// A setting out of its bounds. No state was made.
+/// An invalid setting.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum ConfigError {
-    /// The value can't work.
+    /// The value is outside its allowed range.
     #[error("{name} is {value}; it must be {bounds}")]
     OutOfBounds {
-        /// Which setting.
+        /// The name of the setting.
         name: &'static str,
-        /// What it is.
+        /// The rejected value.
         value: String,
-        /// What it may be.
+        /// The allowed range.
         bounds: &'static str,
     },
 }
@@ -146,15 +146,15 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_might_not_fit_into_a_packet_is_refused_at_once() {
+    fn a_name_longer_than_128_bytes_is_rejected() {
         let mut config = Config::lan(member(1), 1);
         config.me.name = "x".repeat(129).into();
-        let fault = config.checked().unwrap_err().to_string();
-        assert_eq!(fault, "me.name is 129; it must be 1 to 128 bytes");
+        let error = config.checked().unwrap_err().to_string();
+        assert_eq!(error, "me.name is 129; it must be 1 to 128 bytes");
     }
 
     #[test]
-    fn packets_too_small_for_the_longest_member_are_refused() {
+    fn a_packet_size_below_512_is_rejected() {
         let mut config = Config::lan(member(1), 1);
         config.packet_size = 511;
         assert!(config.checked().is_err());

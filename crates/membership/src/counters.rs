@@ -1,41 +1,41 @@
-//! What was counted since the start; only ever rises.
+//! Monotonic event counters.
 
-/// Events by kind. For people and metrics; nothing is decided by them.
+/// Event counts since startup, for metrics and diagnostics. The protocol never reads them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Packets whose checksum differs.
+    /// Packets with a wrong checksum.
     pub corrupt: u64,
     /// Packets of a newer wire version.
     pub too_new: u64,
-    /// Packets that arrived whole and make no sense.
+    /// Packets with a valid checksum but invalid content.
     pub malformed: u64,
-    /// Packets that bear this node's own id as their sender.
+    /// Packets whose sender id is this node's own.
     pub from_myself: u64,
     /// Probes sent, of any purpose.
     pub probes: u64,
-    /// Probes that nobody answered in time.
+    /// Probes that got no ack in time, directly or indirectly.
     pub probes_failed: u64,
-    /// Probes saved by another node's answer or by the stream.
+    /// Probes that succeeded only through an indirect probe or the stream fallback.
     pub probes_rescued: u64,
-    /// Probes not made because too many were under way.
+    /// Probes skipped because too many were in flight.
     pub probes_skipped: u64,
     /// Indirect probes refused because too many were running.
     pub indirect_probes_refused: u64,
-    /// Suspicions begun, by this node or others.
+    /// Suspicions raised by this node or by others.
     pub suspicions: u64,
-    /// Suspicions that this node's own probes began or confirmed.
+    /// Suspicions that this node's own probes raised or confirmed.
     pub accusations: u64,
-    /// Claims about this node that it has answered.
+    /// Claims about this node that it has refuted.
     pub refutations: u64,
     /// Members declared dead by this node's own timer.
     pub deaths: u64,
-    /// Times that this process stood still.
+    /// Stalls of this process.
     pub stalls: u64,
     /// Digest pulls that found a difference.
     pub differences: u64,
-    /// Members refused because a living one bears their name.
+    /// Members rejected because a live member has their name.
     pub names_refused: u64,
-    /// Members or tombstones not taken in because there are too many.
+    /// Members or tombstones rejected or evicted because a limit was reached.
     pub over_bounds: u64,
     /// Invalid requests, such as forgetting a live member.
     pub wishes_refused: u64,

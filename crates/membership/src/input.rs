@@ -1,4 +1,4 @@
-//! What a node's membership takes in and gives out: two closed enums of plain data.
+//! The inputs and outputs of the membership state machine.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,61 +7,61 @@ use base::{NodeId, Way};
 
 use crate::{Incarnation, Member, Meta};
 
-/// What happens.
+/// An event for [`crate::Membership::handle`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// The deadline has come.
+    /// The deadline has been reached.
     Tick,
-    /// Bytes came from another node. For a stream, `from` is the cluster address that the peer
-    /// named when it connected, not the port that it called from.
+    /// A packet arrived from another node. For a stream, the address is the cluster address that
+    /// the peer advertised when it connected, not its source port.
     Received(SocketAddr, Way, Vec<u8>),
-    /// Find the others at these addresses; repeated until one answers. More may be added later.
+    /// Join through these seed addresses, retrying until one responds. More may be added later.
     Join(Vec<SocketAddr>),
-    /// Say farewell; [`Output::Left`] follows when enough know.
+    /// Leave gracefully; [`Output::Left`] follows once enough members have acknowledged.
     Leave,
-    /// This node's own description has changed.
+    /// This node's metadata has changed.
     Describe(Meta),
     /// This node's own address has changed.
     Moved(SocketAddr),
-    /// An operator takes a dead member out for good.
+    /// Remove a dead member permanently, at an operator's request.
     Forget(NodeId),
 }
 
-/// What is to be done.
+/// An action or notification from [`crate::Membership::poll`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Send this. A stream that can't be opened is no error: the protocol asks again.
+    /// Send a packet. Failing to open a stream is not an error, because the protocol retries.
     Send(SocketAddr, Way, Vec<u8>),
-    /// This is now believed of a member; also for this node itself.
+    /// The state or metadata of a member has changed. Also emitted for this node itself.
     Changed(Member),
-    /// This member is remembered no more.
+    /// This member was removed from the member list.
     Forgotten(NodeId),
-    /// Another live node bears our name, and has it from before; this node must end.
+    /// Another live node already has this node's name; this node must exit.
     Refused {
         /// The name that is taken.
         name: Arc<str>,
-        /// Who has it.
+        /// The node that has the name.
         holder: NodeId,
-        /// Where the holder is.
+        /// The holder's address.
         at: SocketAddr,
     },
-    /// The farewell has been heard by as many as needed, or nobody is there to hear it.
+    /// Enough members have acknowledged the leave, or none could be reached.
     Left,
-    /// `by` said that `member` does not answer; told once for each accuser that is counted.
+    /// `by` suspects `member`. Emitted once for each accuser that is counted.
     Accused {
-        /// Who is accused.
+        /// The suspect.
         member: NodeId,
-        /// Who accuses; this node itself when its own probe failed.
+        /// The accuser; this node itself when its own probe failed.
         by: NodeId,
         /// The incarnation that the accusation is about.
         incarnation: Incarnation,
     },
-    /// More than a third of the members died within one suspicion time: rather a broken network
-    /// than so many broken nodes. Told once until it is over.
+    /// More than a third of the members died within one suspicion timeout, which suggests a network
+    /// failure rather than node failures. Emitted once per episode.
     MassLoss {
-        /// How many died.
+        /// The number of members that died.
         lost: usize,
-        /// How many there were, this node included.
+        /// The number of members before that, this node included.
         of: usize,
     },
 }

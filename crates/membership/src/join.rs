@@ -1,28 +1,28 @@
-//! Finding the others, and getting what they know: whole tables at first, differences later.
+//! Joining and anti-entropy: a full table sync at first, later only the buckets that differ.
 
 use std::net::SocketAddr;
 
 use base::{NodeId, Time, Way};
 
 use crate::Membership;
-use crate::alarms::Alarm;
-use crate::merge::How;
+use crate::merge::Source;
 use crate::message::{BUCKETS, Builder, Claim, Message};
 use crate::table::bucket;
+use crate::timers::Timer;
 
-/// The most join addresses kept, and how many are tried at a time.
-const MOST_SEEDS: usize = 256;
-const TRIED: usize = 3;
+/// The maximum number of seed addresses, and how many are tried per attempt.
+const MAX_SEEDS: usize = 256;
+const SEEDS_PER_ATTEMPT: usize = 3;
 /// After this many failed attempts, about a second, a node considers itself alone.
-const IN_VAIN: u32 = 3;
-/// After so many attempts the wait between two grows no more.
-const SLOWEST: u32 = 5;
+const ATTEMPTS_UNTIL_ALONE: u32 = 3;
+/// The backoff stops growing after this many attempts.
+const MAX_BACKOFF_EXPONENT: u32 = 5;
 
-/// The addresses to join at.
+/// The seed addresses to join through.
 #[derive(Debug, Default)]
 pub(crate) struct Seeds {
-    silent: Vec<SocketAddr>,
-    /// Where the next attempt goes on; the first begins anywhere.
+    unanswered: Vec<SocketAddr>,
+    /// The index at which the next attempt starts; random for the first.
     next: Option<usize>,
     attempts: u32,
     one_answered: bool,
@@ -30,10 +30,14 @@ pub(crate) struct Seeds {
 }
 
 impl Seeds {
-    /// A packet has come from `address`.
+    /// Records that a packet arrived from `address`.
     pub(crate) fn answered(&mut self, address: SocketAddr) {
-        if let Some(at) = self.silent.iter().position(|&silent| silent == address) {
-            self.silent.swap_remove(at);
+        if let Some(at) = self
+            .unanswered
+            .iter()
+            .position(|&unanswered| unanswered == address)
+        {
+            self.unanswered.swap_remove(at);
             self.one_answered = true;
         }
     }
@@ -41,18 +45,18 @@ impl Seeds {
 
 impl Membership {
     pub(crate) fn join(&mut self, now: Time, addresses: Vec<SocketAddr>) {
-        self.come_back();
+        self.rejoin();
         for address in addresses {
-            let known = self.seeds.silent.contains(&address);
+            let known = self.seeds.unanswered.contains(&address);
             if known || address == self.config.me.address {
                 continue;
             }
-            if self.seeds.silent.len() >= MOST_SEEDS {
+            if self.seeds.unanswered.len() >= MAX_SEEDS {
                 // Addresses that never responded must not keep a new one out.
                 self.counters.over_bounds += 1;
-                self.seeds.silent.remove(0);
+                self.seeds.unanswered.remove(0);
             }
-            self.seeds.silent.push(address);
+            self.seeds.unanswered.push(address);
         }
         (self.seeds.attempts, self.seeds.one_answered) = (0, false);
         self.try_to_join(now);
@@ -64,9 +68,9 @@ impl Membership {
         }
     }
 
-    /// Requests a full sync from the next few unanswered addresses. Until one answers, the wait
-    /// doubles from a quarter to eight probe intervals. After that the rest are retried every
-    /// thirty, for ever, because a node may start there later and know no peers.
+    /// Requests a full sync from the next few unanswered addresses. Until one responds, the backoff
+    /// doubles from a quarter to eight probe intervals. After that, the rest are retried
+    /// indefinitely every thirty intervals, because a node may start there later and know no peers.
     fn try_to_join(&mut self, now: Time) {
         self.seeds.due = None;
         if !self.phase.is_running() {
@@ -75,55 +79,58 @@ impl Membership {
         if self.seeds.attempts > 0 {
             let members = self.table.records().map(|record| record.member.address);
             let known: Vec<SocketAddr> = members.collect();
-            self.seeds.silent.retain(|address| !known.contains(address));
+            self.seeds
+                .unanswered
+                .retain(|address| !known.contains(address));
         }
-        let silent = self.seeds.silent.len();
-        if silent == 0 {
+        let unanswered = self.seeds.unanswered.len();
+        if unanswered == 0 {
             return;
         }
-        let anywhere = usize::try_from(self.rng.below(silent as u64)).expect("below a length");
-        let first = self.seeds.next.unwrap_or(anywhere);
+        let random_start =
+            usize::try_from(self.rng.below(unanswered as u64)).expect("below a length");
+        let first = self.seeds.next.unwrap_or(random_start);
         // If the first few do not respond, a long list may be mostly dead: cover it in 16 attempts.
         let share = if self.seeds.attempts > 0 {
-            silent / 16
+            unanswered / 16
         } else {
             0
         };
-        let tried = silent.min(TRIED.max(share));
-        self.seeds.next = Some((first + tried) % silent);
+        let tried = unanswered.min(SEEDS_PER_ATTEMPT.max(share));
+        self.seeds.next = Some((first + tried) % unanswered);
         for i in 0..tried {
-            let address = self.seeds.silent[(first + i) % silent];
+            let address = self.seeds.unanswered[(first + i) % unanswered];
             self.send_table(now, address, u64::MAX, true, &|_| true);
         }
         let every = self.config.probe_every;
         let wait = if self.seeds.one_answered {
             every * 30
         } else {
-            every * 2_u32.pow(self.seeds.attempts.min(SLOWEST)) / 4
+            every * 2_u32.pow(self.seeds.attempts.min(MAX_BACKOFF_EXPONENT)) / 4
         };
         self.seeds.attempts = self.seeds.attempts.saturating_add(1);
-        let due = now + wait + self.part_of(wait / 2);
+        let due = now + wait + self.jitter(wait / 2);
         self.seeds.due = Some(due);
-        self.alarms.set(due, Alarm::Join);
+        self.timers.set(due, Timer::Join);
     }
 
     /// Handles a ping meant for this address's previous node. A node that has failed to join uses
     /// the sender as a seed, since its own list may be outdated. A node with peers does not: the
     /// sender may belong to another cluster.
-    pub(crate) fn asked_for_another(&mut self, now: Time, from: SocketAddr, sender: NodeId) {
-        let is_stranger = self.table.get(sender).is_none();
-        let is_alone = self.table.size() == 1 && self.seeds.attempts >= IN_VAIN;
-        if is_stranger && is_alone && self.phase.is_running() && !self.seeds.silent.is_empty() {
+    pub(crate) fn on_misdirected_ping(&mut self, now: Time, from: SocketAddr, sender: NodeId) {
+        let is_unknown = self.table.get(sender).is_none();
+        let is_alone = self.table.size() == 1 && self.seeds.attempts >= ATTEMPTS_UNTIL_ALONE;
+        if is_unknown && is_alone && self.phase.is_running() && !self.seeds.unanswered.is_empty() {
             self.send_table(now, from, u64::MAX, true, &|_| true);
         }
     }
 
     /// Answers a peer's bucket hashes with all claims in the buckets that differ.
-    pub(crate) fn compared(&mut self, now: Time, from: SocketAddr, theirs: &[u32; BUCKETS]) {
+    pub(crate) fn on_compare(&mut self, now: Time, from: SocketAddr, theirs: &[u32; BUCKETS]) {
         let ours = self.table.buckets();
         let mut mask = 0;
-        for part in 0..BUCKETS {
-            mask |= u64::from(ours[part] != theirs[part]) << part;
+        for bucket in 0..BUCKETS {
+            mask |= u64::from(ours[bucket] != theirs[bucket]) << bucket;
         }
         if mask != 0 {
             self.send_table(now, from, mask, true, &|_| true);
@@ -131,8 +138,9 @@ impl Membership {
         }
     }
 
-    /// A peer's claims in some parts: what it lacks goes back, if it asks for that.
-    pub(crate) fn synced(
+    /// Merges a peer's claims for the buckets in `mask`. If `reply` is set, sends back the claims
+    /// that the peer lacks.
+    pub(crate) fn on_sync(
         &mut self,
         now: Time,
         from: SocketAddr,
@@ -150,7 +158,7 @@ impl Membership {
             now,
             sender,
             claims,
-            if joins { How::Joining } else { How::Exchange },
+            if joins { Source::Join } else { Source::Sync },
         );
         if !reply {
             if mask == u64::MAX {
@@ -206,8 +214,10 @@ impl Membership {
             .push_back(crate::Output::Send(to, way, packet.finish()));
     }
 
-    /// Whether a question to another bearer of our name is under way.
-    pub(crate) fn is_asking_for_its_name(&self) -> bool {
-        self.probes.values().any(crate::probe::Probe::is_for_a_name)
+    /// Whether another node with this node's name is being probed.
+    pub(crate) fn is_resolving_name_conflict(&self) -> bool {
+        self.probes
+            .values()
+            .any(crate::probe::Probe::is_for_name_conflict)
     }
 }

@@ -2,32 +2,32 @@
 
 use base::{NodeId, Time};
 
-use crate::alarms::Alarm;
 use crate::probe::Purpose;
+use crate::timers::Timer;
 use crate::{Incarnation, Membership, Output, State};
 
 /// How many members must acknowledge a leave.
-const HEARERS: usize = 3;
+const ACKS_NEEDED: usize = 3;
 /// How many members are notified per attempt, and how many attempts are made.
-const TOLD: usize = 5;
-const STEPS: u32 = 3;
+const FAN_OUT: usize = 5;
+const MAX_ATTEMPTS: u32 = 3;
 
 /// This node's lifecycle state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     /// Before the first input.
     New,
-    /// A member like any other.
+    /// An active member.
     Running,
-    /// Announcing its leave; `heard` of `wanted` members have acknowledged.
+    /// Announcing its leave; `acks` of `wanted` members have acknowledged.
     Leaving {
-        heard: usize,
+        acks: usize,
         wanted: usize,
-        step: u32,
+        attempt: u32,
     },
-    /// Has left; nothing is answered until it joins again.
+    /// Has left, and ignores all packets until it joins again.
     Left,
-    /// Another one has the name: nothing is answered any more.
+    /// Lost a name conflict, and ignores all packets permanently.
     Refused,
 }
 
@@ -47,58 +47,59 @@ impl Membership {
             return;
         }
         self.config.me.state = State::Left;
-        self.present(Incarnation(0));
+        self.announce(Incarnation(0));
         self.probes.clear();
-        let wanted = self.table.living().len().min(HEARERS);
+        let wanted = self.table.living().len().min(ACKS_NEEDED);
         self.phase = Phase::Leaving {
-            heard: 0,
+            acks: 0,
             wanted,
-            step: 0,
+            attempt: 0,
         };
-        self.farewell_due(now);
+        self.leave_due(now);
     }
 
-    /// Tells some more members; half a probe interval later again, three times at most.
-    pub(crate) fn farewell_due(&mut self, now: Time) {
+    /// Announces the leave to a few random members. Runs up to three times, half a probe interval
+    /// apart.
+    pub(crate) fn leave_due(&mut self, now: Time) {
         let Phase::Leaving {
-            heard,
+            acks,
             wanted,
-            step,
+            attempt,
         } = self.phase
         else {
             return;
         };
-        if step == STEPS || heard >= wanted {
+        if attempt == MAX_ATTEMPTS || acks >= wanted {
             self.end();
             return;
         }
         self.phase = Phase::Leaving {
-            heard,
+            acks,
             wanted,
-            step: step + 1,
+            attempt: attempt + 1,
         };
-        let none: NodeId = self.config.me.id;
-        for id in self.table.random(&mut self.rng, TOLD, none) {
-            self.probe(now, id, Purpose::Farewell);
+        let me: NodeId = self.config.me.id;
+        for id in self.table.random(&mut self.rng, FAN_OUT, me) {
+            self.probe(now, id, Purpose::Leave);
         }
-        self.alarms
-            .set(now + self.config.probe_every / 2, Alarm::Farewell);
+        self.timers
+            .set(now + self.config.probe_every / 2, Timer::Leave);
     }
 
-    pub(crate) fn farewell_heard(&mut self) {
+    pub(crate) fn on_leave_acked(&mut self) {
         if let Phase::Leaving {
-            heard,
+            acks,
             wanted,
-            step,
+            attempt,
         } = self.phase
         {
-            let heard = heard + 1;
+            let acks = acks + 1;
             self.phase = Phase::Leaving {
-                heard,
+                acks,
                 wanted,
-                step,
+                attempt,
             };
-            if heard >= wanted {
+            if acks >= wanted {
                 self.end();
             }
         }
@@ -110,12 +111,12 @@ impl Membership {
         self.outputs.push_back(Output::Left);
     }
 
-    /// Whoever left may come back by joining again, in a later incarnation.
-    pub(crate) fn come_back(&mut self) {
+    /// Rejoins with a higher incarnation if this node has left.
+    pub(crate) fn rejoin(&mut self) {
         if self.phase == Phase::Left {
             self.phase = Phase::Running;
             self.config.me.state = State::Alive;
-            self.present(Incarnation(self.config.me.incarnation.0 + 1));
+            self.announce(Incarnation(self.config.me.incarnation.0 + 1));
         }
     }
 }

@@ -1,16 +1,16 @@
-//! Who is in the cluster, and who has stopped answering.
+//! Cluster membership and failure detection.
 //!
 //! SWIM with suspicion (Das, Gupta, Motivala 2002) and Lifeguard (Dadgar, Phillips, Currey 2017);
-//! what we add and why stands in `docs/internals/membership.md`.
-//! Pure: no sockets, clocks or threads. Start reading at [`Membership::handle`].
-//! Does not know about checks or the store.
+//! `docs/internals/membership.md` explains the extensions. Pure: no sockets, clocks or threads.
+//! Start reading at [`Membership::handle`]. Does not know about checks or the store.
 
-mod alarms;
 mod awareness;
 #[cfg(test)]
-mod campaign;
+mod cluster_tests;
 mod config;
 mod counters;
+mod gossip;
+mod gossip_queue;
 mod input;
 mod join;
 mod leave;
@@ -19,17 +19,16 @@ mod merge;
 pub mod message;
 mod names;
 mod probe;
-#[cfg(test)]
-mod promises;
-mod push;
 mod responder;
 mod ring;
 mod rtt;
-mod rumours;
+#[cfg(test)]
+mod scale_tests;
 mod suspicion;
 mod table;
 #[cfg(test)]
 mod testing;
+mod timers;
 
 pub use config::{Config, ConfigError, Defect};
 pub use counters::Counters;
@@ -43,57 +42,57 @@ use std::net::SocketAddr;
 
 use base::{Duration, NodeId, Rng, Time, Way};
 
-use crate::alarms::{Alarm, Alarms, OwnClock};
 use crate::awareness::Awareness;
+use crate::gossip::GossipState;
 use crate::join::Seeds;
 use crate::leave::Phase;
 use crate::message::Message;
 use crate::probe::{IndirectProbe, Probe};
-use crate::push::Push;
 use crate::ring::Ring;
 use crate::rtt::Rtt;
 use crate::table::Table;
+use crate::timers::{StallFreeClock, Timer, Timers};
 
-/// One node's knowledge of all members.
+/// One node's view of the cluster's members.
 #[derive(Debug)]
 pub struct Membership {
     config: Config,
     rng: Rng,
     table: Table,
-    clock: OwnClock,
-    alarms: Alarms,
+    clock: StallFreeClock,
+    timers: Timers,
     phase: Phase,
     awareness: Awareness,
-    /// The round-trip time to all members, which stands in for that of an unmeasured one.
+    /// The round-trip estimate over all members; the default for a member without samples.
     rtt: Rtt,
     /// The earliest time at which another pull can improve local health.
-    better_at: Time,
-    /// Pulls answered in time since one was not.
+    next_health_gain_at: Time,
+    /// Consecutive pulls that were acknowledged in time.
     pulls_answered: u8,
-    push: Push,
-    turns: Ring,
-    pulls: Ring,
+    gossip: GossipState,
+    probe_order: Ring,
+    pull_order: Ring,
     pull_at: Time,
-    /// When the last member had its turn, and when the next one has.
-    turned: Time,
-    turn_at: Time,
+    /// The times of the last and the next periodic probe.
+    last_probe_at: Time,
+    next_probe_at: Time,
     next_dead: usize,
     next_seq: u32,
     probes: BTreeMap<u32, Probe>,
     indirect_probes: BTreeMap<u32, IndirectProbe>,
-    /// Helpers that sent no nack, and when they were last probed for it.
-    hushed: BTreeMap<NodeId, Time>,
+    /// Indirect probe helpers that sent no nack, and when each was last probed for that reason.
+    silent_helpers: BTreeMap<NodeId, Time>,
     seeds: Seeds,
     is_settled: bool,
     settle_by: Time,
     losses: VecDeque<Time>,
-    is_losing: bool,
+    is_mass_loss: bool,
     outputs: VecDeque<Output>,
     counters: Counters,
 }
 
 impl Membership {
-    /// A node that knows only itself. It counts time from its first [`Self::handle`].
+    /// Creates a node that knows only itself. Its timers start at the first [`Self::handle`].
     ///
     /// # Errors
     /// When a setting is out of its bounds.
@@ -106,45 +105,45 @@ impl Membership {
         Ok(Self {
             rng,
             table: Table::new(config.me.clone()),
-            clock: OwnClock::new(Defect::IgnoresOwnStalls.is_in(defect)),
-            alarms: Alarms::default(),
+            clock: StallFreeClock::new(Defect::IgnoresOwnStalls.is_in(defect)),
+            timers: Timers::default(),
             phase: Phase::New,
             awareness: Awareness::new(Defect::NoNacks.is_in(defect)),
             rtt: Rtt::default(),
-            better_at: Time::ZERO,
+            next_health_gain_at: Time::ZERO,
             pulls_answered: 0,
-            push: Push::default(),
-            turns: Ring::default(),
-            pulls: Ring::default(),
+            gossip: GossipState::default(),
+            probe_order: Ring::default(),
+            pull_order: Ring::default(),
             pull_at: Time::ZERO,
-            turned: Time::ZERO,
-            turn_at: Time::ZERO,
+            last_probe_at: Time::ZERO,
+            next_probe_at: Time::ZERO,
             next_dead: 0,
             next_seq,
             probes: BTreeMap::new(),
             indirect_probes: BTreeMap::new(),
-            hushed: BTreeMap::new(),
+            silent_helpers: BTreeMap::new(),
             seeds: Seeds::default(),
             is_settled: false,
             settle_by: Time::ZERO,
             losses: VecDeque::new(),
-            is_losing: false,
+            is_mass_loss: false,
             outputs: VecDeque::new(),
             counters: Counters::default(),
             config,
         })
     }
 
-    /// Takes in what happened; never fails, never waits. What is due by `now` is done too.
+    /// Processes an input and fires the timers due by `now`. Never fails or blocks.
     ///
-    /// `now` must never fall. The first call may be at any time and starts the clock.
+    /// `now` must never decrease. The first call may have any time and starts the clock.
     pub fn handle(&mut self, now: Time, input: Input) {
-        let (now, stalled) = self.clock.enter(now, self.alarms.first());
+        let (now, stalled) = self.clock.enter(now, self.timers.first());
         if self.phase == Phase::New {
             self.start(now);
         }
         if let Some(span) = stalled {
-            self.wake(now, span);
+            self.on_stall(now, span);
         }
         match input {
             Input::Tick => {}
@@ -155,28 +154,28 @@ impl Membership {
             Input::Moved(address) => self.move_to(address),
             Input::Forget(id) => self.forget(now, id),
         }
-        // Alarms come after the input, so that an ack arriving at its deadline still counts.
-        while let Some(alarm) = self.alarms.pop(now) {
-            self.ring(now, alarm);
+        // Timers fire after the input, so that an ack arriving at its deadline still counts.
+        while let Some(timer) = self.timers.pop(now) {
+            self.fire(now, timer);
         }
-        self.tell_at_once(now);
+        self.flush_gossip(now);
     }
 
-    /// What is to be done next; drain until `None` after every [`Self::handle`].
+    /// Returns the next output. Drain until `None` after every [`Self::handle`].
     pub fn poll(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    /// When [`Input::Tick`] is due; before the first [`Self::handle`], at once.
+    /// When [`Input::Tick`] is next due; immediately before the first [`Self::handle`].
     ///
-    /// Call [`Self::handle`] close to it: more than 250 ms later is taken for a pause of the
-    /// whole process, and all that is under way is given as much longer.
+    /// Call [`Self::handle`] promptly: a delay of 250 ms or more counts as a stall of the process,
+    /// and all pending timeouts are extended accordingly.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
         if self.phase == Phase::New {
             return Some(Time::ZERO);
         }
-        self.alarms.first().map(|due| self.clock.outside(due))
+        self.timers.first().map(|due| self.clock.to_external(due))
     }
 
     /// Every member that is known, this node included, in the order of their ids.
@@ -190,49 +189,49 @@ impl Membership {
         self.table.get(id).map(|record| &record.member)
     }
 
-    /// Whether a member was forgotten on request, and not merely dropped after a long death.
+    /// Whether a member has a tombstone, as opposed to having expired after being dead for long.
     #[must_use]
     pub fn is_forgotten(&self, id: NodeId) -> bool {
         self.table.tombstone(id).is_some()
     }
 
-    /// This node as it describes itself.
+    /// This node's own member entry.
     #[must_use]
     pub const fn me(&self) -> &Member {
         &self.config.me
     }
 
-    /// How many are alive or suspect, this node included. Constant time.
+    /// The number of alive or suspect members, this node included. O(1).
     #[must_use]
     pub fn living(&self) -> usize {
         self.table.size()
     }
 
-    /// The others that are alive or suspect, in no order that means anything. Constant time.
+    /// The other alive or suspect members, in arbitrary order. O(1).
     #[must_use]
     pub fn others(&self) -> &[NodeId] {
         self.table.living()
     }
 
-    /// How many members are known, this node included, whatever their state. Constant time.
+    /// The number of known members in any state, this node included. O(1).
     #[must_use]
     pub fn known(&self) -> usize {
         self.table.known()
     }
 
-    /// The hash of all that is known; equal on nodes that know the same.
+    /// A hash of the member table; equal on nodes with the same view.
     #[must_use]
     pub const fn digest(&self) -> u64 {
         self.table.digest()
     }
 
-    /// This node's opinion of its own health: 0 is perfect, 8 the worst.
+    /// Lifeguard's local health score: 0 is healthy, 8 the worst.
     #[must_use]
     pub const fn health(&self) -> u8 {
         self.awareness.score()
     }
 
-    /// What was counted since the start.
+    /// Event counts since startup.
     #[must_use]
     pub const fn counters(&self) -> Counters {
         self.counters
@@ -242,43 +241,43 @@ impl Membership {
         self.phase = Phase::Running;
         let every = self.config.probe_every;
         self.settle_by = now + every * 3;
-        let turn = self.part_of(every);
-        self.turn_at = now + turn;
-        self.alarms.set(self.turn_at, Alarm::Turn);
-        self.pull_at = now + self.part_of(every);
-        self.alarms.set(self.pull_at, Alarm::Pull);
-        let recontact = self.part_of(every);
-        self.alarms.set(now + recontact, Alarm::Recontact);
+        let delay = self.jitter(every);
+        self.next_probe_at = now + delay;
+        self.timers.set(self.next_probe_at, Timer::Probe);
+        self.pull_at = now + self.jitter(every);
+        self.timers.set(self.pull_at, Timer::Pull);
+        let recontact = self.jitter(every);
+        self.timers.set(now + recontact, Timer::Recontact);
         self.outputs
             .push_back(Output::Changed(self.config.me.clone()));
     }
 
-    /// A random part of `span`, so that nodes that start together do not act together.
-    fn part_of(&mut self, span: Duration) -> Duration {
+    /// A random fraction of `span`, so that nodes that start together do not act in lockstep.
+    fn jitter(&mut self, span: Duration) -> Duration {
         let whole = u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
         Duration::from_micros(self.rng.below(whole))
     }
 
-    fn ring(&mut self, now: Time, alarm: Alarm) {
-        match alarm {
-            Alarm::Answer(seq) => self.unanswered(now, seq),
-            Alarm::IndirectProbe(seq) => self.indirect_probe_failed(now, seq),
-            Alarm::SuspicionTimeout(id) => self.suspicion_timed_out(now, id),
-            Alarm::Gossip => self.gossip_due(now),
-            Alarm::Turn => self.next_turn(now),
-            Alarm::Pull => self.next_pull(now),
-            Alarm::Recontact => self.recontact(now),
-            Alarm::Join => self.join_due(now),
-            Alarm::Farewell => self.farewell_due(now),
-            Alarm::Expiry => self.forget_the_oldest(now),
+    fn fire(&mut self, now: Time, timer: Timer) {
+        match timer {
+            Timer::AckTimeout(seq) => self.on_ack_timeout(now, seq),
+            Timer::IndirectProbe(seq) => self.indirect_probe_failed(now, seq),
+            Timer::SuspicionTimeout(id) => self.suspicion_timed_out(now, id),
+            Timer::Gossip => self.gossip_due(now),
+            Timer::Probe => self.next_probe(now),
+            Timer::Pull => self.next_pull(now),
+            Timer::Recontact => self.recontact(now),
+            Timer::Join => self.join_due(now),
+            Timer::Leave => self.leave_due(now),
+            Timer::Expiry => self.expire_dead(now),
         }
     }
 
     fn receive(&mut self, now: Time, from: SocketAddr, way: Way, bytes: &[u8]) {
         let packet = match decode(bytes) {
             Ok(packet) => packet,
-            Err(fault) => {
-                *match fault {
+            Err(error) => {
+                *match error {
                     PacketError::Corrupt => &mut self.counters.corrupt,
                     PacketError::TooNew(_) => &mut self.counters.too_new,
                     PacketError::Malformed(_) => &mut self.counters.malformed,
@@ -294,10 +293,10 @@ impl Membership {
             return;
         }
         self.seeds.answered(from);
-        self.answer(now, from, way, packet);
+        self.dispatch(now, from, way, packet);
     }
 
-    fn answer(&mut self, now: Time, from: SocketAddr, way: Way, packet: Packet) {
+    fn dispatch(&mut self, now: Time, from: SocketAddr, way: Way, packet: Packet) {
         let Packet {
             sender,
             message,
@@ -305,15 +304,15 @@ impl Membership {
         } = packet;
         match message {
             Message::Ping { seq, to, .. } => {
-                self.pinged(now, (from, way), sender, (seq, to), claims)
+                self.on_ping(now, (from, way), sender, (seq, to), claims)
             }
             Message::Ack {
                 seq,
                 digest,
                 settled,
             } => {
-                self.take_in(now, sender, claims);
-                self.acked(now, (from, way), sender, seq, digest, settled);
+                self.merge_gossip(now, sender, claims);
+                self.on_ack(now, (from, way), sender, seq, digest, settled);
             }
             Message::Ask {
                 seq,
@@ -321,21 +320,21 @@ impl Membership {
                 address,
                 patience_ms,
             } => {
-                self.take_in(now, sender, claims);
-                let patience = Duration::from_millis(patience_ms.into());
-                self.asked(now, from, seq, (target, address), patience);
+                self.merge_gossip(now, sender, claims);
+                let timeout = Duration::from_millis(patience_ms.into());
+                self.on_ping_req(now, from, seq, (target, address), timeout);
             }
             Message::Nack { seq } => {
-                self.take_in(now, sender, claims);
-                self.nacked(sender, seq);
+                self.merge_gossip(now, sender, claims);
+                self.on_nack(sender, seq);
             }
-            Message::Gossip => self.take_in(now, sender, claims),
+            Message::Gossip => self.merge_gossip(now, sender, claims),
             Message::Compare { buckets } => {
-                self.take_in(now, sender, claims);
-                self.compared(now, from, &buckets);
+                self.merge_gossip(now, sender, claims);
+                self.on_compare(now, from, &buckets);
             }
             Message::Sync { mask, reply } => {
-                self.synced(now, from, sender, (mask, reply), claims);
+                self.on_sync(now, from, sender, (mask, reply), claims);
             }
         }
     }

@@ -1,4 +1,4 @@
-//! A node as others see it.
+//! A member's identity, state and metadata.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,55 +10,55 @@ use base::NodeId;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation(pub u64);
 
-/// What a member is believed to be.
+/// A member's state in the local view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum State {
-    /// Answers, or nobody has said otherwise.
+    /// Not suspected by any node.
     Alive,
     /// Failed a probe, and may still refute that.
     Suspect,
-    /// Did not refute in time. Remembered and pinged for a day.
+    /// Did not refute in time. Retained and pinged for a day by default.
     Dead,
-    /// Said that it goes.
+    /// Announced that it leaves.
     Left,
 }
 
-/// Whether a member takes part in the work.
+/// Whether a member accepts work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Standing {
-    /// Takes work.
+    /// Accepts work.
     #[default]
     Usable,
-    /// Gives its work away; takes it only if nobody else can.
+    /// Hands its work over, and accepts work only if no other member can.
     Draining,
 }
 
-/// What a node says about itself.
+/// The metadata that a node advertises.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Meta {
-    /// Where it stands; empty when not said. At most 64 bytes.
+    /// Its failure zone; empty if unset. At most 64 bytes.
     pub zone: Arc<str>,
     /// Its share of the work relative to others; 1 to 1,000.
     pub weight: u16,
     /// The oldest and the newest wire version that it understands.
     pub wire: (u8, u8),
-    /// Whether it takes work.
+    /// Whether it accepts work.
     pub standing: Standing,
 }
 
-/// One member.
+/// A member of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Member {
-    /// Its identity; a data directory's lifetime.
+    /// Its id, which lasts as long as its data directory.
     pub id: NodeId,
     /// Unique among live members. 1 to 128 bytes.
     pub name: Arc<str>,
-    /// Where its cluster port is.
+    /// The address of its cluster port.
     pub address: SocketAddr,
-    /// What it is believed to be.
+    /// Its state in the local view.
     pub state: State,
-    /// The newest incarnation heard of.
+    /// Its highest known incarnation.
     pub incarnation: Incarnation,
-    /// What it says about itself.
+    /// The metadata that it advertises.
     pub meta: Meta,
 }

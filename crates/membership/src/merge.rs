@@ -1,41 +1,41 @@
-//! What is believed of each member, and how claims change it.
+//! Merges claims (membership updates) into the member table.
 //!
-//! A higher incarnation wins; at the same one, left over dead over suspect over alive. So the
-//! order of arrival does not matter, and only the member itself can undo what is said of it.
-//! Does not know how claims travel.
+//! A higher incarnation wins. At equal incarnations, left overrides dead, dead overrides suspect,
+//! and suspect overrides alive. The order of arrival therefore does not matter, and only the member
+//! itself can refute a claim about it. Does not know how claims are transmitted.
 
 use base::{NodeId, Time};
 
-use crate::alarms::Alarm;
 use crate::message::{Claim, Rank};
 use crate::rtt::Rtt;
 use crate::suspicion::Suspicion;
 use crate::table::{Record, Tombstone};
+use crate::timers::Timer;
 use crate::{Defect, Incarnation, Member, Membership, Meta, Output, State};
 
 /// A sync with more claims than this is assumed to carry what most members know already.
 const BULK: usize = 16;
 
-/// How claims came.
+/// The kind of message that carried the claims.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum How {
-    /// Pushed because they are new.
-    News,
-    /// With a request to join here.
-    Joining,
-    /// In an exchange of tables; they may be old.
-    Exchange,
+pub(crate) enum Source {
+    /// Gossip or piggybacked updates, which are recent.
+    Gossip,
+    /// A join request.
+    Join,
+    /// A table sync, whose claims may be stale.
+    Sync,
 }
 
 impl Membership {
-    /// Claims that were pushed to us: news.
-    pub(crate) fn take_in(&mut self, now: Time, sender: NodeId, claims: Vec<Claim>) {
-        self.merge(now, sender, claims, How::News);
+    /// Merges claims that arrived as gossip or piggybacked on another message.
+    pub(crate) fn merge_gossip(&mut self, now: Time, sender: NodeId, claims: Vec<Claim>) {
+        self.merge(now, sender, claims, Source::Gossip);
     }
 
-    /// Merges claims; those from an exchange of tables may be old.
-    pub(crate) fn merge(&mut self, now: Time, by: NodeId, mut claims: Vec<Claim>, how: How) {
-        self.push.in_bulk = how == How::Exchange && claims.len() > BULK;
+    /// Merges claims received from `by`.
+    pub(crate) fn merge(&mut self, now: Time, by: NodeId, mut claims: Vec<Claim>, source: Source) {
+        self.gossip.in_bulk = source == Source::Sync && claims.len() > BULK;
         // Deaths first, so that a name freed in this packet is available to its new holder.
         claims.sort_by_key(|claim| std::cmp::Reverse(claim.rank().1));
         for claim in claims {
@@ -44,11 +44,9 @@ impl Membership {
                 continue;
             }
             // Only a later incarnation may bring a forgotten member back.
-            if self
-                .table
-                .tombstone(claim.id())
-                .is_some_and(|stone| claim.rank() < (stone.incarnation, crate::message::FORGOTTEN))
-            {
+            if self.table.tombstone(claim.id()).is_some_and(|tombstone| {
+                claim.rank() < (tombstone.incarnation, crate::message::FORGOTTEN)
+            }) {
                 continue;
             }
             match claim {
@@ -59,77 +57,78 @@ impl Membership {
                     age_s,
                 } => {
                     let record = Record::new(member, born);
-                    self.believe(now, by, record, &accusers, age_s, how);
+                    self.merge_record(now, by, record, &accusers, age_s, source);
                 }
                 Claim::Forgotten {
                     id,
                     incarnation,
                     age_s,
                 } => {
-                    self.drop_for_good(now, id, incarnation, age_s);
+                    self.tombstone_member(now, id, incarnation, age_s);
                 }
             }
         }
-        self.push.in_bulk = false;
+        self.gossip.in_bulk = false;
     }
 
-    fn believe(
+    fn merge_record(
         &mut self,
         now: Time,
         by: NodeId,
         mut record: Record,
         accusers: &[NodeId],
         age_s: u64,
-        how: How,
+        source: Source,
     ) {
         let id = record.member.id;
-        let held = self
+        let known = self
             .table
             .get(id)
-            .map(|held| (held.rank(), held.is_living()));
+            .map(|known| (known.rank(), known.is_living()));
         let rank = record.rank();
-        if held.is_some_and(|(held, _)| held >= rank) {
-            self.hear_again(now, &record, accusers, age_s);
+        if known.is_some_and(|(known, _)| known >= rank) {
+            self.merge_duplicate(now, &record, accusers, age_s);
             return;
         }
-        let lives = held.is_some_and(|(_, lives)| lives);
-        let is_farewell = held.is_some() && !lives && record.member.state == State::Left;
-        if is_farewell && Defect::DeafToFarewells.is_in(self.config.defect) {
+        let is_live = known.is_some_and(|(_, is_live)| is_live);
+        let is_late_leave = known.is_some() && !is_live && record.member.state == State::Left;
+        if is_late_leave && Defect::DeafToFarewells.is_in(self.config.defect) {
             return;
         }
         // After a partition each side lists the other as dead. Downgrade that to a suspicion, so
         // that the member can refute it.
-        if how != How::News && record.member.state == State::Dead && lives {
+        if source != Source::Gossip && record.member.state == State::Dead && is_live {
             record.member.state = State::Suspect;
-            self.believe(now, by, record, &[by], 0, How::News);
+            self.merge_record(now, by, record, &[by], 0, Source::Gossip);
             return;
         }
-        let joins = how == How::Joining && by == id;
-        if record.is_living() && !self.may_bear_its_name(now, &record, joins) {
+        let joins = source == Source::Join && by == id;
+        if record.is_living() && !self.admit_name(now, &record, joins) {
             return;
         }
-        if held.is_none() && self.table.size() > self.config.max_members {
+        if known.is_none() && self.table.size() > self.config.max_members {
             self.counters.over_bounds += 1;
             return;
         }
-        let was_dead = self.table.get(id).map(|held| held.member.state) == Some(State::Dead);
+        let was_dead = self.table.get(id).map(|known| known.member.state) == Some(State::Dead);
         if was_dead && record.member.state == State::Alive {
-            self.regained(now);
+            self.on_member_recovered(now);
         }
         match record.member.state {
-            State::Alive => self.alive(now, record, lives),
-            State::Suspect => self.suspect(now, record, accusers, lives),
-            State::Dead | State::Left => self.gone(now, record, age_s, lives),
+            State::Alive => self.mark_alive(now, record, is_live),
+            State::Suspect => self.mark_suspect(now, record, accusers, is_live),
+            State::Dead | State::Left => self.mark_gone(now, record, age_s, is_live),
         }
     }
 
-    /// The same news once more: it may name more accusers, or an earlier death.
-    fn hear_again(&mut self, now: Time, record: &Record, accusers: &[NodeId], age_s: u64) {
+    /// Merges a claim of no higher rank. At equal rank it may add accusers or an earlier time of
+    /// death.
+    fn merge_duplicate(&mut self, now: Time, record: &Record, accusers: &[NodeId], age_s: u64) {
         let id = record.member.id;
         if self
             .table
             .get(id)
-            .is_none_or(|held| held.rank() != record.rank())
+            .is_none_or(|known| known.rank() != record.rank())
         {
             return;
         }
@@ -137,52 +136,52 @@ impl Membership {
             State::Alive => {}
             State::Suspect => self.accuse(now, id, accusers),
             State::Dead | State::Left => {
-                let end = self.end_of(now, age_s).unwrap_or(now);
+                let end = self.expiry_of(now, age_s).unwrap_or(now);
                 self.table.forget_sooner(id, end);
                 self.arm_expiry();
             }
         }
     }
 
-    fn alive(&mut self, now: Time, record: Record, lived: bool) {
+    fn mark_alive(&mut self, now: Time, record: Record, was_live: bool) {
         self.table.remove_tombstone(record.member.id);
-        self.enter(record, lived);
+        self.update(record, was_live);
         self.pull_soon(now);
     }
 
-    /// Puts what is newly believed into the table and says so.
-    fn enter(&mut self, record: Record, lived: bool) {
+    /// Stores a changed record, reports it and queues it for gossip.
+    fn update(&mut self, record: Record, was_live: bool) {
         let id = record.member.id;
-        if record.is_living() && !lived {
-            self.turns.insert(id, &mut self.rng);
-            self.pulls.insert(id, &mut self.rng);
+        if record.is_living() && !was_live {
+            self.probe_order.insert(id, &mut self.rng);
+            self.pull_order.insert(id, &mut self.rng);
         }
         self.outputs
             .push_back(Output::Changed(record.member.clone()));
         self.table.put(record);
-        self.push.add(id, self.table.size());
-        self.count_the_rest();
+        self.gossip.add(id, self.table.size());
+        self.update_confirmers();
     }
 
     /// Caps the confirmations that each suspicion waits for at the number of unsuspected peers.
-    fn count_the_rest(&mut self) {
+    fn update_confirmers(&mut self) {
         let suspects = self.table.suspects();
-        let rest = self.table.size() - suspects.len();
+        let unsuspected = self.table.size() - suspects.len();
         for id in suspects {
             let suspicion = self.table.suspicion(id).expect("it is a suspect");
             let before = suspicion.ends();
-            suspicion.left(rest - 1);
+            suspicion.set_confirmers(unsuspected - 1);
             let after = suspicion.ends();
             if before != after {
-                self.alarms.unset(before, Alarm::SuspicionTimeout(id));
-                self.alarms.set(after, Alarm::SuspicionTimeout(id));
+                self.timers.unset(before, Timer::SuspicionTimeout(id));
+                self.timers.set(after, Timer::SuspicionTimeout(id));
             }
         }
     }
 
-    fn suspect(&mut self, now: Time, mut record: Record, accusers: &[NodeId], lived: bool) {
+    fn mark_suspect(&mut self, now: Time, mut record: Record, accusers: &[NodeId], was_live: bool) {
         let id = record.member.id;
-        let n = self.table.size() + usize::from(!lived);
+        let n = self.table.size() + usize::from(!was_live);
         let fixed = Defect::FixedSuspicion.is_in(self.config.defect);
         let every = self.config.probe_every;
         let rtt = self.table.get(id).map(|known| known.rtt);
@@ -191,27 +190,27 @@ impl Membership {
         record.suspicion = Some(suspicion);
         self.counters.suspicions += 1;
         self.table.remove_tombstone(id);
-        self.enter(record, lived);
+        self.update(record, was_live);
         self.accuse(now, id, accusers);
         if let Some(suspicion) = self.table.suspicion(id) {
             let ends = suspicion.ends();
-            self.alarms.set(ends, Alarm::SuspicionTimeout(id));
+            self.timers.set(ends, Timer::SuspicionTimeout(id));
         }
         if !accusers.contains(&self.config.me.id) {
             self.confirm(now, id);
         }
     }
 
-    /// Counts accusers of a member that lives; the first makes it suspect.
+    /// Records accusers of a live member; the first makes it a suspect.
     pub(crate) fn accuse(&mut self, now: Time, id: NodeId, accusers: &[NodeId]) {
-        let Some(held) = self.table.get(id) else {
+        let Some(known) = self.table.get(id) else {
             return;
         };
-        let incarnation = held.member.incarnation;
-        if held.member.state == State::Alive {
-            let mut record = Record::new(held.member.clone(), held.born);
+        let incarnation = known.member.incarnation;
+        if known.member.state == State::Alive {
+            let mut record = Record::new(known.member.clone(), known.born);
             record.member.state = State::Suspect;
-            self.suspect(now, record, accusers, true);
+            self.mark_suspect(now, record, accusers, true);
             return;
         }
         let Some(suspicion) = self.table.suspicion(id) else {
@@ -228,10 +227,10 @@ impl Membership {
             return;
         }
         if ends < before {
-            self.alarms.unset(before, Alarm::SuspicionTimeout(id));
-            self.alarms.set(ends, Alarm::SuspicionTimeout(id));
+            self.timers.unset(before, Timer::SuspicionTimeout(id));
+            self.timers.set(ends, Timer::SuspicionTimeout(id));
         }
-        self.push.add(id, self.table.size());
+        self.gossip.add(id, self.table.size());
         for by in new {
             self.outputs.push_back(Output::Accused {
                 member: id,
@@ -241,7 +240,7 @@ impl Membership {
         }
     }
 
-    /// Declares a suspect dead, unless the alarm is outdated.
+    /// Declares a suspect dead, unless the timer is outdated.
     pub(crate) fn suspicion_timed_out(&mut self, now: Time, id: NodeId) {
         let Some(record) = self.table.get(id) else {
             return;
@@ -257,51 +256,51 @@ impl Membership {
         self.counters.deaths += 1;
         let mut record = Record::new(record.member.clone(), record.born);
         record.member.state = State::Dead;
-        self.gone(now, record, 0, true);
+        self.mark_gone(now, record, 0, true);
     }
 
-    fn gone(&mut self, now: Time, mut record: Record, age_s: u64, lived: bool) {
+    fn mark_gone(&mut self, now: Time, mut record: Record, age_s: u64, was_live: bool) {
         let id = record.member.id;
-        let Some(end) = self.end_of(now, age_s) else {
+        let Some(end) = self.expiry_of(now, age_s) else {
             return;
         };
         // A live member has taken the name, so do not list a dead one under it.
         if self.living_named(&record.member.name, id).is_some() {
-            self.drop_for_good(now, id, record.member.incarnation, age_s);
+            self.tombstone_member(now, id, record.member.incarnation, age_s);
             return;
         }
         record.forget_at = Some(end);
-        if lived && record.member.state == State::Dead {
+        if was_live && record.member.state == State::Dead {
             self.count_loss(now);
         }
         self.table.remove_tombstone(id);
-        self.enter(record, lived);
-        self.bound_the_dead();
+        self.update(record, was_live);
+        self.enforce_max_dead();
         self.arm_expiry();
     }
 
-    /// Forgets `id` up to `incarnation`, so that older news does not bring it back.
-    pub(crate) fn drop_for_good(
+    /// Replaces `id` with a tombstone for `incarnation`, so that stale gossip cannot restore it.
+    pub(crate) fn tombstone_member(
         &mut self,
         now: Time,
         id: NodeId,
         incarnation: Incarnation,
         age_s: u64,
     ) {
-        let Some(forget_at) = self.end_of(now, age_s) else {
+        let Some(forget_at) = self.expiry_of(now, age_s) else {
             return;
         };
         if self
             .table
             .get(id)
-            .is_some_and(|held| held.member.incarnation > incarnation)
+            .is_some_and(|known| known.member.incarnation > incarnation)
         {
             return;
         }
         if self
             .table
             .tombstone(id)
-            .is_some_and(|stone| stone.incarnation >= incarnation)
+            .is_some_and(|tombstone| tombstone.incarnation >= incarnation)
         {
             self.table.forget_sooner(id, forget_at);
             self.arm_expiry();
@@ -317,20 +316,20 @@ impl Membership {
                 forget_at,
             },
         );
-        self.push.add(id, self.table.size());
-        self.bound_the_dead();
+        self.gossip.add(id, self.table.size());
+        self.enforce_max_dead();
         self.arm_expiry();
     }
 
-    fn bound_the_dead(&mut self) {
+    fn enforce_max_dead(&mut self) {
         while self.table.remembered() > self.config.max_dead {
             self.counters.over_bounds += 1;
-            self.forget_first();
+            self.evict_oldest();
         }
     }
 
-    fn forget_first(&mut self) {
-        if let Some((_, id)) = self.table.first_end() {
+    fn evict_oldest(&mut self) {
+        if let Some((_, id)) = self.table.first_expiry() {
             self.table.remove_tombstone(id);
             if self.table.take(id).is_some() {
                 self.outputs.push_back(Output::Forgotten(id));
@@ -338,36 +337,36 @@ impl Membership {
         }
     }
 
-    pub(crate) fn forget_the_oldest(&mut self, now: Time) {
-        while self.table.first_end().is_some_and(|(end, _)| end <= now) {
-            self.forget_first();
+    pub(crate) fn expire_dead(&mut self, now: Time) {
+        while self.table.first_expiry().is_some_and(|(end, _)| end <= now) {
+            self.evict_oldest();
         }
         self.arm_expiry();
     }
 
     fn arm_expiry(&mut self) {
-        if let Some((end, _)) = self.table.first_end() {
-            self.alarms.set(end, Alarm::Expiry);
+        if let Some((end, _)) = self.table.first_expiry() {
+            self.timers.set(end, Timer::Expiry);
         }
     }
 
-    /// Says once when more than a third of the members die within one suspicion time.
+    /// Reports once when more than a third of the members die within one suspicion timeout.
     fn count_loss(&mut self, now: Time) {
         let window = Suspicion::new(now, self.table.size(), self.config.probe_every, false);
         let span = window.ends().since(now);
         self.losses.push_back(now);
         while self.losses.front().is_some_and(|&at| now.since(at) > span) {
             self.losses.pop_front();
-            self.is_losing &= !self.losses.is_empty();
+            self.is_mass_loss &= !self.losses.is_empty();
         }
         if self.losses.len() == 1 {
-            self.is_losing = false;
+            self.is_mass_loss = false;
         }
         let lost = self.losses.len();
-        // The one that is being counted still stands in the table.
+        // The member being counted is still listed as live.
         let of = self.table.size() + lost - 1;
-        if lost >= 2 && lost * 3 > of && !self.is_losing {
-            self.is_losing = true;
+        if lost >= 2 && lost * 3 > of && !self.is_mass_loss {
+            self.is_mass_loss = true;
             self.counters.mass_losses += 1;
             self.outputs.push_back(Output::MassLoss { lost, of });
         }
@@ -379,42 +378,42 @@ impl Membership {
             return;
         }
         let me = &self.config.me;
-        let said: Rank = claim.rank();
+        let claimed: Rank = claim.rank();
         let same = matches!(claim, Claim::About { member, .. } if member == me);
-        if same || said < (me.incarnation, State::Alive as u8) {
-            // Already refuted, but the sender has not heard: gossip the current state again.
-            if !same && said.1 != State::Alive as u8 {
-                self.push.add(me.id, self.table.size());
+        if same || claimed < (me.incarnation, State::Alive as u8) {
+            // Already refuted, but the sender has missed that: gossip the current state again.
+            if !same && claimed.1 != State::Alive as u8 {
+                self.gossip.add(me.id, self.table.size());
             }
             return;
         }
         // Peers would reject the higher incarnation that a refutation needs.
-        if said.0.0 >= crate::message::MAX_INCARNATION {
+        if claimed.0.0 >= crate::message::MAX_INCARNATION {
             self.counters.malformed += 1;
             return;
         }
-        if said.1 != State::Alive as u8 {
+        if claimed.1 != State::Alive as u8 {
             self.counters.refutations += 1;
             // Lifeguard: being suspected is evidence that this node is slow.
             self.awareness.worse(1);
         }
-        let past = Incarnation(said.0.0 + 1);
-        self.present(past);
+        let higher = Incarnation(claimed.0.0 + 1);
+        self.announce(higher);
     }
 
-    /// Gossips this node's description under `incarnation`, or the next one if that is higher.
-    pub(crate) fn present(&mut self, incarnation: Incarnation) {
+    /// Gossips this node's entry with `incarnation`, or with the next one if that is higher.
+    pub(crate) fn announce(&mut self, incarnation: Incarnation) {
         let me = &mut self.config.me;
         me.incarnation = incarnation.max(Incarnation(me.incarnation.0 + 1));
         let born = self
             .table
             .get(me.id)
-            .map_or(me.incarnation, |held| held.born);
+            .map_or(me.incarnation, |known| known.born);
         let record = Record::new(me.clone(), born);
         // A refutation needs its full number of transmissions, even during a bulk sync.
-        let in_bulk = std::mem::take(&mut self.push.in_bulk);
-        self.enter(record, true);
-        self.push.in_bulk = in_bulk;
+        let in_bulk = std::mem::take(&mut self.gossip.in_bulk);
+        self.update(record, true);
+        self.gossip.in_bulk = in_bulk;
     }
 
     pub(crate) fn describe(&mut self, mut meta: Meta) {
@@ -425,57 +424,58 @@ impl Membership {
         meta.weight = meta.weight.clamp(1, 1_000);
         if self.config.me.meta != meta {
             self.config.me.meta = meta;
-            self.present_next();
+            self.announce_next();
         }
     }
 
     pub(crate) fn move_to(&mut self, address: std::net::SocketAddr) {
         if self.config.me.address != address {
             self.config.me.address = address;
-            self.present_next();
+            self.announce_next();
         }
     }
 
-    fn present_next(&mut self) {
+    fn announce_next(&mut self) {
         if self.phase.is_running() {
             let next = Incarnation(self.config.me.incarnation.0 + 1);
-            self.present(next);
+            self.announce(next);
         }
     }
 
     /// Forgets a dead or departed member at an operator's request.
     pub(crate) fn forget(&mut self, now: Time, id: NodeId) {
         match self.table.get(id) {
-            Some(held) if !held.is_living() => {
-                let incarnation = held.member.incarnation;
-                self.drop_for_good(now, id, incarnation, 0);
+            Some(known) if !known.is_living() => {
+                let incarnation = known.member.incarnation;
+                self.tombstone_member(now, id, incarnation, 0);
             }
             _ => self.counters.wishes_refused += 1,
         }
     }
 
-    /// The member other than `except` that lives under `name`.
+    /// The live member named `name`, other than `except`.
     pub(crate) fn living_named(
         &self,
         name: &std::sync::Arc<str>,
         except: NodeId,
     ) -> Option<&Record> {
-        let mut bearers = self.table.named(name).into_iter();
-        let id = bearers
+        let mut holders = self.table.named(name).into_iter();
+        let id = holders
             .find(|&id| id != except && self.table.get(id).is_some_and(Record::is_living))?;
         self.table.get(id)
     }
 
-    /// Another member with this name that lives no more.
+    /// Other members with the same name that are dead or have left.
     pub(crate) fn gone_named(&self, member: &Member) -> Vec<(NodeId, Incarnation)> {
         let others = self
             .table
             .named(&member.name)
             .into_iter()
             .filter(|&id| id != member.id);
-        let held = others.filter_map(|id| self.table.get(id));
-        held.filter(|held| !held.is_living())
-            .map(|held| (held.member.id, held.member.incarnation))
+        let known = others.filter_map(|id| self.table.get(id));
+        known
+            .filter(|known| !known.is_living())
+            .map(|known| (known.member.id, known.member.incarnation))
             .collect()
     }
 }

@@ -14,127 +14,129 @@ use crate::{Incarnation, Member, Meta, Standing, State};
 
 /// The wire version that this build writes, and the newest that it reads.
 pub const WIRE_VERSION: u8 = 1;
-/// Bytes of a name at most.
+/// The maximum length of a name in bytes.
 pub const MAX_NAME: usize = 128;
-/// Bytes of a zone at most.
+/// The maximum length of a zone in bytes.
 pub const MAX_ZONE: usize = 64;
-/// Accusers that are counted: the first and as many confirmations as bring the timer to its end.
+/// The maximum number of accusers per suspicion: the first one, plus the confirmations that reduce
+/// the timeout to its minimum.
 pub const MAX_ACCUSERS: usize = 4;
-/// Parts that the members are hashed in, so that an exchange carries only what differs.
+/// The number of hash buckets in the member table. A sync carries only the buckets that differ.
 pub const BUCKETS: usize = 64;
 
 /// The highest valid incarnation. The bound leaves room to refute any plausible claim.
 pub(crate) const MAX_INCARNATION: u64 = 1 << 62;
 const PREFIX: usize = 5;
 
-/// Bytes that are no packet of ours. Nothing changes.
+/// A packet that cannot be decoded.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum PacketError {
-    /// A newer node wrote it.
+    /// The packet has a newer wire version.
     #[error(
         "wire version {0} is newer than the supported version {WIRE_VERSION}; upgrade this node"
     )]
     TooNew(u8),
-    /// Bytes were changed on the way.
+    /// The checksum does not match.
     #[error("checksum mismatch")]
     Corrupt,
-    /// The bytes arrived as they were sent, and yet make no sense.
+    /// The packet is truncated or its content is invalid.
     #[error(transparent)]
     Malformed(#[from] DecodeError),
 }
 
-/// One thing that one node says to another.
+/// A message with its sender and piggybacked claims.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packet {
-    /// Who says it.
+    /// The sending node.
     pub sender: NodeId,
-    /// What it says.
+    /// The request or response.
     pub message: Message,
-    /// News about members that rides along.
+    /// Piggybacked membership updates.
     pub claims: Vec<Claim>,
 }
 
-/// What one node asks of another, or answers.
+/// A request or response of the protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// Are you there? Only `to` answers, so that a reused address is not taken for its old node.
+    /// SWIM's ping. Only `to` responds, so that a new node at a reused address is not mistaken for
+    /// the previous one.
     Ping {
-        /// Which question.
+        /// The sequence number, echoed in the ack.
         seq: u32,
-        /// Who is asked.
+        /// The member being probed.
         to: NodeId,
-        /// The hash of all that the sender knows.
+        /// The digest of the sender's member table.
         digest: u64,
     },
-    /// I am here, or whom you asked about is.
+    /// The response to a ping, sent directly or forwarded for an indirect probe.
     Ack {
-        /// Which question.
+        /// The sequence number of the request.
         seq: u32,
-        /// The hash of all that the sender knows.
+        /// The digest of the probed member's table.
         digest: u64,
-        /// Whether the answering node has already found its name free: see `names.rs`.
+        /// Whether the probed member has already verified that its name is unique: see `names.rs`.
         settled: bool,
     },
     /// A request for an indirect probe: SWIM's ping-req.
     Ask {
-        /// Which question.
+        /// The sequence number, echoed in the ack or nack.
         seq: u32,
-        /// Who is to be asked.
+        /// The member to probe.
         target: NodeId,
-        /// Where it is.
+        /// The target's address.
         address: SocketAddr,
-        /// A nack is wanted if there is no answer after this long.
+        /// The timeout in milliseconds after which to respond with a nack.
         patience_ms: u32,
     },
-    /// The indirect probe got no answer.
+    /// Lifeguard's nack: the indirect probe timed out.
     Nack {
-        /// Which question.
+        /// The sequence number of the request.
         seq: u32,
     },
-    /// Only the claims.
+    /// Carries only claims.
     Gossip,
-    /// The hashes of what the sender knows, by part; the answer is a [`Message::Sync`].
+    /// The sender's bucket hashes. The receiver sends a [`Message::Sync`] for those that differ.
     Compare {
-        /// One hash for each part.
+        /// One hash per bucket.
         buckets: Box<[u32; BUCKETS]>,
     },
-    /// The claims are all that the sender knows in the parts of `mask`.
+    /// A table sync: the packet carries the sender's claims for the buckets in `mask`.
     Sync {
-        /// Which parts, one bit for each.
+        /// One bit per bucket.
         mask: u64,
-        /// Whether the receiver shall send what the sender lacks.
+        /// Whether the receiver should respond with the claims that the sender lacks.
         reply: bool,
     },
 }
 
-/// What one node says about one member.
+/// A membership update: one node's view of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Claim {
-    /// What is believed of it.
+    /// The member's state and metadata.
     About {
         /// The member.
         member: Member,
-        /// The first incarnation of its present run; decides between two of one name.
+        /// The first incarnation since it started; breaks ties in name conflicts.
         born: Incarnation,
-        /// Of a suspect: who did not reach it. At most [`MAX_ACCUSERS`].
+        /// For a suspect, the members whose probes failed. At most [`MAX_ACCUSERS`].
         accusers: Vec<NodeId>,
-        /// Of the dead and the departed: for how many seconds, rounded up, so that no number of
-        /// hops makes it younger.
+        /// For a dead or departed member, the seconds since then. Rounded up, so that forwarding
+        /// never reduces it.
         age_s: u64,
     },
     /// A tombstone: forget the member unless it has a later incarnation.
     Forgotten {
-        /// Who.
+        /// The forgotten member.
         id: NodeId,
-        /// Up to which incarnation.
+        /// The highest incarnation that the tombstone covers.
         incarnation: Incarnation,
-        /// For how many seconds, rounded up.
+        /// The tombstone's age in seconds, rounded up.
         age_s: u64,
     },
 }
 
 impl Claim {
-    /// Whom it is about.
+    /// The member that the claim is about.
     #[must_use]
     pub const fn id(&self) -> NodeId {
         match self {
@@ -143,7 +145,7 @@ impl Claim {
         }
     }
 
-    /// Where it stands in the order of claims about one member: the higher one is true.
+    /// The claim's precedence: of two claims about one member, the higher rank wins.
     #[must_use]
     pub const fn rank(&self) -> Rank {
         match self {
@@ -152,7 +154,7 @@ impl Claim {
         }
     }
 
-    /// Its bytes, without their length.
+    /// Encodes the claim, without a length prefix.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
@@ -193,12 +195,12 @@ impl Claim {
     }
 }
 
-/// Incarnation first, then what is said of it; see [`Claim::rank`].
+/// The incarnation, then the state; see [`Claim::rank`].
 pub type Rank = (Incarnation, u8);
-/// After [`State::Left`] in the order of claims.
+/// The rank of a tombstone, above [`State::Left`].
 pub(crate) const FORGOTTEN: u8 = 4;
 
-/// Builds one packet up to a size.
+/// Builds a packet up to a size limit.
 pub(crate) struct Builder {
     bytes: Vec<u8>,
     limit: usize,
@@ -216,7 +218,7 @@ impl Builder {
         Self { bytes, limit }
     }
 
-    /// Adds a claim if there is room for it.
+    /// Adds a claim if it fits.
     pub(crate) fn add(&mut self, claim: &[u8]) -> bool {
         let mut w = Writer::new();
         w.bytes(claim);
@@ -241,10 +243,10 @@ impl Builder {
     }
 }
 
-/// A claim with a name of one byte needs about this much.
+/// The approximate size of a claim with a one-byte name.
 const MIN_CLAIM: usize = 40;
 
-/// A whole packet as bytes, whatever its size; what [`decode`] reads.
+/// Encodes a packet without a size limit; the inverse of [`decode`].
 #[must_use]
 pub fn encode(packet: &Packet) -> Vec<u8> {
     let mut builder = Builder::new(packet.sender, &packet.message, usize::MAX);
@@ -342,7 +344,7 @@ fn head(message: &Message) -> Vec<u8> {
         Message::Nack { seq } => w.number((*seq).into()),
         Message::Gossip => {}
         Message::Compare { buckets } => {
-            buckets.iter().for_each(|&part| w.number(part.into()));
+            buckets.iter().for_each(|&hash| w.number(hash.into()));
         }
         Message::Sync { mask, reply } => {
             w.number(*mask);
@@ -376,8 +378,8 @@ fn read_message(kind: u64, mut r: Reader<'_>) -> Result<Message, DecodeError> {
         5 => Message::Gossip,
         6 => {
             let mut buckets = Box::new([0; BUCKETS]);
-            for part in buckets.iter_mut() {
-                *part = r.small("hash")?;
+            for hash in buckets.iter_mut() {
+                *hash = r.small("hash")?;
             }
             Message::Compare { buckets }
         }
@@ -394,7 +396,7 @@ fn read_message(kind: u64, mut r: Reader<'_>) -> Result<Message, DecodeError> {
     })
 }
 
-/// `None` for a state that a newer node knows and this one does not.
+/// Returns `None` for an unknown state, which a newer node may send.
 fn read_claim(mut r: Reader<'_>) -> Result<Option<Claim>, DecodeError> {
     let state = match r.number()? {
         0 => State::Alive,

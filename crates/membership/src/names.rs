@@ -15,7 +15,7 @@ use crate::{Defect, Incarnation, Membership, Output, State};
 
 impl Membership {
     /// Whether a live `newcomer` may use its name. If so, other holders are forgotten.
-    pub(crate) fn may_bear_its_name(&mut self, now: Time, newcomer: &Record, joins: bool) -> bool {
+    pub(crate) fn admit_name(&mut self, now: Time, newcomer: &Record, joins: bool) -> bool {
         let member = &newcomer.member;
         if Defect::SharedNames.is_in(self.config.defect) {
             return true;
@@ -25,7 +25,7 @@ impl Membership {
             let incarnation = holder.member.incarnation;
             let is_senior = (newcomer.born, member.id) < (holder.born, holder_id);
             if holder_id == self.config.me.id {
-                self.contest(now, newcomer, is_senior);
+                self.on_name_conflict(now, newcomer, is_senior);
                 return false;
             }
             // A joining node never displaces the holder, whatever its clock says.
@@ -33,16 +33,16 @@ impl Membership {
                 self.counters.names_refused += 1;
                 return false;
             }
-            self.drop_for_good(now, holder_id, incarnation, 0);
+            self.tombstone_member(now, holder_id, incarnation, 0);
         }
         for (id, incarnation) in self.gone_named(member) {
-            self.drop_for_good(now, id, incarnation, 0);
+            self.tombstone_member(now, id, incarnation, 0);
         }
         true
     }
 
     /// Handles another member with this node's name.
-    fn contest(&mut self, now: Time, other: &Record, is_senior: bool) {
+    fn on_name_conflict(&mut self, now: Time, other: &Record, is_senior: bool) {
         let member = &other.member;
         let (id, address, incarnation) = (member.id, member.address, member.incarnation);
         if address == self.config.me.address {
@@ -51,7 +51,7 @@ impl Membership {
             return;
         }
         if is_senior || !self.is_settled {
-            self.probe_namesake(now, other);
+            self.probe_name_holder(now, other);
         } else {
             self.counters.names_refused += 1;
             let mine = self.claim_on(now, self.config.me.id);
@@ -69,7 +69,7 @@ impl Membership {
     ///
     /// A settled node beats an unsettled one; otherwise the senior stays. The loser stops
     /// answering, so the two never both exit.
-    pub(crate) fn namesake_answers(&mut self, now: Time, probe: &Probe, settled: bool) {
+    pub(crate) fn resolve_name_conflict(&mut self, now: Time, probe: &Probe, settled: bool) {
         let me = &self.config.me;
         let born = self
             .table
@@ -85,22 +85,22 @@ impl Membership {
         }
         let name = me.name.clone();
         self.config.me.state = State::Left;
-        self.present(Incarnation(0));
-        self.tell_at_once(now);
+        self.announce(Incarnation(0));
+        self.flush_gossip(now);
         self.phase = Phase::Refused;
         let (holder, at) = (probe.target, probe.address);
         self.outputs.push_back(Output::Refused { name, holder, at });
     }
 
-    /// The other bearer of our name did not answer: the name is ours.
+    /// Takes over the name after its other holder failed to respond.
     pub(crate) fn name_is_free(&mut self, now: Time, id: NodeId, incarnation: Incarnation) {
         self.is_settled = true;
-        self.drop_for_good(now, id, incarnation, 0);
-        self.push.add(self.config.me.id, self.table.size());
+        self.tombstone_member(now, id, incarnation, 0);
+        self.gossip.add(self.config.me.id, self.table.size());
     }
 
     /// Marks this node as settled, unless a name conflict is being probed.
     pub(crate) fn settle(&mut self) {
-        self.is_settled |= !self.is_asking_for_its_name();
+        self.is_settled |= !self.is_resolving_name_conflict();
     }
 }

@@ -1,48 +1,48 @@
-//! Asking members whether they are there: directly, through others, and by stream.
+//! Failure detection: direct pings, indirect probes, and a fallback ping over a stream.
 //!
-//! SWIM's probe with Lifeguard's nacks. Everything that asks one member is a [`Probe`]; what is
-//! done without an answer depends on its [`Purpose`].
-//! Does not know how claims are merged.
+//! SWIM's probe with Lifeguard's nacks. Every ping that this node initiates is a [`Probe`], whose
+//! [`Purpose`] decides what happens on a timeout. Does not know how claims are merged.
 
 use std::net::SocketAddr;
 
 use base::{Duration, NodeId, Time, Way};
 
-use crate::alarms::Alarm;
 use crate::message::{Claim, Message};
 use crate::table::Record;
+use crate::timers::Timer;
 use crate::{Defect, Incarnation, Membership, State};
 
-/// How many members are asked for an indirect probe.
+/// The number of helpers: members that receive a ping-req (SWIM's k).
 const HELPERS: usize = 3;
-/// Probes under way at most, and indirect probes for others at most.
-const MOST_PROBES: usize = 256;
-/// About so many members confirm a suspicion, whatever the size of the cluster.
+/// The limit on probes in flight, and separately on pings for other nodes.
+const MAX_PROBES: usize = 256;
+/// The expected number of members that probe a new suspect, regardless of cluster size.
 const CONFIRMERS: u64 = 10;
-/// A silent helper is probed at most once in this many probe intervals.
-const HUSHED: u32 = 60;
-/// Silent helpers are not probed while this many probes are running.
-const MOST_WITH_SILENT: usize = 16;
-/// From this many timely pulls in a row on, each improves local health.
+/// A helper that sent no nack is probed at most once in this many probe intervals.
+const SILENT_HELPER_INTERVALS: u32 = 60;
+/// Helpers that sent no nack are not probed while this many probes are in flight.
+const MAX_PROBES_FOR_SILENT_HELPERS: usize = 16;
+/// After this many consecutive timely pulls, each one improves local health.
 const PULLS_IN_A_ROW: u8 = 3;
-/// Peers that are pulled from after a stall, at once.
-const PULLS_ON_WAKING: usize = 3;
+/// The number of peers to pull from immediately after a stall.
+const PULLS_AFTER_STALL: usize = 3;
 
-/// Why a member is asked.
+/// Why a member is probed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// SWIM's regular round-robin probe.
-    Turn,
-    /// To compare digests. Without an answer it becomes a turn, if this node is healthy.
+    Periodic,
+    /// To compare digests. After a timeout it continues as a periodic probe, if this node is
+    /// healthy.
     Pull,
-    /// Somebody else suspects it.
+    /// To confirm another node's suspicion.
     Confirm,
-    /// It is dead, and might not be any more.
+    /// To find out whether a dead member is reachable again.
     Recontact,
-    /// It has our name.
+    /// To resolve a name conflict.
     Name,
     /// To announce that this node leaves.
-    Farewell,
+    Leave,
 }
 
 /// A running probe of one member.
@@ -52,10 +52,10 @@ pub(crate) struct Probe {
     pub(crate) address: SocketAddr,
     purpose: Purpose,
     incarnation: Incarnation,
-    /// The first incarnation of a bearer of our name.
+    /// The target's first incarnation, which breaks ties in name conflicts.
     pub(crate) born: Incarnation,
     sent: Time,
-    patience: Duration,
+    timeout: Duration,
     /// The number of helpers, once the direct ping has failed. `silent` lists those that have sent
     /// no nack.
     helpers: Option<usize>,
@@ -63,7 +63,7 @@ pub(crate) struct Probe {
 }
 
 impl Probe {
-    pub(crate) fn is_for_a_name(&self) -> bool {
+    pub(crate) fn is_for_name_conflict(&self) -> bool {
         self.purpose == Purpose::Name
     }
 }
@@ -72,22 +72,23 @@ impl Probe {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct IndirectProbe {
     target: NodeId,
-    asker: SocketAddr,
+    requester: SocketAddr,
     seq: u32,
 }
 
 impl Membership {
-    pub(crate) fn next_turn(&mut self, now: Time) {
-        if now < self.turn_at {
+    pub(crate) fn next_probe(&mut self, now: Time) {
+        if now < self.next_probe_at {
             return;
         }
-        // The next one starts after this one has ended, however unhealthy we are.
-        (self.turned, self.turn_at) = (now, now + self.config.probe_every * self.awareness.scale());
-        self.alarms.set(self.turn_at, Alarm::Turn);
+        // The interval scales with local health, as the timeouts do, so probes never overlap.
+        (self.last_probe_at, self.next_probe_at) =
+            (now, now + self.config.probe_every * self.awareness.scale());
+        self.timers.set(self.next_probe_at, Timer::Probe);
         if self.phase.is_running()
-            && let Some(id) = self.turns.next(&self.table, &mut self.rng)
+            && let Some(id) = self.probe_order.next(&self.table, &mut self.rng)
         {
-            self.probe(now, id, Purpose::Turn);
+            self.probe(now, id, Purpose::Periodic);
         }
     }
 
@@ -96,52 +97,52 @@ impl Membership {
             return;
         }
         self.pull_at = now + self.config.probe_every;
-        self.alarms.set(self.pull_at, Alarm::Pull);
+        self.timers.set(self.pull_at, Timer::Pull);
         if now >= self.settle_by {
             self.settle();
         }
         if self.phase.is_running()
-            && let Some(id) = self.pulls.next(&self.table, &mut self.rng)
+            && let Some(id) = self.pull_order.next(&self.table, &mut self.rng)
         {
             self.probe(now, id, Purpose::Pull);
         }
     }
 
     /// Improves local health, and moves the next probe forward to match.
-    fn better(&mut self, now: Time, by: usize) {
+    fn improve_health(&mut self, now: Time, by: usize) {
         for _ in 0..by {
             self.awareness.better();
         }
         let every = self.config.probe_every * self.awareness.scale();
-        let due = (self.turned + every).max(now);
-        if due < self.turn_at {
-            self.alarms.unset(self.turn_at, Alarm::Turn);
-            self.turn_at = due;
-            self.alarms.set(due, Alarm::Turn);
+        let due = (self.last_probe_at + every).max(now);
+        if due < self.next_probe_at {
+            self.timers.unset(self.next_probe_at, Timer::Probe);
+            self.next_probe_at = due;
+            self.timers.set(due, Timer::Probe);
         }
     }
 
     /// A dead member is back, so the missing nacks at its death were the network's fault. Refunds
     /// their cost to local health.
-    pub(crate) fn regained(&mut self, now: Time) {
-        self.better(now, HELPERS);
+    pub(crate) fn on_member_recovered(&mut self, now: Time) {
+        self.improve_health(now, HELPERS);
     }
 
     /// Moves the next pull to within a quarter interval, after digests have differed.
     pub(crate) fn pull_soon(&mut self, now: Time) {
         let soon = now + self.config.probe_every / 4;
         if soon < self.pull_at {
-            self.alarms.unset(self.pull_at, Alarm::Pull);
+            self.timers.unset(self.pull_at, Timer::Pull);
             self.pull_at = soon;
-            self.alarms.set(soon, Alarm::Pull);
+            self.timers.set(soon, Timer::Pull);
         }
     }
 
     /// Pings a dead member with probability dead / live. Each then gets about one ping a second
     /// from the whole cluster, so a healed partition is noticed at once.
     pub(crate) fn recontact(&mut self, now: Time) {
-        self.alarms
-            .set(now + self.config.probe_every, Alarm::Recontact);
+        self.timers
+            .set(now + self.config.probe_every, Timer::Recontact);
         let dead = self.table.dead().len();
         let size = self.table.size() as u64;
         if dead == 0 || !self.phase.is_running() || self.rng.below(size) >= dead as u64 {
@@ -152,7 +153,7 @@ impl Membership {
         self.probe(now, id, Purpose::Recontact);
     }
 
-    /// Asks `id`, if it is known and not being asked already.
+    /// Probes `id`, unless it is unknown or already being probed for this purpose.
     pub(crate) fn probe(&mut self, now: Time, id: NodeId, purpose: Purpose) {
         let Some(record) = self.table.get(id) else {
             return;
@@ -170,7 +171,7 @@ impl Membership {
             incarnation: member.incarnation,
             born: record.born,
             sent: now,
-            patience: record.rtt.patience(self.config.probe_every) * scale,
+            timeout: record.rtt.timeout(self.config.probe_every) * scale,
             helpers: None,
             silent: [None; HELPERS],
         };
@@ -180,18 +181,18 @@ impl Membership {
     /// Lets timely pulls improve local health. Regular probes slow down as health gets worse, so
     /// with them alone recovery after a partition would take 44 s.
     fn pull_answered(&mut self, now: Time) {
-        if now < self.better_at {
+        if now < self.next_health_gain_at {
             return;
         }
-        self.better_at = now + self.config.probe_every;
+        self.next_health_gain_at = now + self.config.probe_every;
         self.pulls_answered = self.pulls_answered.saturating_add(1);
         if self.pulls_answered >= PULLS_IN_A_ROW {
-            self.better(now, 1);
+            self.improve_health(now, 1);
         }
     }
 
-    /// Asks another bearer of our name, who need not be known.
-    pub(crate) fn probe_namesake(&mut self, now: Time, other: &Record) {
+    /// Probes another node with this node's name, which need not be in the table.
+    pub(crate) fn probe_name_holder(&mut self, now: Time, other: &Record) {
         let probe = Probe {
             target: other.member.id,
             address: other.member.address,
@@ -199,7 +200,7 @@ impl Membership {
             incarnation: other.member.incarnation,
             born: other.born,
             sent: now,
-            patience: self.config.probe_every / 4 * self.awareness.scale(),
+            timeout: self.config.probe_every / 4 * self.awareness.scale(),
             helpers: None,
             silent: [None; HELPERS],
         };
@@ -212,21 +213,21 @@ impl Membership {
             address,
             purpose,
             sent,
-            patience,
+            timeout,
             ..
         } = probe;
-        let asked = self
+        let is_running = self
             .probes
             .values()
             .any(|p| p.target == target && p.purpose == purpose);
-        if asked || self.probes.len() >= MOST_PROBES {
+        if is_running || self.probes.len() >= MAX_PROBES {
             self.counters.probes_skipped += 1;
             return;
         }
         self.counters.probes += 1;
         let seq = self.seq();
         self.probes.insert(seq, probe);
-        self.alarms.set(sent + patience, Alarm::Answer(seq));
+        self.timers.set(sent + timeout, Timer::AckTimeout(seq));
         self.ping(sent, seq, target, address, Way::Datagram);
     }
 
@@ -235,7 +236,7 @@ impl Membership {
         self.next_seq
     }
 
-    /// Sends a ping. A suspect is told of the suspicion in it, so that it can refute at once
+    /// Sends a ping. A ping to a suspect carries the suspicion, so that it can refute at once
     /// (Lifeguard's buddy system).
     fn ping(&mut self, now: Time, seq: u32, to: NodeId, address: SocketAddr, way: Way) {
         let message = Message::Ping {
@@ -243,25 +244,25 @@ impl Membership {
             to,
             digest: self.table.digest(),
         };
-        let mut must = Vec::new();
-        must.extend(self.verdict_on(now, to));
+        let mut required = Vec::new();
+        required.extend(self.claim_to_refute(now, to));
         if !self.phase.is_running() {
-            must.extend(self.claim_on(now, self.config.me.id));
+            required.extend(self.claim_on(now, self.config.me.id));
         }
-        self.send(now, address, way, &message, &must);
+        self.send(now, address, way, &message, &required);
     }
 
     /// The claim that `id` should get a chance to refute: that it is suspect, dead or gone.
-    fn verdict_on(&self, now: Time, id: NodeId) -> Option<Claim> {
+    fn claim_to_refute(&self, now: Time, id: NodeId) -> Option<Claim> {
         let record = self.table.get(id);
-        let is_fine = record.is_some_and(|record| record.member.state == State::Alive);
-        if is_fine || Defect::NoBuddy.is_in(self.config.defect) {
+        let is_alive = record.is_some_and(|record| record.member.state == State::Alive);
+        if is_alive || Defect::NoBuddy.is_in(self.config.defect) {
             return None;
         }
         self.claim_on(now, id)
     }
 
-    pub(crate) fn pinged(
+    pub(crate) fn on_ping(
         &mut self,
         now: Time,
         (from, way): (SocketAddr, Way),
@@ -272,16 +273,16 @@ impl Membership {
         let me = self.config.me.id;
         if to != me {
             // The address was reused. An ack would keep its previous node alive.
-            self.asked_for_another(now, from, sender);
+            self.on_misdirected_ping(now, from, sender);
             return;
         }
         // If the ping carries a claim about this node, the ack must carry the refutation.
         let mentioned = claims.iter().any(|claim| claim.id() == me);
-        self.take_in(now, sender, claims);
-        let mut must = Vec::new();
-        must.extend(self.verdict_on(now, sender));
+        self.merge_gossip(now, sender, claims);
+        let mut required = Vec::new();
+        required.extend(self.claim_to_refute(now, sender));
         if mentioned {
-            must.extend(self.claim_on(now, me));
+            required.extend(self.claim_on(now, me));
         }
         let (digest, settled) = (self.table.digest(), self.is_settled);
         let message = Message::Ack {
@@ -289,10 +290,10 @@ impl Membership {
             digest,
             settled,
         };
-        self.send(now, from, way, &message, &must);
+        self.send(now, from, way, &message, &required);
     }
 
-    pub(crate) fn acked(
+    pub(crate) fn on_ack(
         &mut self,
         now: Time,
         (from, way): (SocketAddr, Way),
@@ -308,7 +309,7 @@ impl Membership {
                     digest,
                     settled,
                 };
-                self.send(now, indirect.asker, Way::Datagram, &message, &[]);
+                self.send(now, indirect.requester, Way::Datagram, &message, &[]);
             }
             return;
         }
@@ -322,18 +323,18 @@ impl Membership {
             && way == Way::Datagram
             && let Some(rtt) = self.table.rtt(sender)
         {
-            let sample = now.since(probe.sent).min(probe.patience);
-            rtt.learn(sample);
-            self.rtt.learn(sample);
+            let sample = now.since(probe.sent).min(probe.timeout);
+            rtt.add_sample(sample);
+            self.rtt.add_sample(sample);
         }
         if !is_direct || probe.helpers.is_some() {
             self.counters.probes_rescued += 1;
         }
         match probe.purpose {
-            Purpose::Turn | Purpose::Confirm => self.awareness.better(),
+            Purpose::Periodic | Purpose::Confirm => self.awareness.better(),
             Purpose::Pull if is_direct => self.pull_answered(now),
-            Purpose::Name => self.namesake_answers(now, &probe, settled),
-            Purpose::Farewell => self.farewell_heard(),
+            Purpose::Name => self.resolve_name_conflict(now, &probe, settled),
+            Purpose::Leave => self.on_leave_acked(),
             Purpose::Pull | Purpose::Recontact => {}
         }
         if is_direct && digest != self.table.digest() && self.phase.is_running() {
@@ -346,8 +347,8 @@ impl Membership {
         }
     }
 
-    /// No answer in time: other ways are tried, and after those the member is accused.
-    pub(crate) fn unanswered(&mut self, now: Time, seq: u32) {
+    /// Handles a timeout: first tries indirect probes and a stream, then suspects the member.
+    pub(crate) fn on_ack_timeout(&mut self, now: Time, seq: u32) {
         let Some(mut probe) = self.probes.remove(&seq) else {
             return;
         };
@@ -356,21 +357,21 @@ impl Membership {
             return;
         }
         match probe.purpose {
-            Purpose::Recontact | Purpose::Farewell => return,
+            Purpose::Recontact | Purpose::Leave => return,
             // With poor local health, the missed ack may be this node's own fault.
             Purpose::Pull if self.awareness.score() > 0 => {
                 self.pulls_answered = 0;
                 return;
             }
-            Purpose::Pull => probe.purpose = Purpose::Turn,
-            Purpose::Turn | Purpose::Confirm | Purpose::Name => {}
+            Purpose::Pull => probe.purpose = Purpose::Periodic,
+            Purpose::Periodic | Purpose::Confirm | Purpose::Name => {}
         }
         let scale = self.awareness.scale();
         let every = self.config.probe_every;
         // Both waits together must fit the probe interval, or probes would overlap.
-        let rest = (every * scale).saturating_sub(probe.patience);
-        let wait = (probe.patience * 4).max(every * scale * 2 / 5).min(rest);
-        let helpers = self.ask_others(now, seq, &probe, wait);
+        let rest = (every * scale).saturating_sub(probe.timeout);
+        let wait = (probe.timeout * 4).max(every * scale * 2 / 5).min(rest);
+        let helpers = self.send_ping_reqs(now, seq, &probe, wait);
         probe.helpers = Some(helpers.len());
         for (silent, helper) in probe.silent.iter_mut().zip(helpers) {
             *silent = Some(helper);
@@ -378,10 +379,16 @@ impl Membership {
         // A stream gets through where only datagrams are lost.
         self.ping(now, seq, probe.target, probe.address, Way::Stream);
         self.probes.insert(seq, probe);
-        self.alarms.set(now + wait, Alarm::Answer(seq));
+        self.timers.set(now + wait, Timer::AckTimeout(seq));
     }
 
-    fn ask_others(&mut self, now: Time, seq: u32, probe: &Probe, wait: Duration) -> Vec<NodeId> {
+    fn send_ping_reqs(
+        &mut self,
+        now: Time,
+        seq: u32,
+        probe: &Probe,
+        wait: Duration,
+    ) -> Vec<NodeId> {
         let helpers = self.table.random(&mut self.rng, HELPERS, probe.target);
         // Half the wait, so that a nack has time to come back.
         let patience_ms = u32::try_from((wait / 2).as_millis()).unwrap_or(u32::MAX);
@@ -416,7 +423,7 @@ impl Membership {
         // The helpers may be dead too, and worse local health has just delayed their regular
         // probes.
         for helper in probe.silent.into_iter().flatten() {
-            self.confirm_silence(now, helper);
+            self.probe_silent_helper(now, helper);
         }
         // A higher incarnation shows that the target was alive during the probe.
         let unchanged = self.table.get(probe.target).is_some_and(|record| {
@@ -428,24 +435,30 @@ impl Membership {
         }
     }
 
-    pub(crate) fn asked(
+    pub(crate) fn on_ping_req(
         &mut self,
         now: Time,
-        asker: SocketAddr,
+        requester: SocketAddr,
         seq: u32,
         (target, address): (NodeId, SocketAddr),
-        patience: Duration,
+        timeout: Duration,
     ) {
-        if self.indirect_probes.len() >= MOST_PROBES {
+        if self.indirect_probes.len() >= MAX_PROBES {
             self.counters.indirect_probes_refused += 1;
             return;
         }
         let own = self.seq();
-        self.indirect_probes
-            .insert(own, IndirectProbe { target, asker, seq });
-        let most = self.config.probe_every * 10;
-        self.alarms
-            .set(now + patience.min(most), Alarm::IndirectProbe(own));
+        self.indirect_probes.insert(
+            own,
+            IndirectProbe {
+                target,
+                requester,
+                seq,
+            },
+        );
+        let max = self.config.probe_every * 10;
+        self.timers
+            .set(now + timeout.min(max), Timer::IndirectProbe(own));
         self.ping(now, own, target, address, Way::Datagram);
     }
 
@@ -454,37 +467,37 @@ impl Membership {
             && !Defect::NoNacks.is_in(self.config.defect)
         {
             let message = Message::Nack { seq: indirect.seq };
-            self.send(now, indirect.asker, Way::Datagram, &message, &[]);
+            self.send(now, indirect.requester, Way::Datagram, &message, &[]);
         }
     }
 
-    pub(crate) fn nacked(&mut self, helper: NodeId, seq: u32) {
+    pub(crate) fn on_nack(&mut self, helper: NodeId, seq: u32) {
         if let Some(probe) = self.probes.get_mut(&seq) {
             let silent = probe.silent.iter_mut();
             silent.for_each(|silent| *silent = silent.filter(|id| *id != helper));
         }
     }
 
-    /// Probes a helper that sent no nack. Rate-limited, so that a member which only this node
-    /// cannot hear is not accused over and over.
-    fn confirm_silence(&mut self, now: Time, id: NodeId) {
+    /// Probes a helper that sent no nack. Rate-limited, so that a member which is unreachable only
+    /// from this node is not suspected repeatedly.
+    fn probe_silent_helper(&mut self, now: Time, id: NodeId) {
         let is_alive = self
             .table
             .get(id)
             .is_some_and(|record| record.member.state == State::Alive);
-        let is_asked = self.probes.values().any(|probe| probe.target == id);
-        let has_room = self.probes.len() < MOST_WITH_SILENT;
+        let is_probed = self.probes.values().any(|probe| probe.target == id);
+        let has_capacity = self.probes.len() < MAX_PROBES_FOR_SILENT_HELPERS;
         let every = self.config.probe_every;
-        self.hushed
-            .retain(|_, asked| now.since(*asked) < every * HUSHED);
-        let is_news = !self.hushed.contains_key(&id);
+        self.silent_helpers
+            .retain(|_, probed| now.since(*probed) < every * SILENT_HELPER_INTERVALS);
+        let is_due = !self.silent_helpers.contains_key(&id);
         if is_alive
-            && !is_asked
-            && has_room
-            && is_news
+            && !is_probed
+            && has_capacity
+            && is_due
             && !Defect::NoNacks.is_in(self.config.defect)
         {
-            self.hushed.insert(id, now);
+            self.silent_helpers.insert(id, now);
             self.probe(now, id, Purpose::Confirm);
         }
     }
@@ -498,20 +511,20 @@ impl Membership {
     }
 
     /// Discards running probes after a stall of `span`, since their timeouts prove nothing.
-    pub(crate) fn wake(&mut self, now: Time, span: Duration) {
+    pub(crate) fn on_stall(&mut self, now: Time, span: Duration) {
         self.counters.stalls += 1;
         self.probes
-            .retain(|_, probe| matches!(probe.purpose, Purpose::Name | Purpose::Farewell));
+            .retain(|_, probe| matches!(probe.purpose, Purpose::Name | Purpose::Leave));
         self.indirect_probes.clear();
         if span < self.config.probe_every / 2 || !self.phase.is_running() {
             return;
         }
         self.awareness.worse(1);
-        self.better_at = now + self.config.probe_every;
+        self.next_health_gain_at = now + self.config.probe_every;
         self.pulls_answered = 0;
         for id in self
             .table
-            .random(&mut self.rng, PULLS_ON_WAKING, self.config.me.id)
+            .random(&mut self.rng, PULLS_AFTER_STALL, self.config.me.id)
         {
             self.probe(now, id, Purpose::Pull);
         }

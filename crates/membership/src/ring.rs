@@ -1,19 +1,19 @@
-//! Whose turn it is: a shuffled round in which everybody comes once.
+//! The probe order: a shuffled round that visits every member once.
 //!
-//! SWIM's round-robin: bounds the time until a given member is asked by two rounds.
+//! SWIM's round-robin target selection, which probes any given member within two rounds.
 
 use base::{NodeId, Rng};
 
 use crate::table::Table;
 
-/// A round of members, shuffled anew each time it ends.
+/// The members left in the current round. Reshuffled when the round ends.
 #[derive(Debug, Default)]
 pub(crate) struct Ring {
     round: Vec<NodeId>,
 }
 
 impl Ring {
-    /// The next living other; `None` when there is none.
+    /// The next live peer, if there is any.
     pub(crate) fn next(&mut self, table: &Table, rng: &mut Rng) -> Option<NodeId> {
         if self.round.is_empty() {
             self.shuffle(table, rng);
@@ -27,7 +27,7 @@ impl Ring {
         self.round.pop()
     }
 
-    /// Somebody is new: it gets a random place in what is left of the round.
+    /// Inserts a new member at a random position in the rest of the round.
     pub(crate) fn insert(&mut self, id: NodeId, rng: &mut Rng) {
         let place = rng.below(self.round.len() as u64 + 1);
         self.round
@@ -53,7 +53,7 @@ mod tests {
     use crate::testing::member;
 
     #[test]
-    fn everybody_comes_once_in_a_round() {
+    fn every_member_is_selected_once_per_round() {
         let mut table = Table::new(member(1));
         for id in 2..32 {
             let member = member(id);
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn alone_it_is_nobodys_turn() {
+    fn a_node_without_peers_has_no_probe_target() {
         let table = Table::new(member(1));
         assert_eq!(Ring::default().next(&table, &mut Rng::new(1)), None);
     }

@@ -1,10 +1,10 @@
-//! How long to wait for one peer's answer, learned from its answers.
+//! Estimates a peer's round-trip time and derives the ack timeout from it.
 //!
 //! Jacobson 1988: a smoothed mean and a smoothed deviation, in whole microseconds.
 
 use base::Duration;
 
-/// What was learned of one peer.
+/// The round-trip estimate for one peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Rtt {
     mean_us: u64,
@@ -16,8 +16,8 @@ impl Rtt {
         self.mean_us > 0
     }
 
-    /// Learns from one answer. Samples above a minute count as a minute.
-    pub(crate) fn learn(&mut self, sample: Duration) {
+    /// Adds a sample, capped at one minute.
+    pub(crate) fn add_sample(&mut self, sample: Duration) {
         let sample = u64::try_from(sample.as_micros())
             .unwrap_or(u64::MAX)
             .clamp(1, 60_000_000);
@@ -31,9 +31,9 @@ impl Rtt {
         self.mean_us = ((7 * self.mean_us + sample) / 8).max(1);
     }
 
-    /// Mean and four deviations, between a tenth and a half of `probe_every` (100 and 500 ms by
-    /// default); the half while nothing is known.
-    pub(crate) fn patience(&self, probe_every: Duration) -> Duration {
+    /// The ack timeout: the mean plus four deviations, clamped to between a tenth and a half of
+    /// `probe_every` (100 and 500 ms by default). The upper bound applies until there is a sample.
+    pub(crate) fn timeout(&self, probe_every: Duration) -> Duration {
         if !self.is_measured() {
             return probe_every / 2;
         }
@@ -56,26 +56,26 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn a_near_peer_is_given_a_tenth_and_an_unknown_one_a_half() {
+    fn the_timeout_is_minimal_for_a_near_peer_and_maximal_without_samples() {
         let mut near = Rtt::default();
-        assert_eq!(near.patience(SECOND), Duration::from_millis(500));
+        assert_eq!(near.timeout(SECOND), Duration::from_millis(500));
         for _ in 0..10 {
-            near.learn(Duration::from_micros(400));
+            near.add_sample(Duration::from_micros(400));
         }
-        assert_eq!(near.patience(SECOND), Duration::from_millis(100));
+        assert_eq!(near.timeout(SECOND), Duration::from_millis(100));
     }
 
     #[test]
-    fn a_far_and_unsteady_peer_is_given_more_but_never_more_than_a_half() {
+    fn the_timeout_grows_with_latency_and_jitter_up_to_half_the_probe_interval() {
         let mut far = Rtt::default();
         for _ in 0..50 {
-            far.learn(Duration::from_millis(150));
+            far.add_sample(Duration::from_millis(150));
         }
-        let steady = far.patience(SECOND);
+        let steady = far.timeout(SECOND);
         assert!(steady >= Duration::from_millis(150) && steady < Duration::from_millis(200));
-        far.learn(Duration::from_millis(400));
-        assert!(far.patience(SECOND) > steady);
-        far.learn(Duration::from_secs(100));
-        assert_eq!(far.patience(SECOND), Duration::from_millis(500));
+        far.add_sample(Duration::from_millis(400));
+        assert!(far.timeout(SECOND) > steady);
+        far.add_sample(Duration::from_secs(100));
+        assert_eq!(far.timeout(SECOND), Duration::from_millis(500));
     }
 }

@@ -1,7 +1,8 @@
 //! The suspicion timeout: long with one accuser, short with several.
 //!
-//! Lifeguard's dogpile timer: it starts at the maximum and falls with `log(confirmations + 1) /
-//! log(wanted + 1)` to the minimum. Integers only. Does not know how accusations travel.
+//! Lifeguard's dynamic suspicion timeout: it starts at the maximum and falls with
+//! `log(confirmations + 1) / log(wanted + 1)` to the minimum. Uses integer arithmetic only. Does
+//! not know how accusations are transmitted.
 
 use base::{Duration, NodeId, Time};
 
@@ -9,37 +10,37 @@ use crate::message::MAX_ACCUSERS;
 
 /// Confirmations that bring the timer to its minimum.
 const WANTED: usize = MAX_ACCUSERS - 1;
-/// The maximum as a multiple of the minimum; the LAN default of the field.
-const MAX_TIMES: u32 = 6;
+/// The maximum timeout as a multiple of the minimum; memberlist's LAN default.
+const MAX_MULTIPLIER: u32 = 6;
 
-/// One suspect's time to refute.
+/// The suspicion timeout of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Suspicion {
     started: Time,
     accusers: Vec<NodeId>,
     wanted: usize,
     /// How many members could confirm it; suspects cannot.
-    rest: usize,
-    least: Duration,
-    most: Duration,
+    confirmers: usize,
+    min: Duration,
+    max: Duration,
 }
 
 impl Suspicion {
-    /// A suspicion in a cluster of `n` nodes, not yet accused by anybody.
+    /// Starts a suspicion in a cluster of `n` nodes, without accusers.
     pub(crate) fn new(now: Time, n: usize, probe_every: Duration, fixed: bool) -> Self {
-        let least = least(n, probe_every);
+        let min = min_timeout(n, probe_every);
         Self {
             started: now,
             accusers: Vec::new(),
             // Neither the suspect nor the first accuser can confirm.
             wanted: WANTED.min(n.saturating_sub(2)),
-            rest: n,
-            least,
-            most: if fixed { least } else { least * MAX_TIMES },
+            confirmers: n,
+            min,
+            max: if fixed { min } else { min * MAX_MULTIPLIER },
         }
     }
 
-    /// Counts an accuser; false if it was counted before or enough are.
+    /// Adds an accuser. Returns false for a duplicate, or if there are enough already.
     pub(crate) fn accuse(&mut self, by: NodeId) -> bool {
         let counts = self.accusers.len() < MAX_ACCUSERS && !self.accusers.contains(&by);
         if counts {
@@ -50,25 +51,25 @@ impl Suspicion {
 
     /// Sets how many members could still confirm. At least one is always required, because a node
     /// left alone may be the faulty one.
-    pub(crate) fn left(&mut self, rest: usize) {
-        self.rest = rest.max(1);
+    pub(crate) fn set_confirmers(&mut self, confirmers: usize) {
+        self.confirmers = confirmers.max(1);
     }
 
     pub(crate) fn accusers(&self) -> &[NodeId] {
         &self.accusers
     }
 
-    /// When the suspect is to be declared dead, as far as is known now.
+    /// When the suspect will be declared dead, given the confirmations so far.
     pub(crate) fn ends(&self) -> Time {
-        let wanted = self.wanted.min(self.rest);
+        let wanted = self.wanted.min(self.confirmers);
         let confirmed = self.accusers.len().saturating_sub(1).min(wanted);
-        let fallen = fallen(confirmed, wanted);
-        self.started + (self.most - (self.most - self.least) * fallen / 1_024)
+        let reduction = reduction(confirmed, wanted);
+        self.started + (self.max - (self.max - self.min) * reduction / 1_024)
     }
 }
 
-/// `log(confirmed + 1) / log(wanted + 1)` in 1,024ths; all of it when nobody else could confirm.
-const fn fallen(confirmed: usize, wanted: usize) -> u32 {
+/// `log(confirmed + 1) / log(wanted + 1)` in 1,024ths; 1,024 if no other member can confirm.
+const fn reduction(confirmed: usize, wanted: usize) -> u32 {
     match (confirmed, wanted) {
         (1, 2) => 646,
         (1, 3) => 512,
@@ -85,7 +86,7 @@ const fn fallen(confirmed: usize, wanted: usize) -> u32 {
 /// takes about log2(n) hops, and a node that it misses pulls within a second. Serf needs 6 s at 30
 /// and 12 s at 1,000, because its confirmations wait for regular probes and its full sync runs
 /// every half minute.
-fn least(n: usize, probe_every: Duration) -> Duration {
+fn min_timeout(n: usize, probe_every: Duration) -> Duration {
     let by_size = probe_every * log2_sixteenths(n + 1) * 45 / 1_600;
     by_size.max(probe_every * 2)
 }
@@ -113,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn each_confirmation_brings_the_end_nearer() {
+    fn each_confirmation_shortens_the_timeout() {
         let ends: Vec<u64> = (0..=4).map(|c| ends_after(c, 30)).collect();
         assert!(ends.is_sorted_by(|a, b| a >= b), "{ends:?}");
         assert_eq!((ends[0], ends[3], ends[4]), (13_331, 2_221, 2_221));
@@ -129,27 +130,35 @@ mod tests {
     }
 
     #[test]
-    fn where_nobody_can_confirm_the_time_is_short_at_once() {
+    fn the_timeout_is_minimal_when_no_member_can_confirm() {
         assert_eq!(ends_after(0, 2), 2_000);
         assert_eq!((ends_after(0, 3), ends_after(1, 3)), (12_000, 2_000));
     }
 
     #[test]
-    fn nobody_is_waited_for_once_all_that_are_left_have_confirmed_but_who_is_alone_waits() {
+    fn the_timeout_is_minimal_once_all_unsuspected_peers_confirm_but_not_for_a_sole_survivor() {
         let mut suspicion = Suspicion::new(Time::ZERO, 7, SECOND, false);
         suspicion.accuse(NodeId(1));
-        suspicion.left(1);
+        suspicion.set_confirmers(1);
         assert_eq!(suspicion.ends(), Time(12_000_000));
         suspicion.accuse(NodeId(2));
         assert_eq!(suspicion.ends(), Time(2_000_000));
-        suspicion.left(4);
-        assert_eq!(suspicion.ends(), Time(7_000_000), "they live after all");
-        suspicion.left(0);
-        assert_eq!(suspicion.ends(), Time(2_000_000), "somebody else said so");
+        suspicion.set_confirmers(4);
+        assert_eq!(
+            suspicion.ends(),
+            Time(7_000_000),
+            "the other suspects have refuted"
+        );
+        suspicion.set_confirmers(0);
+        assert_eq!(
+            suspicion.ends(),
+            Time(2_000_000),
+            "another member has confirmed"
+        );
     }
 
     #[test]
-    fn the_time_grows_slowly_with_the_cluster() {
+    fn the_timeout_grows_logarithmically_with_cluster_size() {
         let short: Vec<u64> = [10, 30, 100, 1_000].map(|n| ends_after(3, n)).to_vec();
         assert_eq!(short, [2_000, 2_221, 2_953, 4_471]);
     }

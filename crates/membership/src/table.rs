@@ -13,30 +13,30 @@ use crate::rtt::Rtt;
 use crate::suspicion::Suspicion;
 use crate::{Incarnation, Member, State};
 
-/// What is known of one member.
+/// The table entry of one member.
 #[derive(Clone, Debug)]
 pub(crate) struct Record {
     pub(crate) member: Member,
-    /// The first incarnation of its present run.
+    /// The first incarnation since the member started.
     pub(crate) born: Incarnation,
     pub(crate) rtt: Rtt,
     pub(crate) suspicion: Option<Suspicion>,
-    /// When a dead or departed one is to be forgotten.
+    /// When the record of a dead or departed member expires.
     pub(crate) forget_at: Option<Time>,
     /// Its index in `living` or `dead`.
-    place: usize,
+    index: usize,
 }
 
 impl Record {
     pub(crate) fn new(member: Member, born: Incarnation) -> Self {
-        let (rtt, place) = (Rtt::default(), 0);
+        let (rtt, index) = (Rtt::default(), 0);
         Self {
             member,
             born,
             rtt,
             suspicion: None,
             forget_at: None,
-            place,
+            index,
         }
     }
 
@@ -48,7 +48,7 @@ impl Record {
         self.member.state <= State::Suspect
     }
 
-    /// What to tell of it; `age_s` for the dead and the departed.
+    /// The claim that describes this record. `age_s` applies to dead and departed members.
     pub(crate) fn claim(&self, age_s: u64) -> Claim {
         let accusers = self
             .suspicion
@@ -63,26 +63,26 @@ impl Record {
     }
 }
 
-/// Stands for a forgotten member, so that old gossip cannot bring it back.
+/// Marks a forgotten member, so that stale gossip cannot restore it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tombstone {
     pub(crate) incarnation: Incarnation,
     pub(crate) forget_at: Time,
 }
 
-/// All that is known.
+/// All member records and tombstones, with indexes and digests.
 #[derive(Debug)]
 pub(crate) struct Table {
     me: NodeId,
     records: BTreeMap<NodeId, Record>,
     tombstones: BTreeMap<NodeId, Tombstone>,
     names: BTreeSet<(Arc<str>, NodeId)>,
-    /// Alive and suspect, without this node.
+    /// Alive and suspect members, excluding this node.
     living: Vec<NodeId>,
-    /// Dead, to be asked again; those who left are not.
+    /// Dead members, which are still pinged, unlike members that left.
     dead: Vec<NodeId>,
-    /// Dead, departed and forgotten, by when they are to be forgotten altogether.
-    ends: BTreeSet<(Time, NodeId)>,
+    /// Dead members, departed members and tombstones, ordered by expiry.
+    expiries: BTreeSet<(Time, NodeId)>,
     digest: u64,
     buckets: Box<[u64; BUCKETS]>,
 }
@@ -96,7 +96,7 @@ impl Table {
             names: BTreeSet::new(),
             living: Vec::new(),
             dead: Vec::new(),
-            ends: BTreeSet::new(),
+            expiries: BTreeSet::new(),
             digest: 0,
             buckets: Box::new([0; BUCKETS]),
         };
@@ -118,10 +118,12 @@ impl Table {
     }
 
     pub(crate) fn tombstones(&self) -> impl Iterator<Item = (NodeId, Tombstone)> {
-        self.tombstones.iter().map(|(&id, &stone)| (id, stone))
+        self.tombstones
+            .iter()
+            .map(|(&id, &tombstone)| (id, tombstone))
     }
 
-    /// The others that are alive or suspect.
+    /// The other members that are alive or suspect.
     pub(crate) fn living(&self) -> &[NodeId] {
         &self.living
     }
@@ -130,23 +132,23 @@ impl Table {
         &self.dead
     }
 
-    /// The living that are suspected. O(n).
+    /// The suspected members. O(n).
     pub(crate) fn suspects(&self) -> Vec<NodeId> {
         let living = self.living.iter().copied();
         living.filter(|id| self.is_suspect(*id)).collect()
     }
 
-    /// This node and the living others.
+    /// The number of live members, this node included.
     pub(crate) fn size(&self) -> usize {
         self.living.len() + 1
     }
 
-    /// All that have a record, this node included.
+    /// The number of records, this node included.
     pub(crate) fn known(&self) -> usize {
         self.records.len()
     }
 
-    /// Adds or replaces what is known of one member.
+    /// Adds or replaces a member's record.
     pub(crate) fn put(&mut self, mut record: Record) {
         let id = record.member.id;
         if let Some(old) = self.take(id) {
@@ -156,11 +158,11 @@ impl Table {
         self.names.insert((Arc::clone(&record.member.name), id));
         self.toggle(id, record.rank(), true);
         if let Some(list) = self.list(id, record.member.state) {
-            record.place = list.len();
+            record.index = list.len();
             list.push(id);
         }
         if let Some(end) = record.forget_at {
-            self.ends.insert((end, id));
+            self.expiries.insert((end, id));
         }
         self.records.insert(id, record);
     }
@@ -181,66 +183,66 @@ impl Table {
             None => self
                 .tombstones
                 .get_mut(&id)
-                .map(|stone| &mut stone.forget_at),
+                .map(|tombstone| &mut tombstone.forget_at),
         };
         if let Some(held) = held
             && end < *held
         {
-            self.ends.remove(&(*held, id));
+            self.expiries.remove(&(*held, id));
             *held = end;
-            self.ends.insert((end, id));
+            self.expiries.insert((end, id));
         }
     }
 
-    /// Removes a member, without a trace.
+    /// Removes a member without leaving a tombstone.
     pub(crate) fn take(&mut self, id: NodeId) -> Option<Record> {
         let record = self.records.remove(&id)?;
         self.toggle(id, record.rank(), false);
         self.names.remove(&(Arc::clone(&record.member.name), id));
         if let Some(end) = record.forget_at {
-            self.ends.remove(&(end, id));
+            self.expiries.remove(&(end, id));
         }
-        let place = record.place;
+        let index = record.index;
         if let Some(list) = self.list(id, record.member.state) {
-            list.swap_remove(place);
-            if let Some(&moved) = list.get(place) {
+            list.swap_remove(index);
+            if let Some(&moved) = list.get(index) {
                 let moved = self
                     .records
                     .get_mut(&moved)
-                    .expect("whoever is listed has a record");
-                moved.place = place;
+                    .expect("every listed member has a record");
+                moved.index = index;
             }
         }
         Some(record)
     }
 
     /// Adds or replaces a tombstone.
-    pub(crate) fn put_tombstone(&mut self, id: NodeId, stone: Tombstone) {
+    pub(crate) fn put_tombstone(&mut self, id: NodeId, tombstone: Tombstone) {
         self.remove_tombstone(id);
-        self.toggle(id, (stone.incarnation, FORGOTTEN), true);
-        self.ends.insert((stone.forget_at, id));
-        self.tombstones.insert(id, stone);
+        self.toggle(id, (tombstone.incarnation, FORGOTTEN), true);
+        self.expiries.insert((tombstone.forget_at, id));
+        self.tombstones.insert(id, tombstone);
     }
 
     /// Removes a tombstone.
     pub(crate) fn remove_tombstone(&mut self, id: NodeId) {
-        if let Some(stone) = self.tombstones.remove(&id) {
-            self.toggle(id, (stone.incarnation, FORGOTTEN), false);
-            self.ends.remove(&(stone.forget_at, id));
+        if let Some(tombstone) = self.tombstones.remove(&id) {
+            self.toggle(id, (tombstone.incarnation, FORGOTTEN), false);
+            self.expiries.remove(&(tombstone.forget_at, id));
         }
     }
 
-    /// Who is to be forgotten altogether first, and when.
-    pub(crate) fn first_end(&self) -> Option<(Time, NodeId)> {
-        self.ends.first().copied()
+    /// The earliest expiry and its member.
+    pub(crate) fn first_expiry(&self) -> Option<(Time, NodeId)> {
+        self.expiries.first().copied()
     }
 
     /// The number of dead, departed and forgotten members.
     pub(crate) fn remembered(&self) -> usize {
-        self.ends.len()
+        self.expiries.len()
     }
 
-    /// All that bear `name`, living or not.
+    /// All members named `name`, in any state.
     pub(crate) fn named(&self, name: &Arc<str>) -> Vec<NodeId> {
         let from = (Arc::clone(name), NodeId(0));
         self.names
@@ -250,7 +252,7 @@ impl Table {
             .collect()
     }
 
-    /// Up to `count` different living others, without `except`; the alive before suspects.
+    /// Picks up to `count` distinct live peers other than `except`, preferring those not suspected.
     pub(crate) fn random(&self, rng: &mut Rng, count: usize, except: NodeId) -> Vec<NodeId> {
         let mut chosen: Vec<NodeId> = Vec::with_capacity(count);
         let total = self.living.len();
@@ -262,8 +264,8 @@ impl Table {
             let at = rng.below(total as u64);
             let id = self.living[usize::try_from(at).expect("below a length")];
             // Suspects are accepted only in the second half of the attempts.
-            let patient = attempt < count * 4;
-            if id == except || chosen.contains(&id) || (patient && self.is_suspect(id)) {
+            let skips_suspects = attempt < count * 4;
+            if id == except || chosen.contains(&id) || (skips_suspects && self.is_suspect(id)) {
                 continue;
             }
             chosen.push(id);
@@ -279,18 +281,18 @@ impl Table {
             .is_some_and(|record| record.suspicion.is_some())
     }
 
-    /// The hash of everything.
+    /// The digest of the whole table.
     pub(crate) const fn digest(&self) -> u64 {
         self.digest
     }
 
-    /// The hashes of the parts.
+    /// The digest of each bucket.
     pub(crate) fn buckets(&self) -> Box<[u32; BUCKETS]> {
-        let mut parts = Box::new([0; BUCKETS]);
-        for (part, &whole) in parts.iter_mut().zip(self.buckets.iter()) {
-            *part = u32::try_from(whole >> 32).expect("the upper half of 64 bits");
+        let mut hashes = Box::new([0; BUCKETS]);
+        for (hash, &whole) in hashes.iter_mut().zip(self.buckets.iter()) {
+            *hash = u32::try_from(whole >> 32).expect("the upper half of 64 bits");
         }
-        parts
+        hashes
     }
 
     fn list(&mut self, id: NodeId, state: State) -> Option<&mut Vec<NodeId>> {
@@ -319,7 +321,7 @@ impl Table {
     }
 }
 
-/// Which part `id` belongs to.
+/// The bucket that `id` belongs to.
 pub(crate) fn bucket(id: NodeId) -> usize {
     // The upper six bits of the hash.
     usize::try_from(hash64(&id.0.to_le_bytes()) >> 58).expect("below 64")
@@ -338,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn the_digest_depends_on_what_is_known_and_not_on_how_it_was_learned() {
+    fn the_digest_does_not_depend_on_the_order_of_updates() {
         let (mut a, mut b) = (Table::new(member(1)), Table::new(member(1)));
         let empty = a.digest();
         for id in 2..200 {
@@ -357,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_shows_in_one_part_only() {
+    fn an_update_changes_only_one_bucket() {
         let mut table = Table::new(member(1));
         let before = table.buckets();
         table.put(record(2, State::Alive));
@@ -367,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn random_members_are_different_and_alive_before_suspect() {
+    fn random_members_are_distinct_and_omit_the_excluded_one() {
         let mut table = Table::new(member(1));
         for id in 2..12 {
             table.put(record(id, State::Alive));
@@ -382,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_hold_each_member_once_whatever_its_way() {
+    fn the_live_and_dead_lists_match_the_records_after_random_updates() {
         let mut table = Table::new(member(1));
         let mut rng = Rng::new(2);
         let states = [State::Alive, State::Suspect, State::Dead, State::Left];

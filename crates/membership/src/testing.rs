@@ -1,4 +1,4 @@
-//! Members in the simulated world, under a test's script.
+//! A simulated cluster for tests.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -8,7 +8,7 @@ use world::{Effect, Fault, Host, Link, Node, World};
 
 use crate::{Config, Incarnation, Input, Member, Membership, Meta, Output, Standing, State};
 
-/// Where node `id` is.
+/// The address of node `id`.
 pub(crate) fn address(id: u64) -> SocketAddr {
     let [.., a, b, c, d] = id.to_be_bytes();
     SocketAddr::from(([10, b, c, d], 7_000 + u16::from(a)))
@@ -59,13 +59,13 @@ impl Node for Membership {
     }
 }
 
-/// Members by the number in their [`address`], and all that they have said.
-pub(crate) struct Scene {
+/// Simulated nodes, identified by the number in their [`address`], and a log of their outputs.
+pub(crate) struct TestCluster {
     world: World<Membership>,
     pub(crate) seen: Vec<(Time, NodeId, Output)>,
 }
 
-impl Scene {
+impl TestCluster {
     pub(crate) fn new(seed: u64) -> Self {
         let mut world = World::scripted(seed, Link::lan());
         world.skip(Duration::from_secs(1));
@@ -75,22 +75,22 @@ impl Scene {
         }
     }
 
-    /// `count` nodes that join at node 1, and two seconds for it.
+    /// Starts `count` nodes that join through node 1, and runs for two seconds.
     pub(crate) fn of(count: u64, seed: u64) -> Self {
-        let mut scene = Self::new(seed);
+        let mut cluster = Self::new(seed);
         for id in 1..=count {
-            scene.start(Config::lan(member(id), seed ^ (id << 32)));
-            scene.input(id, Input::Join(vec![address(1)]));
+            cluster.start(Config::lan(member(id), seed ^ (id << 32)));
+            cluster.input(id, Input::Join(vec![address(1)]));
         }
-        scene.run(Duration::from_secs(2));
-        scene
+        cluster.run(Duration::from_secs(2));
+        cluster
     }
 
     pub(crate) fn start(&mut self, config: Config) {
         let host = self.world.host_at(config.me.address);
         let node = Membership::new(config).expect("settings within their bounds");
         self.world.start(host, node);
-        self.give(host, Input::Tick);
+        self.deliver(host, Input::Tick);
     }
 
     pub(crate) const fn now(&self) -> Time {
@@ -110,24 +110,24 @@ impl Scene {
     }
 
     pub(crate) fn input(&mut self, id: u64, input: Input) {
-        self.give(self.host(id), input);
+        self.deliver(self.host(id), input);
     }
 
-    fn give(&mut self, host: Host, input: Input) {
-        let said = self.world.act(host, |node, now| node.handle(now, input));
-        self.note(said);
+    fn deliver(&mut self, host: Host, input: Input) {
+        let outputs = self.world.act(host, |node, now| node.handle(now, input));
+        self.record(outputs);
     }
 
-    fn note(&mut self, said: Vec<(NodeId, Output)>) {
+    fn record(&mut self, outputs: Vec<(NodeId, Output)>) {
         let now = self.now();
         self.seen
-            .extend(said.into_iter().map(|(by, output)| (now, by, output)));
+            .extend(outputs.into_iter().map(|(by, output)| (now, by, output)));
     }
 
     pub(crate) fn run(&mut self, span: Duration) {
         let end = self.now() + span;
         while let Some(step) = self.world.step_until(end) {
-            self.note(step.observed);
+            self.record(step.observed);
         }
     }
 
@@ -139,13 +139,13 @@ impl Scene {
         self.world.inflict(Fault::Pause(self.host(id), span));
     }
 
-    /// For so long nothing passes between these and the others.
+    /// Partitions `ids` from the other nodes for `span`.
     pub(crate) fn partition(&mut self, ids: impl IntoIterator<Item = u64>, span: Duration) {
         let hosts = ids.into_iter().map(|id| self.host(id)).collect();
         self.world.inflict(Fault::Partition(hosts, span));
     }
 
-    pub(crate) const fn lose(&mut self, percent: u64) {
+    pub(crate) const fn set_loss(&mut self, percent: u64) {
         self.world.network.default = Link::lossy(percent * 10);
     }
 
@@ -154,13 +154,13 @@ impl Scene {
         self.world.network.default.delay = (delay, delay);
     }
 
-    /// A running member moves to the address of number `to`.
+    /// Moves a running member to `address(to)`.
     pub(crate) fn relocate(&mut self, id: u64, to: u64) {
         self.world.readdress(self.host(id), address(to));
         self.input(to, Input::Moved(address(to)));
     }
 
-    /// What the running members have sent so far.
+    /// The total bytes that the running members have sent.
     pub(crate) fn bytes(&self) -> u64 {
         self.world
             .nodes()
@@ -168,8 +168,8 @@ impl Scene {
             .sum()
     }
 
-    /// Whether everybody believes that exactly those that run are alive.
-    pub(crate) fn agrees(&self) -> bool {
+    /// Whether every node considers exactly the running nodes alive.
+    pub(crate) fn is_converged(&self) -> bool {
         let running: BTreeSet<NodeId> = self.nodes().map(|n| n.me().id).collect();
         self.nodes().all(|node| {
             let alive = node
@@ -180,7 +180,7 @@ impl Scene {
         })
     }
 
-    /// Who was believed dead by whom, in order.
+    /// Every death reported so far, as (time, observer, dead member).
     pub(crate) fn deaths(&self) -> Vec<(Time, NodeId, NodeId)> {
         let seen = self.seen.iter();
         seen.filter_map(|(at, by, output)| match output {

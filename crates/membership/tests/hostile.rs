@@ -1,4 +1,4 @@
-//! Bytes from anybody: nothing that arrives makes a node panic, and what was written is read back.
+//! Property tests: no received bytes make a node panic, and packets survive a round trip.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ fn members() -> impl Strategy<Value = Member> {
         any::<(u8, u8)>(),
         any::<bool>(),
     );
-    // Few ids and incarnations, so that claims about one member meet.
+    // Few ids and incarnations, so that claims often conflict.
     (
         0..9_u64,
         "[a-d]{1,2}",
@@ -155,7 +155,7 @@ fn packets() -> impl Strategy<Value = Packet> {
     })
 }
 
-/// Feeds a packet, lets half a second pass, and checks what must hold after every step.
+/// Delivers a packet, advances half a second, and checks the invariants.
 fn feed(node: &mut Membership, at: &mut u64, bytes: Vec<u8>) {
     let from = SocketAddr::from(([127, 0, 0, 1], 7_001));
     node.handle(Time(*at), Input::Received(from, Way::Datagram, bytes));
@@ -172,7 +172,7 @@ fn feed(node: &mut Membership, at: &mut u64, bytes: Vec<u8>) {
                 "{} bytes in one datagram",
                 bytes.len()
             );
-            decode(&bytes).expect("what a node sends can be read");
+            decode(&bytes).expect("sent packets decode");
         }
     }
     assert!(node.members().any(|member| member.id == NodeId(1)));
@@ -182,18 +182,18 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn what_was_written_is_read_back(packet in packets()) {
+    fn packets_survive_an_encode_decode_round_trip(packet in packets()) {
         prop_assert_eq!(decode(&encode(&packet)), Ok(packet));
     }
 
     #[test]
-    fn no_bytes_whatever_make_a_node_panic(bytes in vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_never_make_a_node_panic(bytes in vec(any::<u8>(), 0..200)) {
         let _ = decode(&bytes);
         feed(&mut node(), &mut 1, bytes);
     }
 
     #[test]
-    fn no_well_formed_packets_whatever_break_a_node(packets in vec(packets(), 1..20)) {
+    fn arbitrary_valid_packets_never_break_a_node(packets in vec(packets(), 1..20)) {
         let (mut node, mut at) = (node(), 1);
         for packet in packets {
             feed(&mut node, &mut at, encode(&packet));
@@ -201,21 +201,21 @@ proptest! {
     }
 
     #[test]
-    fn a_changed_byte_never_passes(packet in packets(), place in any::<usize>(), bits in 1..=255_u8) {
+    fn a_corrupt_byte_is_detected(packet in packets(), place in any::<usize>(), bits in 1..=255_u8) {
         let mut bytes = encode(&packet);
         let place = place % bytes.len();
         bytes[place] ^= bits;
         prop_assert!(decode(&bytes).is_err());
     }
 
-    /// What is true does not depend on the order of arrival.
+    /// Merging is commutative.
     #[test]
-    fn two_nodes_that_hear_the_same_in_any_order_believe_the_same_incarnations(
-        news in vec(members(), 1..12),
-        turn in any::<prop::sample::Index>(),
+    fn nodes_that_receive_the_same_claims_in_any_order_converge(
+        updates in vec(members(), 1..12),
+        rotation in any::<prop::sample::Index>(),
     ) {
-        let said = |node: &mut Membership, member: &Member| {
-            // Distinct names: who bears a name is another promise.
+        let deliver = |node: &mut Membership, member: &Member| {
+            // Use distinct names, because name conflicts are tested separately.
             let mut member = member.clone();
             member.name = format!("node-{}", member.id).into();
             let claim = Claim::About {
@@ -226,14 +226,14 @@ proptest! {
             let from = SocketAddr::from(([127, 0, 0, 1], 7_001));
             node.handle(Time(2), Input::Received(from, Way::Datagram, encode(&packet)));
         };
-        let others: Vec<Member> = news.into_iter().filter(|member| member.id != NodeId(1)).collect();
+        let others: Vec<Member> = updates.into_iter().filter(|m| m.id != NodeId(1)).collect();
         let (mut a, mut b) = (node(), node());
         for member in &others {
-            said(&mut a, member);
+            deliver(&mut a, member);
         }
-        let first = if others.is_empty() { 0 } else { turn.index(others.len()) };
+        let first = if others.is_empty() { 0 } else { rotation.index(others.len()) };
         for member in others[first..].iter().chain(&others[..first]).rev() {
-            said(&mut b, member);
+            deliver(&mut b, member);
         }
         let ranks = |node: &Membership| -> Vec<_> {
             node.members().map(|m| (m.id, m.incarnation, m.state)).collect()
@@ -289,11 +289,11 @@ fn the_longest_member_fits_into_the_smallest_packet() {
     config.me.incarnation = Incarnation(1 << 61);
     let mut node = Membership::new(config.clone()).expect("settings within their bounds");
     node.handle(Time(1), Input::Tick);
-    // An asker as long as we are, whom we hold for dead, and who holds us for dead.
-    let mut asker = config.me.clone();
-    asker.id = NodeId(u64::MAX);
-    asker.name = "m".repeat(128).into();
-    let mut dead = [asker, config.me];
+    // Both nodes have names of maximum length, and each considers the other dead.
+    let mut peer = config.me.clone();
+    peer.id = NodeId(u64::MAX);
+    peer.name = "m".repeat(128).into();
+    let mut dead = [peer, config.me];
     for member in &mut dead {
         member.state = State::Dead;
     }

@@ -1,4 +1,4 @@
-//! Scripts: what one node is told, and exactly what it does.
+//! Scripted tests that feed inputs to one node and check its exact outputs.
 
 use std::net::SocketAddr;
 
@@ -45,16 +45,16 @@ fn about(id: NodeId, state: State, incarnation: u64, accusers: &[NodeId]) -> Cla
     }
 }
 
-/// Alice and all that she has done since she was last asked.
+/// The node under test, Alice, and the current time.
 struct Script {
     alice: Membership,
     now: u64,
 }
 
-/// What a node does, without what it sends.
-type Deeds = Vec<Output>;
-/// What a node sends, and to whom.
-type Letters = Vec<(SocketAddr, Way, Packet)>;
+/// A node's outputs other than packets.
+type Events = Vec<Output>;
+/// The packets that a node sends, with their destinations.
+type Sent = Vec<(SocketAddr, Way, Packet)>;
 
 impl Script {
     fn new(defect: Defect) -> Self {
@@ -67,17 +67,17 @@ impl Script {
         script
     }
 
-    /// Alice, who has heard of Bob, Carol and Dave.
+    /// Alice, with Bob, Carol and Dave in her member table.
     fn with_others() -> Self {
         let mut script = Self::new(Defect::None);
         let claims = [BOB, CAROL, DAVE].map(|id| about(id, State::Alive, 100, &[]));
-        script.hear(CAROL, Message::Gossip, &claims);
-        // The round of news in which she tells of them is over; the next may follow at once.
-        script.pass(50);
+        script.receive(CAROL, Message::Gossip, &claims);
+        // Let the gossip round about them end, so that the next one can start immediately.
+        script.advance(50);
         script
     }
 
-    fn hear(&mut self, sender: NodeId, message: Message, claims: &[Claim]) -> (Deeds, Letters) {
+    fn receive(&mut self, sender: NodeId, message: Message, claims: &[Claim]) -> (Events, Sent) {
         let packet = Packet {
             sender,
             message,
@@ -88,7 +88,7 @@ impl Script {
         self.drain()
     }
 
-    fn pass(&mut self, ms: u64) -> (Deeds, Letters) {
+    fn advance(&mut self, ms: u64) -> (Events, Sent) {
         let until = self.now + ms * 1_000;
         while let Some(due) = self.alice.deadline().filter(|due| due.0 <= until) {
             self.now = due.0;
@@ -98,20 +98,20 @@ impl Script {
         self.drain()
     }
 
-    fn drain(&mut self) -> (Deeds, Letters) {
-        let (mut deeds, mut letters) = (Vec::new(), Vec::new());
+    fn drain(&mut self) -> (Events, Sent) {
+        let (mut events, mut sent) = (Vec::new(), Vec::new());
         while let Some(output) = self.alice.poll() {
             match output {
                 Output::Send(to, way, bytes) => {
-                    letters.push((to, way, decode(&bytes).expect("what is sent can be read")));
+                    sent.push((to, way, decode(&bytes).expect("sent packets decode")));
                 }
-                other => deeds.push(other),
+                other => events.push(other),
             }
         }
-        (deeds, letters)
+        (events, sent)
     }
 
-    fn believes(&self, id: NodeId) -> Option<(State, u64)> {
+    fn state_of(&self, id: NodeId) -> Option<(State, u64)> {
         self.alice.member(id).map(|m| (m.state, m.incarnation.0))
     }
 }
@@ -119,67 +119,67 @@ impl Script {
 #[test]
 fn equal_incarnation_does_not_refute_a_suspicion() {
     let mut script = Script::with_others();
-    script.hear(
+    script.receive(
         CAROL,
         Message::Gossip,
         &[about(BOB, State::Suspect, 100, &[CAROL])],
     );
-    let (deeds, _) = script.hear(BOB, Message::Gossip, &[about(BOB, State::Alive, 100, &[])]);
-    assert_eq!(deeds, []);
-    assert_eq!(script.believes(BOB), Some((State::Suspect, 100)));
+    let (events, _) = script.receive(BOB, Message::Gossip, &[about(BOB, State::Alive, 100, &[])]);
+    assert_eq!(events, []);
+    assert_eq!(script.state_of(BOB), Some((State::Suspect, 100)));
 }
 
 #[test]
 fn a_refuted_suspicion_never_becomes_death() {
     let mut script = Script::with_others();
-    script.hear(
+    script.receive(
         CAROL,
         Message::Gossip,
         &[about(BOB, State::Suspect, 100, &[CAROL])],
     );
-    script.hear(BOB, Message::Gossip, &[about(BOB, State::Alive, 101, &[])]);
+    script.receive(BOB, Message::Gossip, &[about(BOB, State::Alive, 101, &[])]);
     let again = about(BOB, State::Suspect, 100, &[CAROL, DAVE]);
-    let (deeds, _) = script.hear(DAVE, Message::Gossip, &[again]);
-    assert_eq!(deeds, []);
-    assert_eq!(script.believes(BOB), Some((State::Alive, 101)));
+    let (events, _) = script.receive(DAVE, Message::Gossip, &[again]);
+    assert_eq!(events, []);
+    assert_eq!(script.state_of(BOB), Some((State::Alive, 101)));
 }
 
 #[test]
-fn each_accuser_is_said_once_with_the_life_it_accuses() {
+fn each_accuser_is_reported_once_with_the_suspected_incarnation() {
     let mut script = Script::with_others();
     let claim = about(BOB, State::Suspect, 100, &[CAROL]);
-    let (deeds, _) = script.hear(CAROL, Message::Gossip, std::slice::from_ref(&claim));
+    let (events, _) = script.receive(CAROL, Message::Gossip, std::slice::from_ref(&claim));
     let accused = |by| Output::Accused {
         member: BOB,
         by,
         incarnation: Incarnation(100),
     };
     let suspect = member(BOB, State::Suspect, 100);
-    assert_eq!(deeds, [Output::Changed(suspect), accused(CAROL)]);
-    assert_eq!(script.hear(CAROL, Message::Gossip, &[claim]).0, []);
+    assert_eq!(events, [Output::Changed(suspect), accused(CAROL)]);
+    assert_eq!(script.receive(CAROL, Message::Gossip, &[claim]).0, []);
     let more = about(BOB, State::Suspect, 100, &[CAROL, DAVE]);
     assert_eq!(
-        script.hear(DAVE, Message::Gossip, &[more]).0,
+        script.receive(DAVE, Message::Gossip, &[more]).0,
         [accused(DAVE)]
     );
 }
 
 #[test]
-fn a_suspicion_is_looked_into_at_once() {
+fn a_new_suspect_is_pinged_immediately() {
     let mut script = Script::with_others();
     let claim = about(BOB, State::Suspect, 100, &[CAROL]);
-    let (_, letters) = script.hear(CAROL, Message::Gossip, &[claim]);
-    let pinged = letters.iter().find(|(to, _, packet)| {
+    let (_, sent) = script.receive(CAROL, Message::Gossip, &[claim]);
+    let pinged = sent.iter().find(|(to, _, packet)| {
         *to == at(BOB) && matches!(packet.message, Message::Ping { to: BOB, .. })
     });
-    let (_, _, packet) = pinged.expect("Bob is asked");
-    // The buddy system: Bob hears first of what he is accused of.
+    let (_, _, packet) = pinged.expect("Bob is pinged");
+    // Lifeguard's buddy system: the ping's first claim notifies Bob of the suspicion.
     assert_eq!(packet.claims[0].id(), BOB);
 }
 
 #[test]
-fn any_claim_about_oneself_is_gone_past() {
-    for (state, incarnation, past) in [
+fn a_node_refutes_a_wrong_claim_about_itself_with_a_higher_incarnation() {
+    for (state, incarnation, higher) in [
         (State::Suspect, 100, 101),
         (State::Dead, 100, 101),
         (State::Left, 100, 101),
@@ -188,18 +188,22 @@ fn any_claim_about_oneself_is_gone_past() {
     ] {
         let mut script = Script::with_others();
         let claim = about(ALICE, state, incarnation, &[]);
-        let (deeds, letters) = script.hear(BOB, Message::Gossip, &[claim]);
-        assert_eq!(deeds, [Output::Changed(member(ALICE, State::Alive, past))]);
-        let told = letters.iter().flat_map(|letter| &letter.2.claims);
+        let (events, sent) = script.receive(BOB, Message::Gossip, &[claim]);
+        assert_eq!(
+            events,
+            [Output::Changed(member(ALICE, State::Alive, higher))]
+        );
+        let gossiped = sent.iter().flat_map(|packet| &packet.2.claims);
         assert!(
-            told.into_iter()
-                .any(|claim| claim.rank() == (Incarnation(past), 0))
+            gossiped
+                .into_iter()
+                .any(|claim| claim.rank() == (Incarnation(higher), 0))
         );
     }
 }
 
 #[test]
-fn another_address_for_oneself_is_corrected_too() {
+fn a_node_refutes_a_claim_with_a_wrong_address_for_itself() {
     let mut script = Script::with_others();
     let mut elsewhere = member(ALICE, State::Alive, 100);
     elsewhere.address = at(DAVE);
@@ -210,75 +214,76 @@ fn another_address_for_oneself_is_corrected_too() {
         accusers: Vec::new(),
         age_s: 0,
     };
-    script.hear(BOB, Message::Gossip, &[claim]);
-    assert_eq!(script.believes(ALICE), Some((State::Alive, 101)));
+    script.receive(BOB, Message::Gossip, &[claim]);
+    assert_eq!(script.state_of(ALICE), Some((State::Alive, 101)));
 }
 
 #[test]
-fn what_one_says_of_oneself_needs_no_answer() {
+fn a_correct_or_outdated_alive_claim_is_not_refuted() {
     let mut script = Script::with_others();
-    let (deeds, _) = script.hear(
+    let (events, _) = script.receive(
         BOB,
         Message::Gossip,
         &[about(ALICE, State::Alive, 100, &[])],
     );
-    assert_eq!(deeds, []);
+    assert_eq!(events, []);
     let old = about(ALICE, State::Alive, 40, &[]);
-    assert_eq!(script.hear(BOB, Message::Gossip, &[old]).0, []);
+    assert_eq!(script.receive(BOB, Message::Gossip, &[old]).0, []);
 }
 
 #[test]
-fn who_is_held_for_dead_hears_so_in_the_answer() {
+fn the_ack_to_a_dead_member_carries_the_claim_that_it_is_dead() {
     let mut script = Script::with_others();
-    script.hear(CAROL, Message::Gossip, &[about(BOB, State::Dead, 100, &[])]);
-    let question = Message::Ping {
+    script.receive(CAROL, Message::Gossip, &[about(BOB, State::Dead, 100, &[])]);
+    let ping = Message::Ping {
         seq: 9,
         to: ALICE,
         digest: 0,
     };
-    let (_, letters) = script.hear(BOB, question, &[]);
-    let (to, _, answer) = letters.last().expect("an answer");
+    let (_, sent) = script.receive(BOB, ping, &[]);
+    let (to, _, answer) = sent.last().expect("an answer");
     assert_eq!(*to, at(BOB));
     assert!(matches!(answer.message, Message::Ack { seq: 9, .. }));
     assert_eq!(answer.claims[0], about(BOB, State::Dead, 100, &[]));
 }
 
 #[test]
-fn a_question_meant_for_another_is_not_answered() {
+fn a_ping_for_another_node_is_not_acknowledged() {
     let mut script = Script::with_others();
-    let question = Message::Ping {
+    let ping = Message::Ping {
         seq: 9,
         to: DAVE,
         digest: 0,
     };
-    assert_eq!(script.hear(BOB, question, &[]).1, []);
+    assert_eq!(script.receive(BOB, ping, &[]).1, []);
 }
 
 #[test]
-fn silence_everywhere_is_blamed_on_oneself_before_others() {
+fn local_health_worsens_when_no_peer_responds() {
     let mut script = Script::with_others();
-    script.pass(1_500);
+    script.advance(1_500);
     assert!(script.alice.health() > 0);
 }
 
-/// Broken once: after a cut it was asked so rarely that a death was noticed after twelve seconds.
+/// Guards against slow probing after a partition, which once delayed failure detection to twelve
+/// seconds.
 #[test]
-fn whoever_is_answered_again_in_time_is_well_within_seconds() {
+fn local_health_recovers_within_seconds_once_acks_arrive_in_time() {
     let mut script = Script::with_others();
-    script.pass(3_000);
-    let sick = script.alice.health();
-    assert!(sick >= 4, "{sick}");
+    script.advance(3_000);
+    let score = script.alice.health();
+    assert!(score >= 4, "{score}");
     let mut tenths = 0;
     while script.alice.health() > 0 {
         tenths += 1;
         assert!(
-            tenths <= 10 * (u32::from(sick) + 4),
+            tenths <= 10 * (u32::from(score) + 4),
             "{tenths} tenths of a second"
         );
         for _ in 0..20 {
-            let (_, letters) = script.pass(5);
-            for (to, _, letter) in letters {
-                let Message::Ping { seq, .. } = letter.message else {
+            let (_, sent) = script.advance(5);
+            for (to, _, packet) in sent {
+                let Message::Ping { seq, .. } = packet.message else {
                     continue;
                 };
                 let sender = NodeId(match to {
@@ -292,23 +297,23 @@ fn whoever_is_answered_again_in_time_is_well_within_seconds() {
                     digest,
                     settled,
                 };
-                script.hear(sender, ack, &[]);
+                script.receive(sender, ack, &[]);
             }
         }
     }
 }
 
 #[test]
-fn without_nacks_in_mind_the_health_stays_perfect() {
+fn without_nacks_local_health_never_worsens() {
     let mut script = Script::new(Defect::NoNacks);
     let claims = [BOB, CAROL, DAVE].map(|id| about(id, State::Alive, 100, &[]));
-    script.hear(CAROL, Message::Gossip, &claims);
-    script.pass(5_000);
+    script.receive(CAROL, Message::Gossip, &claims);
+    script.advance(5_000);
     assert_eq!(script.alice.health(), 0);
 }
 
 #[test]
-fn an_indirect_probe_is_made_and_its_failure_is_said() {
+fn a_ping_req_pings_the_target_and_is_nacked_on_timeout() {
     let mut script = Script::with_others();
     let patience_ms = 200;
     let indirect = Message::Ask {
@@ -317,16 +322,15 @@ fn an_indirect_probe_is_made_and_its_failure_is_said() {
         address: at(BOB),
         patience_ms,
     };
-    let (_, letters) = script.hear(CAROL, indirect, &[]);
+    let (_, sent) = script.receive(CAROL, indirect, &[]);
     assert!(
-        letters
-            .iter()
+        sent.iter()
             .any(|l| l.0 == at(BOB) && matches!(l.2.message, Message::Ping { .. }))
     );
-    let (_, letters) = script.pass(250);
+    let (_, sent) = script.advance(250);
     let nack =
         |l: &(SocketAddr, Way, Packet)| l.0 == at(CAROL) && l.2.message == Message::Nack { seq: 5 };
-    assert!(letters.iter().any(nack));
+    assert!(sent.iter().any(nack));
 }
 
 #[test]
@@ -336,43 +340,43 @@ fn a_dead_member_is_remembered_for_a_day_and_no_longer() {
     if let Claim::About { age_s, .. } = &mut claim {
         *age_s = 86_400 - 2;
     }
-    script.hear(
+    script.receive(
         CAROL,
         Message::Gossip,
         &[about(CAROL, State::Left, 100, &[]), claim],
     );
-    let (deeds, _) = script.pass(2_500);
-    assert!(deeds.contains(&Output::Forgotten(BOB)), "{deeds:?}");
-    assert_eq!(script.believes(CAROL), Some((State::Left, 100)));
+    let (events, _) = script.advance(2_500);
+    assert!(events.contains(&Output::Forgotten(BOB)), "{events:?}");
+    assert_eq!(script.state_of(CAROL), Some((State::Left, 100)));
 }
 
 #[test]
-fn who_left_is_not_brought_back_by_older_news() {
+fn stale_gossip_does_not_restore_a_member_that_left() {
     let mut script = Script::with_others();
-    script.hear(BOB, Message::Gossip, &[about(BOB, State::Left, 101, &[])]);
+    script.receive(BOB, Message::Gossip, &[about(BOB, State::Left, 101, &[])]);
     for old in [
         about(BOB, State::Alive, 101, &[]),
         about(BOB, State::Dead, 101, &[]),
     ] {
-        assert_eq!(script.hear(CAROL, Message::Gossip, &[old]).0, []);
+        assert_eq!(script.receive(CAROL, Message::Gossip, &[old]).0, []);
     }
-    script.hear(BOB, Message::Gossip, &[about(BOB, State::Alive, 102, &[])]);
-    assert_eq!(script.believes(BOB), Some((State::Alive, 102)));
+    script.receive(BOB, Message::Gossip, &[about(BOB, State::Alive, 102, &[])]);
+    assert_eq!(script.state_of(BOB), Some((State::Alive, 102)));
 }
 
 #[test]
-fn an_old_table_makes_nobody_dead_who_lives_here() {
+fn a_death_in_a_table_sync_only_makes_a_live_member_suspect() {
     let mut script = Script::with_others();
     let exchange = Message::Sync {
         mask: u64::MAX,
         reply: false,
     };
-    script.hear(CAROL, exchange, &[about(BOB, State::Dead, 100, &[])]);
-    assert_eq!(script.believes(BOB), Some((State::Suspect, 100)));
+    script.receive(CAROL, exchange, &[about(BOB, State::Dead, 100, &[])]);
+    assert_eq!(script.state_of(BOB), Some((State::Suspect, 100)));
 }
 
 #[test]
-fn a_stall_is_noticed_and_delays_every_verdict() {
+fn a_stall_is_detected_and_extends_the_suspicion_timeout() {
     let suspect = about(
         BOB,
         State::Suspect,
@@ -382,11 +386,11 @@ fn a_stall_is_noticed_and_delays_every_verdict() {
     let outcome = |defect| {
         let mut script = Script::new(defect);
         let claims = [BOB, CAROL, DAVE].map(|id| about(id, State::Alive, 100, &[]));
-        script.hear(CAROL, Message::Gossip, &claims);
-        script.hear(CAROL, Message::Gossip, std::slice::from_ref(&suspect));
+        script.receive(CAROL, Message::Gossip, &claims);
+        script.receive(CAROL, Message::Gossip, std::slice::from_ref(&suspect));
         script.now += 5_000_000;
         script.alice.handle(Time(script.now), Input::Tick);
-        (script.believes(BOB), script.alice.counters().stalls)
+        (script.state_of(BOB), script.alice.counters().stalls)
     };
     assert_eq!(outcome(Defect::None), (Some((State::Suspect, 100)), 1));
     assert_eq!(
@@ -396,7 +400,7 @@ fn a_stall_is_noticed_and_delays_every_verdict() {
 }
 
 #[test]
-fn the_first_deadline_is_now_and_any_start_will_do() {
+fn the_first_tick_is_due_immediately_and_is_never_a_stall() {
     let config = Config::lan(member(ALICE, State::Alive, 100), 1);
     let mut alice = Membership::new(config).expect("settings within their bounds");
     assert_eq!(alice.deadline(), Some(Time::ZERO));

@@ -1,85 +1,85 @@
-//! The first three owners of many targets, kept up to date as members come and go.
+//! Maintains the top three owners of many targets incrementally as members join and leave.
 //!
-//! A member that leaves re-scores only the targets that had it among their three; those that join
-//! or change are compared once per target with the third of its three. Where they get in, they and
-//! the three are put in order; with zones, or members that can't probe everything, the target is
-//! scored anew. Start reading at [`Ownership::handle`].
+//! A leave re-scores only the targets that had the member in their top three. A member that joins
+//! or changes is compared once per target with the third owner, and merged into the top three if it
+//! scores better. With zones, or members that cannot probe every target, such a target is re-scored
+//! from scratch. Start reading at [`Ownership::handle`].
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use base::{Slot, Time};
 
-use crate::score::{KeyHash, Racer};
+use crate::score::{KeyHash, Scorer};
 use crate::{Member, Standing, Zones};
 
 /// How many owners are kept per target: the owner and its two standbys.
 pub const TOP: usize = 3;
-/// The most members at a time; who comes beyond it is counted and left out.
+/// The maximum number of members; further joins are rejected and counted.
 pub const MEMBERS_MAX: usize = u16::MAX as usize;
-const NOBODY: u16 = u16::MAX;
+const NO_MEMBER: u16 = u16::MAX;
 
-/// What happens.
+/// An event for [`Ownership::handle`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// A member is there, or is described anew: the name tells.
+    /// A member joined, or the member with this name changed.
     Joined(Member),
-    /// The same of many, in their order: each target is looked at once, and said once.
+    /// Several [`Input::Joined`] in order. Each target is visited once and reported once.
     AllJoined(Vec<Member>),
-    /// The member of this name is gone.
+    /// The member with this name left.
     Left(Arc<str>),
-    /// A target is to be owned. Another hash in a slot that was in use means another target from
-    /// now on: what was said about the old one is forgotten.
+    /// A target was added. A different hash in an occupied slot replaces the target, and clears the
+    /// old target's [`Input::Unable`] reports.
     Defined(Slot, KeyHash),
-    /// A target is gone.
+    /// A target was removed.
     Undefined(Slot),
-    /// A member says whether it can't probe a target (`true`), for lack of a secret or a way.
-    /// It is skipped unless no eligible member is able. Forgotten when either is gone.
+    /// A member reports whether it is unable to probe a target (`true`), for lack of a secret or a
+    /// route. It is skipped unless no eligible member is able. Cleared when either is removed.
     Unable(Slot, Arc<str>, bool),
     /// Only members of these zones may own the target; `None` lifts the restriction. Give it
     /// before [`Input::Defined`], so that no other member owns the target even briefly.
     Restricted(Slot, Option<Zones>),
 }
 
-/// What follows.
+/// A notification from [`Ownership::poll`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// The first three of a target, their order or [`Change::is_fallback`] have changed.
+    /// A target's top three owners, their order or [`Change::is_fallback`] have changed.
     Changed(Change),
 }
 
-/// The first three of a target, before and after; fewer where there are fewer members.
+/// A target's top three owners before and after a change; fewer if there are fewer members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// Which target.
+    /// The target.
     pub slot: Slot,
-    /// Before; those of the slot's former target where it had one, empty where it had none.
+    /// The previous owners. For a new target, those of the slot's former target, if there was one.
     pub before: Vec<Arc<str>>,
-    /// From now on; empty when the target is gone or nobody can have it.
+    /// The new owners; empty if the target was removed or no member is eligible.
     pub after: Vec<Arc<str>>,
     /// Every eligible member is unable to probe the target, so `after` consists of such members.
     pub is_fallback: bool,
 }
 
-type Three = [u16; TOP];
+type TopThree = [u16; TOP];
 
 #[derive(Clone, Debug)]
 struct Entry {
     member: Member,
     owned: u32,
-    /// `false`: gone, and only its name is of use, to changes that are not yet drained.
-    is_there: bool,
+    /// `false` after the member has left. Undrained changes may still need its name.
+    is_present: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Target {
     key: KeyHash,
-    three: Three,
+    three: TopThree,
     is_live: bool,
     is_fallback: bool,
 }
 
-/// The best draws so far, the best first.
+/// The best scores so far, best first.
 #[derive(Default)]
 struct Best<'a>([Option<(Standing, u64, &'a str, u16)>; TOP]);
 
@@ -96,36 +96,36 @@ impl<'a> Best<'a> {
         }
     }
 
-    fn three(&self) -> Three {
-        self.0.map(|place| place.map_or(NOBODY, |place| place.3))
+    fn three(&self) -> TopThree {
+        self.0.map(|place| place.map_or(NO_MEMBER, |place| place.3))
     }
 }
 
-/// All members and the first three of every target. 16 bytes a target.
+/// All members and the top three owners of every target. Uses 16 bytes per target.
 #[derive(Clone, Debug, Default)]
 pub struct Ownership {
-    /// Everybody, each at a place of its own.
+    /// All members. Other fields refer to them by index.
     members: Vec<Entry>,
-    /// The same, as all that a race needs, close together; `None` for who is gone.
-    racers: Vec<(Option<Standing>, Racer)>,
+    /// A compact copy of the scoring inputs, indexed like `members`; `None` if the member left.
+    scorers: Vec<(Option<Standing>, Scorer)>,
     by_name: BTreeMap<Arc<str>, u16>,
-    /// Places of those that are gone; given to others once no change names them.
-    gone: Vec<u16>,
-    /// How many joins found no room.
+    /// Indexes of members that left; reused once no pending change refers to them.
+    departed: Vec<u16>,
+    /// The number of joins rejected at [`MEMBERS_MAX`].
     refused: u64,
     targets: Vec<Target>,
     /// Members that can't probe a target.
     unable: BTreeMap<(Slot, u16), ()>,
     restricted: BTreeMap<Slot, Zones>,
     /// The changes from inputs about one target.
-    changed: VecDeque<(Slot, Three, Three, bool)>,
-    /// The targets that changes of members have moved, each with what was last reported of it.
-    moved: BTreeMap<Slot, (Three, bool)>,
+    changed: VecDeque<(Slot, TopThree, TopThree, bool)>,
+    /// Targets affected by membership changes, each with its last reported owners.
+    moved: BTreeMap<Slot, (TopThree, bool)>,
     /// The current input is about members.
     is_moving: bool,
-    /// How many members stand in each zone.
+    /// The number of members in each zone.
     zones: BTreeMap<Arc<str>, usize>,
-    /// What is being scored; kept for its room.
+    /// A scoring buffer, kept to reuse its allocation.
     scratch: Vec<(Standing, u64, u16)>,
 }
 
@@ -134,13 +134,13 @@ fn slot_at(index: usize) -> Slot {
 }
 
 impl Ownership {
-    /// Nobody and nothing.
+    /// Creates an instance without members or targets.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Takes in what happened. Time plays no part; it is taken as every core takes it.
+    /// Processes an input. The time is unused; it is accepted to match the other state machines.
     pub fn handle(&mut self, _now: Time, input: Input) {
         self.is_moving = matches!(
             input,
@@ -157,8 +157,8 @@ impl Ownership {
         }
     }
 
-    /// What follows; drain until `None`. At most one change per target waits for all changes of
-    /// members together, and one for each other input.
+    /// Returns the next change; drain until `None`. Membership changes are coalesced into at most
+    /// one change per target; every other input yields at most one.
     pub fn poll(&mut self) -> Option<Output> {
         self.poll_targets().or_else(|| {
             let (slot, (before, _)) = self.moved.pop_first()?;
@@ -167,7 +167,7 @@ impl Ownership {
         })
     }
 
-    /// Like [`Self::poll`], but leaves the changes that members have caused, which may be many.
+    /// Like [`Self::poll`], but skips the changes caused by membership, which may be many.
     pub fn poll_targets(&mut self) -> Option<Output> {
         let Some(change) = self.changed.pop_front() else {
             // Release the memory that a bulk load left in the queue.
@@ -177,13 +177,16 @@ impl Ownership {
         Some(self.change(change))
     }
 
-    /// Whether changes that members have caused wait for [`Self::poll`].
+    /// Whether changes caused by membership are waiting for [`Self::poll`].
     #[must_use]
     pub fn has_moves(&self) -> bool {
         !self.moved.is_empty()
     }
 
-    fn change(&self, (slot, before, after, is_fallback): (Slot, Three, Three, bool)) -> Output {
+    fn change(
+        &self,
+        (slot, before, after, is_fallback): (Slot, TopThree, TopThree, bool),
+    ) -> Output {
         Output::Changed(Change {
             slot,
             before: self.names(before),
@@ -192,17 +195,17 @@ impl Ownership {
         })
     }
 
-    /// Never: nothing here waits.
+    /// Always `None`, because there are no timers.
     #[must_use]
     pub const fn deadline(&self) -> Option<Time> {
         None
     }
 
-    /// The first three of a target, best first.
+    /// The top three owners of a target, best first.
     pub fn owners(&self, slot: Slot) -> impl Iterator<Item = &Member> {
         let target = self.targets.get(slot.index()).filter(|t| t.is_live);
         target
-            .map_or([NOBODY; TOP], |target| target.three)
+            .map_or([NO_MEMBER; TOP], |target| target.three)
             .into_iter()
             .filter_map(|at| Some(&self.entry(at)?.member))
     }
@@ -227,7 +230,7 @@ impl Ownership {
     /// How many targets a member owns.
     #[must_use]
     pub fn owned(&self, name: &str) -> u32 {
-        let at = self.by_name.get(name).copied().unwrap_or(NOBODY);
+        let at = self.by_name.get(name).copied().unwrap_or(NO_MEMBER);
         self.entry(at).map_or(0, |entry| entry.owned)
     }
 
@@ -247,17 +250,17 @@ impl Ownership {
         at.filter_map(|&at| Some(&self.entry(at)?.member))
     }
 
-    /// How many joins were refused because [`MEMBERS_MAX`] places were taken. State was unchanged.
+    /// The number of joins rejected because there were already [`MEMBERS_MAX`] members.
     #[must_use]
     pub const fn refused(&self) -> u64 {
         self.refused
     }
 
     fn entry(&self, at: u16) -> Option<&Entry> {
-        self.members.get(usize::from(at)).filter(|e| e.is_there)
+        self.members.get(usize::from(at)).filter(|e| e.is_present)
     }
 
-    fn names(&self, three: Three) -> Vec<Arc<str>> {
+    fn names(&self, three: TopThree) -> Vec<Arc<str>> {
         let entries = three
             .iter()
             .filter_map(|&at| self.members.get(usize::from(at)));
@@ -269,11 +272,11 @@ impl Ownership {
     fn join(&mut self, members: Vec<Member>) {
         let (mut newcomers, mut worse) = (Vec::new(), Vec::new());
         for member in members {
-            if self.is_described_so(&member) {
+            if self.is_unchanged(&member) {
                 continue;
             }
             let is_worse = self.is_worse_than_before(&member);
-            let Some(at) = self.seat(member) else {
+            let Some(at) = self.insert_member(member) else {
                 self.refused += 1;
                 continue;
             };
@@ -299,17 +302,17 @@ impl Ownership {
             }
             let has_worse = !worse.is_empty() && target.three.iter().any(|at| worse.contains(at));
             if is_simple && !has_worse {
-                self.let_in(index, &newcomers);
+                self.merge_newcomers(index, &newcomers);
                 continue;
             }
             let is_new = |at: &u16| newcomers.binary_search(at).is_ok();
-            if target.three.iter().any(is_new) || self.any_gets_in(index, &newcomers) {
+            if target.three.iter().any(is_new) || self.any_may_qualify(index, &newcomers) {
                 self.score(index);
             }
         }
     }
 
-    /// Whether who is described anew may have lost places by that; who is new has none to lose.
+    /// Whether an update may lower an existing member's rank. Always false for a new member.
     fn is_worse_than_before(&self, member: &Member) -> bool {
         let at = self.by_name.get(&member.name);
         let before = at.and_then(|&at| self.entry(at)).map(|e| &e.member);
@@ -319,20 +322,20 @@ impl Ownership {
         })
     }
 
-    fn is_described_so(&self, member: &Member) -> bool {
+    fn is_unchanged(&self, member: &Member) -> bool {
         let at = self.by_name.get(&member.name);
         at.and_then(|&at| self.entry(at))
             .is_some_and(|entry| entry.member == *member)
     }
 
-    /// Gives a member its place: its own if it has one, else a free one, else a new one.
-    fn seat(&mut self, member: Member) -> Option<u16> {
-        let racer = Racer::new(&member.name, member.weight);
-        let racer = (Some(member.standing), racer);
+    /// Stores a member at its existing index, else at a free one, else at a new one.
+    fn insert_member(&mut self, member: Member) -> Option<u16> {
+        let scorer = Scorer::new(&member.name, member.weight);
+        let scorer = (Some(member.standing), scorer);
         let mut entry = Entry {
             member,
             owned: 0,
-            is_there: true,
+            is_present: true,
         };
         if let Some(&at) = self.by_name.get(&entry.member.name) {
             let old = &mut self.members[usize::from(at)];
@@ -340,12 +343,12 @@ impl Ownership {
             let zone = Arc::clone(&entry.member.zone);
             let left = std::mem::replace(old, entry).member.zone;
             self.count_zone(zone, left);
-            self.racers[usize::from(at)] = racer;
+            self.scorers[usize::from(at)] = scorer;
             return Some(at);
         }
-        // While a change is not drained, it may name somebody who is gone.
+        // An undrained change may still refer to the index of a member that left.
         let free = self
-            .gone
+            .departed
             .pop_if(|_| self.changed.is_empty() && self.moved.is_empty());
         if free.is_none() && self.members.len() == MEMBERS_MAX {
             return None;
@@ -360,11 +363,11 @@ impl Ownership {
         match free {
             Some(at) => {
                 self.members[usize::from(at)] = entry;
-                self.racers[usize::from(at)] = racer;
+                self.scorers[usize::from(at)] = scorer;
             }
             None => {
                 self.members.push(entry);
-                self.racers.push(racer);
+                self.scorers.push(scorer);
             }
         }
         Some(at)
@@ -374,12 +377,12 @@ impl Ownership {
         let Some(at) = self.by_name.remove(name) else {
             return;
         };
-        let gone = &mut self.members[usize::from(at)];
-        gone.is_there = false;
-        self.racers[usize::from(at)].0 = None;
-        let zone = Arc::clone(&gone.member.zone);
+        let departed = &mut self.members[usize::from(at)];
+        departed.is_present = false;
+        self.scorers[usize::from(at)].0 = None;
+        let zone = Arc::clone(&departed.member.zone);
         self.leave_zone(&zone);
-        self.gone.push(at);
+        self.departed.push(at);
         self.unable.retain(|(_, member), ()| *member != at);
         for index in 0..self.targets.len() {
             let target = self.targets[index];
@@ -403,19 +406,19 @@ impl Ownership {
     }
 
     fn define(&mut self, slot: Slot, key: KeyHash) {
-        let nothing = Target {
+        let vacant = Target {
             key,
-            three: [NOBODY; TOP],
+            three: [NO_MEMBER; TOP],
             is_live: false,
             is_fallback: false,
         };
         if self.targets.len() <= slot.index() {
             if self.targets.capacity() <= slot.index() {
-                // An eighth more than is needed: there may be a million.
-                let room = slot.index() + 1 - self.targets.len();
-                self.targets.reserve_exact(room + slot.index() / 8);
+                // Grow by an eighth instead of doubling, because there may be a million targets.
+                let missing = slot.index() + 1 - self.targets.len();
+                self.targets.reserve_exact(missing + slot.index() / 8);
             }
-            self.targets.resize(slot.index() + 1, nothing);
+            self.targets.resize(slot.index() + 1, vacant);
         }
         let target = &mut self.targets[slot.index()];
         let is_another = target.key != key;
@@ -431,7 +434,7 @@ impl Ownership {
             return;
         };
         target.is_live = false;
-        self.set(slot.index(), [NOBODY; TOP], false);
+        self.set(slot.index(), [NO_MEMBER; TOP], false);
         self.forget_unable(slot);
         self.restricted.remove(&slot);
     }
@@ -472,73 +475,73 @@ impl Ownership {
         self.score(slot.index());
     }
 
-    /// Where all stand in one zone and can probe everything: a target's three and newcomers in the
-    /// order of their draws. Only right if nobody of the three is worse than before.
-    fn let_in(&mut self, index: usize, newcomers: &[u16]) {
+    /// Merges `newcomers` into a target's top three by score. Valid only if there is one zone,
+    /// every member can probe the target, and none of the three has dropped in rank.
+    fn merge_newcomers(&mut self, index: usize, newcomers: &[u16]) {
         let Target { key, three, .. } = self.targets[index];
         let mut best = Best::default();
-        let held = three.iter().filter(|&&at| at != NOBODY);
-        if let Some(&last) = three.last().filter(|&&at| at != NOBODY) {
-            // Nearly always nobody gets in: the three are compared only if somebody does.
-            let (standing, racer) = self.racers[usize::from(last)];
-            let standing = standing.expect("who is gone is nobody's owner");
-            let most = racer.cost(key);
-            let gets_in = |at: &u16| {
-                let (theirs, racer) = self.racers[usize::from(*at)];
+        let held = three.iter().filter(|&&at| at != NO_MEMBER);
+        if let Some(&last) = three.last().filter(|&&at| at != NO_MEMBER) {
+            // Fast path: a newcomer rarely beats the third owner, so compare with that one first.
+            let (standing, scorer) = self.scorers[usize::from(last)];
+            let standing = standing.expect("a member that left owns no target");
+            let max_cost = scorer.cost(key);
+            let qualifies = |at: &u16| {
+                let (theirs, scorer) = self.scorers[usize::from(*at)];
                 let theirs = theirs.expect("it has just joined");
-                theirs < standing || theirs == standing && racer.cost_below(key, most).is_some()
+                theirs < standing
+                    || theirs == standing && scorer.cost_below(key, max_cost).is_some()
             };
-            if !newcomers.iter().any(gets_in) {
+            if !newcomers.iter().any(qualifies) {
                 return;
             }
         }
         for &at in held.chain(newcomers.iter().filter(|at| !three.contains(at))) {
-            self.race(key, at, &mut best);
+            self.rank_member(key, at, &mut best);
         }
         self.set(index, best.three(), false);
     }
 
-    /// The best draws of all for a target.
-    fn race_all(&self, key: KeyHash, is_able: impl Fn(u16) -> bool) -> Three {
+    /// Scores all members for a target and returns the top three.
+    fn rank_all(&self, key: KeyHash, is_able: impl Fn(u16) -> bool) -> TopThree {
         let mut best = Best::default();
         let mut last = None;
-        for (at, (standing, racer)) in (0_u16..).zip(&self.racers) {
-            // Nearly all are turned away here.
-            if let Some((worst, most)) = last
+        for (at, (standing, scorer)) in (0_u16..).zip(&self.scorers) {
+            // Fast path that rejects almost every member.
+            if let Some((worst, max_cost)) = last
                 && *standing == Some(worst)
-                && racer.is_surely_above(key, most)
+                && scorer.is_surely_above(key, max_cost)
             {
                 continue;
             }
             if is_able(at) {
-                self.race(key, at, &mut best);
+                self.rank_member(key, at, &mut best);
                 last = best.0[TOP - 1].map(|(standing, cost, ..)| (standing, cost));
             }
         }
         best.three()
     }
 
-    /// One member's draw for a target beside the best so far.
-    fn race<'a>(&'a self, key: KeyHash, at: u16, best: &mut Best<'a>) {
-        let (standing, racer) = &self.racers[usize::from(at)];
+    /// Scores one member for a target and adds it to `best` if it ranks high enough.
+    fn rank_member<'a>(&'a self, key: KeyHash, at: u16, best: &mut Best<'a>) {
+        let (standing, scorer) = &self.scorers[usize::from(at)];
         let Some(standing) = *standing else {
             return;
         };
-        let most = match best.0[TOP - 1] {
+        let max_cost = match best.0[TOP - 1] {
             None => u64::MAX,
             Some((worst, ..)) if standing < worst => u64::MAX,
             Some((worst, ..)) if standing > worst => return,
             Some((_, cost, ..)) => cost,
         };
-        if let Some(cost) = racer.cost_below(key, most) {
+        if let Some(cost) = scorer.cost_below(key, max_cost) {
             let name = &*self.members[usize::from(at)].member.name;
             best.put((standing, cost, name, at));
         }
     }
 
-    /// Whether one of the members that are not among a target's three may be so now; `true` when
-    /// in doubt.
-    fn any_gets_in(&self, index: usize, newcomers: &[u16]) -> bool {
+    /// Whether any of `newcomers` may enter a target's top three. May return false positives.
+    fn any_may_qualify(&self, index: usize, newcomers: &[u16]) -> bool {
         let Target { key, three, .. } = self.targets[index];
         let Some(third) = self.entry(three[TOP - 1]) else {
             return true;
@@ -548,37 +551,38 @@ impl Ownership {
         }
         let zones = three.map(|place| self.entry(place).map(|e| &e.member.zone));
         let is_spread = zones[0] != zones[1] && zones[1] != zones[2] && zones[0] != zones[2];
-        let cost = |at: &u16| Some(self.racers.get(usize::from(*at))?.1.cost(key));
+        let cost = |at: &u16| Some(self.scorers.get(usize::from(*at))?.1.cost(key));
         let worst = three.iter().filter_map(cost).max();
-        // Where not every place has a zone of its own, a better draw of a known zone can displace
-        // any of the three, and a new zone gets in with any draw.
+        // If the three do not have distinct zones, a better score from one of their zones can
+        // displace any of them, and a member of a new zone enters with any score.
         let may_bring_a_zone = !is_spread && self.zones.len() > 1;
         newcomers.iter().any(|&at| {
-            let (standing, racer) = self.racers[usize::from(at)];
+            let (standing, scorer) = self.scorers[usize::from(at)];
             if standing != Some(Standing::Usable) {
                 return false;
             }
             let zone = || Some(&self.members[usize::from(at)].member.zone);
             (may_bring_a_zone && !zones.contains(&zone()))
-                || worst.is_none_or(|worst| racer.cost_below(key, worst).is_some())
+                || worst.is_none_or(|worst| scorer.cost_below(key, worst).is_some())
         })
     }
 
-    /// Computes a target's three from nothing. Unable members count only if no other is eligible.
+    /// Computes a target's top three from scratch. Unable members count only if no other is
+    /// eligible.
     fn score(&mut self, index: usize) {
         let slot = slot_at(index);
         let mut unable = self.unable.range((slot, 0)..=(slot, u16::MAX));
         let is_any_unable = unable.next().is_some();
         let able = self.best_three(index, is_any_unable);
-        if is_any_unable && able[0] == NOBODY {
+        if is_any_unable && able[0] == NO_MEMBER {
             let unable = self.best_three(index, false);
-            self.set(index, unable, unable[0] != NOBODY);
+            self.set(index, unable, unable[0] != NO_MEMBER);
         } else {
             self.set(index, able, false);
         }
     }
 
-    fn best_three(&mut self, index: usize, skips_unable: bool) -> Three {
+    fn best_three(&mut self, index: usize, skips_unable: bool) -> TopThree {
         let key = self.targets[index].key;
         let slot = slot_at(index);
         let zones = self.restricted.get(&slot);
@@ -587,16 +591,16 @@ impl Ownership {
                 && (!skips_unable || !self.unable.contains_key(&(slot, at)))
         };
         if self.zones.len() <= 1 {
-            return self.race_all(key, is_able);
+            return self.rank_all(key, is_able);
         }
         let mut scores = std::mem::take(&mut self.scratch);
         scores.clear();
-        for (at, (standing, racer)) in (0_u16..).zip(&self.racers) {
+        for (at, (standing, scorer)) in (0_u16..).zip(&self.scorers) {
             if let Some(standing) = standing.filter(|_| is_able(at)) {
-                scores.push((standing, racer.cost(key), at));
+                scores.push((standing, scorer.cost(key), at));
             }
         }
-        let mut three = [NOBODY; TOP];
+        let mut three = [NO_MEMBER; TOP];
         for place in 0..TOP {
             three[place] = self.next(&scores, &three[..place]);
         }
@@ -604,7 +608,7 @@ impl Ownership {
         three
     }
 
-    /// Who comes after `taken`: the usable first, and of these one from a zone that has none yet.
+    /// The next owner after `taken`. Prefers usable members, and among those an unrepresented zone.
     fn next(&self, scores: &[(Standing, u64, u16)], taken: &[u16]) -> u16 {
         let standing_of = |at: u16| self.entry(at).map(|e| e.member.standing);
         let mut best: Option<(Standing, bool, u64, &str, u16)> = None;
@@ -613,19 +617,19 @@ impl Ownership {
                 continue;
             }
             let member = &self.entry(at).expect("it was just scored").member;
-            let has_place = taken.iter().any(|&t| {
+            let is_zone_taken = taken.iter().any(|&t| {
                 standing_of(t) == Some(standing)
                     && self.entry(t).is_some_and(|e| e.member.zone == member.zone)
             });
-            let rank = (standing, has_place, cost, &*member.name, at);
+            let rank = (standing, is_zone_taken, cost, &*member.name, at);
             if best.is_none_or(|best| rank < best) {
                 best = Some(rank);
             }
         }
-        best.map_or(NOBODY, |best| best.4)
+        best.map_or(NO_MEMBER, |best| best.4)
     }
 
-    fn set(&mut self, index: usize, after: Three, is_fallback: bool) {
+    fn set(&mut self, index: usize, after: TopThree, is_fallback: bool) {
         let target = &mut self.targets[index];
         let before = std::mem::replace(&mut target.three, after);
         let was_fallback = std::mem::replace(&mut target.is_fallback, is_fallback);
@@ -640,7 +644,7 @@ impl Ownership {
         }
         let slot = slot_at(index);
         let reported = self.moved.remove(&slot).unwrap_or((before, was_fallback));
-        // A member that has left and returned meanwhile has another place.
+        // Compare names, because a member that left and rejoined has a different index.
         let name = |at: u16| self.members.get(usize::from(at)).map(|it| &it.member.name);
         let is_undone = reported.1 == is_fallback && reported.0.map(name) == after.map(name);
         match self.is_moving {

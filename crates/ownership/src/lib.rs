@@ -1,11 +1,11 @@
-//! Which member checks which target: members and targets in, owners in priority order out.
+//! Assigns targets to members: computes each target's owners in priority order.
 //!
 //! Weighted rendezvous hashing (Thaler and Ravishankar 1998; weights after Schindelhauer and
-//! Schomaker 2005): every member draws a number for every target, and the best number owns it.
-//! Nobody elects and nobody stores who owns what: whoever knows the members knows the owners.
-//! [`order()`] computes one target's whole order; [`Ownership`] keeps the first three of many
-//! targets and re-scores, when a member comes or goes, only what it must. Pure: no clock, no
-//! sockets, no floats. Does not know what a target is or how a member was found.
+//! Schomaker 2005): every member has a score for every target, and the best score owns it. There is
+//! no election and no stored assignment, because the member list determines the owners. [`order()`]
+//! ranks all members for one target; [`Ownership`] maintains the top three of many targets
+//! incrementally. Pure: no clock, no sockets, no floats. Does not know what a target is or how a
+//! member was found.
 
 mod incremental;
 mod order;
@@ -19,27 +19,27 @@ pub use score::{KeyHash, WEIGHT_MAX};
 
 use std::sync::Arc;
 
-/// Whether a member takes work.
+/// Whether a member accepts work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Standing {
-    /// Takes work.
+    /// Accepts work.
     #[default]
     Usable,
-    /// Takes work only if nobody else can.
+    /// Accepts work only if no other member can.
     Draining,
 }
 
-/// Somebody who can own targets.
+/// A node that can own targets.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Member {
-    /// Unique among the members. What a member draws comes from its name, never from an address or
-    /// an id: who comes back under its name gets its targets back.
+    /// Unique among the members. Scores depend on the name, not on an address or id, so a member
+    /// that rejoins under the same name gets its targets back.
     pub name: Arc<str>,
-    /// Where it stands; empty is a zone like any other.
+    /// Its failure zone; the empty string is an ordinary zone.
     pub zone: Arc<str>,
-    /// Its share of the targets relative to others; 1 to [`WEIGHT_MAX`], clamped into it.
+    /// Its share of the targets relative to others; clamped to between 1 and [`WEIGHT_MAX`].
     pub weight: u32,
-    /// Whether it takes work.
+    /// Whether it accepts work.
     pub standing: Standing,
     /// Whether its release can check targets that are restricted to zones.
     pub supports_zones: bool,

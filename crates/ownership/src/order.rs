@@ -1,20 +1,19 @@
-//! One target's whole order.
+//! Ranks all members for one target.
 
-use crate::score::{KeyHash, Racer};
+use crate::score::{KeyHash, Scorer};
 use crate::{Member, Standing};
 
 /// All members in the order in which they own `target`, best first.
 ///
-/// The usable come before the draining. Within each of these, the best draw is first; the next
-/// place goes to the best draw from a zone that has no place yet, until every zone has one; then
-/// the rest follow by their draws. Independent of the order of `members`. O(n²) in zones, O(n log
-/// n) in members. Empty when `members` is.
+/// Usable members come before draining ones. Within each group, the best-scoring member of each
+/// zone comes first, in score order, and the rest follow in score order. Independent of the order
+/// of `members`. O(n²) in zones, O(n log n) in members. Empty when `members` is.
 #[must_use]
 pub fn order<'a>(target: &str, members: &'a [Member]) -> Vec<&'a Member> {
     let key = KeyHash::of(target);
     let mut by_cost: Vec<(Standing, u64, &Member)> = members
         .iter()
-        .map(|m| (m.standing, Racer::new(&m.name, m.weight).cost(key), m))
+        .map(|m| (m.standing, Scorer::new(&m.name, m.weight).cost(key), m))
         .collect();
     by_cost.sort_unstable_by(|a, b| (a.0, a.1, &a.2.name).cmp(&(b.0, b.1, &b.2.name)));
     let usable = by_cost.partition_point(|one| one.0 == Standing::Usable);
@@ -26,7 +25,7 @@ pub fn order<'a>(target: &str, members: &'a [Member]) -> Vec<&'a Member> {
     ordered
 }
 
-/// Appends `part` with the first of each zone in front.
+/// Appends `part`, with the first member of each zone moved to the front.
 fn spread<'a>(part: Vec<&'a Member>, ordered: &mut Vec<&'a Member>) {
     let mut zones: Vec<&str> = Vec::new();
     let mut rest = Vec::with_capacity(part.len());

@@ -1,11 +1,10 @@
-//! What a member draws for a target, in integers: equal on every machine.
+//! A member's score for a target, in integer arithmetic so that every machine agrees.
 //!
-//! A member of weight w draws u in (0, 1] from the hash of both names; its cost is −ln(u)/w, and
-//! the least cost owns (an exponential race: the chance to win is w over the sum of all weights).
-//! Logarithms are to base 2 and come from a table with 1,024 steps and straight lines between
-//! them. The error is below 2⁻²¹ absolutely and below 1/2,000 of the cost itself for draws down to
-//! 2⁻²⁰, which is what wins among a million: shares differ by less than that from the weights. Two
-//! equal costs are decided by name.
+//! The hash of both names gives u in (0, 1]. A member of weight w has the cost −ln(u)/w, and the
+//! lowest cost wins (an exponential race: the chance to win is w over the sum of all weights).
+//! Logarithms are to base 2, interpolated linearly in a table of 1,024 steps. The absolute error is
+//! below 2⁻²¹. The relative error is below 1/2,000 for costs down to 2⁻²⁰, the winning cost among a
+//! million members, so shares deviate from the weights by less than that. Ties are broken by name.
 
 use base::hash64;
 
@@ -24,59 +23,58 @@ impl KeyHash {
     }
 }
 
-/// A member as it enters the race.
+/// A member's precomputed inputs for scoring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Racer {
-    /// Of the member's name.
+pub(crate) struct Scorer {
+    /// The hash of the member's name.
     hash: u64,
-    /// The same, turned over for [`mix`].
-    turned: u64,
+    /// `hash`, scrambled in advance for [`mix`].
+    scrambled: u64,
     weight: u64,
 }
 
-impl Racer {
+impl Scorer {
     pub(crate) fn new(name: &str, weight: u32) -> Self {
         let hash = hash64(name.as_bytes());
         Self {
             hash,
-            turned: turned(hash),
+            scrambled: scrambled(hash),
             weight: u64::from(weight.clamp(1, WEIGHT_MAX)),
         }
     }
 
-    /// What it draws for a target; the least wins.
+    /// The member's cost for a target; the lowest wins.
     pub(crate) fn cost(self, key: KeyHash) -> u64 {
-        self.cost_of(mix(key.0, self.hash, self.turned))
+        self.cost_of(mix(key.0, self.hash, self.scrambled))
     }
 
-    /// The same if it is not above `most`.
-    pub(crate) fn cost_below(self, key: KeyHash, most: u64) -> Option<u64> {
-        let is_out = self.is_surely_above(key, most);
+    /// The cost, if it does not exceed `max`.
+    pub(crate) fn cost_below(self, key: KeyHash, max: u64) -> Option<u64> {
+        let is_out = self.is_surely_above(key, max);
         let cost = (!is_out).then(|| self.cost(key));
-        cost.filter(|cost| *cost <= most)
+        cost.filter(|cost| *cost <= max)
     }
 
-    /// Whether it draws more than `most`; `false` when in doubt. Hardly any of many members gets
-    /// in: this turns most of them away without a logarithm, for −log2(u) is always above 1 − u,
-    /// as computed here too.
-    pub(crate) const fn is_surely_above(&self, key: KeyHash, most: u64) -> bool {
-        let bits = mix(key.0, self.hash, self.turned);
-        bits.wrapping_neg() >> 8 > most.saturating_mul(self.weight)
+    /// A cheap test that the cost exceeds `max`; may return false negatives. It rejects most
+    /// members without a logarithm, because −log2(u) > 1 − u, in this approximation too.
+    pub(crate) const fn is_surely_above(&self, key: KeyHash, max: u64) -> bool {
+        let bits = mix(key.0, self.hash, self.scrambled);
+        bits.wrapping_neg() >> 8 > max.saturating_mul(self.weight)
     }
 
     fn cost_of(self, bits: u64) -> u64 {
-        // Shifted by 16 bits, so that dividing by a weight leaves 2⁻⁴⁶ of one.
+        // Shifted by 16 bits, so that dividing by a weight keeps a resolution of 2⁻⁴⁶.
         (minus_log2(bits) << 16) / self.weight
     }
 }
 
-const fn turned(member: u64) -> u64 {
+const fn scrambled(member: u64) -> u64 {
     member.rotate_left(32).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
-/// One number from two hashes; the order matters. The finaliser of MurmurHash3 (Appleby), twice.
-const fn mix(key: u64, member: u64, turned: u64) -> u64 {
-    let mut z = key ^ turned;
+/// Combines two hashes, not commutatively. Applies the finaliser of MurmurHash3 (Appleby) twice.
+const fn mix(key: u64, member: u64, scrambled: u64) -> u64 {
+    let mut z = key ^ scrambled;
     z = (z ^ (z >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
     z = (z ^ (z >> 33)).wrapping_mul(0xc4ce_b9fe_1a85_ec53);
     z = (z ^ (z >> 33)).wrapping_add(member);
@@ -104,7 +102,7 @@ fn minus_log2(bits: u64) -> u64 {
     (64 << FRACTION) - log
 }
 
-/// The logarithms, bit by bit: square, and note whether it passes two.
+/// Computes the logarithms bit by bit: square, and emit a 1 if the result reaches two.
 const fn table() -> [u64; STEPS + 1] {
     let mut logs = [0_u64; STEPS + 1];
     let mut i = 0;
@@ -136,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_logarithm_is_right_to_seven_digits() {
+    fn the_logarithm_is_accurate_to_seven_digits() {
         let mut rng = base::Rng::new(1);
         for _ in 0..100_000 {
             let bits = rng.word() >> rng.below(60);
@@ -152,9 +150,9 @@ mod tests {
         }
     }
 
-    /// Broken once: without the straight lines between the steps of the table.
+    /// Fails without the interpolation between table entries.
     #[test]
-    fn small_draws_which_win_are_right_to_a_two_thousandth_of_themselves() {
+    fn low_costs_have_a_relative_error_below_one_in_2000() {
         let mut rng = base::Rng::new(2);
         for _ in 0..100_000 {
             let gap = rng.word() >> (1 + rng.below(20));
@@ -172,18 +170,18 @@ mod tests {
     }
 
     #[test]
-    fn the_ends_of_the_range_are_in_range() {
+    fn the_logarithm_handles_the_smallest_and_largest_input() {
         assert!(minus_log2(u64::MAX) < 1 << 20);
         assert_eq!(minus_log2(0), 64 << FRACTION);
     }
 
-    /// Broken once: with 1 − u doubled, which is above −log2(u) for the best draws.
+    /// Fails if the bound 1 − u is doubled, which exceeds −log2(u) for the lowest costs.
     #[test]
-    fn who_is_turned_away_without_a_logarithm_would_not_have_got_in() {
+    fn the_fast_rejection_agrees_with_the_exact_cost() {
         let mut rng = base::Rng::new(3);
         for round in 0..300_000_u64 {
             let key = KeyHash(rng.word());
-            let one = Racer::new(
+            let one = Scorer::new(
                 &format!("n{}", rng.below(1_000)),
                 1 + (round % 1_000) as u32,
             );
@@ -196,19 +194,19 @@ mod tests {
                 cost * 2,
                 rng.word() >> rng.below(60),
             ];
-            for most in near {
-                let below = (cost <= most).then_some(cost);
-                assert_eq!(one.cost_below(key, most), below, "{key:?} {one:?} {most}");
+            for max in near {
+                let below = (cost <= max).then_some(cost);
+                assert_eq!(one.cost_below(key, max), below, "{key:?} {one:?} {max}");
             }
         }
     }
 
     #[test]
     fn a_cost_never_changes_between_versions_and_machines() {
-        let racer = Racer::new("a", 3);
-        assert_eq!(racer.cost(KeyHash::of("web")), COST_OF_WEB_AT_A);
+        let scorer = Scorer::new("a", 3);
+        assert_eq!(scorer.cost(KeyHash::of("web")), COST_OF_WEB_AT_A);
     }
 
-    /// Written down once; another value would move every target at an upgrade.
+    /// A golden value: changing it would reassign every target on upgrade.
     const COST_OF_WEB_AT_A: u64 = 109_665_848_902_243_669;
 }

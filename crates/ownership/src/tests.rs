@@ -1,4 +1,4 @@
-//! The promises, over random members and random courses.
+//! Property tests over random members and random input sequences.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ fn member() -> impl Strategy<Value = Member> + Clone {
     )
 }
 
-/// One to twelve members with names of their own.
+/// Up to eleven members with distinct names.
 fn members() -> impl Strategy<Value = Vec<Member>> {
     prop::collection::vec(member(), 1..12).prop_map(|mut all| {
         all.sort_by(|a, b| a.name.cmp(&b.name));
@@ -46,9 +46,9 @@ fn targets() -> impl Iterator<Item = String> {
 }
 
 proptest! {
-    /// Broken once: drawing by a member's place in the list instead of its name.
+    /// Fails if scores depend on a member's list position instead of its name.
     #[test]
-    fn the_order_does_not_depend_on_the_order_of_the_members(all in members(), seed: u64) {
+    fn the_ranking_does_not_depend_on_the_order_of_the_member_list(all in members(), seed: u64) {
         let mut shuffled = all.clone();
         let mut rng = Rng::new(seed);
         for i in (1..shuffled.len()).rev() {
@@ -61,28 +61,29 @@ proptest! {
     }
 
     #[test]
-    fn everybody_is_in_the_order_once(all in members()) {
+    fn the_ranking_contains_every_member_once(all in members()) {
         for target in targets() {
             let named: BTreeSet<Arc<str>> = names(&order(&target, &all)).into_iter().collect();
             prop_assert_eq!(named.len(), all.len());
         }
     }
 
-    /// Broken once: with the number of members mixed into the hash, everything moved.
+    /// Fails if the number of members is mixed into the hash.
     #[test]
-    fn a_leave_moves_only_what_the_leaver_owned(all in members(), at: prop::sample::Index) {
+    fn a_leave_moves_only_the_leavers_targets(all in members(), at: prop::sample::Index) {
         let leaver = Arc::clone(&all[at.index(all.len())].name);
         let rest: Vec<Member> = all.iter().filter(|m| m.name != leaver).cloned().collect();
         for target in targets() {
             let before = owner(&target, &all);
             if before.as_ref() != Some(&leaver) {
-                // A drained member owns only while nobody is usable; then a leave can't add one.
+                // A draining member owns a target only if none is usable, and a leave cannot change
+                // that.
                 prop_assert_eq!(before, owner(&target, &rest));
             }
         }
     }
 
-    /// Broken once: the same way as a leave.
+    /// Fails if the number of members is mixed into the hash.
     #[test]
     fn a_join_moves_targets_only_to_the_newcomer(all in members(), at: prop::sample::Index) {
         let newcomer = Arc::clone(&all[at.index(all.len())].name);
@@ -95,9 +96,9 @@ proptest! {
         }
     }
 
-    /// Broken once: taking the second draw whatever its zone.
+    /// Fails if the second owner is chosen regardless of its zone.
     #[test]
-    fn the_first_two_stand_in_different_zones_whenever_there_are_two(all in members()) {
+    fn the_top_three_span_as_many_zones_as_possible(all in members()) {
         let usable: Vec<Member> = all
             .into_iter()
             .filter(|m| m.standing == Standing::Usable)
@@ -110,9 +111,9 @@ proptest! {
         }
     }
 
-    /// Broken once: sorting by the draw alone.
+    /// Fails if members are sorted by score alone.
     #[test]
-    fn who_drains_comes_after_everybody_who_does_not(all in members()) {
+    fn draining_members_rank_after_usable_ones(all in members()) {
         for target in targets() {
             let standings: Vec<Standing> =
                 order(&target, &all).iter().map(|m| m.standing).collect();
@@ -120,71 +121,71 @@ proptest! {
         }
     }
 
-    /// Broken once, in each of these ways: a newcomer compared with the best of the three instead
-    /// of the worst; a new zone not let in; a leave that re-scored only what the leaver owned; who
-    /// drains kept among the usable; the unable asked all the same; owned targets never given up;
-    /// in one zone, who is worse than before kept its place, and the unable were let in.
+    /// Known to catch these bugs: comparing a newcomer with the best of the top three instead of
+    /// the worst; not admitting a new zone; re-scoring only the leaver's own targets; ranking
+    /// draining members among usable ones; choosing unable members; never releasing owned targets;
+    /// and, with one zone, keeping a member whose rank dropped or admitting unable members.
     #[test]
-    fn what_is_kept_equals_what_is_computed_from_nothing(
+    fn incremental_results_equal_a_full_recomputation(
         steps in prop::collection::vec(step(), 1..60),
         is_one_zone: bool,
     ) {
-        let mut kept = Ownership::new();
-        let mut plain = Plain::default();
+        let mut ownership = Ownership::new();
+        let mut model = Model::default();
         for mut step in steps {
             if is_one_zone {
-                stand_together(&mut step);
+                use_one_zone(&mut step);
             }
-            plain.take(&step);
-            kept.handle(Time::ZERO, step);
-            while kept.poll().is_some() {}
-            plain.compare(&kept)?;
+            model.take(&step);
+            ownership.handle(Time::ZERO, step);
+            while ownership.poll().is_some() {}
+            model.compare(&ownership)?;
         }
     }
 
-    /// Broken once: a change that was not said when only the standbys changed places.
-    /// And: the place of one who left was given away before the changes that name it were drained.
+    /// Fails if a swap of the standbys is not reported, or if a departed member's index is reused
+    /// before the changes that refer to it are drained.
     #[test]
-    fn every_change_of_a_target_is_said_with_the_names_it_had(
+    fn every_owner_change_is_reported_with_the_previous_owners(
         steps in prop::collection::vec((step(), any::<bool>()), 1..60),
     ) {
-        let mut kept = Ownership::new();
-        let mut heard: BTreeMap<Slot, Vec<Arc<str>>> = BTreeMap::new();
+        let mut ownership = Ownership::new();
+        let mut reported: BTreeMap<Slot, Vec<Arc<str>>> = BTreeMap::new();
         let mut fallbacks = BTreeMap::new();
         for (step, drains) in steps {
-            kept.handle(Time::ZERO, step);
-            while let Some(Output::Changed(change)) = drains.then(|| kept.poll()).flatten() {
-                let before = heard.insert(change.slot, change.after.clone());
+            ownership.handle(Time::ZERO, step);
+            while let Some(Output::Changed(change)) = drains.then(|| ownership.poll()).flatten() {
+                let before = reported.insert(change.slot, change.after.clone());
                 prop_assert_eq!(&before.unwrap_or_default(), &change.before);
                 let was_fallback = fallbacks.insert(change.slot, change.is_fallback) == Some(true);
                 prop_assert_ne!((change.before, was_fallback), (change.after, change.is_fallback));
             }
         }
-        while let Some(Output::Changed(change)) = kept.poll() {
-            heard.insert(change.slot, change.after);
+        while let Some(Output::Changed(change)) = ownership.poll() {
+            reported.insert(change.slot, change.after);
         }
         for slot in (0..40).map(Slot) {
-            let now: Vec<Arc<str>> = kept.owners(slot).map(|m| Arc::clone(&m.name)).collect();
-            prop_assert_eq!(now, heard.remove(&slot).unwrap_or_default());
+            let now: Vec<Arc<str>> = ownership.owners(slot).map(|m| Arc::clone(&m.name)).collect();
+            prop_assert_eq!(now, reported.remove(&slot).unwrap_or_default());
         }
     }
 
-    /// Broken once: a leave that scored every target and said each of them.
+    /// Fails if a leave re-scores and reports every target.
     #[test]
-    fn a_member_that_comes_or_goes_touches_only_targets_it_is_among_the_three_of(all in members()) {
-        let mut kept = Ownership::new();
+    fn a_join_or_leave_changes_only_targets_with_that_member_in_the_top_three(all in members()) {
+        let mut ownership = Ownership::new();
         for n in 0..200 {
-            kept.handle(Time::ZERO, Input::Defined(Slot(n), KeyHash::of(&format!("t{n}"))));
+            ownership.handle(Time::ZERO, Input::Defined(Slot(n), KeyHash::of(&format!("t{n}"))));
         }
         for member in &all {
-            kept.handle(Time::ZERO, Input::Joined(member.clone()));
-            while let Some(Output::Changed(change)) = kept.poll() {
+            ownership.handle(Time::ZERO, Input::Joined(member.clone()));
+            while let Some(Output::Changed(change)) = ownership.poll() {
                 prop_assert!(change.after.contains(&member.name), "{:?}", change);
             }
         }
         for member in &all {
-            kept.handle(Time::ZERO, Input::Left(Arc::clone(&member.name)));
-            while let Some(Output::Changed(change)) = kept.poll() {
+            ownership.handle(Time::ZERO, Input::Left(Arc::clone(&member.name)));
+            while let Some(Output::Changed(change)) = ownership.poll() {
                 prop_assert!(change.before.contains(&member.name), "{:?}", change);
             }
         }
@@ -200,7 +201,7 @@ fn step() -> impl Strategy<Value = Input> {
     });
     let all = prop::collection::vec(joined.clone(), 0..6).prop_map(Input::AllJoined);
     let joined = joined.prop_map(Input::Joined);
-    // Now and then another target takes a slot that is in use.
+    // Occasionally a different target reuses an occupied slot.
     let key = (slot.clone(), prop::bool::weighted(0.2)).prop_map(|(s, is_other)| {
         let name = if is_other { "other" } else { "t" };
         Input::Defined(s, KeyHash::of(&format!("{name}{}", s.0)))
@@ -219,8 +220,8 @@ fn step() -> impl Strategy<Value = Input> {
     ]
 }
 
-/// Most clusters stand in one zone: then less has to be compared.
-fn stand_together(step: &mut Input) {
+/// Moves all members to one zone, which is the common case and has a fast path.
+fn use_one_zone(step: &mut Input) {
     match step {
         Input::Joined(member) => member.zone = "z0".into(),
         Input::AllJoined(members) => members.iter_mut().for_each(|m| m.zone = "z0".into()),
@@ -232,16 +233,16 @@ fn stand_together(step: &mut Input) {
     }
 }
 
-/// The same without any memory of scores.
+/// A reference model that recomputes every ranking from scratch.
 #[derive(Default)]
-struct Plain {
+struct Model {
     members: BTreeMap<Arc<str>, Member>,
     targets: BTreeMap<Slot, KeyHash>,
     unable: BTreeSet<(Slot, Arc<str>)>,
     restricted: BTreeMap<Slot, crate::Zones>,
 }
 
-impl Plain {
+impl Model {
     fn take(&mut self, input: &Input) {
         match input.clone() {
             Input::Joined(member) => drop(self.members.insert(Arc::clone(&member.name), member)),
@@ -251,7 +252,7 @@ impl Plain {
             }
             Input::Left(name) => {
                 self.members.remove(&name);
-                self.unable.retain(|(_, who)| *who != name);
+                self.unable.retain(|(_, member)| *member != name);
             }
             Input::Defined(slot, key) => {
                 if self.targets.insert(slot, key) != Some(key) {
@@ -275,7 +276,7 @@ impl Plain {
         }
     }
 
-    fn compare(&self, kept: &Ownership) -> Result<(), TestCaseError> {
+    fn compare(&self, ownership: &Ownership) -> Result<(), TestCaseError> {
         let mut owned: BTreeMap<Arc<str>, u32> = BTreeMap::new();
         for slot in (0..40).map(Slot) {
             let zones = self.restricted.get(&slot);
@@ -291,7 +292,10 @@ impl Plain {
                 expected = names(&order(if is_other { &other } else { &t }, &able));
                 expected.truncate(crate::TOP);
             }
-            let got: Vec<Arc<str>> = kept.owners(slot).map(|m| Arc::clone(&m.name)).collect();
+            let got: Vec<Arc<str>> = ownership
+                .owners(slot)
+                .map(|m| Arc::clone(&m.name))
+                .collect();
             prop_assert_eq!(&got, &expected, "{:?}", slot);
             if let Some(first) = got.first() {
                 *owned.entry(Arc::clone(first)).or_default() += 1;
@@ -299,15 +303,15 @@ impl Plain {
         }
         for name in self.members.keys() {
             let count = owned.get(name).copied().unwrap_or(0);
-            prop_assert_eq!(kept.owned(name), count);
-            let listed = u32::try_from(kept.owned_by(name).count()).expect("few");
+            prop_assert_eq!(ownership.owned(name), count);
+            let listed = u32::try_from(ownership.owned_by(name).count()).expect("few");
             prop_assert_eq!(listed, count);
         }
         Ok(())
     }
 }
 
-/// Broken once: dividing the hash by the weight before taking the logarithm.
+/// Fails if the hash is divided by the weight before the logarithm is taken.
 #[test]
 fn shares_follow_the_weights() {
     let weights = [1, 1, 2, 3, 5];
@@ -320,7 +324,7 @@ fn shares_follow_the_weights() {
         .collect();
     let mut owned: BTreeMap<Arc<str>, f64> = BTreeMap::new();
     for n in 0..40_000 {
-        let owner = owner(&format!("t{n}"), &all).expect("somebody");
+        let owner = owner(&format!("t{n}"), &all).expect("an owner");
         *owned.entry(owner).or_default() += 1.0;
     }
     for member in &all {
@@ -347,7 +351,7 @@ fn a_fifth_node_takes_a_fifth_and_nothing_else_moves() {
 
 #[test]
 fn a_target_that_no_member_can_probe_keeps_an_owner_until_an_able_one_joins() {
-    let mut kept = Ownership::new();
+    let mut ownership = Ownership::new();
     let inputs = [
         Input::Joined(Member::new("a")),
         Input::Defined(Slot(0), KeyHash::of("web")),
@@ -357,8 +361,8 @@ fn a_target_that_no_member_can_probe_keeps_an_owner_until_an_able_one_joins() {
         Input::Unable(Slot(0), "a".into(), false),
     ];
     let changes = inputs.into_iter().filter_map(|input| {
-        kept.handle(Time::ZERO, input);
-        kept.poll()
+        ownership.handle(Time::ZERO, input);
+        ownership.poll()
     });
     let changes = changes.map(|Output::Changed(it)| (it.after.join(" "), it.is_fallback));
     let expected = [
@@ -372,64 +376,67 @@ fn a_target_that_no_member_can_probe_keeps_an_owner_until_an_able_one_joins() {
 }
 
 #[test]
-fn a_target_that_takes_the_place_of_another_is_scored_anew() {
-    let mut kept = Ownership::new();
+fn a_target_that_reuses_a_slot_is_rescored() {
+    let mut ownership = Ownership::new();
     for n in 0..9 {
-        kept.handle(Time::ZERO, Input::Joined(Member::new(&format!("n{n}"))));
+        ownership.handle(Time::ZERO, Input::Joined(Member::new(&format!("n{n}"))));
     }
-    let all: Vec<Member> = kept.members().cloned().collect();
+    let all: Vec<Member> = ownership.members().cloned().collect();
     for name in ["a", "b", "c", "d"] {
-        kept.handle(Time::ZERO, Input::Defined(Slot(3), KeyHash::of(name)));
-        let first = kept.owners(Slot(3)).next().expect("somebody");
+        ownership.handle(Time::ZERO, Input::Defined(Slot(3), KeyHash::of(name)));
+        let first = ownership.owners(Slot(3)).next().expect("an owner");
         assert_eq!(*first.name, *order(name, &all)[0].name);
     }
 }
 
-/// Broken once: what was said of the old target held for the new one.
+/// Fails if the old target's `Unable` reports apply to the new one.
 #[test]
-fn who_could_not_probe_a_target_can_have_another_that_takes_its_slot() {
-    let mut kept = Ownership::new();
-    kept.handle(Time::ZERO, Input::Joined(Member::new("alice")));
-    kept.handle(Time::ZERO, Input::Defined(Slot(0), KeyHash::of("web")));
-    kept.handle(Time::ZERO, Input::Unable(Slot(0), "alice".into(), true));
+fn an_unable_report_is_cleared_when_another_target_reuses_the_slot() {
+    let mut ownership = Ownership::new();
+    ownership.handle(Time::ZERO, Input::Joined(Member::new("alice")));
+    ownership.handle(Time::ZERO, Input::Defined(Slot(0), KeyHash::of("web")));
+    ownership.handle(Time::ZERO, Input::Unable(Slot(0), "alice".into(), true));
     let bob = Member {
         standing: Standing::Draining,
         ..Member::new("bob")
     };
-    kept.handle(Time::ZERO, Input::Joined(bob));
-    kept.handle(Time::ZERO, Input::Defined(Slot(0), KeyHash::of("web")));
-    assert!(!kept.is_owner(Slot(0), "alice"), "the same target again");
-    kept.handle(Time::ZERO, Input::Defined(Slot(0), KeyHash::of("db")));
-    assert!(kept.is_owner(Slot(0), "alice"));
+    ownership.handle(Time::ZERO, Input::Joined(bob));
+    ownership.handle(Time::ZERO, Input::Defined(Slot(0), KeyHash::of("web")));
+    assert!(
+        !ownership.is_owner(Slot(0), "alice"),
+        "the same target again"
+    );
+    ownership.handle(Time::ZERO, Input::Defined(Slot(0), KeyHash::of("db")));
+    assert!(ownership.is_owner(Slot(0), "alice"));
 }
 
 #[test]
-fn a_change_names_the_one_who_left_even_when_another_came_since() {
-    let mut kept = Ownership::new();
-    kept.handle(Time::ZERO, Input::Joined(Member::new("alice")));
-    kept.handle(Time::ZERO, Input::Defined(Slot(0), KeyHash::of("web")));
-    kept.handle(Time::ZERO, Input::Left("alice".into()));
-    kept.handle(Time::ZERO, Input::Joined(Member::new("bob")));
-    let said: Vec<String> = std::iter::from_fn(|| kept.poll())
+fn a_change_names_the_departed_owner_even_after_another_member_joined() {
+    let mut ownership = Ownership::new();
+    ownership.handle(Time::ZERO, Input::Joined(Member::new("alice")));
+    ownership.handle(Time::ZERO, Input::Defined(Slot(0), KeyHash::of("web")));
+    ownership.handle(Time::ZERO, Input::Left("alice".into()));
+    ownership.handle(Time::ZERO, Input::Joined(Member::new("bob")));
+    let changes: Vec<String> = std::iter::from_fn(|| ownership.poll())
         .map(|Output::Changed(change)| format!("{:?} {:?}", change.before, change.after))
         .collect();
     let expected = [r#"[] ["alice"]"#, r#"["alice"] ["bob"]"#];
-    assert_eq!(said, expected);
+    assert_eq!(changes, expected);
 }
 
 #[test]
-fn who_comes_when_all_places_are_taken_is_counted_and_left_out_until_somebody_leaves() {
-    let mut kept = Ownership::new();
-    let mut tell = |input| {
-        kept.handle(Time::ZERO, input);
-        kept.refused()
+fn joins_beyond_the_member_limit_are_rejected_until_a_member_leaves() {
+    let mut ownership = Ownership::new();
+    let mut handle = |input| {
+        ownership.handle(Time::ZERO, input);
+        ownership.refused()
     };
     for n in 0..MEMBERS_MAX {
-        assert_eq!(tell(Input::Joined(Member::new(&format!("n{n}")))), 0);
+        assert_eq!(handle(Input::Joined(Member::new(&format!("n{n}")))), 0);
     }
-    assert_eq!(tell(Input::Joined(Member::new("late"))), 1);
-    assert_eq!(tell(Input::Left("n7".into())), 1);
-    assert_eq!(tell(Input::Joined(Member::new("late"))), 1);
-    assert!(kept.members().any(|m| &*m.name == "late"));
-    assert_eq!(kept.members().count(), MEMBERS_MAX);
+    assert_eq!(handle(Input::Joined(Member::new("late"))), 1);
+    assert_eq!(handle(Input::Left("n7".into())), 1);
+    assert_eq!(handle(Input::Joined(Member::new("late"))), 1);
+    assert!(ownership.members().any(|m| &*m.name == "late"));
+    assert_eq!(ownership.members().count(), MEMBERS_MAX);
 }

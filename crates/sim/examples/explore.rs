@@ -225,7 +225,7 @@ fn minimized(
                 .iter()
                 .all(|it| it.invariant != invariant)
     };
-    // Without a witness of the uplink, the violation would have another, unavoidable cause.
+    // If the nodes cannot test their uplink against some host, the violation is unavoidable.
     let has_witness = |it: &Scenario| {
         let mut public = it.sinks.iter().filter(|sink| !sink.private).peekable();
         public.peek().is_some() && public.all(|sink| sink.site.is_empty())

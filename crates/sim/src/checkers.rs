@@ -27,12 +27,13 @@ pub(crate) use config::{CONVERGENCE, disagreement};
 pub use independence::{check_independence, without_unrelated};
 pub(crate) use truth::{Truth, recovery_time, verdict_time};
 
-/// A property of every run. T is a target's time to a verdict plus 60 s.
+/// A property of every run. T, the alert deadline, is a target's time to a verdict plus 60 s.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Invariant {
     /// A: if a target fails, or no running node can check it, for T, every matching sink that a
-    /// running node reaches has an open alert that covers it. So it has for a node's own fault.
+    /// running node reaches has an open alert that covers it. The same holds for a node's own
+    /// fault.
     NoSilence,
     /// A: the dead man's switch is not called while such an alert is missing from any sink.
     HonestSwitch,

@@ -65,7 +65,7 @@ impl Effect {
     }
 }
 
-/// The state of the way from one site to another.
+/// The state of the network path from one site to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Path {
     /// It loses this many of a thousand packets on the source's and on the destination's uplink.
@@ -294,7 +294,7 @@ impl Environment {
         filter.map_or(self.sites[site].access, |it| it.step.access)
     }
 
-    /// The way from one site to another.
+    /// The network path from one site to another.
     #[must_use]
     pub fn path(&self, from: usize, to: usize, at: Time) -> Path {
         let loss = |site| {
@@ -310,7 +310,7 @@ impl Environment {
         }
     }
 
-    /// The way from a node to a target.
+    /// The network path from a node to a target.
     #[must_use]
     pub fn path_to_target(&self, node: usize, target: usize, at: Time) -> Path {
         match self.original(target).local {
@@ -319,7 +319,7 @@ impl Environment {
         }
     }
 
-    /// The way from a node to a sink.
+    /// The network path from a node to a sink.
     #[must_use]
     pub fn path_to_sink(&self, node: usize, sink: usize, at: Time) -> Path {
         let (from, to) = (self.nodes[node].1, self.sink_sites[sink]);

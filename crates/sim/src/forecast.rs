@@ -17,9 +17,9 @@ use crate::scenario::{
 };
 pub use measure::{Bounds, Fate, Forecast, Gap, Healed, Share, Spread, Summary};
 
-/// Before this time and one check, no target fails.
+/// No target fails until this time plus one check has passed.
 const START: Duration = Duration::from_secs(10);
-/// What is left between a recovery's bound and the end.
+/// The margin between the last recovery deadline and the end of the run.
 const MARGIN: Duration = Duration::from_secs(5);
 
 /// A cluster and what happens to it. Nodes are `n1`, `n2` and so on, and targets `t1`, `t2`.
@@ -231,7 +231,7 @@ impl Simulation {
                 .then(|| self.target())
                 .into_iter()
                 .collect(),
-            // A sink is also the nodes' witness of their uplink.
+            // The nodes also use a sink to test their uplink.
             sinks: vec![Sink {
                 name: "sink".into(),
                 alive: self.zones.is_none(),

@@ -23,7 +23,7 @@ pub const ALL: [(&str, Generator); 5] = [
     ("bulk", bulk),
 ];
 
-/// A scenario in the making.
+/// A scenario under construction.
 struct Draw {
     rng: Rng,
     scenario: Scenario,

@@ -1,4 +1,4 @@
-//! Runs whole nodes in a simulated world, and judges them by what users can observe.
+//! Runs whole nodes in a simulated world, and checks invariants on what users can observe.
 //!
 //! | Module | Job |
 //! |---|---|

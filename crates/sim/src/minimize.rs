@@ -39,7 +39,7 @@ pub fn minimize(scenario: &Scenario, mut fails: impl FnMut(&Scenario) -> bool) -
     }
 }
 
-/// The line with one of its words left out or made smaller; `None` if it has no such word.
+/// The line with one of its words removed or reduced; `None` if it has no such word.
 fn simplify(line: &str, index: usize) -> Option<Vec<String>> {
     let words: Vec<&str> = line.split(' ').collect();
     let number = |text: &str| text.parse::<f64>().map_or(0, |it| it as u64);

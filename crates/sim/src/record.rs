@@ -1,7 +1,7 @@
 //! What users could observe of a run: requests to targets and sinks, API responses, logs, metrics.
 //!
-//! Checkers judge a run from this record and its scenario alone. Nodes, targets and sinks are the
-//! indexes of [`crate::Environment`]. Times are true times, whatever a node's clock showed.
+//! Checkers evaluate a run from this record and its scenario alone. Nodes, targets and sinks are
+//! the indexes of [`crate::Environment`]. Times are true times, whatever a node's clock showed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

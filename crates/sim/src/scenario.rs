@@ -1,6 +1,6 @@
 //! A scenario: a deployment and everything that happens to it, as plain data.
 //!
-//! `text.rs` reads and writes scenarios as text. Does not know how a scenario is run or judged.
+//! `text.rs` reads and writes scenarios as text. Does not know how a scenario is run or checked.
 
 mod action;
 mod text;
@@ -29,7 +29,7 @@ pub struct Scenario {
     pub sites: Vec<Site>,
     /// A scenario with one node runs it without a `cluster` section.
     pub nodes: Vec<Node>,
-    /// Entries with the same name are editions of one target.
+    /// Entries with the same name are editions (successive definitions) of one target.
     pub targets: Vec<Target>,
     /// The sinks in every node's config.
     pub sinks: Vec<Sink>,

@@ -1,8 +1,9 @@
-//! What a target takes on a node that only shows it, counted to the byte.
+//! Measures the memory per target on a node that does not own it.
 //!
-//! A counting allocator under whole nodes in the simulator: the same fleet with twice as many
-//! targets, and the difference is theirs. The counts are exact, and the same on every machine of
-//! one word size. `ROUNDSMAN_SEEDS=3 cargo test -p roundsman-sim --test memory -- --nocapture` prints them.
+//! Whole nodes run in the simulator under a counting allocator. The cost of a target is the
+//! difference to the same cluster with twice as many targets. The counts are exact, and the same on
+//! every machine of one word size. To print them, run `ROUNDSMAN_SEEDS=3 cargo test -p
+//! roundsman-sim --test memory -- --nocapture`.
 
 use std::alloc::System;
 use std::time::Duration;
@@ -14,13 +15,13 @@ use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 #[global_allocator]
 static COUNTED: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-/// The goal: so many bytes beside the definition's own.
+/// The limit in bytes per target, excluding its definition.
 const GOAL: f64 = 400.0;
-/// What an allocator adds to each piece, on average: a header of eight bytes, and rounding up to
-/// the next multiple of sixteen.
+/// The average overhead per allocation: a header of eight bytes, and rounding up to the next
+/// multiple of sixteen.
 const PIECE: f64 = 8.0 + 7.5;
 
-/// Bytes and pieces that are held now.
+/// The bytes and the number of live allocations.
 fn held() -> (usize, usize) {
     let stats = COUNTED.stats();
     (
@@ -35,8 +36,8 @@ fn scenario(nodes: u32, targets: u32, is_rich: bool) -> Scenario {
         true => "frontend.shop.eu-central.cloud1.host team=payments path=60",
         false => "host",
     };
-    // The targets come after the nodes have met. Otherwise the order of their starts would decide
-    // how many each owns for a moment, and keeps the capacity for.
+    // Add the targets after the cluster has formed. Otherwise the start order would decide how many
+    // each node briefly owns, and keeps the capacity for.
     let name = target.split(' ').next().expect("a name");
     let text = format!(
         "seed 1\ndetail minimal\nnode n count={nodes} join=n1,n2,n3,n4,n5 file=first\n\
@@ -46,7 +47,7 @@ fn scenario(nodes: u32, targets: u32, is_rich: bool) -> Scenario {
     text.parse().expect("a valid scenario")
 }
 
-/// What a cluster holds once it has settled, in bytes with what the allocator adds.
+/// The heap size of a settled cluster in bytes, including allocator overhead.
 fn cluster(nodes: u32, targets: u32, is_rich: bool) -> f64 {
     let before = held();
     let mut cluster = Cluster::new(&scenario(nodes, targets, is_rich)).without_shared_files();
@@ -60,7 +61,7 @@ fn cluster(nodes: u32, targets: u32, is_rich: bool) -> f64 {
     (after.0 - before.0) as f64 + (after.1 - before.1) as f64 * PIECE
 }
 
-/// Bytes for each of as many targets more, on each node: one target in `nodes` is its own.
+/// The bytes per additional target on each node, which owns one target in `nodes`.
 fn more(targets: u32, nodes: u32, is_rich: bool) -> f64 {
     let few = cluster(nodes, targets, is_rich);
     let many = cluster(nodes, 2 * targets, is_rich);
@@ -73,8 +74,8 @@ fn definition_bytes(is_rich: bool) -> f64 {
     health::encode_definition(&definition).len() as f64
 }
 
-/// Bytes per target that a node does not own, beside its definition's. Of 12 and of 24 nodes one
-/// owns it; so the second takes less by a 24th of what owning takes, and the rest by another.
+/// The bytes per target that a node does not own, excluding its definition. The extra cost of owned
+/// targets is removed by extrapolating from clusters of 12 and 24 nodes.
 #[expect(clippy::print_stdout, reason = "the figures are the result")]
 fn beside(targets: u32, is_rich: bool) -> f64 {
     let (half, whole) = (more(targets, 12, is_rich), more(targets, 24, is_rich));
@@ -89,9 +90,9 @@ fn beside(targets: u32, is_rich: bool) -> f64 {
 }
 
 #[test]
-fn a_target_that_a_node_only_shows_takes_at_most_400_bytes_beside_its_definition() {
+fn a_target_takes_at_most_400_bytes_plus_its_definition_on_a_non_owner() {
     // One test, because the allocator counts for all threads. Tables double at some of these sizes.
-    // CI runs the first size, and the campaign all of them.
+    // CI runs the first size, and runs with more seeds cover all of them.
     let sizes = [(1_000, true), (1_000, false), (1_600, false)];
     for ((targets, is_rich), _) in sizes.into_iter().zip(world::seeds(1)) {
         let beside = beside(targets, is_rich);

@@ -1,8 +1,8 @@
 //! A compact encoding of the dots that a peer claims to have on disk.
 //!
 //! A node keeps one claim per peer and origin: a million in a cluster of a thousand. Peers claim
-//! similar prefixes, so each is stored as one byte, its distance below a shared baseline ([`Row`]).
-//! Peers with identical claims share the whole array and keep only their later updates.
+//! similar prefixes, so each is stored as one byte, its distance below a shared [`Baseline`]. Peers
+//! with identical claims share the whole array and keep only their later updates.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,23 +10,23 @@ use std::sync::Arc;
 use crate::{Seen, Slot};
 
 /// The peer claims nothing for this slot.
-const UNSAID: u8 = u8::MAX - 1;
+const NO_CLAIM: u8 = u8::MAX - 1;
 /// The claim is stored separately: it is too far from the baseline, or has gaps.
-const APART: u8 = u8::MAX;
+const OUTLIER: u8 = u8::MAX;
 /// The headroom of a new baseline above the claims that it is built from.
-const ABOVE: u64 = 64;
+const HEADROOM: u64 = 64;
 /// A new baseline is tried when more than about one claim in this many is stored separately.
-const FIT: usize = 16;
+const OUTLIER_RATIO: usize = 16;
 
 /// The baseline, by slot.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Row(Arc<[u64]>);
+pub(crate) struct Baseline(Arc<[u64]>);
 
-impl Row {
+impl Baseline {
     fn above(seen: &BTreeMap<Slot, Seen>) -> Self {
         let mut above = vec![0; end_of(seen)];
         for (&slot, seen) in seen {
-            above[usize::from(slot)] = seen.prefix() + ABOVE;
+            above[usize::from(slot)] = seen.prefix() + HEADROOM;
         }
         Self(above.into())
     }
@@ -36,73 +36,77 @@ impl Row {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Claims {
     /// The last full vector; `None` until one arrives.
-    said: Option<Arc<Said>>,
+    vector: Option<Arc<EncodedVector>>,
     /// Later updates, which take precedence.
-    since: BTreeMap<Slot, Seen>,
+    updates: BTreeMap<Slot, Seen>,
 }
 
 /// One encoded vector.
 #[derive(Clone, Debug, Default)]
-struct Said {
-    row: Row,
-    /// How far below the row, by slot.
+struct EncodedVector {
+    baseline: Baseline,
+    /// The distance below the baseline, by slot.
     below: Box<[u8]>,
-    apart: BTreeMap<Slot, Seen>,
+    outliers: BTreeMap<Slot, Seen>,
 }
 
 impl Claims {
-    /// Encodes a vector against `row`, replacing `row` if it no longer fits.
-    pub(crate) fn of(seen: &BTreeMap<Slot, Seen>, row: &mut Row) -> Self {
-        let mut said = Said::of(seen, row);
-        if said.apart.len() * FIT > seen.len() + FIT * FIT {
-            let other = Row::above(seen);
-            let again = Said::of(seen, &other);
-            if again.apart.len() < said.apart.len() {
-                (said, *row) = (again, other);
+    /// Encodes a vector against `baseline`, replacing `baseline` if it no longer fits.
+    pub(crate) fn of(seen: &BTreeMap<Slot, Seen>, baseline: &mut Baseline) -> Self {
+        let mut vector = EncodedVector::of(seen, baseline);
+        if vector.outliers.len() * OUTLIER_RATIO > seen.len() + OUTLIER_RATIO * OUTLIER_RATIO {
+            let other = Baseline::above(seen);
+            let reencoded = EncodedVector::of(seen, &other);
+            if reencoded.outliers.len() < vector.outliers.len() {
+                (vector, *baseline) = (reencoded, other);
             }
         }
         Self {
-            said: Some(Arc::new(said)),
-            since: BTreeMap::new(),
+            vector: Some(Arc::new(vector)),
+            updates: BTreeMap::new(),
         }
     }
 
-    /// What is claimed of an origin; `None` if nothing was said of it.
+    /// The claim for an origin; `None` if the peer reported none.
     pub(crate) fn get(&self, slot: Slot) -> Option<Seen> {
-        let since = self.since.get(&slot).cloned();
-        since.or_else(|| self.said.as_ref()?.get(slot))
+        let updates = self.updates.get(&slot).cloned();
+        updates.or_else(|| self.vector.as_ref()?.get(slot))
     }
 
-    /// Up to where everything is claimed; 0 if nothing was said.
+    /// The contiguous prefix of the claim for an origin; 0 if the peer reported none.
     pub(crate) fn prefix(&self, slot: Slot) -> u64 {
-        if let Some(seen) = self.since.get(&slot) {
+        if let Some(seen) = self.updates.get(&slot) {
             return seen.prefix();
         }
-        self.said.as_ref().map_or(0, |said| said.prefix(slot))
+        self.vector.as_ref().map_or(0, |vector| vector.prefix(slot))
     }
 
     pub(crate) fn insert(&mut self, slot: Slot, seen: Seen) {
-        self.since.insert(slot, seen);
+        self.updates.insert(slot, seen);
     }
 
     /// Whether the peer has claimed nothing at all.
     pub(crate) fn is_empty(&self) -> bool {
-        self.since.is_empty() && self.said.as_ref().is_none_or(|said| said.below.is_empty())
+        self.updates.is_empty()
+            && self
+                .vector
+                .as_ref()
+                .is_none_or(|vector| vector.below.is_empty())
     }
 
     /// Whether both are equal by pointer. May be false for equal claims.
     pub(crate) fn is_shared_with(&self, other: &Self) -> bool {
-        let are_same = match (&self.said, &other.said) {
+        let are_same = match (&self.vector, &other.vector) {
             (Some(one), Some(two)) => Arc::ptr_eq(one, two),
             (one, two) => one.is_none() && two.is_none(),
         };
-        are_same && self.since.is_empty() && other.since.is_empty()
+        are_same && self.updates.is_empty() && other.updates.is_empty()
     }
 
-    /// One beyond the last slot of which anything was said.
+    /// One past the last slot that has a claim.
     pub(crate) fn end(&self) -> usize {
-        let said = self.said.as_ref().map_or(0, |said| said.below.len());
-        said.max(end_of(&self.since))
+        let vector = self.vector.as_ref().map_or(0, |vector| vector.below.len());
+        vector.max(end_of(&self.updates))
     }
 }
 
@@ -111,40 +115,40 @@ fn end_of(seen: &BTreeMap<Slot, Seen>) -> usize {
     last.map_or(0, |(&slot, _)| usize::from(slot) + 1)
 }
 
-impl Said {
-    fn of(seen: &BTreeMap<Slot, Seen>, row: &Row) -> Self {
-        let mut said = Self {
-            row: row.clone(),
-            below: vec![UNSAID; end_of(seen)].into(),
-            apart: BTreeMap::new(),
+impl EncodedVector {
+    fn of(seen: &BTreeMap<Slot, Seen>, baseline: &Baseline) -> Self {
+        let mut vector = Self {
+            baseline: baseline.clone(),
+            below: vec![NO_CLAIM; end_of(seen)].into(),
+            outliers: BTreeMap::new(),
         };
         for (&slot, seen) in seen {
-            let above = row.0.get(usize::from(slot));
+            let above = baseline.0.get(usize::from(slot));
             let below = above.and_then(|above| above.checked_sub(seen.prefix()));
             let near = below.and_then(|below| u8::try_from(below).ok());
-            let near = near.filter(|below| *below < UNSAID && seen.beyond().is_empty());
-            said.below[usize::from(slot)] = near.unwrap_or(APART);
+            let near = near.filter(|below| *below < NO_CLAIM && seen.beyond().is_empty());
+            vector.below[usize::from(slot)] = near.unwrap_or(OUTLIER);
             if near.is_none() {
-                said.apart.insert(slot, seen.clone());
+                vector.outliers.insert(slot, seen.clone());
             }
         }
-        said
+        vector
     }
 
     fn prefix(&self, slot: Slot) -> u64 {
         match self.below.get(usize::from(slot)) {
-            None | Some(&UNSAID) => 0,
-            Some(&APART) => self.apart.get(&slot).map_or(0, Seen::prefix),
-            Some(&below) => self.row.0[usize::from(slot)] - u64::from(below),
+            None | Some(&NO_CLAIM) => 0,
+            Some(&OUTLIER) => self.outliers.get(&slot).map_or(0, Seen::prefix),
+            Some(&below) => self.baseline.0[usize::from(slot)] - u64::from(below),
         }
     }
 
     fn get(&self, slot: Slot) -> Option<Seen> {
         match *self.below.get(usize::from(slot))? {
-            UNSAID => None,
-            APART => self.apart.get(&slot).cloned(),
+            NO_CLAIM => None,
+            OUTLIER => self.outliers.get(&slot).cloned(),
             below => {
-                let above = self.row.0[usize::from(slot)];
+                let above = self.baseline.0[usize::from(slot)];
                 Some(Seen::up_to(above - u64::from(below)))
             }
         }
@@ -159,14 +163,14 @@ mod tests {
 
     fn all(claims: &Claims) -> BTreeMap<Slot, Seen> {
         let slots = (0..claims.end()).map(|slot| Slot::try_from(slot).unwrap());
-        let said = slots.filter_map(|slot| Some((slot, claims.get(slot)?)));
-        said.collect()
+        let vector = slots.filter_map(|slot| Some((slot, claims.get(slot)?)));
+        vector.collect()
     }
 
     #[test]
-    fn what_was_said_later_goes_before_what_is_shared_and_changes_no_other_peer() {
-        let said = BTreeMap::from([(1, Seen::up_to(5)), (2, Seen::up_to(7))]);
-        let mut one = Claims::of(&said, &mut Row::default());
+    fn later_updates_override_the_shared_vector_without_affecting_other_peers() {
+        let vector = BTreeMap::from([(1, Seen::up_to(5)), (2, Seen::up_to(7))]);
+        let mut one = Claims::of(&vector, &mut Baseline::default());
         let other = one.clone();
         assert!(one.is_shared_with(&other));
         one.insert(2, Seen::up_to(9));
@@ -174,14 +178,14 @@ mod tests {
         let (five, nine, first) = (Seen::up_to(5), Seen::up_to(9), Seen::up_to(1));
         assert_eq!(all(&one), [(1, five), (2, nine), (3, first)].into());
         assert_eq!((one.prefix(2), other.prefix(2)), (9, 7));
-        assert_eq!(all(&other), said);
+        assert_eq!(all(&other), vector);
         assert!(!one.is_shared_with(&other));
     }
 
     #[test]
-    fn nothing_said_is_not_the_same_as_nothing_seen() {
-        let said = BTreeMap::from([(1, Seen::default())]);
-        let claims = Claims::of(&said, &mut Row::default());
+    fn a_missing_claim_differs_from_an_empty_claim() {
+        let vector = BTreeMap::from([(1, Seen::default())]);
+        let claims = Claims::of(&vector, &mut Baseline::default());
         assert_eq!(
             (claims.get(0), claims.get(1)),
             (None, Some(Seen::default()))
@@ -193,27 +197,27 @@ mod tests {
         assert!(!claims.is_empty() && Claims::default().is_empty());
     }
 
-    /// Broken once: a claim of nothing beyond the end of the row had no place in it.
+    /// Regression test: an empty claim beyond the end of the baseline could not be stored.
     #[test]
-    fn whatever_is_said_is_kept_as_it_was_said() {
+    fn encoding_preserves_arbitrary_claims() {
         for seed in 0..300 {
             let mut rng = Rng::new(seed);
-            let mut row = Row::default();
+            let mut baseline = Baseline::default();
             for _ in 0..20 {
                 let scale = [3, 100, 400, 1 << 40][usize::try_from(rng.below(4)).unwrap()];
-                let mut said = BTreeMap::new();
+                let mut vector = BTreeMap::new();
                 for slot in 0..Slot::try_from(rng.below(60)).unwrap() {
                     let mut seen = Seen::up_to(scale + rng.below(scale));
                     if rng.chance(5) {
                         seen.add(seen.prefix() + 3, seen.prefix() + 4);
                     }
                     if rng.chance(80) {
-                        said.insert(slot, seen);
+                        vector.insert(slot, seen);
                     }
                 }
-                let claims = Claims::of(&said, &mut row);
-                assert_eq!(all(&claims), said, "seed {seed}");
-                let prefixes = said.iter().map(|(slot, seen)| (*slot, seen.prefix()));
+                let claims = Claims::of(&vector, &mut baseline);
+                assert_eq!(all(&claims), vector, "seed {seed}");
+                let prefixes = vector.iter().map(|(slot, seen)| (*slot, seen.prefix()));
                 assert!(
                     prefixes
                         .into_iter()
@@ -225,15 +229,15 @@ mod tests {
     }
 
     #[test]
-    fn peers_that_are_near_each_other_take_a_byte_for_each_origin() {
-        let mut row = Row::default();
+    fn claims_near_the_baseline_take_one_byte_per_origin() {
+        let mut baseline = Baseline::default();
         for step in 0..500_u64 {
             let near = |slot: Slot| Seen::up_to(1_000 + u64::from(slot % 7) * 20 + step);
-            let said: BTreeMap<Slot, Seen> = (0..1_000).map(|slot| (slot, near(slot))).collect();
-            let claims = Claims::of(&said, &mut row);
-            let said = claims.said.expect("something was");
-            assert_eq!(said.apart.len(), 0, "step {step}");
-            assert_eq!(said.below.len(), 1_000);
+            let vector: BTreeMap<Slot, Seen> = (0..1_000).map(|slot| (slot, near(slot))).collect();
+            let claims = Claims::of(&vector, &mut baseline);
+            let vector = claims.vector.expect("a vector was stored");
+            assert_eq!(vector.outliers.len(), 0, "step {step}");
+            assert_eq!(vector.below.len(), 1_000);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Who writes, and the protocol's numbers, with their bounds.
+//! The writer's identity and the protocol's parameters, with their bounds.
 
 use base::{Duration, NodeId, Origin};
 use thiserror::Error;
@@ -8,32 +8,32 @@ use thiserror::Error;
 pub struct Config {
     /// This node.
     pub me: NodeId,
-    /// Whose writes this node's are, on a new disk: random. A store that finds an older origin of
-    /// its own on its disk draws a fresh one from [`Self::seed`].
+    /// A random origin for this node's writes on a new disk. A store that finds an earlier origin
+    /// of its own on disk derives a fresh one from [`Self::seed`].
     pub origin: Origin,
-    /// All randomness comes from here, fresh origins too: must differ between boots.
+    /// The seed for all randomness, including fresh origins. Must differ between boots.
     pub seed: u64,
     /// The store has never had a peer, so closed origins need not be remembered. Default false.
     pub is_sole: bool,
-    /// Bytes of one datagram of the store at most. Default 1,200; 200 to 65,000.
+    /// The maximum size of a store datagram in bytes. Default 1,200; 200 to 65,000.
     pub packet_size: usize,
-    /// One peer is compared with this often. Default 1 s; 50 ms to 1 h.
+    /// The anti-entropy interval; each pull goes to one peer. Default 1 s; 50 ms to 1 h.
     pub pull_every: Duration,
-    /// Whether news is pushed at all; without, peers learn by comparing only. Default true.
+    /// Whether new entries are pushed; otherwise only anti-entropy spreads them. Default true.
     pub push: bool,
-    /// How many peers get news in one round. Default 3; 1 to 1,000.
+    /// The number of peers that each push round reaches. Default 3; 1 to 1,000.
     pub fan_out: usize,
-    /// The least time between two rounds of pushes. Default 100 ms; 5 ms to 10 s.
+    /// The minimum time between push rounds. Default 100 ms; 5 ms to 10 s.
     pub round: Duration,
-    /// How often one node sends one piece of news, at most; 0 for 7 + ⌈log10(n + 1)⌉. Default 0.
+    /// The maximum transmissions of an entry per node; 0 means 7 + ⌈log10(n + 1)⌉. Default 0.
     pub transmissions: usize,
-    /// A rule that is broken on purpose, for tests of tests.
+    /// A deliberately injected bug, to verify that the tests detect it.
     #[doc(hidden)]
     pub defect: Option<Defect>,
 }
 
 impl Config {
-    /// What suits a local network.
+    /// The defaults for a local network.
     #[must_use]
     pub const fn lan(me: NodeId, origin: Origin, seed: u64) -> Self {
         Self {
@@ -52,8 +52,8 @@ impl Config {
     }
 
     pub(crate) fn checked(self) -> Result<Self, ConfigError> {
-        let bound = |is_well: bool, name, value: String, bounds| {
-            if is_well {
+        let bound = |is_valid: bool, name, value: String, bounds| {
+            if is_valid {
                 return Ok(());
             }
             Err(ConfigError::OutOfBounds {
@@ -92,57 +92,58 @@ impl Config {
     }
 }
 
-/// Rules that tests break to see that somebody notices.
+/// Deliberately injected bugs, which the tests must detect.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Defect {
-    /// An exchange is cut short and the vector advances to the last thing sent (Scuttlebutt's rule).
+    /// An exchange is truncated and the vector advances to the last entry sent (Scuttlebutt's
+    /// rule).
     TruncateAndAdvance,
-    /// What an entry overrides is ignored: siblings never collapse.
+    /// Causal contexts are ignored, so siblings never collapse.
     NoCollapse,
-    /// A peer that missed what was forgotten gets no reset.
+    /// A peer that missed garbage-collected writes is not reset.
     FloorIgnored,
     /// Contexts are cleared at once.
     ContextClearedEarly,
-    /// A store goes on under the origin and the counter that its disk holds.
+    /// A restarted store reuses the origin and the counter on its disk.
     CounterRolledBack,
-    /// A delete takes the local entry away and tells nobody.
+    /// A delete removes the local entry without writing a tombstone.
     DeletesWithoutDots,
-    /// Digests claim what is not on disk yet.
+    /// Digests include writes that are not on disk yet.
     ClaimsBeforeDisk,
-    /// An origin is closed while somebody may still lack its writes, and stays closed.
+    /// An origin is closed while a peer may still lack its writes, and never reopens.
     RetireEarly,
 }
 
 impl Defect {
-    /// Whether this defect is planted. Always false outside tests and the feature `defects`.
-    pub(crate) fn is_in(self, planted: Option<Self>) -> bool {
-        cfg!(any(test, feature = "defects")) && planted == Some(self)
+    /// Whether this defect is enabled. Always false outside tests and the feature `defects`.
+    pub(crate) fn is_in(self, enabled: Option<Self>) -> bool {
+        cfg!(any(test, feature = "defects")) && enabled == Some(self)
     }
 }
 
-/// A setting out of its bounds, or a record that can't be read. No state was made.
+/// An invalid setting or an unreadable record.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum ConfigError {
-    /// The value can't work.
+    /// The value is outside its allowed range.
     #[error("{name} is {value}; it must be {bounds}")]
     OutOfBounds {
-        /// Which setting.
+        /// The name of the setting.
         name: &'static str,
-        /// What it is.
+        /// The rejected value.
         value: String,
-        /// What it may be.
+        /// The allowed range.
         bounds: &'static str,
     },
-    /// A record of the store file is not one of ours.
+    /// A record of the store file cannot be decoded.
     #[error(
         "cannot read the record with key {key:02x?}: {why}; restore the store file from a \
              backup or start with an empty one"
     )]
     Record {
-        /// Where it lies.
+        /// The record's key.
         key: Vec<u8>,
-        /// What is wrong.
+        /// The reason.
         why: String,
     },
 }

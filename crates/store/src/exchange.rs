@@ -20,7 +20,7 @@ use base::{Duration, NodeId, Origin, Way, hash64};
 
 use crate::claims::Claims;
 use crate::message::{DecodeError, Message, Vector, put_seen};
-use crate::{Defect, FlushId, Known, Output, Seen, Slot, Store};
+use crate::{Defect, FlushId, OriginState, Output, Seen, Slot, Store};
 
 use receiver::Requests;
 use sender::Transfer;
@@ -30,7 +30,7 @@ const CONFIRM_EVERY: u32 = 4;
 /// Part numbers from here on are probes, which a stalled receiver echoes. Released versions never
 /// send one, and ignore it.
 const PROBE: u32 = 1 << 31;
-/// The part number that says that the sender has no such exchange.
+/// The part number that signals that the sender has no such exchange.
 const UNKNOWN: u32 = u32::MAX;
 /// The largest part that a transport has to carry. Tests use less, to reach it quickly.
 pub(crate) const PART_MAX: usize = if cfg!(test) {
@@ -41,22 +41,22 @@ pub(crate) const PART_MAX: usize = if cfg!(test) {
 /// The state of an exchange is dropped after this long without a message.
 const EXPIRY: Duration = Duration::from_mins(1);
 
-/// What is known of a peer.
+/// The replication state of one peer.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Peer {
-    /// What it claims to have on disk, by slot.
+    /// The dots that it claims to have on disk, by slot.
     pub(crate) claims: Claims,
     /// This node has caught up with the peer at least once since it became live.
-    pub(crate) is_met: bool,
+    pub(crate) is_synced: bool,
     /// The last flush that may contain a part of that first sync.
-    met_in: FlushId,
+    synced_in: FlushId,
     transfer: Option<Box<Transfer>>,
     requests: Requests,
 }
 
 /// The state of garbage collection that every push carries.
 #[derive(Debug)]
-pub(crate) struct Forgotten {
+pub(crate) struct GcState {
     /// A hash of all closed origins; 0 for none.
     pub(crate) closings: u64,
     /// The floors of the open origins.
@@ -65,13 +65,13 @@ pub(crate) struct Forgotten {
 
 /// A peer's vector, indexed by local slots.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Has {
+pub(crate) struct PeerVector {
     pub(crate) seen: BTreeMap<Slot, Seen>,
     closed: BTreeSet<Slot>,
 }
 
-impl Has {
-    /// Up to where the peer has missed nothing.
+impl PeerVector {
+    /// The sequence number up to which the peer has missed no write.
     fn reach(&self, slot: Slot) -> u64 {
         let is_closed = self.closed.contains(&slot);
         let seen = self.seen.get(&slot);
@@ -80,8 +80,8 @@ impl Has {
 }
 
 impl Store {
-    /// Takes over whom to talk to and whom to wait for.
-    pub(crate) fn meet(&mut self, live: Vec<NodeId>, frontier: Vec<NodeId>) {
+    /// Updates the live peers and the set of peers that garbage collection waits for.
+    pub(crate) fn set_peers(&mut self, live: Vec<NodeId>, frontier: Vec<NodeId>) {
         let is_first = self.live.is_empty();
         let me = self.config.me;
         let fresh: Vec<NodeId> = live
@@ -92,11 +92,11 @@ impl Store {
         self.live = live.into_iter().filter(|id| *id != me).collect();
         self.alive = self.live.iter().copied().collect();
         self.frontier = frontier.into_iter().filter(|id| *id != me).collect();
-        self.mute = self.frontier.first().copied();
+        self.maybe_without_claims = self.frontier.first().copied();
         let known = |id: &NodeId| self.alive.contains(id) || self.frontier.contains(id);
         self.peers.retain(|id, _| known(id));
         for (id, peer) in &mut self.peers {
-            peer.is_met &= self.alive.contains(id);
+            peer.is_synced &= self.alive.contains(id);
         }
         // Sync with new peers at once instead of waiting for their turn.
         let hash = self.hash();
@@ -115,19 +115,20 @@ impl Store {
     /// of any pair.
     pub(crate) fn pull_one(&mut self) {
         let mut next = None;
-        while let Some(peer) = self.turns.pop() {
+        while let Some(peer) = self.pull_order.pop() {
             if self.is_live(peer) {
                 next = Some(peer);
                 break;
             }
         }
         let peer = next.unwrap_or_else(|| {
-            self.turns.clone_from(&self.live);
-            for i in (1..self.turns.len()).rev() {
+            self.pull_order.clone_from(&self.live);
+            for i in (1..self.pull_order.len()).rev() {
                 let j = self.rng.below(i as u64 + 1);
-                self.turns.swap(i, usize::try_from(j).expect("an index"));
+                self.pull_order
+                    .swap(i, usize::try_from(j).expect("an index"));
             }
-            self.turns.pop().expect("somebody is live")
+            self.pull_order.pop().expect("there is a live peer")
         });
         let hash = self.hash();
         self.send(peer, Way::Datagram, &Message::Pull(hash));
@@ -168,7 +169,7 @@ impl Store {
         self.hashed
     }
 
-    /// What is claimed of an origin is more than it was, or the origin is new.
+    /// Marks an origin's term in the hash as stale, because its claim has grown or is new.
     pub(crate) fn claim_changed(&mut self, slot: Slot) {
         let known = &mut self.known[usize::from(slot)];
         if !std::mem::replace(&mut known.is_unhashed, true) {
@@ -176,7 +177,7 @@ impl Store {
         }
     }
 
-    pub(crate) fn hash_of(&self, known: &Known) -> u64 {
+    pub(crate) fn hash_of(&self, known: &OriginState) -> u64 {
         let claim = self.claim(known);
         let mut w = Writer::new();
         w.raw(&known.origin.0.to_le_bytes());
@@ -192,16 +193,16 @@ impl Store {
     }
 
     /// The floors and closed origins, cached until they change.
-    pub(crate) fn forgotten(&mut self) -> Arc<Forgotten> {
-        if let Some(forgotten) = &self.forgotten {
-            return Arc::clone(forgotten);
+    pub(crate) fn gc_state(&mut self) -> Arc<GcState> {
+        if let Some(gc_state) = &self.gc_state {
+            return Arc::clone(gc_state);
         }
-        let forgotten = Arc::new(Forgotten {
+        let gc_state = Arc::new(GcState {
             closings: self.closings(),
             floors: self.floors_of(|known| !known.is_closed()),
         });
-        self.forgotten = Some(Arc::clone(&forgotten));
-        forgotten
+        self.gc_state = Some(Arc::clone(&gc_state));
+        gc_state
     }
 
     pub(crate) fn closings(&self) -> u64 {
@@ -217,7 +218,7 @@ impl Store {
         sum
     }
 
-    /// Takes in bytes from a peer.
+    /// Decodes and handles a message from a peer.
     pub(crate) fn receive(&mut self, from: NodeId, bytes: &[u8]) {
         let message = match Message::decode(bytes) {
             Ok(message) => message,
@@ -233,14 +234,14 @@ impl Store {
         if from == self.config.me {
             return;
         }
-        if !self.has_room_for(&message, bytes.len()) {
+        if !self.fits_origin_limit(&message, bytes.len()) {
             self.counters.crowded += 1;
             return;
         }
         self.peers.entry(from).or_default();
         match message {
-            Message::Pull(hash) => self.pulled(from, hash),
-            Message::Same(hash) => self.same(from, hash),
+            Message::Pull(hash) => self.on_pull(from, hash),
+            Message::Same(hash) => self.on_same(from, hash),
             Message::Vector {
                 exchange,
                 answer,
@@ -259,8 +260,8 @@ impl Store {
                 closings,
                 floors,
                 entries,
-            } => self.hear(from, ack, closings, floors, &entries),
-            Message::Ack(origin, seen) => self.acknowledged(from, origin, seen),
+            } => self.on_push(from, ack, closings, floors, &entries),
+            Message::Ack(origin, seen) => self.on_ack(from, origin, seen),
         }
         if !self.is_live(from) && !self.frontier.contains(&from) {
             // Unknown senders are served, but no state is kept for them.
@@ -268,40 +269,40 @@ impl Store {
         }
     }
 
-    fn pulled(&mut self, from: NodeId, hash: u64) {
+    fn on_pull(&mut self, from: NodeId, hash: u64) {
         if hash == self.hash() {
-            self.same(from, hash);
+            self.on_same(from, hash);
             self.send(from, Way::Datagram, &Message::Same(hash));
         } else {
             self.request_exchange(from, true);
         }
     }
 
-    /// The peer claims exactly what this node claims.
-    fn same(&mut self, from: NodeId, hash: u64) {
+    /// Handles a peer whose claims equal this node's.
+    fn on_same(&mut self, from: NodeId, hash: u64) {
         // This node's claims may have grown since it sent the pull.
         if hash != self.hash() {
             return;
         }
         let claims = self.claims_now(hash);
         self.peer_claims(from, claims);
-        self.lacks_nothing_of(from);
+        self.on_caught_up(from);
     }
 
-    fn lacks_nothing_of(&mut self, from: NodeId) {
+    fn on_caught_up(&mut self, from: NodeId) {
         self.peers
             .entry(from)
             .or_default()
             .requests
             .expect_nothing();
-        self.met(from);
+        self.mark_synced(from);
     }
 
-    pub(crate) fn met(&mut self, from: NodeId) {
-        if let Some(peer) = self.peers.get_mut(&from).filter(|peer| !peer.is_met) {
+    pub(crate) fn mark_synced(&mut self, from: NodeId) {
+        if let Some(peer) = self.peers.get_mut(&from).filter(|peer| !peer.is_synced) {
             let is_open = !self.batch.learned.is_empty() || !self.batch.writes.is_empty();
-            peer.is_met = true;
-            peer.met_in = FlushId(self.flush + u64::from(is_open));
+            peer.is_synced = true;
+            peer.synced_in = FlushId(self.flush + u64::from(is_open));
         }
     }
 
@@ -309,31 +310,31 @@ impl Store {
     /// reported as [`Output::Changed`].
     #[must_use]
     pub fn has_synced(&self, id: NodeId) -> bool {
-        let unwritten = self.at_disk.front().map(|(flush, _)| *flush);
-        let peer = self.peers.get(&id).filter(|peer| peer.is_met);
-        peer.is_some_and(|peer| unwritten.is_none_or(|flush| flush > peer.met_in))
+        let unwritten = self.pending_flushes.front().map(|(flush, _)| *flush);
+        let peer = self.peers.get(&id).filter(|peer| peer.is_synced);
+        peer.is_some_and(|peer| unwritten.is_none_or(|flush| flush > peer.synced_in))
     }
 
     /// Whether the first exchange with some live peer has been requested and is not on disk yet.
     #[must_use]
     pub fn is_catching_up(&self) -> bool {
         self.peers.iter().any(|(id, peer)| {
-            let has_begun = peer.is_met || !peer.requests.is_empty();
+            let has_begun = peer.is_synced || !peer.requests.is_empty();
             has_begun && self.is_live(*id) && !self.has_synced(*id)
         })
     }
 
     /// Directs the next regular pull to this peer.
     pub fn pull_next_from(&mut self, id: NodeId) {
-        self.turns.retain(|other| *other != id);
-        self.turns.push(id);
+        self.pull_order.retain(|other| *other != id);
+        self.pull_order.push(id);
     }
 
     /// This node's claims, built once and shared by all peers that report `hash`.
     fn claims_now(&mut self, hash: u64) -> Claims {
-        // Origins of which nothing is claimed are not in the hash.
+        // Origins with an empty claim are not in the hash.
         let key = (hash, self.slots.len());
-        if let Some((_, claims)) = self.agreed.as_ref().filter(|(of, _)| *of == key) {
+        if let Some((_, claims)) = self.cached_claims.as_ref().filter(|(of, _)| *of == key) {
             return claims.clone();
         }
         let open = self
@@ -341,8 +342,8 @@ impl Store {
             .values()
             .map(|&slot| (slot, &self.known[usize::from(slot)]));
         let claims = open.map(|(slot, known)| (slot, self.claim(known).clone()));
-        let claims = Claims::of(&claims.collect(), &mut self.row);
-        self.agreed = Some((key, claims.clone()));
+        let claims = Claims::of(&claims.collect(), &mut self.baseline);
+        self.cached_claims = Some((key, claims.clone()));
         claims
     }
 
@@ -354,25 +355,25 @@ impl Store {
         }
     }
 
-    /// A peer has said what it has: whoever has more sends it.
+    /// Compares a peer's vector with the local one, then sends or requests the missing entries.
     fn compare(&mut self, from: NodeId, exchange: u32, answer: bool, vector: &Vector) {
         let has = self.by_slot(vector);
-        let nothing = Seen::default();
+        let empty = Seen::default();
         let (mut lacks, mut knows_more) = (false, false);
         let mut all = has.seen.iter().peekable();
         for (slot, known) in (0..).zip(&self.known) {
             let theirs = all.next_if(|(of, _)| **of == slot);
-            let theirs = theirs.map_or(&nothing, |(_, theirs)| theirs);
+            let theirs = theirs.map_or(&empty, |(_, theirs)| theirs);
             let (covers, is_covered) = (known.seen.covers(theirs), theirs.covers(&known.seen));
             let (here, there) = (known.is_closed(), has.closed.contains(&slot));
             // With equal dots, a closing that only one side knows still has to be exchanged.
             lacks |= !is_covered || (covers && here && !there);
             knows_more |= !covers || (is_covered && there && !here);
         }
-        let claims = Claims::of(&has.seen, &mut self.row);
+        let claims = Claims::of(&has.seen, &mut self.baseline);
         self.peer_claims(from, claims);
         if !knows_more {
-            self.lacks_nothing_of(from);
+            self.on_caught_up(from);
         }
         if lacks {
             self.start_transfer(from, exchange, has);
@@ -383,7 +384,7 @@ impl Store {
         }
     }
 
-    pub(crate) fn by_slot(&mut self, vector: &Vector) -> Has {
+    pub(crate) fn by_slot(&mut self, vector: &Vector) -> PeerVector {
         // Both lists are sorted by origin, so a merge join finds most slots.
         let mut held = self.slots.iter().peekable();
         let mut seen: Vec<(Slot, Seen)> = Vec::with_capacity(vector.seen.len());
@@ -398,7 +399,7 @@ impl Store {
         for (origin, theirs) in not_found {
             seen.push((self.slot(*origin), theirs.clone()));
         }
-        let mut has = Has {
+        let mut has = PeerVector {
             seen: seen.into_iter().collect(),
             closed: BTreeSet::new(),
         };
@@ -410,12 +411,12 @@ impl Store {
         has
     }
 
-    pub(crate) fn floors_of(&self, counts: impl Fn(&Known) -> bool) -> Vec<(Origin, u64)> {
+    pub(crate) fn floors_of(&self, counts: impl Fn(&OriginState) -> bool) -> Vec<(Origin, u64)> {
         let some = self.known.iter().filter(|k| k.floor > 0 && counts(k));
         some.map(|known| (known.origin, known.floor)).collect()
     }
 
-    /// Notes what a peer has on disk, and what of ours is thereby confirmed.
+    /// Records a peer's claims, and confirms the local writes that they cover.
     pub(crate) fn peer_claims(&mut self, from: NodeId, claims: Claims) {
         if let Some(seen) = self.mine.and_then(|mine| claims.get(mine)) {
             self.confirm_seen(&seen);

@@ -1,57 +1,56 @@
-//! What a store takes in and gives out: two closed enums of plain data.
+//! The inputs and outputs of the store's state machine.
 
 use base::{NodeId, Origin, Version, Way};
 
-/// Counts what was given to the disk; a flush stands for everything up to it.
+/// The sequence number of a disk transaction. Acknowledging one also covers all earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FlushId(pub u64);
 
-/// One thing on disk: a key of the store file, and its new content or `None` to remove it.
+/// A record of the store file: a key, and its new content or `None` to remove it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Record {
-    /// Where it lies.
+    /// The record's key.
     pub key: Vec<u8>,
-    /// What it is now.
+    /// The new content.
     pub content: Option<Vec<u8>>,
 }
 
-/// What happens.
+/// An event for [`crate::Store::handle`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// The deadline has come.
+    /// The deadline has been reached.
     Tick,
-    /// Bytes came from another node.
+    /// A message arrived from another node.
     Received(NodeId, Way, Vec<u8>),
-    /// Write this; [`crate::Store::version`] then names the write.
+    /// Write a key and value; [`crate::Store::version`] then identifies the write.
     Put(Vec<u8>, Vec<u8>),
-    /// Take this key away, as a write.
+    /// Delete a key by writing a tombstone.
     Delete(Vec<u8>),
     /// The current peers. Neither list includes this node.
     Peers {
-        /// Who can be talked to.
+        /// The reachable peers.
         live: Vec<NodeId>,
         /// Peers that must have a write before its metadata is collected: the live and the recently
         /// dead.
         frontier: Vec<NodeId>,
     },
-    /// Everything up to this flush is on disk. What goes out never claims more than the disk holds.
+    /// All flushes up to this one are on disk. The store never claims a write before then.
     Persisted(FlushId),
-    /// This origin's node is gone for good: re-home its entries, then close it.
+    /// This origin's node is permanently gone: move its entries to a live origin, then close it.
     Retire(Origin),
 }
 
-/// What is to be done.
+/// An action or notification from [`crate::Store::poll`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Send this. A stream that can't be opened is no error: the protocol asks again.
+    /// Send a message. Failing to open a stream is not an error, because the protocol retries.
     Send(NodeId, Way, Vec<u8>),
-    /// Write these in one transaction, in order, then say [`Input::Persisted`].
+    /// Write these records in order in one transaction, then report [`Input::Persisted`].
     Persist(FlushId, Vec<Record>),
-    /// What is held under this key has changed and is on disk.
+    /// The entries under this key have changed, and the change is on disk.
     Changed(Vec<u8>),
-    /// The write that this names is on this node's disk and on at least one peer's; where nobody
-    /// is live, on this node's only.
+    /// This write is on the local disk and, unless there is no live peer, on at least one peer's.
     Confirmed(Version),
-    /// This node writes under another origin from now on, and why.
+    /// This node now writes under a new origin, for the given reason.
     Renamed(Origin, &'static str),
 }

@@ -23,10 +23,10 @@ mod exchange;
 mod input;
 mod merge;
 mod message;
-mod news;
+mod origin_limit;
+mod push;
 mod record;
 mod reset;
-mod room;
 mod seen;
 mod stability;
 mod staged;
@@ -45,13 +45,13 @@ use std::sync::Arc;
 
 use base::{NodeId, Origin, Rng, Time, Version, Way};
 
-use claims::{Claims, Row};
-use exchange::{Forgotten, Peer};
+use claims::{Baseline, Claims};
+use exchange::{GcState, Peer};
 use merge::{Batch, Context};
-use news::News;
+use push::PushQueue;
 use stability::Barrier;
 use staged::StagedWrites;
-use table::{At, Table};
+use table::{EntryId, Table};
 
 /// The longest key, in bytes.
 pub const KEY_MAX: usize = 1_024;
@@ -61,17 +61,17 @@ pub const VALUE_MAX: usize = 64 << 10;
 /// An entry under a key. Concurrent writes leave several, called siblings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Held<'a> {
-    /// Which write it is.
+    /// The dot of the write.
     pub version: Version,
     /// `None` for a delete.
     pub value: Option<&'a [u8]>,
-    /// How many dots of others its context still names.
+    /// The number of other origins' dots that remain in its causal context.
     pub context: usize,
-    /// The write that this one only copies, and how often it was moved.
+    /// For a copy, the original write and the number of times that it was moved.
     pub copy_of: Option<(Version, u64)>,
 }
 
-/// What was counted, for metrics.
+/// Event counts since startup, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
     /// Messages that could not be read.
@@ -80,46 +80,46 @@ pub struct Counters {
     pub too_new: u64,
     /// Writes that were refused: key or value too long.
     pub refused: u64,
-    /// Entries that came and were known already.
+    /// Received entries that were duplicates.
     pub known: u64,
-    /// Entries that came and were new.
+    /// Received entries that were new.
     pub new: u64,
-    /// Times when news was dropped because an exchange carries it better.
+    /// Times that the push backlog was dropped in favour of exchanges.
     pub backlogs: u64,
     /// Pushes that were ignored because this node needed an exchange first.
     pub late: u64,
-    /// Exchanges that ended whole.
+    /// Completed exchanges.
     pub exchanges: u64,
     /// Exchanges that reset this node.
     pub resets: u64,
-    /// Messages that named more origins than there is room for.
+    /// Messages dropped because they would exceed the limit on origins.
     pub crowded: u64,
 }
 
-/// An origin's place in the arrays.
+/// An origin's index in the per-origin arrays.
 type Slot = u16;
 
-/// A hash of claims with the number of origins, and the claims.
-type Agreed = ((u64, usize), Claims);
+/// Cached claims, keyed by their hash and the number of origins.
+type CachedClaims = ((u64, usize), Claims);
 
-/// What is known of one origin.
+/// The local state of one origin.
 #[derive(Clone, Debug, Default)]
-struct Known {
+struct OriginState {
     origin: Origin,
     seen: Seen,
     /// The part of `seen` that is on disk.
     durable: Seen,
-    /// The prefix as it was last given to the disk.
+    /// The prefix that was last submitted to the disk.
     written: u64,
     /// Seen dots beyond the prefix that have no entry on disk.
     gone: Seen,
-    /// Whether the current `gone` has been given to the disk.
+    /// Whether the current `gone` has been submitted to the disk.
     gone_written: bool,
     /// The highest number whose context or tombstone has been collected.
     floor: u64,
-    /// All frontier members had seen everything up to here when they were last looked through.
+    /// The prefix that all frontier members had claimed at the last scan.
     stable: u64,
-    /// A member of the frontier that had seen the least then.
+    /// The frontier member with the shortest prefix at that scan.
     laggard: NodeId,
     /// Its term in the hash of all claims; stale while `is_unhashed`.
     hash: u64,
@@ -128,7 +128,7 @@ struct Known {
     retired: Option<Seen>,
     /// `retired`, once that is on disk.
     closed: Option<Seen>,
-    /// It is closed once no entry carries it.
+    /// The origin is to be closed once it has no entries.
     retiring: bool,
     /// Its entries are moved to a live origin. Otherwise they stay until they are overwritten.
     moves: bool,
@@ -136,33 +136,33 @@ struct Known {
     was_mine: bool,
 }
 
-impl Known {
+impl OriginState {
     /// Whether it was closed and no further write has been seen since.
     fn is_closed(&self) -> bool {
         let all = self.retired.as_ref();
         all.is_some_and(|all| all.covers(&self.seen))
     }
 
-    /// Up to where nothing was missed.
+    /// The sequence number up to which no write was missed.
     fn reach(&self) -> u64 {
         let closed = self.retired.as_ref().map_or(0, Seen::last);
         self.seen.prefix().max(closed)
     }
 }
 
-/// One node's copy.
+/// One node's replica.
 #[derive(Clone, Debug)]
 pub struct Store {
     config: Config,
     rng: Rng,
     now: Time,
     table: Table,
-    contexts: BTreeMap<At, Context>,
+    contexts: BTreeMap<EntryId, Context>,
     /// Tombstones and entries with a context that await collection, and since when.
-    waiting: BTreeMap<(Slot, u64), (At, Time)>,
+    waiting: BTreeMap<(Slot, u64), (EntryId, Time)>,
     /// The batch that is collected next.
     barrier: Option<Barrier>,
-    known: Vec<Known>,
+    known: Vec<OriginState>,
     slots: BTreeMap<Origin, Slot>,
     /// This process's origin; `None` before its first write.
     mine: Option<Slot>,
@@ -170,40 +170,40 @@ pub struct Store {
     staged: StagedWrites,
     batch: Batch,
     flush: u64,
-    at_disk: VecDeque<(FlushId, Batch)>,
-    /// Ends of exchanges that wait for the disk, at most two for each peer.
-    held_out: VecDeque<(FlushId, NodeId, Way, Vec<u8>)>,
+    pending_flushes: VecDeque<(FlushId, Batch)>,
+    /// Final parts of exchanges that wait for a flush, at most two per peer.
+    deferred_markers: VecDeque<(FlushId, NodeId, Way, Vec<u8>)>,
     unconfirmed: BTreeSet<u64>,
     peers: BTreeMap<NodeId, Peer>,
     /// A cache of this node's claims, shared by all peers that report the same hash.
-    agreed: Option<Agreed>,
+    cached_claims: Option<CachedClaims>,
     /// The baseline that peers' claims are encoded against.
-    row: Row,
+    baseline: Baseline,
     /// The hash of all claims; the terms of `unhashed` origins are stale.
     hashed: u64,
     unhashed: Vec<Slot>,
-    forgotten: Option<Arc<Forgotten>>,
+    gc_state: Option<Arc<GcState>>,
     live: Vec<NodeId>,
     /// `live` as a set.
     alive: BTreeSet<NodeId>,
     frontier: BTreeSet<NodeId>,
     /// A member of the frontier that may have claimed nothing yet.
-    mute: Option<NodeId>,
-    /// Whether the frontier was looked through in this sweep.
+    maybe_without_claims: Option<NodeId>,
+    /// Whether the stable prefixes were already computed in this sweep.
     is_settled: bool,
     /// The peers left in this round of pulls, taken from the end.
-    turns: Vec<NodeId>,
-    news: News,
+    pull_order: Vec<NodeId>,
+    push_queue: PushQueue,
     next_pull: Time,
     next_sweep: Time,
-    /// How often what is claimed has grown.
+    /// The number of times that the local claims have grown.
     growths: u64,
     outputs: VecDeque<Output>,
     counters: Counters,
 }
 
 impl Store {
-    /// A copy as the disk held it; `records` is empty on a new disk.
+    /// Restores a replica from its disk records; `records` is empty on a new disk.
     ///
     /// # Errors
     /// When a setting is out of its bounds, or a record can't be read.
@@ -224,22 +224,22 @@ impl Store {
             staged: StagedWrites::default(),
             batch: Batch::default(),
             flush: 0,
-            at_disk: VecDeque::new(),
-            held_out: VecDeque::new(),
+            pending_flushes: VecDeque::new(),
+            deferred_markers: VecDeque::new(),
             unconfirmed: BTreeSet::new(),
             peers: BTreeMap::new(),
-            agreed: None,
-            row: Row::default(),
+            cached_claims: None,
+            baseline: Baseline::default(),
             hashed: 0,
             unhashed: Vec::new(),
-            forgotten: None,
+            gc_state: None,
             live: Vec::new(),
             alive: BTreeSet::new(),
             frontier: BTreeSet::new(),
-            mute: None,
+            maybe_without_claims: None,
             is_settled: false,
-            turns: Vec::new(),
-            news: News::default(),
+            pull_order: Vec::new(),
+            push_queue: PushQueue::default(),
             next_pull: Time::ZERO,
             next_sweep: Time::ZERO,
             growths: 0,
@@ -250,7 +250,7 @@ impl Store {
         Ok(store)
     }
 
-    /// Takes in what happened; never fails, never waits.
+    /// Processes an input. Never fails or blocks.
     pub fn handle(&mut self, now: Time, input: Input) {
         self.now = self.now.max(now);
         match input {
@@ -258,15 +258,15 @@ impl Store {
             Input::Received(from, _, bytes) => self.receive(from, &bytes),
             Input::Put(key, value) => self.write(key, Some(value)),
             Input::Delete(key) => self.write(key, None),
-            Input::Peers { live, frontier } => self.meet(live, frontier),
+            Input::Peers { live, frontier } => self.set_peers(live, frontier),
             Input::Persisted(flush) => self.persisted(flush),
             Input::Retire(origin) => self.retire(origin),
         }
-        self.turn();
+        self.run_timers();
         self.flush_batch();
     }
 
-    /// What is to be done next; drain until `None` after every [`Self::handle`].
+    /// Returns the next output. Drain until `None` after every [`Self::handle`].
     pub fn poll(&mut self) -> Option<Output> {
         let first = self.outputs.pop_front();
         if first.is_none() {
@@ -282,15 +282,15 @@ impl Store {
         let mut due = self.next_sweep;
         if !self.live.is_empty() {
             due = due.min(self.next_pull);
-            if let Some(round) = self.news.due() {
+            if let Some(round) = self.push_queue.due() {
                 due = due.min(round);
             }
         }
         Some(due)
     }
 
-    /// Everything that is due by now.
-    fn turn(&mut self) {
+    /// Runs the periodic work that is due.
+    fn run_timers(&mut self) {
         if self.now >= self.next_sweep {
             self.next_sweep = self.now + stability::SWEEP_EVERY;
             self.sweep();
@@ -303,7 +303,7 @@ impl Store {
             self.next_pull = self.now + self.config.pull_every;
             self.pull_one();
         }
-        self.spread();
+        self.push_round();
     }
 
     /// The settings.
@@ -312,7 +312,7 @@ impl Store {
         &self.config
     }
 
-    /// What was counted.
+    /// Event counts since startup.
     #[must_use]
     pub const fn counters(&self) -> Counters {
         self.counters
@@ -322,26 +322,25 @@ impl Store {
     /// wins.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<&[u8]> {
-        self.table.value(self.shown(key)?)
+        self.table.value(self.winner(key)?)
     }
 
     /// Like [`Self::get`], but shares the bytes and returns the value's offset in them. Later
     /// writes do not change them.
     pub fn share(&mut self, key: &[u8]) -> Option<(Arc<[u8]>, usize)> {
-        let shown = self.shown(key)?;
-        self.table.value(shown)?;
-        Some(self.table.share(shown))
+        let winner = self.winner(key)?;
+        self.table.value(winner)?;
+        Some(self.table.share(winner))
     }
 
     /// Like [`Self::share`], for the sibling with this version.
     pub fn share_write(&mut self, key: &[u8], version: Version) -> Option<(Arc<[u8]>, usize)> {
-        let is_it = |at: &At| self.version_of(*at) == version;
+        let is_it = |at: &EntryId| self.version_of(*at) == version;
         let at = self.table.under(key).find(is_it)?;
         Some(self.table.share(at))
     }
 
-    /// All that is held under a key, by version; more than one where writers did not know of each
-    /// other.
+    /// The entries under a key, sorted by version. Concurrent writes leave more than one.
     #[must_use]
     pub fn entries(&self, key: &[u8]) -> Vec<Held<'_>> {
         let mut held: Vec<Held<'_>> = self.table.under(key).map(|at| self.held(at)).collect();
@@ -349,19 +348,19 @@ impl Store {
         held
     }
 
-    /// Every entry with its key, in no order that means anything.
+    /// Every entry with its key, in arbitrary order.
     pub fn iter(&self) -> impl Iterator<Item = (Cow<'_, [u8]>, Held<'_>)> {
         let all = self.table.iter();
         all.map(|at| (self.table.key(at).whole(), self.held(at)))
     }
 
-    /// How many entries are held, deletes included.
+    /// The number of entries, including tombstones.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.table.len()
     }
 
-    /// Whether nothing is held.
+    /// Whether there are no entries.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
@@ -378,32 +377,32 @@ impl Store {
         ahead
     }
 
-    /// Whether there is nobody to talk to: writes are then confirmed by the own disk alone.
+    /// Whether there is no live peer, in which case the local disk alone confirms writes.
     #[must_use]
     pub const fn is_alone(&self) -> bool {
         self.live.is_empty()
     }
 
-    /// Whether this node has caught up with one of the living since its start.
+    /// Whether this node has caught up with at least one live peer since it started.
     #[must_use]
     pub fn has_met(&self) -> bool {
-        let is_met = |id| self.peers.get(id).is_some_and(|peer| peer.is_met);
-        self.live.iter().any(is_met)
+        let is_synced = |id| self.peers.get(id).is_some_and(|peer| peer.is_synced);
+        self.live.iter().any(is_synced)
     }
 
-    /// Whether own writes wait for the disk.
+    /// Whether local writes are waiting for the disk.
     #[must_use]
     pub fn is_behind(&self) -> bool {
         !self.staged.is_empty()
     }
 
-    /// What this node has seen.
+    /// The version vector: the dots that this node has seen.
     #[must_use]
     pub fn vector(&self) -> Vector {
         self.vector_of(|known| &known.seen, |known| known.retired.as_ref())
     }
 
-    /// What this node claims to have seen: as much of [`Self::vector`] as is on disk.
+    /// The dots that this node claims: the part of [`Self::vector`] that is on disk.
     #[must_use]
     pub fn claimed(&self) -> Vector {
         self.vector_of(|known| self.claim(known), |known| known.closed.as_ref())
@@ -449,14 +448,14 @@ impl Store {
             .collect()
     }
 
-    /// Whether an origin is closed here: nobody writes under it and no entry carries it.
+    /// Whether an origin is closed here: it has no writer and no entries.
     #[must_use]
     pub fn is_closed(&self, origin: Origin) -> bool {
         let slot = self.slots.get(&origin);
         slot.is_some_and(|&slot| self.known[usize::from(slot)].is_closed())
     }
 
-    /// Whether a write, and with it everything that superseded it, is seen here.
+    /// Whether this node has seen a write, and so holds it or one that superseded it.
     #[must_use]
     pub fn is_satisfied(&self, version: Version) -> bool {
         self.slots.get(&version.origin).is_some_and(|&slot| {
@@ -465,7 +464,7 @@ impl Store {
         })
     }
 
-    /// Whether a write and all that its origin wrote before it are seen here.
+    /// Whether this node has seen a write and all earlier writes of its origin.
     #[must_use]
     pub fn has_all_up_to(&self, version: Version) -> bool {
         self.slots.get(&version.origin).is_some_and(|&slot| {
@@ -493,12 +492,12 @@ impl Store {
         })
     }
 
-    fn shown(&self, key: &[u8]) -> Option<At> {
+    fn winner(&self, key: &[u8]) -> Option<EntryId> {
         let under = self.table.under(key);
         under.max_by_key(|&at| (self.table.value(at).is_some(), self.version_of(at)))
     }
 
-    fn held(&self, at: At) -> Held<'_> {
+    fn held(&self, at: EntryId) -> Held<'_> {
         let context = self.contexts.get(&at);
         let copy_of = context.and_then(|context| context.copy_of);
         Held {
@@ -506,26 +505,26 @@ impl Store {
             value: self.table.value(at),
             context: context.map_or(0, |context| context.over.len()),
             copy_of: copy_of.map(|copy| {
-                let (origin, seq) = self.named(copy.original);
+                let (origin, seq) = self.global_dot(copy.original);
                 (Version { origin, seq }, copy.times)
             }),
         }
     }
 
-    fn version_of(&self, at: At) -> Version {
-        let (origin, seq) = self.named(self.table.dot(at));
+    fn version_of(&self, at: EntryId) -> Version {
+        let (origin, seq) = self.global_dot(self.table.dot(at));
         Version { origin, seq }
     }
 
     /// Converts a dot from its local slot to its origin.
-    fn named(&self, (slot, seq): (Slot, u64)) -> (Origin, u64) {
+    fn global_dot(&self, (slot, seq): (Slot, u64)) -> (Origin, u64) {
         (self.known[usize::from(slot)].origin, seq)
     }
 
     fn vector_of(
         &self,
-        of: impl for<'a> Fn(&'a Known) -> &'a Seen,
-        closed: impl for<'a> Fn(&'a Known) -> Option<&'a Seen>,
+        of: impl for<'a> Fn(&'a OriginState) -> &'a Seen,
+        closed: impl for<'a> Fn(&'a OriginState) -> Option<&'a Seen>,
     ) -> Vector {
         let mut vector = Vector::default();
         for (&origin, &slot) in &self.slots {
@@ -540,8 +539,8 @@ impl Store {
         vector
     }
 
-    /// What may be claimed of an origin.
-    fn claim<'a>(&self, known: &'a Known) -> &'a Seen {
+    /// The dots of an origin that this node may claim.
+    fn claim<'a>(&self, known: &'a OriginState) -> &'a Seen {
         if Defect::ClaimsBeforeDisk.is_in(self.config.defect) {
             &known.seen
         } else {
@@ -549,15 +548,16 @@ impl Store {
         }
     }
 
-    /// The slot of an origin, made when it is new.
+    /// The slot of an origin, allocated on first use.
     fn slot(&mut self, origin: Origin) -> Slot {
         if let Some(&slot) = self.slots.get(&origin) {
             return slot;
         }
-        let slot = Slot::try_from(self.known.len()).expect("500 places are kept for own lives");
-        self.known.push(Known {
+        let slot =
+            Slot::try_from(self.known.len()).expect("over 500 slots are reserved for restarts");
+        self.known.push(OriginState {
             origin,
-            ..Known::default()
+            ..OriginState::default()
         });
         self.slots.insert(origin, slot);
         self.claim_changed(slot);
@@ -568,10 +568,10 @@ impl Store {
         self.alive.contains(&id)
     }
 
-    /// More was seen of an origin: one that was closed may be open again.
-    fn saw(&mut self, slot: Slot) {
+    /// Invalidates the cached GC state after a new write, which may have reopened a closed origin.
+    fn on_dots_seen(&mut self, slot: Slot) {
         if self.known[usize::from(slot)].retired.is_some() {
-            self.forgotten = None;
+            self.gc_state = None;
         }
     }
 }

@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::{NodeId, Origin, Version, hash64};
 
 use crate::message::{CopyOf, Sent};
-use crate::table::At;
+use crate::table::EntryId;
 use crate::{Defect, FlushId, KEY_MAX, Output, Record, Seen, Slot, Store, VALUE_MAX, record};
 
-/// What an entry overrides, in slots.
+/// An entry's causal context, with origins as local slots.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Context {
     /// At most one dot per origin; it includes all lower numbers under the same key.
@@ -22,14 +22,14 @@ pub(crate) struct Context {
     pub(crate) copy_of: Option<Copied>,
 }
 
-/// What a copy copies.
+/// The original of a copied entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Copied {
     pub(crate) original: (Slot, u64),
     pub(crate) times: u64,
 }
 
-/// An own write on its way to the disk.
+/// A local write that is waiting for the disk.
 #[derive(Clone, Debug)]
 pub(crate) struct Staged {
     pub(crate) flush: FlushId,
@@ -38,24 +38,24 @@ pub(crate) struct Staged {
     pub(crate) key: Vec<u8>,
     pub(crate) value: Option<Vec<u8>>,
     pub(crate) context: Context,
-    /// A copy of what was superseded meanwhile: only its number is used up.
+    /// Set for a copy whose original was superseded meanwhile; it only consumes a sequence number.
     pub(crate) is_void: bool,
 }
 
-/// What becomes true when a transaction is on disk.
+/// A disk transaction, and the changes that take effect once it is durable.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Batch {
     pub(crate) writes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
-    /// First and last number of what was seen.
+    /// Newly seen ranges of dots, as (slot, first, last).
     pub(crate) learned: Vec<(Slot, u64, u64)>,
     pub(crate) changed: BTreeSet<Vec<u8>>,
-    /// Origins of which something has to be written down.
+    /// Origins whose metadata must be written.
     pub(crate) touched: BTreeSet<Slot>,
     /// New entries to push, each with the peer that sent it.
     pub(crate) fresh: Vec<(Slot, u64, Option<NodeId>)>,
     /// Origins that are closed.
     pub(crate) closed: Vec<(Slot, Seen)>,
-    /// Who wants to know that it is on disk.
+    /// Peers that are owed an ack once the transaction is durable.
     pub(crate) acks: BTreeSet<(NodeId, Slot)>,
     /// Whether `fresh` belongs to a large exchange, and is too much to push.
     pub(crate) is_bulk: bool,
@@ -79,15 +79,15 @@ impl Store {
         self.stage(key, value, context);
     }
 
-    /// Writes what an entry holds once more under the own origin, as a copy of it.
-    pub(crate) fn copy(&mut self, at: At) {
+    /// Writes a copy of an entry under this process's origin.
+    pub(crate) fn copy(&mut self, at: EntryId) {
         let context = self.context_of_copy(at);
         let key = self.table.key(at).whole().into_owned();
         let value = self.table.value(at).map(<[u8]>::to_vec);
         self.stage(key, value, context);
     }
 
-    fn context_of_copy(&self, at: At) -> Context {
+    fn context_of_copy(&self, at: EntryId) -> Context {
         let (slot, seq) = self.table.dot(at);
         let old = self.contexts.get(&at).cloned().unwrap_or_default();
         let mut over = old.over;
@@ -120,10 +120,10 @@ impl Store {
         let seq = self.last_seq;
         let sent = self.sent(seq, &key, value.as_deref(), &context);
         let origin = self.known[usize::from(mine)].origin;
-        let (place, content) = record::entry(origin, &sent);
-        self.batch.writes.insert(place, Some(content));
-        let (place, content) = record::prefix(origin, seq);
-        self.batch.writes.insert(place, Some(content));
+        let (record_key, content) = record::entry(origin, &sent);
+        self.batch.writes.insert(record_key, Some(content));
+        let (record_key, content) = record::prefix(origin, seq);
+        self.batch.writes.insert(record_key, Some(content));
         self.staged.push(Staged {
             flush: FlushId(self.flush + 1),
             slot: mine,
@@ -135,7 +135,7 @@ impl Store {
         });
     }
 
-    /// Everything under `key` that a write here overrides, the own writes that wait included.
+    /// The causal context for a new write under `key`, including that of staged writes.
     fn context_over(&self, key: &[u8]) -> Context {
         let mut over = Vec::new();
         for at in self.table.under(key) {
@@ -144,7 +144,7 @@ impl Store {
             if let Some(context) = self.contexts.get(&at) {
                 // Inherit its context: a peer may get this write without ever seeing that entry.
                 join(&mut over, context);
-                // Other copies of the same write may be under way.
+                // Other copies of the same write may be in flight.
                 if let Some(copy) = context.copy_of {
                     raise(&mut over, copy.original.0, copy.original.1);
                 }
@@ -165,7 +165,7 @@ impl Store {
             return mine;
         }
         // Never continue a counter from disk: the disk may be rolled back or copied, and the peer
-        // that could tell may be away. A fresh origin cannot reuse a dot.
+        // that could detect this may be offline. A fresh origin cannot reuse a dot.
         let before = self.known.iter().rev().find(|known| known.was_mine);
         let keeps = Defect::CounterRolledBack.is_in(self.config.defect);
         let origin = match before {
@@ -187,32 +187,32 @@ impl Store {
         };
         let slot = self.slot(origin);
         self.mine = Some(slot);
-        let (place, content) = record::own(origin);
-        self.batch.writes.insert(place, Some(content));
+        let (record_key, content) = record::own(origin);
+        self.batch.writes.insert(record_key, Some(content));
         slot
     }
 
-    /// Merges an entry that came from elsewhere; whether it was new.
+    /// Merges a peer's entry, and returns whether it was new.
     pub(crate) fn merge(&mut self, origin: Origin, sent: &Sent, from: NodeId) -> bool {
         let slot = self.slot(origin);
         let known = &mut self.known[usize::from(slot)];
         let is_early = Defect::RetireEarly.is_in(self.config.defect);
-        let is_shut = is_early && known.retired.is_some();
-        if sent.seq == 0 || known.seen.has(sent.seq) || is_shut {
+        let is_closed_early = is_early && known.retired.is_some();
+        if sent.seq == 0 || known.seen.has(sent.seq) || is_closed_early {
             self.counters.known += 1;
             return false;
         }
         known.seen.add(sent.seq, sent.seq);
-        self.saw(slot);
+        self.on_dots_seen(slot);
         self.counters.new += 1;
         self.batch.learned.push((slot, sent.seq, sent.seq));
         let context = self.context_of(sent);
         let value = sent.value.as_deref();
         if !self.is_outdated(&sent.key, &context)
-            && self.place(slot, sent.seq, &sent.key, value, context)
+            && self.insert_entry(slot, sent.seq, &sent.key, value, context)
         {
             self.batch.fresh.push((slot, sent.seq, Some(from)));
-            let at = self.waiting_or_newest(slot, sent.seq, &sent.key);
+            let at = self.find_entry(slot, sent.seq, &sent.key);
             self.write_entry(at);
         } else {
             self.note_gone(slot, sent.seq, sent.seq);
@@ -222,29 +222,29 @@ impl Store {
     }
 
     /// Whether this is a copy of a write that was seen here and has no live entry left. That write
-    /// was superseded, even if the context that said so has been collected.
+    /// was superseded, even if the context that recorded this has been collected.
     fn is_outdated(&self, key: &[u8], context: &Context) -> bool {
         let Some(copy) = context.copy_of else {
             return false;
         };
         let (slot, seq) = copy.original;
         let known = &self.known[usize::from(slot)];
-        let is_same = |at: At| {
+        let is_same = |at: EntryId| {
             let theirs = self.contexts.get(&at).and_then(|context| context.copy_of);
             self.table.is(at, slot, seq) || theirs.is_some_and(|t| t.original == copy.original)
         };
         known.seen.has(seq) && !self.table.under(key).any(is_same)
     }
 
-    fn waiting_or_newest(&self, slot: Slot, seq: u64, key: &[u8]) -> At {
+    fn find_entry(&self, slot: Slot, seq: u64, key: &[u8]) -> EntryId {
         let mut under = self.table.under(key);
         under
             .find(|&at| self.table.is(at, slot, seq))
-            .expect("it was just put in")
+            .expect("it was just inserted")
     }
 
     /// Inserts an entry and removes those that it supersedes; `false` if it is superseded itself.
-    pub(crate) fn place(
+    pub(crate) fn insert_entry(
         &mut self,
         slot: Slot,
         seq: u64,
@@ -290,12 +290,12 @@ impl Store {
         }
     }
 
-    /// Takes an entry away, here and from the disk.
-    pub(crate) fn drop_entry(&mut self, at: At) {
+    /// Removes an entry from memory and from the disk.
+    pub(crate) fn drop_entry(&mut self, at: EntryId) {
         let (slot, seq) = self.table.dot(at);
         self.note_gone(slot, seq, seq);
-        let place = record::entry_place(self.known[usize::from(slot)].origin, seq);
-        self.batch.writes.insert(place, None);
+        let record_key = record::entry_key(self.known[usize::from(slot)].origin, seq);
+        self.batch.writes.insert(record_key, None);
         let key = self.table.key(at).whole();
         self.batch.changed.insert(key.into_owned());
         self.contexts.remove(&at);
@@ -303,19 +303,19 @@ impl Store {
         self.table.remove(at);
     }
 
-    /// Gives an entry to the disk as it is now.
-    pub(crate) fn write_entry(&mut self, at: At) {
+    /// Adds an entry's current state to the pending transaction.
+    pub(crate) fn write_entry(&mut self, at: EntryId) {
         let (slot, _) = self.table.dot(at);
         let origin = self.known[usize::from(slot)].origin;
-        let (place, content) = record::entry(origin, &self.entry(at));
-        self.batch.writes.insert(place, Some(content));
+        let (record_key, content) = record::entry(origin, &self.entry(at));
+        self.batch.writes.insert(record_key, Some(content));
     }
 
-    /// An entry as it is sent.
-    pub(crate) fn entry(&self, at: At) -> Sent {
+    /// An entry in its wire form.
+    pub(crate) fn entry(&self, at: EntryId) -> Sent {
         let (_, seq) = self.table.dot(at);
-        let nothing = Context::default();
-        let context = self.contexts.get(&at).unwrap_or(&nothing);
+        let empty = Context::default();
+        let context = self.contexts.get(&at).unwrap_or(&empty);
         let key = self.table.key(at).whole();
         self.sent(seq, &key, self.table.value(at), context)
     }
@@ -325,9 +325,13 @@ impl Store {
             seq,
             key: key.to_vec(),
             value: value.map(<[u8]>::to_vec),
-            over: context.over.iter().map(|&dot| self.named(dot)).collect(),
+            over: context
+                .over
+                .iter()
+                .map(|&dot| self.global_dot(dot))
+                .collect(),
             copy_of: context.copy_of.map(|copy| CopyOf {
-                original: self.named(copy.original),
+                original: self.global_dot(copy.original),
                 times: copy.times,
             }),
         }
@@ -346,9 +350,9 @@ impl Store {
         Context { over, copy_of }
     }
 
-    /// Ends the step: what has changed goes to the disk as one transaction.
+    /// Submits the changes of this step to the disk as one transaction.
     pub(crate) fn flush_batch(&mut self) {
-        self.take_back_copies();
+        self.void_outdated_copies();
         let learned = std::mem::take(&mut self.batch.learned);
         let mut touched = std::mem::take(&mut self.batch.touched);
         touched.extend(learned.iter().map(|(slot, ..)| *slot));
@@ -359,8 +363,8 @@ impl Store {
             }
             if known.seen.prefix() > known.written {
                 known.written = known.seen.prefix();
-                let (place, content) = record::prefix(known.origin, known.written);
-                self.batch.writes.insert(place, Some(content));
+                let (record_key, content) = record::prefix(known.origin, known.written);
+                self.batch.writes.insert(record_key, Some(content));
                 // Dots that the prefix now covers need no separate record.
                 if known.gone.last() > 0 {
                     known.gone.add(1, known.written);
@@ -370,10 +374,10 @@ impl Store {
             if !known.gone_written && known.gone.last() > 0 {
                 known.gone_written = true;
                 let is_needed = known.gone.last() > known.seen.prefix();
-                let (place, content) = record::gone(known.origin, &known.gone);
+                let (record_key, content) = record::gone(known.origin, &known.gone);
                 self.batch
                     .writes
-                    .insert(place, is_needed.then_some(content));
+                    .insert(record_key, is_needed.then_some(content));
                 if !is_needed {
                     known.gone = Seen::default();
                 }
@@ -391,12 +395,12 @@ impl Store {
             .into_iter()
             .map(|(key, content)| Record { key, content })
             .collect();
-        self.at_disk.push_back((flush, batch));
+        self.pending_flushes.push_back((flush, batch));
         self.outputs.push_back(Output::Persist(flush, records));
     }
 
     /// Voids staged copies whose original was superseded, so that a restart does not revive them.
-    fn take_back_copies(&mut self) {
+    fn void_outdated_copies(&mut self) {
         if !self.staged.has_copies() {
             return;
         }
@@ -405,17 +409,20 @@ impl Store {
             if self.is_outdated(&copy.key, &copy.context) {
                 copy.is_void = true;
                 let origin = self.known[usize::from(copy.slot)].origin;
-                let place = record::entry_place(origin, copy.seq);
-                self.batch.writes.insert(place, None);
+                let record_key = record::entry_key(origin, copy.seq);
+                self.batch.writes.insert(record_key, None);
             }
         }
         self.staged = staged;
     }
 
-    /// Everything up to `flush` is on disk and may be claimed, shown and sent.
+    /// Applies the batches up to `flush`, whose writes may now be claimed, read and sent.
     pub(crate) fn persisted(&mut self, flush: FlushId) {
         let mut acks = BTreeSet::new();
-        while let Some((_, mut batch)) = self.at_disk.pop_front_if(|(first, _)| *first <= flush) {
+        while let Some((_, mut batch)) = self
+            .pending_flushes
+            .pop_front_if(|(first, _)| *first <= flush)
+        {
             self.growths += u64::from(!batch.learned.is_empty() || !batch.closed.is_empty());
             for &(slot, first, last) in &batch.learned {
                 self.known[usize::from(slot)].durable.add(first, last);
@@ -429,16 +436,18 @@ impl Store {
                 self.outputs.push_back(Output::Changed(key));
             }
             acks.append(&mut batch.acks);
-            self.announce(batch.fresh, batch.is_bulk);
+            self.enqueue_pushes(batch.fresh, batch.is_bulk);
         }
-        if self.at_disk.is_empty() {
+        if self.pending_flushes.is_empty() {
             // Release the memory that a bulk write left in the queue.
-            self.at_disk.shrink_to(16);
+            self.pending_flushes.shrink_to(16);
         }
         for (node, slot) in acks {
             self.acknowledge(node, slot);
         }
-        while let Some((_, to, way, bytes)) = self.held_out.pop_front_if(|held| held.0 <= flush) {
+        while let Some((_, to, way, bytes)) =
+            self.deferred_markers.pop_front_if(|held| held.0 <= flush)
+        {
             self.outputs.push_back(Output::Send(to, way, bytes));
         }
         while let Some(staged) = self.staged.pop_if(|staged| staged.flush <= flush) {
@@ -462,16 +471,16 @@ impl Store {
         known.seen.add(seq, seq);
         known.durable.add(seq, seq);
         known.written = known.written.max(seq);
-        self.saw(slot);
+        self.on_dots_seen(slot);
         self.claim_changed(slot);
         if is_void {
             return;
         }
-        if self.place(slot, seq, &key, value.as_deref(), context) {
-            self.announce(vec![(slot, seq, None)], false);
+        if self.insert_entry(slot, seq, &key, value.as_deref(), context) {
+            self.enqueue_pushes(vec![(slot, seq, None)], false);
         } else {
-            let place = record::entry_place(self.known[usize::from(slot)].origin, seq);
-            self.batch.writes.insert(place, None);
+            let record_key = record::entry_key(self.known[usize::from(slot)].origin, seq);
+            self.batch.writes.insert(record_key, None);
         }
         self.outputs.push_back(Output::Changed(key));
         if Some(slot) != self.mine {
@@ -486,7 +495,7 @@ impl Store {
     }
 
     pub(crate) fn confirm(&mut self, seq: u64) {
-        let mine = self.mine.expect("only own writes are confirmed");
+        let mine = self.mine.expect("only local writes are confirmed");
         let origin = self.known[usize::from(mine)].origin;
         let version = Version { origin, seq };
         self.outputs.push_back(Output::Confirmed(version));
@@ -504,10 +513,7 @@ impl Store {
         let is_over = |(slot, seq): (Slot, u64)| {
             (dot.0 == slot && dot.1 > seq)
                 || (!ignores_contexts
-                    && context
-                        .over
-                        .iter()
-                        .any(|&(o, most)| o == slot && most >= seq))
+                    && context.over.iter().any(|&(o, max)| o == slot && max >= seq))
         };
         let Some(copy) = theirs.copy_of else {
             return is_over(other);
@@ -518,16 +524,16 @@ impl Store {
             .copy_of
             .filter(|mine| mine.original == copy.original)
         {
-            Some(mine) => (mine.times, self.named(dot)) > (copy.times, self.named(other)),
+            Some(mine) => (mine.times, self.global_dot(dot)) > (copy.times, self.global_dot(other)),
             None => is_over(other) || is_over(copy.original),
         }
     }
 }
 
-/// Notes that everything of `slot` up to `seq` is overridden.
+/// Extends `over` to cover the dots of `slot` up to `seq`.
 pub(crate) fn raise(over: &mut Vec<(Slot, u64)>, slot: Slot, seq: u64) {
     match over.iter_mut().find(|(other, _)| *other == slot) {
-        Some((_, most)) => *most = seq.max(*most),
+        Some((_, max)) => *max = seq.max(*max),
         None => over.push((slot, seq)),
     }
 }

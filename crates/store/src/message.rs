@@ -1,9 +1,9 @@
-//! What stores say to each other, and its bytes.
+//! Replication messages and their encoding.
 //!
-//! Every message starts with the wire version and a checksum over the rest. A newer version is
-//! refused, every count is bounded by the bytes that are left before anything is allocated.
-//! Origins are written whole once per message part; entries are grouped by origin, in the order of
-//! their numbers.
+//! Every message starts with the wire version and a checksum of the rest. A newer version is
+//! rejected, and every count is checked against the remaining bytes before anything is allocated.
+//! Entries are grouped by origin and sorted by sequence number, so each origin is encoded once per
+//! group.
 
 use base::wire::{DecodeError as WireError, Reader, Writer};
 use base::{Origin, hash64};
@@ -14,12 +14,13 @@ use crate::{KEY_MAX, VALUE_MAX};
 
 /// The version that this code writes, and the newest that it reads.
 pub const WIRE_VERSION: u8 = 1;
-/// Ranges beyond the prefix that are told per origin; more are left out, which only costs bytes.
+/// The maximum ranges beyond the prefix that are sent per origin. Omitting the rest only causes
+/// redundant transfers.
 pub(crate) const RANGES_MAX: usize = 64;
 /// Bytes before the kind: version and checksum.
 const HEAD: usize = 5;
 
-/// Bytes from a peer that are not one of our messages. State is unchanged.
+/// A message that cannot be decoded. State is unchanged.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum DecodeError {
     /// A peer runs a newer version.
@@ -27,7 +28,7 @@ pub enum DecodeError {
         "wire version {0} is newer than the supported version {WIRE_VERSION}; upgrade this node"
     )]
     TooNew(u8),
-    /// The bytes are not what was sent.
+    /// The checksum does not match.
     #[error("checksum mismatch")]
     Checksum,
     /// The content can't be read.
@@ -36,52 +37,52 @@ pub enum DecodeError {
     /// A length is beyond its bound.
     #[error("{what} is too large: {value} (limit: {most})")]
     TooLong {
-        /// Of what.
+        /// The name of the field.
         what: &'static str,
-        /// What it is.
+        /// The rejected value.
         value: u64,
         /// The bound.
         most: u64,
     },
 }
 
-/// What a node has seen, by origin; and the origins that are closed, with all that was ever seen.
+/// A version vector: the dots that a node has seen, by origin.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Vector {
-    /// In the order of the origins.
+    /// The open origins, sorted.
     pub seen: Vec<(Origin, Seen)>,
-    /// Origins that nobody writes under any more and no entry carries.
+    /// The closed origins, which have no writer and no entries, with all their dots.
     pub retired: Vec<(Origin, Seen)>,
 }
 
-/// One entry under way.
+/// An entry in its wire form.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sent {
-    /// Its number within its origin.
+    /// Its sequence number within its origin.
     pub seq: u64,
-    /// Under which key.
+    /// The key.
     pub key: Vec<u8>,
     /// `None` for a delete.
     pub value: Option<Vec<u8>>,
     /// The dots of other origins that it overrides, with all smaller numbers under this key.
     pub over: Vec<(Origin, u64)>,
-    /// Whose copy this write is, when a node only moved an entry to an origin of its own.
+    /// The original, if this entry was only moved to another origin.
     pub copy_of: Option<CopyOf>,
 }
 
-/// What a write copies: it is superseded by whatever supersedes the original.
+/// The original of a copy. A write that supersedes the original also supersedes the copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CopyOf {
     /// The dot of the original write.
     pub original: (Origin, u64),
-    /// How many moves ago; of two copies the one that moved more often stays.
+    /// The number of moves since the original; of two copies, the higher count wins.
     pub times: u64,
 }
 
 /// The end of an exchange.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Marker {
-    /// What the sender has seen; the receiver, who now holds all of it, takes it over.
+    /// The sender's vector. The receiver adopts it, because it now has all entries that it covers.
     pub vector: Vector,
     /// Per origin, the highest number whose metadata the sender has collected.
     pub floors: Vec<(Origin, u64)>,
@@ -89,36 +90,37 @@ pub struct Marker {
     pub live: Option<Live>,
 }
 
-/// What lives at a node, by origin, in the order of the numbers.
+/// A node's live dots, grouped by origin and sorted by sequence number.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Live {
-    /// Every entry.
+    /// The dots of all entries.
     pub entries: Vec<(Origin, Vec<u64>)>,
-    /// The writes that some of the entries are copies of.
+    /// The dots of the originals of copied entries.
     pub originals: Vec<(Origin, Vec<u64>)>,
 }
 
-/// What stores say to each other.
+/// A message between stores.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// "This is the hash of what I have seen": ends the exchange when it is the peer's too.
+    /// Starts anti-entropy with the hash of the sender's claims. Equal hashes need no exchange.
     Pull(u64),
-    /// "Mine too."
+    /// The response to a pull whose hash equals the responder's.
     Same(u64),
-    /// "This is what I have seen; send me the rest in an exchange of this number."
+    /// Requests an exchange of the entries that the sender's vector does not cover.
     Vector {
-        /// Names the exchange.
+        /// The id of the exchange.
         exchange: u32,
-        /// Tell me what you have seen if you lack something of this.
+        /// The receiver should respond with its own vector if it lacks any of these dots.
         answer: bool,
-        /// What is seen.
+        /// The sender's claims.
         vector: Vector,
     },
     /// A part of an exchange; the last one has the marker.
     Part {
-        /// As the receiver named it.
+        /// The id from the receiver's request.
         exchange: u32,
-        /// From 0. From 2³¹ on, the part is empty and is a signal about a stalled exchange.
+        /// The part number, from 0. From 2³¹ on, the part is an empty signal about a stalled
+        /// exchange.
         number: u32,
         /// This is a reset: the receiver buffers all parts until the marker.
         whole: bool,
@@ -127,11 +129,11 @@ pub enum Message {
         /// Present in the last part.
         marker: Option<Box<Marker>>,
     },
-    /// "I have the parts of this exchange below this number." Also the echo of a probe.
+    /// Confirms the parts of an exchange below this number, or echoes a probe.
     More(u32, u32),
-    /// News that was not asked for.
+    /// A push of new entries.
     News {
-        /// Tell me when the first group is on your disk.
+        /// Requests a [`Message::Ack`] once the first group is on the receiver's disk.
         ack: bool,
         /// A hash of the sender's closed origins, 0 for none. The receiver's must match.
         closings: u64,
@@ -140,7 +142,7 @@ pub enum Message {
         /// Entries, by origin.
         entries: Vec<(Origin, Vec<Sent>)>,
     },
-    /// "Of this origin I have this on disk."
+    /// The dots of an origin that the sender has on disk.
     Ack(Origin, Seen),
 }
 
@@ -188,7 +190,7 @@ impl Live {
 }
 
 impl Message {
-    /// The bytes of a message.
+    /// Encodes the message.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
@@ -257,7 +259,7 @@ impl Message {
     /// Reads a message.
     ///
     /// # Errors
-    /// When the bytes are no message of a version that this code knows.
+    /// When the bytes are corrupt, malformed or of an unsupported version.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         let version = reader.raw(1)?[0];
@@ -318,14 +320,14 @@ impl Message {
     }
 }
 
-/// How many bytes an entry takes within its group, at most.
+/// An upper bound on the encoded size of an entry within its group.
 pub(crate) fn size_of(seq: u64, key_len: usize, value: Option<&[u8]>, over: usize) -> usize {
     let value = value.map_or(0, |v| number_size(v.len() as u64) + v.len());
     let head = number_size(seq) + number_size((key_len as u64) << 2);
     head + key_len + value + if over > 0 { 2 + over * 18 } else { 0 }
 }
 
-/// How many bytes a number takes.
+/// The encoded size of a varint.
 const fn number_size(n: u64) -> usize {
     ((64 - (n | 1).leading_zeros()) as usize).div_ceil(7)
 }
@@ -361,7 +363,7 @@ fn seq(r: &mut Reader<'_>, last: u64) -> Result<u64, DecodeError> {
     Ok(value)
 }
 
-/// A count of things that take at least `least` bytes each.
+/// Reads the length of a list whose elements take at least `least` bytes each.
 fn count(r: &mut Reader<'_>, what: &'static str, least: usize) -> Result<usize, DecodeError> {
     let value = r.number()?;
     let most = (r.left() / least) as u64;
@@ -539,7 +541,7 @@ fn get_groups(r: &mut Reader<'_>) -> Result<Vec<(Origin, Vec<Sent>)>, DecodeErro
 const IS_DELETE: u64 = 1;
 const HAS_CONTEXT: u64 = 2;
 
-/// Everything but the number.
+/// Encodes an entry without its sequence number.
 pub(crate) fn put_entry(w: &mut Writer, entry: &Sent) {
     let has_context = !entry.over.is_empty() || entry.copy_of.is_some();
     let flags = if entry.value.is_none() { IS_DELETE } else { 0 }
@@ -703,14 +705,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_message_reads_back_as_it_was(message in message()) {
+        fn messages_survive_an_encode_decode_round_trip(message in message()) {
             prop_assert_eq!(Message::decode(&message.encode()), Ok(message));
         }
 
         #[test]
-        fn no_bytes_make_it_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn decoding_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let _ = Message::decode(&bytes);
-            // Past the checksum too.
+            // Repeat with a valid checksum, to reach the rest of the decoder.
             let mut sealed = vec![WIRE_VERSION];
             sealed.extend(checksum(&bytes).to_le_bytes());
             sealed.extend(&bytes);
@@ -718,7 +720,7 @@ mod tests {
         }
 
         #[test]
-        fn a_flipped_bit_is_noticed(message in message(), at: prop::sample::Index, bit in 0..8) {
+        fn a_flipped_bit_is_detected(message in message(), at: prop::sample::Index, bit in 0..8) {
             let mut bytes = message.encode();
             let at = at.index(bytes.len());
             bytes[at] ^= 1_u8 << bit;
@@ -727,20 +729,20 @@ mod tests {
     }
 
     #[test]
-    fn a_hash_that_is_equal_costs_at_most_sixteen_bytes() {
+    fn a_pull_and_its_response_take_at_most_sixteen_bytes_each() {
         assert!(Message::Pull(u64::MAX).encode().len() <= 16);
         assert!(Message::Same(u64::MAX).encode().len() <= 16);
     }
 
     #[test]
-    fn a_newer_version_is_refused_by_name() {
+    fn a_newer_wire_version_is_rejected_as_too_new() {
         let mut bytes = Message::Pull(1).encode();
         bytes[0] = WIRE_VERSION + 1;
         assert_eq!(Message::decode(&bytes), Err(DecodeError::TooNew(2)));
     }
 
     #[test]
-    fn a_count_beyond_the_bytes_is_refused_before_room_is_made() {
+    fn a_count_that_exceeds_the_message_is_rejected_before_allocating() {
         let mut w = Writer::new();
         w.raw(&[5, 0, 0]);
         w.number(u64::MAX / 2);

@@ -17,62 +17,62 @@ const RETIRED: u8 = b't';
 const OWN: u8 = b'o';
 
 /// A record's key and value.
-type Placed = (Vec<u8>, Vec<u8>);
+type KeyValue = (Vec<u8>, Vec<u8>);
 
-fn place(kind: u8, origin: Origin) -> Vec<u8> {
+fn record_key(kind: u8, origin: Origin) -> Vec<u8> {
     [&[kind][..], &origin.0.to_be_bytes()].concat()
 }
 
-pub(crate) fn entry_place(origin: Origin, seq: u64) -> Vec<u8> {
-    [&place(ENTRY, origin)[..], &seq.to_be_bytes()].concat()
+pub(crate) fn entry_key(origin: Origin, seq: u64) -> Vec<u8> {
+    [&record_key(ENTRY, origin)[..], &seq.to_be_bytes()].concat()
 }
 
-pub(crate) fn entry(origin: Origin, sent: &Sent) -> Placed {
+pub(crate) fn entry(origin: Origin, sent: &Sent) -> KeyValue {
     let mut w = Writer::new();
     put_entry(&mut w, sent);
-    (entry_place(origin, sent.seq), w.finish())
+    (entry_key(origin, sent.seq), w.finish())
 }
 
-pub(crate) fn prefix(origin: Origin, seq: u64) -> Placed {
-    (place(PREFIX, origin), number(seq))
+pub(crate) fn prefix(origin: Origin, seq: u64) -> KeyValue {
+    (record_key(PREFIX, origin), number(seq))
 }
 
-pub(crate) fn prefix_place(origin: Origin) -> Vec<u8> {
-    place(PREFIX, origin)
+pub(crate) fn prefix_key(origin: Origin) -> Vec<u8> {
+    record_key(PREFIX, origin)
 }
 
-/// What was seen beyond the prefix and is not held any more.
-pub(crate) fn gone(origin: Origin, seen: &Seen) -> Placed {
+/// The seen dots beyond the prefix that no longer have an entry.
+pub(crate) fn gone(origin: Origin, seen: &Seen) -> KeyValue {
     let mut w = Writer::new();
     w.number(seen.beyond().len() as u64);
     for &(first, last) in seen.beyond() {
         w.number(first);
         w.number(last);
     }
-    (place(GONE, origin), w.finish())
+    (record_key(GONE, origin), w.finish())
 }
 
-pub(crate) fn gone_place(origin: Origin) -> Vec<u8> {
-    place(GONE, origin)
+pub(crate) fn gone_key(origin: Origin) -> Vec<u8> {
+    record_key(GONE, origin)
 }
 
-pub(crate) fn floor(origin: Origin, seq: u64) -> Placed {
-    (place(FLOOR, origin), number(seq))
+pub(crate) fn floor(origin: Origin, seq: u64) -> KeyValue {
+    (record_key(FLOOR, origin), number(seq))
 }
 
-pub(crate) fn retired(origin: Origin, seen: &Seen) -> Placed {
+pub(crate) fn retired(origin: Origin, seen: &Seen) -> KeyValue {
     let mut w = Writer::new();
     put_seen(&mut w, seen);
-    (place(RETIRED, origin), w.finish())
+    (record_key(RETIRED, origin), w.finish())
 }
 
 /// The keys of all of an origin's records except its entries.
-pub(crate) fn places_of(origin: Origin) -> [Vec<u8>; 5] {
-    [PREFIX, GONE, FLOOR, RETIRED, OWN].map(|kind| place(kind, origin))
+pub(crate) fn keys_of(origin: Origin) -> [Vec<u8>; 5] {
+    [PREFIX, GONE, FLOOR, RETIRED, OWN].map(|kind| record_key(kind, origin))
 }
 
-pub(crate) fn own(origin: Origin) -> Placed {
-    (place(OWN, origin), Vec::new())
+pub(crate) fn own(origin: Origin) -> KeyValue {
+    (record_key(OWN, origin), Vec::new())
 }
 
 fn number(n: u64) -> Vec<u8> {
@@ -81,8 +81,8 @@ fn number(n: u64) -> Vec<u8> {
     w.finish()
 }
 
-/// What a record says of its origin.
-enum Said {
+/// The decoded content of a record.
+enum Decoded {
     Entry(Sent),
     Own,
     Retired(Seen),
@@ -101,96 +101,94 @@ impl Record {
         self.read().map(drop)
     }
 
-    fn read(&self) -> Result<Option<(Origin, Said)>, ConfigError> {
+    fn read(&self) -> Result<Option<(Origin, Decoded)>, ConfigError> {
         let Some(content) = &self.content else {
             return Ok(None);
         };
-        let wrong = |why: String| ConfigError::Record {
+        let invalid = |why: String| ConfigError::Record {
             key: self.key.clone(),
             why,
         };
-        let (kind, origin, seq) = parse(&self.key).map_err(|e| wrong(e.to_string()))?;
+        let (kind, origin, seq) = parse(&self.key).map_err(|e| invalid(e.to_string()))?;
         let mut reader = Reader::new(content);
         if seq > SEQ_MAX {
-            return Err(wrong(format!("invalid sequence number {seq}")));
+            return Err(invalid(format!("invalid sequence number {seq}")));
         }
         let number = |reader: &mut Reader<'_>| match reader.number() {
             Ok(n) if n <= SEQ_MAX => Ok(n),
-            Ok(n) => Err(wrong(format!("invalid sequence number {n}"))),
-            Err(error) => Err(wrong(error.to_string())),
+            Ok(n) => Err(invalid(format!("invalid sequence number {n}"))),
+            Err(error) => Err(invalid(error.to_string())),
         };
-        let said = match kind {
+        let decoded = match kind {
             ENTRY => {
                 let sent = get_entry(&mut reader, seq);
-                Said::Entry(sent.map_err(|e| wrong(e.to_string()))?)
+                Decoded::Entry(sent.map_err(|e| invalid(e.to_string()))?)
             }
-            OWN => Said::Own,
+            OWN => Decoded::Own,
             RETIRED => {
                 let seen = get_seen(&mut reader);
-                Said::Retired(seen.map_err(|e| wrong(e.to_string()))?)
+                Decoded::Retired(seen.map_err(|e| invalid(e.to_string()))?)
             }
-            PREFIX => Said::Prefix(number(&mut reader)?),
+            PREFIX => Decoded::Prefix(number(&mut reader)?),
             GONE => {
                 let mut spans = Vec::new();
                 for _ in 0..number(&mut reader)? {
                     spans.push((number(&mut reader)?, number(&mut reader)?));
                 }
-                Said::Gone(spans)
+                Decoded::Gone(spans)
             }
-            FLOOR => Said::Floor(number(&mut reader)?),
-            other => return Err(wrong(format!("unknown record type {other}"))),
+            FLOOR => Decoded::Floor(number(&mut reader)?),
+            other => return Err(invalid(format!("unknown record type {other}"))),
         };
-        Ok(Some((origin, said)))
+        Ok(Some((origin, decoded)))
     }
 }
 
 impl Store {
-    /// Takes in what the disk held.
+    /// Restores the store from its disk records.
     pub(crate) fn restore(&mut self, records: Vec<Record>) -> Result<(), ConfigError> {
         let mut entries = Vec::new();
         for record in records {
-            let Some((origin, said)) = record.read()? else {
+            let Some((origin, decoded)) = record.read()? else {
                 continue;
             };
-            let said = match said {
-                Said::Entry(sent) => {
+            let decoded = match decoded {
+                Decoded::Entry(sent) => {
                     entries.push((origin, sent));
                     continue;
                 }
-                said => said,
+                decoded => decoded,
             };
             let slot = usize::from(self.slot(origin));
             let known = &mut self.known[slot];
-            match said {
-                Said::Entry(_) => {}
-                Said::Own => (known.was_mine, known.retiring) = (true, true),
-                Said::Retired(seen) => {
+            match decoded {
+                Decoded::Entry(_) => {}
+                Decoded::Own => (known.was_mine, known.retiring) = (true, true),
+                Decoded::Retired(seen) => {
                     known.seen.join(&seen);
                     (known.retired, known.closed) = (Some(seen.clone()), Some(seen));
                 }
-                Said::Prefix(n) => {
+                Decoded::Prefix(n) => {
                     known.seen.join(&Seen::up_to(n));
                     known.written = n;
                 }
-                Said::Gone(spans) => {
+                Decoded::Gone(spans) => {
                     for (first, last) in spans {
                         known.gone.add(first, last);
                         known.seen.add(first, last);
                     }
                     known.gone_written = true;
                 }
-                Said::Floor(n) => known.floor = n,
+                Decoded::Floor(n) => known.floor = n,
             }
         }
         for (origin, sent) in entries {
             let slot = self.slot(origin);
             let context = self.context_of(&sent);
             self.known[usize::from(slot)].seen.add(sent.seq, sent.seq);
-            if !self.place(slot, sent.seq, &sent.key, sent.value.as_deref(), context) {
+            if !self.insert_entry(slot, sent.seq, &sent.key, sent.value.as_deref(), context) {
                 // A local write reaches the disk before the entry that it supersedes is removed.
-                self.batch
-                    .writes
-                    .insert(entry_place(origin, sent.seq), None);
+                self.batch.writes.insert(entry_key(origin, sent.seq), None);
             }
         }
         // Everything restored came from the disk, so all of it may be claimed.

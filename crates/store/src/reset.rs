@@ -11,7 +11,7 @@ use base::{NodeId, Origin};
 
 use crate::claims::Claims;
 use crate::message::{Live, Marker};
-use crate::table::At;
+use crate::table::EntryId;
 use crate::{Seen, Slot, Store, record};
 
 impl Store {
@@ -39,14 +39,14 @@ impl Store {
     fn live_originals(&self) -> Vec<(Origin, Vec<u64>)> {
         let mut lists: BTreeMap<Origin, Vec<u64>> = BTreeMap::new();
         for copy in self.contexts.values().filter_map(|c| c.copy_of) {
-            let (origin, seq) = self.named(copy.original);
+            let (origin, seq) = self.global_dot(copy.original);
             lists.entry(origin).or_default().push(seq);
         }
         lists.values_mut().for_each(|seqs| seqs.sort_unstable());
         lists.into_iter().collect()
     }
 
-    /// Every part of an exchange is here: what the sender has seen is seen here too.
+    /// Finishes an exchange whose parts have all arrived, by adopting the sender's vector.
     pub(crate) fn complete(&mut self, from: NodeId, marker: Marker) {
         self.counters.exchanges += 1;
         let has = self.by_slot(&marker.vector);
@@ -66,9 +66,9 @@ impl Store {
         for (origin, all) in marker.vector.retired {
             self.adopt_retired(origin, all);
         }
-        let claims = Claims::of(&has.seen, &mut self.row);
+        let claims = Claims::of(&has.seen, &mut self.baseline);
         self.peer_claims(from, claims);
-        self.met(from);
+        self.mark_synced(from);
     }
 
     /// Joins a peer's seen set for one origin into the local one.
@@ -76,11 +76,11 @@ impl Store {
         let known = &mut self.known[usize::from(slot)];
         let prefix = known.seen.prefix();
         if theirs.last() <= prefix && known.written >= prefix {
-            // In most exchanges this holds of nearly all origins.
+            // Fast path: most origins have nothing new.
             return;
         }
         known.seen.join(theirs);
-        self.saw(slot);
+        self.on_dots_seen(slot);
         let ranges = [(1, theirs.prefix())];
         for &(first, last) in ranges.iter().chain(theirs.beyond()) {
             self.batch.learned.push((slot, first, last));
@@ -88,7 +88,7 @@ impl Store {
         }
     }
 
-    /// Drops whatever the sender has seen and does not hold any more, and copies of that.
+    /// Drops the entries that the sender has seen but no longer holds, and copies of them.
     fn reset(&mut self, theirs: &BTreeMap<Slot, Seen>, live: Live) {
         self.counters.resets += 1;
         let entries = self.lists_by_slot(live.entries);
@@ -97,7 +97,7 @@ impl Store {
             let list = lists.get(&slot).map_or(&[][..], Vec::as_slice);
             list.binary_search(&seq).is_ok()
         };
-        let mut gone: BTreeSet<At> = BTreeSet::new();
+        let mut gone: BTreeSet<EntryId> = BTreeSet::new();
         for (&slot, seen) in theirs {
             let of_origin = self.table.of_origin(slot);
             gone.extend(of_origin.filter(|&at| {
@@ -111,8 +111,8 @@ impl Store {
             };
             let (slot, seq) = copy.original;
             let is_seen = theirs.get(&slot).is_some_and(|seen| seen.has(seq));
-            let lives = is_in(&originals, copy.original) || is_in(&entries, copy.original);
-            if is_seen && !lives && !is_in(&entries, self.table.dot(at)) {
+            let is_live = is_in(&originals, copy.original) || is_in(&entries, copy.original);
+            if is_seen && !is_live && !is_in(&entries, self.table.dot(at)) {
                 gone.insert(at);
             }
         }
@@ -133,9 +133,9 @@ impl Store {
         let known = &mut self.known[slot];
         if floor > known.floor {
             known.floor = floor;
-            self.forgotten = None;
-            let (place, content) = record::floor(origin, floor);
-            self.batch.writes.insert(place, Some(content));
+            self.gc_state = None;
+            let (record_key, content) = record::floor(origin, floor);
+            self.batch.writes.insert(record_key, Some(content));
         }
     }
 }

@@ -1,18 +1,18 @@
-//! What is known of one origin's writes: all up to a number, and ranges beyond it.
+//! The set of sequence numbers seen from one origin: a contiguous prefix, and ranges beyond it.
 //!
 //! The optimised causal context of delta-CRDTs (Almeida, Shoker, Baquero 2018, section 7.2), for
 //! one origin. Does not know what a write is.
 
-/// Numbers seen: all up to a prefix, and ranges beyond, which join it as gaps are filled.
+/// A set of sequence numbers, stored as a prefix and ranges that merge into it as gaps are filled.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
     prefix: u64,
-    /// First and last of each, in order, with a gap before each.
+    /// Inclusive ranges in ascending order, each preceded by a gap.
     beyond: Vec<(u64, u64)>,
 }
 
 impl Seen {
-    /// Everything up to `prefix`.
+    /// The set of all numbers up to `prefix`.
     #[must_use]
     pub const fn up_to(prefix: u64) -> Self {
         Self {
@@ -65,7 +65,7 @@ impl Seen {
         self.beyond.get(at).is_some_and(|range| range.0 <= seq)
     }
 
-    /// Whether everything that `other` has seen is seen.
+    /// Whether this set is a superset of `other`.
     #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
         let covers_range = |first: u64, last: u64| {
@@ -87,10 +87,10 @@ impl Seen {
         }
         if first <= self.prefix.saturating_add(1) {
             self.prefix = self.prefix.max(last);
-            self.close();
+            self.extend_prefix();
             return;
         }
-        // Every range that overlaps or touches becomes one with it.
+        // Merge all ranges that overlap or touch the new one.
         let from = self
             .beyond
             .partition_point(|range| range.1.saturating_add(1) < first);
@@ -116,7 +116,7 @@ impl Seen {
         }
     }
 
-    fn close(&mut self) {
+    fn extend_prefix(&mut self) {
         let mut taken = 0;
         for &(first, last) in &self.beyond {
             if first > self.prefix.saturating_add(1) {
@@ -139,23 +139,23 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_a_set_of_numbers(ranges in prop::collection::vec((1_u64..60, 0_u64..6), 0..30)) {
+        fn seen_behaves_like_a_set(ranges in prop::collection::vec((1_u64..60, 0_u64..6), 0..30)) {
             let mut seen = Seen::default();
-            let mut plain = BTreeSet::new();
+            let mut model = BTreeSet::new();
             for (first, more) in ranges {
                 seen.add(first, first + more);
-                plain.extend(first..=first + more);
+                model.extend(first..=first + more);
                 for n in 1..80 {
-                    prop_assert_eq!(seen.has(n), plain.contains(&n), "{} in {:?}", n, seen);
+                    prop_assert_eq!(seen.has(n), model.contains(&n), "{} in {:?}", n, seen);
                 }
                 prop_assert!(seen.beyond().windows(2).all(|two| two[0].1 + 1 < two[1].0));
                 prop_assert!(seen.beyond().first().is_none_or(|r| r.0 > seen.prefix() + 1));
-                prop_assert_eq!(seen.last(), plain.last().copied().unwrap_or(0));
+                prop_assert_eq!(seen.last(), model.last().copied().unwrap_or(0));
             }
         }
 
         #[test]
-        fn covering_is_being_a_superset(
+        fn covers_is_the_superset_relation_and_join_is_the_union(
             a in prop::collection::vec((1_u64..30, 0_u64..4), 0..8),
             b in prop::collection::vec((1_u64..30, 0_u64..4), 0..8),
         ) {

@@ -11,29 +11,29 @@ use base::{Duration, NodeId, Origin, Time};
 
 use crate::claims::Claims;
 use crate::exchange::Peer;
-use crate::table::At;
-use crate::{Defect, Known, Seen, Slot, Store, record};
+use crate::table::EntryId;
+use crate::{Defect, OriginState, Seen, Slot, Store, record};
 
 /// How often garbage is collected.
 pub(crate) const SWEEP_EVERY: Duration = Duration::from_secs(1);
 /// A tombstone is collected after this long even if it is not stable.
 const DELETE_MAX: Duration = Duration::from_hours(1);
-/// Entries looked at in one sweep.
+/// The maximum entries examined per sweep.
 const SWEEP: usize = 4_000;
-/// Entries that are copied to the own origin in one sweep.
+/// The maximum entries copied to this process's origin per sweep.
 const COPIES: usize = 200;
 
 /// Stable entries, and the writes that must arrive before their metadata is collected.
 #[derive(Clone, Debug)]
 pub(crate) struct Barrier {
-    stable: Vec<(Slot, u64, At)>,
+    stable: Vec<(Slot, u64, EntryId)>,
     wanted: BTreeMap<Slot, Seen>,
 }
 
 impl Store {
-    /// An origin's node is gone for good.
+    /// Retires an origin whose node is permanently gone.
     pub(crate) fn retire(&mut self, origin: Origin) {
-        if !self.has_room(origin) {
+        if !self.can_admit_origin(origin) {
             return;
         }
         let slot = self.slot(origin);
@@ -51,7 +51,7 @@ impl Store {
 
     /// Computes each origin's stable prefix. Linear in all peers' claims, so it runs on demand and
     /// at most once per sweep.
-    fn settle(&mut self) {
+    fn compute_stable_prefixes(&mut self) {
         if std::mem::replace(&mut self.is_settled, true) {
             return;
         }
@@ -69,7 +69,7 @@ impl Store {
         }
     }
 
-    /// Whether all of the frontier claim a write.
+    /// Whether every member of the frontier claims a write.
     fn is_stable(&mut self, (slot, seq): (Slot, u64)) -> bool {
         let known = &self.known[usize::from(slot)];
         if known.is_closed() {
@@ -80,7 +80,7 @@ impl Store {
         {
             return false;
         }
-        self.settle();
+        self.compute_stable_prefixes();
         self.known[usize::from(slot)].stable >= seq
     }
 
@@ -90,10 +90,10 @@ impl Store {
         self.frontier.contains(&id) && self.peers.get(&id).map_or(0, prefix) < seq
     }
 
-    /// Whether some member of the frontier has claimed nothing yet: then nothing is stable but what
-    /// is closed.
-    fn is_one_mute(&mut self) -> bool {
-        while let Some(id) = self.mute {
+    /// Whether some member of the frontier has claimed nothing yet. If so, only the writes of
+    /// closed origins are stable.
+    fn has_peer_without_claims(&mut self) -> bool {
+        while let Some(id) = self.maybe_without_claims {
             if self
                 .peers
                 .get(&id)
@@ -102,7 +102,7 @@ impl Store {
                 return true;
             }
             let after = (Bound::Excluded(id), Bound::Unbounded);
-            self.mute = self.frontier.range(after).next().copied();
+            self.maybe_without_claims = self.frontier.range(after).next().copied();
         }
         false
     }
@@ -139,7 +139,7 @@ impl Store {
             // Nothing can be overdue before the process has run that long.
             return;
         }
-        let overdue: Vec<(Slot, u64, At)> = self
+        let overdue: Vec<(Slot, u64, EntryId)> = self
             .waiting
             .iter()
             .filter(|&(_, &(_, since))| late(since))
@@ -168,7 +168,7 @@ impl Store {
         })
     }
 
-    /// What may be forgotten once everything that is claimed by now is here.
+    /// Selects the stable entries to collect once all writes that peers claim now have arrived.
     fn raise_barrier(&mut self) -> Option<Barrier> {
         let stable = self.stable_waiting();
         (!stable.is_empty()).then(|| Barrier {
@@ -179,9 +179,9 @@ impl Store {
 
     /// The stable entries among those awaiting collection, in dot order. An origin is skipped if
     /// its lowest one is not stable.
-    fn stable_waiting(&mut self) -> Vec<(Slot, u64, At)> {
+    fn stable_waiting(&mut self) -> Vec<(Slot, u64, EntryId)> {
         let mut stable = Vec::new();
-        if self.is_one_mute() && !self.known.iter().any(Known::is_closed) {
+        if self.has_peer_without_claims() && !self.known.iter().any(OriginState::is_closed) {
             return stable;
         }
         let mut next = Some(0);
@@ -194,12 +194,12 @@ impl Store {
                 continue;
             }
             let known = &self.known[usize::from(slot)];
-            let most = if known.is_closed() {
+            let max = if known.is_closed() {
                 u64::MAX
             } else {
                 known.stable
             };
-            let dots = self.waiting.range((slot, least)..=(slot, most));
+            let dots = self.waiting.range((slot, least)..=(slot, max));
             stable.extend(
                 dots.take(SWEEP)
                     .map(|(&(slot, seq), &(at, _))| (slot, seq, at)),
@@ -232,7 +232,7 @@ impl Store {
         all
     }
 
-    fn collect_metadata(&mut self, slot: Slot, seq: u64, at: At, is_late: bool) {
+    fn collect_metadata(&mut self, slot: Slot, seq: u64, at: EntryId, is_late: bool) {
         let origin = self.known[usize::from(slot)].origin;
         let is_delete = self.table.value(at).is_none();
         let over = self.contexts.get(&at).map(|context| context.over.clone());
@@ -248,9 +248,9 @@ impl Store {
             self.write_entry(at);
             self.raise_floor(origin, seq);
             // A node that never saw the overridden writes would accept them, so it must be reset.
-            for (over, most) in over {
+            for (over, max) in over {
                 let origin = self.known[usize::from(over)].origin;
-                self.raise_floor(origin, most);
+                self.raise_floor(origin, max);
             }
         }
         if !is_delete {
@@ -264,7 +264,7 @@ impl Store {
 
     /// Clears what an entry overrides but keeps `copy_of`: a write over the original may arrive at
     /// any time and must supersede the copy on every node.
-    fn clear_context(&mut self, at: At) {
+    fn clear_context(&mut self, at: EntryId) {
         if let Some(context) = self.contexts.get_mut(&at) {
             context.over.clear();
             if context.copy_of.is_none() {
@@ -299,18 +299,19 @@ impl Store {
     /// Whether this node has caught up with every member of the frontier, so that an entry that is
     /// live here is not superseded there. False with an empty frontier, unless the store is sole.
     fn is_up_to_date(&self) -> bool {
-        let is_met =
-            |id| self.alive.contains(id) && self.peers.get(id).is_some_and(|peer| peer.is_met);
-        let is_asked = !self.frontier.is_empty() || self.config.is_sole;
-        is_asked && self.frontier.iter().all(is_met)
+        let is_synced =
+            |id| self.alive.contains(id) && self.peers.get(id).is_some_and(|peer| peer.is_synced);
+        let has_frontier = !self.frontier.is_empty() || self.config.is_sole;
+        has_frontier && self.frontier.iter().all(is_synced)
     }
 
     fn move_entries(&mut self, slot: Slot) {
         // Tombstones are collected instead of moved, except beyond a gap, where they never become
         // stable.
         let prefix = self.known[usize::from(slot)].seen.prefix();
-        let stays = |at: &At| self.table.value(*at).is_some() || self.table.dot(*at).1 > prefix;
-        let live: Vec<At> = self
+        let stays =
+            |at: &EntryId| self.table.value(*at).is_some() || self.table.dot(*at).1 > prefix;
+        let live: Vec<EntryId> = self
             .table
             .of_origin(slot)
             .filter(stays)
@@ -325,9 +326,9 @@ impl Store {
 
     /// Whether an entry can be copied safely. The copy would supersede a sibling from this node's
     /// origin, and a staged write may already move or replace the entry.
-    fn may_copy(&self, at: At) -> bool {
+    fn may_copy(&self, at: EntryId) -> bool {
         let key = &self.table.key(at).whole();
-        let is_mine = |other: At| Some(self.table.dot(other).0) == self.mine;
+        let is_mine = |other: EntryId| Some(self.table.dot(other).0) == self.mine;
         !self.table.under(key).any(is_mine) && !self.staged.has(key)
     }
 
@@ -350,19 +351,19 @@ impl Store {
         let known = &mut self.known[usize::from(slot)];
         let origin = known.origin;
         self.batch.closed.push((slot, all.clone()));
-        let (place, content) = record::retired(origin, &all);
-        self.batch.writes.insert(place, Some(content));
+        let (record_key, content) = record::retired(origin, &all);
+        self.batch.writes.insert(record_key, Some(content));
         known.retired = Some(all);
-        self.forgotten = None;
+        self.gc_state = None;
         if known.is_closed() {
             known.gone = Seen::default();
             known.gone_written = true;
-            self.batch.writes.insert(record::gone_place(origin), None);
-            self.batch.writes.insert(record::prefix_place(origin), None);
+            self.batch.writes.insert(record::gone_key(origin), None);
+            self.batch.writes.insert(record::prefix_key(origin), None);
         }
         if self.config.is_sole {
             // No peer can ever resend its writes, so nothing about it needs to stay on disk.
-            let places = record::places_of(origin).map(|place| (place, None));
+            let places = record::keys_of(origin).map(|record_key| (record_key, None));
             self.batch.writes.extend(places);
         }
     }
@@ -390,7 +391,7 @@ impl Store {
             all.join(mine);
         }
         known.seen.join(&all);
-        self.forgotten = None;
+        self.gc_state = None;
         for at in self.table.of_origin(slot).collect::<Vec<_>>() {
             if all.has(self.table.dot(at).1) {
                 self.drop_entry(at);
@@ -410,19 +411,19 @@ mod tests {
     const PEERS: u64 = 5;
     const ORIGINS: u64 = 4;
 
-    fn some(rng: &mut Rng) -> Vec<NodeId> {
+    fn random_peers(rng: &mut Rng) -> Vec<NodeId> {
         let mut all: Vec<NodeId> = (2..2 + PEERS).map(NodeId).collect();
         all.retain(|_| rng.chance(80));
         all
     }
 
-    /// What peers, the disk or the list of members may bring about between two sweeps.
-    fn happen(store: &mut Store, rng: &mut Rng) {
-        let below = |rng: &mut Rng, most| usize::try_from(rng.below(most)).expect("small");
+    /// Applies a random change to the peer list, the local disk or a peer's claims.
+    fn random_event(store: &mut Store, rng: &mut Rng) {
+        let below = |rng: &mut Rng, max| usize::try_from(rng.below(max)).expect("small");
         match rng.below(10) {
             0 => {
-                let (live, frontier) = (some(rng), some(rng));
-                store.meet(live, frontier);
+                let (live, frontier) = (random_peers(rng), random_peers(rng));
+                store.set_peers(live, frontier);
             }
             1..=3 => {
                 let slot = below(rng, ORIGINS);
@@ -431,13 +432,14 @@ mod tests {
             }
             _ => {
                 let from = NodeId(2 + rng.below(PEERS));
-                let mut said = BTreeMap::new();
+                let mut reported = BTreeMap::new();
                 for slot in 0..Slot::try_from(rng.below(ORIGINS + 1)).expect("small") {
-                    // Now and then a disk went back in time, or a peer knows more than this node.
-                    said.insert(slot, Seen::up_to(rng.below(9)));
+                    // Random values also model a disk rollback, and a peer that is ahead of this
+                    // node.
+                    reported.insert(slot, Seen::up_to(rng.below(9)));
                 }
                 store.peers.entry(from).or_default();
-                let claims = Claims::of(&said, &mut store.row);
+                let claims = Claims::of(&reported, &mut store.baseline);
                 store.peer_claims(from, claims);
             }
         }
@@ -454,9 +456,9 @@ mod tests {
         all.chain([own]).min().expect("its own")
     }
 
-    /// Broken once: who lagged last time was believed to lag still after it had left the frontier.
+    /// Regression test: the cached laggard still blocked stability after it had left the frontier.
     #[test]
-    fn what_is_stable_is_what_all_of_the_frontier_claim_whoever_is_looked_at_first() {
+    fn a_write_is_stable_exactly_when_every_frontier_member_claims_it() {
         for seed in 0..300 {
             let mut rng = Rng::new(seed);
             let config = Config::lan(NodeId(1), Origin(1), seed);
@@ -465,17 +467,17 @@ mod tests {
                 store.slot(Origin(origin));
             }
             for _ in 0..60 {
-                happen(&mut store, &mut rng);
+                random_event(&mut store, &mut rng);
                 if rng.chance(50) {
                     continue;
                 }
                 store.is_settled = false;
-                let is_one_mute = store.is_one_mute();
+                let has_peer_without_claims = store.has_peer_without_claims();
                 for _ in 0..6 {
                     let slot = Slot::try_from(rng.below(ORIGINS)).expect("small");
                     let (seq, least) = (1 + rng.below(9), least(&store, slot));
                     assert_eq!(store.is_stable((slot, seq)), seq <= least, "seed {seed}");
-                    assert!(!is_one_mute || least == 0, "seed {seed}");
+                    assert!(!has_peer_without_claims || least == 0, "seed {seed}");
                 }
             }
         }

@@ -11,9 +11,9 @@ use crate::merge::Staged;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StagedWrites {
     queue: VecDeque<Staged>,
-    /// How many wait under each key.
+    /// The number of staged writes per key.
     keys: BTreeMap<Vec<u8>, u32>,
-    /// How many are copies.
+    /// The number of staged copies.
     copies: usize,
 }
 
@@ -28,7 +28,7 @@ impl StagedWrites {
         self.queue.push_back(staged);
     }
 
-    /// Takes the first out, if it is `due`.
+    /// Removes the first write if it is `due`.
     pub(crate) fn pop_if(&mut self, due: impl FnOnce(&Staged) -> bool) -> Option<Staged> {
         let first = self.queue.pop_front_if(|staged| due(staged))?;
         self.copies -= usize::from(first.context.copy_of.is_some());
@@ -43,19 +43,19 @@ impl StagedWrites {
         Some(first)
     }
 
-    /// Whether any waits under a key.
+    /// Whether a write is staged under `key`.
     pub(crate) fn has(&self, key: &[u8]) -> bool {
         self.keys.contains_key(key)
     }
 
-    /// Those under a key.
+    /// The writes staged under `key`.
     pub(crate) fn under(&self, key: &[u8]) -> impl Iterator<Item = &Staged> {
         let some = if self.has(key) { self.queue.len() } else { 0 };
         let all = self.queue.iter().take(some);
         all.filter(move |staged| staged.key == key)
     }
 
-    /// Whether any is a copy.
+    /// Whether any staged write is a copy.
     pub(crate) const fn has_copies(&self) -> bool {
         self.copies > 0
     }
@@ -92,29 +92,29 @@ mod tests {
     }
 
     #[test]
-    fn what_is_counted_is_what_a_plain_list_holds() {
+    fn staged_writes_behave_like_a_plain_queue() {
         for seed in 0..100 {
             let mut rng = Rng::new(seed);
-            let (mut waits, mut plain) = (StagedWrites::default(), VecDeque::new());
+            let (mut writes, mut model) = (StagedWrites::default(), VecDeque::new());
             for seq in 1..200 {
                 if rng.chance(55) {
                     let one = staged(seq, u8::try_from(rng.below(9)).unwrap(), rng.chance(10));
-                    waits.push(one.clone());
-                    plain.push_back(one);
+                    writes.push(one.clone());
+                    model.push_back(one);
                 } else {
                     let due = FlushId(rng.below(seq));
-                    let first = waits.pop_if(|one| one.flush <= due).map(|one| one.seq);
-                    let same = plain.pop_front_if(|one: &mut Staged| one.flush <= due);
+                    let first = writes.pop_if(|one| one.flush <= due).map(|one| one.seq);
+                    let same = model.pop_front_if(|one: &mut Staged| one.flush <= due);
                     assert_eq!(first, same.map(|one| one.seq), "seed {seed}");
                 }
-                let copies = plain.iter().any(|one| one.context.copy_of.is_some());
-                assert_eq!(waits.has_copies(), copies, "seed {seed}");
-                assert_eq!(waits.is_empty(), plain.is_empty(), "seed {seed}");
+                let copies = model.iter().any(|one| one.context.copy_of.is_some());
+                assert_eq!(writes.has_copies(), copies, "seed {seed}");
+                assert_eq!(writes.is_empty(), model.is_empty(), "seed {seed}");
                 for key in 0..9 {
-                    let under: Vec<u64> = waits.under(&[key]).map(|one| one.seq).collect();
-                    let same = plain.iter().filter(|one| one.key == [key]);
+                    let under: Vec<u64> = writes.under(&[key]).map(|one| one.seq).collect();
+                    let same = model.iter().filter(|one| one.key == [key]);
                     assert_eq!(under, same.map(|one| one.seq).collect::<Vec<_>>());
-                    assert_eq!(waits.has(&[key]), !under.is_empty(), "seed {seed}");
+                    assert_eq!(writes.has(&[key]), !under.is_empty(), "seed {seed}");
                 }
             }
         }

@@ -14,16 +14,16 @@ use base::hash64;
 const NONE: u32 = u32::MAX;
 const DELETED: u16 = 1 << 15;
 /// How many leading offsets of a value are searched for its key.
-const LOOK: usize = 16;
+const SEARCH_OFFSETS: usize = 16;
 
 /// The index of an entry; reused after the entry is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct At(u32);
+pub(crate) struct EntryId(u32);
 
 /// A key and its value.
 #[derive(Clone, Debug)]
 enum Content {
-    /// The key, then the value; only the table has them.
+    /// The key followed by the value, owned by the table alone.
     Own(Box<[u8]>),
     /// Key and value, shared with a reader.
     Shared(Arc<[u8]>),
@@ -32,14 +32,14 @@ enum Content {
     Inside(Arc<[u8]>, u8, u16),
 }
 
-/// A key as it lies in memory: in one piece or in two.
+/// A borrowed key, stored in one or two slices.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct InTable<'a> {
+pub(crate) struct KeyRef<'a> {
     head: &'a [u8],
     tail: &'a [u8],
 }
 
-impl<'a> InTable<'a> {
+impl<'a> KeyRef<'a> {
     pub(crate) const fn len(self) -> usize {
         self.head.len() + self.tail.len()
     }
@@ -58,7 +58,7 @@ struct Entry {
     content: Content,
     key_len: u16,
     origin: u16,
-    /// The next entry under the same key, or the next free place.
+    /// The next entry under the same key, or the next one in the free list.
     next: u32,
     older: u32,
     newer: u32,
@@ -72,8 +72,8 @@ struct List {
     len: u32,
 }
 
-/// A place in the index. With the hash, neither a search nor growth reads other keys, each of which
-/// would be a cache miss.
+/// A bucket of the hash index. It stores the hash so that lookups and resizing do not read other
+/// keys, each of which would be a cache miss.
 #[derive(Clone, Copy, Debug)]
 struct Bucket {
     first: u32,
@@ -121,7 +121,7 @@ impl Table {
         self.live
     }
 
-    pub(crate) fn key(&self, at: At) -> InTable<'_> {
+    pub(crate) fn key(&self, at: EntryId) -> KeyRef<'_> {
         let entry = self.entry(at.0);
         let len = usize::from(entry.key_len & !DELETED);
         let (head, tail): (&[u8], &[u8]) = match &entry.content {
@@ -132,11 +132,11 @@ impl Table {
                 (std::slice::from_ref(first), &value[from..from + len - 1])
             }
         };
-        InTable { head, tail }
+        KeyRef { head, tail }
     }
 
     /// The value; `None` for a delete.
-    pub(crate) fn value(&self, at: At) -> Option<&[u8]> {
+    pub(crate) fn value(&self, at: EntryId) -> Option<&[u8]> {
         let entry = self.entry(at.0);
         let key_len = usize::from(entry.key_len & !DELETED);
         (entry.key_len & DELETED == 0).then(|| match &entry.content {
@@ -147,7 +147,7 @@ impl Table {
     }
 
     /// Shares an entry's bytes with a reader, and returns them with the offset of the value.
-    pub(crate) fn share(&mut self, at: At) -> (Arc<[u8]>, usize) {
+    pub(crate) fn share(&mut self, at: EntryId) -> (Arc<[u8]>, usize) {
         let entry = self.entry_mut(at.0);
         let key_len = usize::from(entry.key_len & !DELETED);
         if let Content::Own(bytes) = &entry.content {
@@ -164,36 +164,36 @@ impl Table {
         }
     }
 
-    /// Origin and number.
-    pub(crate) fn dot(&self, at: At) -> (u16, u64) {
+    /// The entry's origin and sequence number.
+    pub(crate) fn dot(&self, at: EntryId) -> (u16, u64) {
         let entry = self.entry(at.0);
         (entry.origin, entry.seq)
     }
 
     /// The entries under a key.
-    pub(crate) fn under(&self, key: &[u8]) -> impl Iterator<Item = At> {
+    pub(crate) fn under(&self, key: &[u8]) -> impl Iterator<Item = EntryId> {
         let mut at = self.index[self.find(key).0].first;
         std::iter::from_fn(move || {
-            let here = (at != NONE).then_some(At(at))?;
+            let here = (at != NONE).then_some(EntryId(at))?;
             at = self.entry(here.0).next;
             Some(here)
         })
     }
 
     /// Whether `at` still holds this write.
-    pub(crate) fn is(&self, at: At, origin: u16, seq: u64) -> bool {
+    pub(crate) fn is(&self, at: EntryId, origin: u16, seq: u64) -> bool {
         let entry = self.entry(at.0);
         entry.key_len != 0 && entry.origin == origin && entry.seq == seq
     }
 
     /// Live entries of an origin, newest first.
-    pub(crate) fn of_origin(&self, origin: u16) -> impl Iterator<Item = At> {
+    pub(crate) fn of_origin(&self, origin: u16) -> impl Iterator<Item = EntryId> {
         let mut at = self
             .lists
             .get(usize::from(origin))
             .map_or(NONE, |l| l.newest);
         std::iter::from_fn(move || {
-            let here = (at != NONE).then_some(At(at))?;
+            let here = (at != NONE).then_some(EntryId(at))?;
             at = self.entry(here.0).older;
             Some(here)
         })
@@ -206,15 +206,21 @@ impl Table {
             .map_or(0, |l| l.len as usize)
     }
 
-    /// All entries, in no order that means anything.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = At> {
+    /// All entries, in arbitrary order.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = EntryId> {
         (0..self.count)
             .filter(|&at| self.entry(at).key_len != 0)
-            .map(At)
+            .map(EntryId)
     }
 
-    /// Puts an entry in; its dot must not be there yet.
-    pub(crate) fn insert(&mut self, origin: u16, seq: u64, key: &[u8], value: Option<&[u8]>) -> At {
+    /// Inserts an entry, whose dot must not be in the table yet.
+    pub(crate) fn insert(
+        &mut self,
+        origin: u16,
+        seq: u64,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> EntryId {
         if (self.keys + 1) * 4 > self.index.len() * 3 {
             self.grow();
         }
@@ -223,7 +229,7 @@ impl Table {
         let bytes = [key, value.unwrap_or_default()].concat().into_boxed_slice();
         let (place, hash) = self.find(key);
         let next = self.index[place].first;
-        let at = self.take_room(Entry {
+        let at = self.allocate(Entry {
             seq,
             content: Content::Own(bytes),
             key_len,
@@ -236,11 +242,11 @@ impl Table {
         self.index[place] = Bucket { first: at, hash };
         self.live += 1;
         self.link(at);
-        At(at)
+        EntryId(at)
     }
 
-    /// Takes an entry out.
-    pub(crate) fn remove(&mut self, at: At) {
+    /// Removes an entry.
+    pub(crate) fn remove(&mut self, at: EntryId) {
         self.unlink(at.0);
         let (place, _) = self.find(&self.key(at).whole());
         let next = self.entry(at.0).next;
@@ -275,7 +281,7 @@ impl Table {
         &mut self.entries[(at / BLOCK) as usize][(at % BLOCK) as usize]
     }
 
-    fn take_room(&mut self, entry: Entry) -> u32 {
+    fn allocate(&mut self, entry: Entry) -> u32 {
         if self.free != NONE {
             let at = self.free;
             self.free = self.entry(at).next;
@@ -317,7 +323,7 @@ impl Table {
                 Content::Own(bytes) => bytes[..key.len()] == *key,
                 Content::Shared(bytes) => bytes[..key.len()] == *key,
                 Content::Inside(..) => {
-                    let InTable { head, tail } = self.key(At(at));
+                    let KeyRef { head, tail } = self.key(EntryId(at));
                     key.strip_prefix(head) == Some(tail)
                 }
             }
@@ -336,7 +342,7 @@ impl Table {
         }
     }
 
-    /// Moves back what was displaced past an empty place (Knuth, volume 3, algorithm R).
+    /// Backward-shift deletion for linear probing (Knuth, volume 3, algorithm R).
     fn close_gap(&mut self, mut gap: usize) {
         let mask = self.index.len() - 1;
         let mut place = gap;
@@ -357,7 +363,7 @@ impl Table {
         }
     }
 
-    /// Puts an entry into its origin's list, looking from where the last one was put in.
+    /// Inserts an entry into its origin's list, searching from the last insertion point.
     fn link(&mut self, at: u32) {
         let Entry { origin, seq, .. } = *self.entry(at);
         let origin = usize::from(origin);
@@ -443,12 +449,12 @@ impl Table {
     }
 }
 
-/// Where in a value the rest of its key is: looked for near its beginning only.
+/// The offset of `rest`, a key without its first byte, if it occurs near the start of `value`.
 fn find_within(value: &[u8], rest: &[u8]) -> Option<u16> {
     if rest.is_empty() || rest.len() > value.len() {
         return None;
     }
-    let mut places = value.windows(rest.len()).take(LOOK);
+    let mut places = value.windows(rest.len()).take(SEARCH_OFFSETS);
     places
         .position(|place| place == rest)
         .and_then(|at| u16::try_from(at).ok())
@@ -463,10 +469,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_shared_is_what_is_held_and_lies_in_memory_once() {
+    fn sharing_a_value_preserves_it_and_keeps_one_copy_in_memory() {
         let values: [(&[u8], &[u8], usize); 4] = [
             (b"key", b"value", 3),
-            // The value repeats all of the key but its first byte, or seems to.
+            // The value contains the key without its first byte: near its start, then too far in.
             (b"fname", b"..name and more", 0),
             (b"sname", b"0123456789012345name", 5),
             (b"f", b"", 1),
@@ -497,7 +503,7 @@ mod tests {
                 (&*table.key(other).whole(), table.value(other)),
                 (&b"other"[..], None)
             );
-            // Who holds it keeps it; the table does not.
+            // The reader's reference outlives the entry.
             table.remove(at);
             assert_eq!((&shared[begins..], Arc::strong_count(&shared)), (value, 1));
             assert_eq!(table.under(key).count(), 0);
@@ -509,19 +515,19 @@ mod tests {
         assert_eq!(size_of::<Entry>(), 48);
     }
 
-    /// Key, value and place by dot.
-    type Plain = BTreeMap<(u16, u64), (Vec<u8>, Option<Vec<u8>>, At)>;
+    /// A reference model: key, value and index by dot.
+    type Model = BTreeMap<(u16, u64), (Vec<u8>, Option<Vec<u8>>, EntryId)>;
 
     #[test]
-    fn it_holds_what_a_plain_map_holds() {
+    fn the_table_behaves_like_a_plain_map() {
         for seed in 0..200 {
             let mut rng = Rng::new(seed);
             let mut table = Table::new();
-            let mut plain = Plain::new();
+            let mut model = Model::new();
             for _ in 0..400 {
                 let origin = u16::try_from(rng.below(3)).expect("small");
                 let seq = rng.below(200) + 1;
-                if let Some((_, _, at)) = plain.remove(&(origin, seq)) {
+                if let Some((_, _, at)) = model.remove(&(origin, seq)) {
                     table.remove(at);
                 } else {
                     let key = format!("k{}", rng.below(40)).into_bytes();
@@ -533,19 +539,19 @@ mod tests {
                     if rng.chance(50) {
                         table.share(at);
                     }
-                    plain.insert((origin, seq), (key, value, at));
+                    model.insert((origin, seq), (key, value, at));
                 }
             }
-            assert_eq!(table.len(), plain.len(), "seed {seed}");
-            assert_eq!(table.iter().count(), plain.len(), "seed {seed}");
-            for (dot, (key, value, at)) in &plain {
+            assert_eq!(table.len(), model.len(), "seed {seed}");
+            assert_eq!(table.iter().count(), model.len(), "seed {seed}");
+            for (dot, (key, value, at)) in &model {
                 assert_eq!(table.dot(*at), *dot);
                 assert_eq!(table.value(*at), value.as_deref());
                 assert!(table.under(key).any(|found| found == *at), "seed {seed}");
             }
             for origin in 0..3 {
                 let listed: Vec<u64> = table.of_origin(origin).map(|at| table.dot(at).1).collect();
-                let expected: Vec<u64> = plain
+                let expected: Vec<u64> = model
                     .keys()
                     .rev()
                     .filter(|dot| dot.0 == origin)

@@ -1,7 +1,7 @@
-//! Promises of one store and of a few, over perfect and broken links.
+//! Tests of single stores and small clusters, over reliable and lossy links.
 
 mod closing;
-mod scene;
+mod cluster;
 mod transfer;
 
 use std::collections::BTreeMap;
@@ -9,38 +9,37 @@ use std::collections::BTreeMap;
 use base::{Duration, NodeId, Origin, Rng, Time, Way};
 use crdts::{CmRDT, CvRDT};
 
-use self::scene::Scene;
+use self::cluster::TestCluster;
 use crate::{Config, Defect, FlushId, Input, Message, Output, Record, Store};
 
-/// The visible values under every key, as an independent CRDT sees them: `crdts` 7, an
-/// observed-remove set of (key, value), in which a write takes away all that its writer sees under
-/// the key and adds one. (Its map of registers is no oracle: a removal that is merged takes causal
-/// history away from the registers that stay.)
+/// The oracle is an observed-remove set of (key, value) from `crdts` 7, in which a write removes
+/// all pairs that its writer sees under the key and adds one. That crate's map of registers is
+/// unsuitable, because merging a removal strips causal history from the remaining registers.
 #[test]
-fn it_shows_what_an_independent_crdt_shows_after_the_same_history() {
+fn the_store_matches_an_independent_crdt_after_the_same_history() {
     for seed in 0..300 {
         let mut rng = Rng::new(seed);
-        let mut scene = Scene::new(3, seed);
+        let mut cluster = TestCluster::new(3, seed);
         let mut oracles: BTreeMap<u64, Oracle> = (1..=3).map(|id| (id, Oracle::new())).collect();
         for step in 0..40_u64 {
             let id = rng.below(3) + 1;
             let key = format!("k{}", rng.below(3));
             match rng.below(4) {
                 0 | 1 => {
-                    scene.put(id, &key, &step.to_string());
+                    cluster.put(id, &key, &step.to_string());
                     let oracle = oracles.get_mut(&id).expect("one of three");
-                    take_away(oracle, &key);
+                    remove_key(oracle, &key);
                     let context = oracle.read_ctx().derive_add_ctx(id);
                     oracle.apply(oracle.add((key, step.to_string()), context));
                 }
                 2 => {
-                    scene.delete(id, &key);
-                    take_away(oracles.get_mut(&id).expect("one of three"), &key);
+                    cluster.delete(id, &key);
+                    remove_key(oracles.get_mut(&id).expect("one of three"), &key);
                 }
                 _ => {
-                    // What one holds reaches another, whole and both ways.
+                    // A full sync in both directions.
                     let other = id % 3 + 1;
-                    scene.join(id, other);
+                    cluster.join(id, other);
                     let mut joined = oracles[&id].clone();
                     joined.merge(oracles[&other].clone());
                     oracles.insert(id, joined.clone());
@@ -51,7 +50,7 @@ fn it_shows_what_an_independent_crdt_shows_after_the_same_history() {
                 let mut theirs: Vec<(String, String)> = oracle.read().val.into_iter().collect();
                 theirs.sort();
                 let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
-                let mut ours: Vec<(String, String)> = scene
+                let mut ours: Vec<(String, String)> = cluster
                     .store(*id)
                     .iter()
                     .filter_map(|(key, held)| Some((text(&key), text(held.value?))))
@@ -65,7 +64,7 @@ fn it_shows_what_an_independent_crdt_shows_after_the_same_history() {
 
 type Oracle = crdts::Orswot<(String, String), u64>;
 
-fn take_away(oracle: &mut Oracle, key: &str) {
+fn remove_key(oracle: &mut Oracle, key: &str) {
     let all = oracle.read().val;
     for member in all.into_iter().filter(|(of, _)| of == key) {
         let context = oracle.contains(&member).derive_rm_ctx();
@@ -73,26 +72,26 @@ fn take_away(oracle: &mut Oracle, key: &str) {
     }
 }
 
-/// Exchanges in any order and however often lead to the same state.
+/// Exchanges lead to the same state, regardless of their order and repetition.
 #[test]
 fn joining_is_commutative_associative_and_idempotent() {
     for seed in 0..300 {
         let histories = |order: &[(u64, u64)]| {
             let mut rng = Rng::new(seed);
-            let mut scene = Scene::new(3, seed);
+            let mut cluster = TestCluster::new(3, seed);
             for step in 0..30_u64 {
                 let id = rng.below(3) + 1;
                 let key = format!("k{}", rng.below(4));
                 if rng.chance(70) {
-                    scene.put(id, &key, &step.to_string());
+                    cluster.put(id, &key, &step.to_string());
                 } else {
-                    scene.delete(id, &key);
+                    cluster.delete(id, &key);
                 }
             }
             for &(a, b) in order {
-                scene.join(a, b);
+                cluster.join(a, b);
             }
-            scene.shown()
+            cluster.contents()
         };
         let once = histories(&[(1, 2), (2, 3), (3, 1), (1, 2)]);
         assert!(once.windows(2).all(|two| two[0] == two[1]), "seed {seed}");
@@ -115,124 +114,124 @@ fn joining_is_commutative_associative_and_idempotent() {
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
-fn what_is_written_on_one_is_read_on_all() {
-    let mut scene = Scene::new(3, 1);
-    scene.put(1, "a", "1");
-    scene.put(2, "b", "2");
-    scene.run(SECOND);
+fn a_write_on_one_node_is_readable_on_all() {
+    let mut cluster = TestCluster::new(3, 1);
+    cluster.put(1, "a", "1");
+    cluster.put(2, "b", "2");
+    cluster.run(SECOND);
     for id in 1..=3 {
-        assert_eq!(scene.get(id, "a").as_deref(), Some("1"));
-        assert_eq!(scene.get(id, "b").as_deref(), Some("2"));
+        assert_eq!(cluster.get(id, "a").as_deref(), Some("1"));
+        assert_eq!(cluster.get(id, "b").as_deref(), Some("2"));
     }
 }
 
 #[test]
 fn a_write_is_confirmed_once_a_peer_has_it_on_disk() {
-    let mut scene = Scene::new(3, 1);
-    scene.put(1, "a", "1");
-    assert_eq!(scene.confirmed, []);
-    scene.run(SECOND);
-    let version = scene.store(1).version().expect("it has written");
-    assert_eq!(scene.confirmed, [version]);
-    assert!(scene.store(3).is_satisfied(version));
+    let mut cluster = TestCluster::new(3, 1);
+    cluster.put(1, "a", "1");
+    assert_eq!(cluster.confirmed, []);
+    cluster.run(SECOND);
+    let version = cluster.store(1).version().expect("it has written");
+    assert_eq!(cluster.confirmed, [version]);
+    assert!(cluster.store(3).is_satisfied(version));
 }
 
 #[test]
-fn a_lone_store_confirms_by_itself() {
-    let mut scene = Scene::new(1, 1);
-    scene.put(1, "a", "1");
-    assert_eq!(scene.confirmed.len(), 1);
+fn a_store_without_peers_confirms_writes_from_its_own_disk() {
+    let mut cluster = TestCluster::new(1, 1);
+    cluster.put(1, "a", "1");
+    assert_eq!(cluster.confirmed.len(), 1);
 }
 
 #[test]
-fn writes_that_did_not_know_of_each_other_are_both_kept_until_somebody_who_saw_both_writes() {
-    let mut scene = Scene::new(2, 1);
-    scene.lose(100);
-    scene.put(1, "k", "one");
-    scene.put(2, "k", "two");
-    scene.world.intercept();
-    scene.lose(0);
-    scene.run(3 * SECOND);
-    for store in scene.stores() {
+fn concurrent_writes_remain_siblings_until_a_later_write_supersedes_both() {
+    let mut cluster = TestCluster::new(2, 1);
+    cluster.set_loss(100);
+    cluster.put(1, "k", "one");
+    cluster.put(2, "k", "two");
+    cluster.world.intercept();
+    cluster.set_loss(0);
+    cluster.run(3 * SECOND);
+    for store in cluster.stores() {
         assert_eq!(store.entries(b"k").len(), 2);
     }
-    scene.put(1, "k", "both");
-    scene.run(3 * SECOND);
-    for store in scene.stores() {
+    cluster.put(1, "k", "both");
+    cluster.run(3 * SECOND);
+    for store in cluster.stores() {
         let held = store.entries(b"k");
         assert_eq!(held.len(), 1);
         assert_eq!(held[0].value, Some(&b"both"[..]));
-        assert_eq!(held[0].context, 0, "everybody has seen it");
+        assert_eq!(held[0].context, 0, "every node has seen it");
     }
 }
 
 #[test]
-fn a_delete_leaves_nothing_behind_once_everybody_has_seen_it() {
-    let mut scene = Scene::new(3, 1);
-    scene.put(1, "k", "v");
-    scene.run(SECOND);
-    scene.delete(2, "k");
-    scene.run(10 * SECOND);
-    for store in scene.stores() {
+fn a_tombstone_is_collected_once_every_node_has_seen_it() {
+    let mut cluster = TestCluster::new(3, 1);
+    cluster.put(1, "k", "v");
+    cluster.run(SECOND);
+    cluster.delete(2, "k");
+    cluster.run(10 * SECOND);
+    for store in cluster.stores() {
         assert_eq!(store.len(), 0);
     }
 }
 
-/// Broken once: without the reset the absent node brought the key back for itself for ever.
+/// Without the reset, the returning node would keep the key indefinitely.
 #[test]
-fn who_was_away_while_a_delete_was_forgotten_does_not_bring_the_key_back() {
+fn a_node_that_missed_a_collected_delete_does_not_resurrect_the_key() {
     for defect in [None, Some(Defect::FloorIgnored)] {
-        let mut scene = Scene::with_defect(3, 1, defect);
-        scene.put(1, "k", "v");
-        scene.run(2 * SECOND);
-        let away = scene.take_out(3);
-        scene.connect_all();
-        scene.delete(2, "k");
-        scene.run(10 * SECOND);
-        assert!(scene.stores().all(Store::is_empty));
-        scene.bring_back(3, away);
-        scene.connect_all();
-        scene.run(10 * SECOND);
-        let is_gone = scene.stores().all(Store::is_empty);
+        let mut cluster = TestCluster::with_defect(3, 1, defect);
+        cluster.put(1, "k", "v");
+        cluster.run(2 * SECOND);
+        let away = cluster.take_offline(3);
+        cluster.connect_all();
+        cluster.delete(2, "k");
+        cluster.run(10 * SECOND);
+        assert!(cluster.stores().all(Store::is_empty));
+        cluster.bring_online(3, away);
+        cluster.connect_all();
+        cluster.run(10 * SECOND);
+        let is_gone = cluster.stores().all(Store::is_empty);
         assert_eq!(is_gone, defect.is_none());
     }
 }
 
 #[test]
-fn a_restart_keeps_everything_and_never_uses_a_dot_again() {
-    let mut scene = Scene::new(2, 1);
-    scene.put(1, "k", "old");
-    scene.run(2 * SECOND);
-    let before = scene.store(1).version().expect("it has written");
-    // The disk goes back to before a second write that the peer has seen.
-    scene.disk(1).back_up();
-    scene.put(1, "k", "new");
-    scene.run(2 * SECOND);
-    scene.disk(1).roll_back();
-    scene.boot(1);
-    scene.connect_all();
-    assert_eq!(scene.get(1, "k").as_deref(), Some("old"));
-    scene.put(1, "other", "x");
-    let after = scene.store(1).version().expect("it has written");
+fn a_restart_from_a_rolled_back_disk_loses_no_write_and_reuses_no_dot() {
+    let mut cluster = TestCluster::new(2, 1);
+    cluster.put(1, "k", "old");
+    cluster.run(2 * SECOND);
+    let before = cluster.store(1).version().expect("it has written");
+    // Roll the disk back to before a second write that the peer has seen.
+    cluster.disk(1).back_up();
+    cluster.put(1, "k", "new");
+    cluster.run(2 * SECOND);
+    cluster.disk(1).roll_back();
+    cluster.boot(1);
+    cluster.connect_all();
+    assert_eq!(cluster.get(1, "k").as_deref(), Some("old"));
+    cluster.put(1, "other", "x");
+    let after = cluster.store(1).version().expect("it has written");
     assert_ne!(before.origin, after.origin);
-    scene.run(5 * SECOND);
-    assert!(scene.are_equal(), "{:?}", scene.shown());
-    assert_eq!(scene.get(1, "k").as_deref(), Some("new"));
+    cluster.run(5 * SECOND);
+    assert!(cluster.are_equal(), "{:?}", cluster.contents());
+    assert_eq!(cluster.get(1, "k").as_deref(), Some("new"));
 }
 
 #[test]
 fn a_retired_origin_leaves_the_digest_and_its_entries_stay() {
-    let mut scene = Scene::new(3, 1);
-    scene.put(3, "k", "v");
-    scene.run(2 * SECOND);
-    let gone = scene.store(3).version().expect("it has written").origin;
-    scene.take_out(3);
-    scene.connect_all();
+    let mut cluster = TestCluster::new(3, 1);
+    cluster.put(3, "k", "v");
+    cluster.run(2 * SECOND);
+    let gone = cluster.store(3).version().expect("it has written").origin;
+    cluster.take_offline(3);
+    cluster.connect_all();
     for id in 1..=2 {
-        scene.give(id, Input::Retire(gone));
+        cluster.input(id, Input::Retire(gone));
     }
-    scene.run(20 * SECOND);
-    for store in scene.stores() {
+    cluster.run(20 * SECOND);
+    for store in cluster.stores() {
         assert_eq!(store.get(b"k"), Some(&b"v"[..]));
         let vector = store.vector();
         assert!(vector.seen.iter().all(|(origin, _)| *origin != gone));
@@ -241,30 +240,30 @@ fn a_retired_origin_leaves_the_digest_and_its_entries_stay() {
 }
 
 #[test]
-fn everything_converges_whatever_is_lost_and_whoever_restarts() {
+fn replicas_converge_despite_packet_loss_and_restarts() {
     for seed in 0..300 {
         let mut rng = Rng::new(seed);
-        let mut scene = Scene::new(3 + seed % 3, seed);
-        scene.lose(rng.below(40));
-        let size = scene.stores().count() as u64;
+        let mut cluster = TestCluster::new(3 + seed % 3, seed);
+        cluster.set_loss(rng.below(40));
+        let size = cluster.stores().count() as u64;
         for step in 0..60_u64 {
             let id = rng.below(size) + 1;
             let key = format!("k{}", rng.below(6));
             match rng.below(10) {
-                0..6 => scene.put(id, &key, &step.to_string()),
-                6..8 => scene.delete(id, &key),
+                0..6 => cluster.put(id, &key, &step.to_string()),
+                6..8 => cluster.delete(id, &key),
                 8 => {
-                    scene.boot(id);
-                    scene.connect_all();
+                    cluster.boot(id);
+                    cluster.connect_all();
                 }
-                _ => drop(scene.world.intercept()),
+                _ => drop(cluster.world.intercept()),
             }
-            scene.run(Duration::from_millis(rng.below(400)));
+            cluster.run(Duration::from_millis(rng.below(400)));
         }
-        scene.lose(0);
-        scene.run(30 * SECOND);
-        assert!(scene.are_equal(), "seed {seed}: {:?}", scene.shown());
-        for store in scene.stores() {
+        cluster.set_loss(0);
+        cluster.run(30 * SECOND);
+        assert!(cluster.are_equal(), "seed {seed}: {:?}", cluster.contents());
+        for store in cluster.stores() {
             let contexts: usize = store.iter().map(|(_, held)| held.context).sum();
             assert_eq!(contexts, 0, "seed {seed}");
         }
@@ -272,17 +271,17 @@ fn everything_converges_whatever_is_lost_and_whoever_restarts() {
 }
 
 #[test]
-fn a_large_backlog_arrives_whole() {
-    let mut scene = Scene::new(3, 1);
+fn a_large_backlog_is_replicated_completely() {
+    let mut cluster = TestCluster::new(3, 1);
     for n in 0..20_000 {
-        scene.put(1, &format!("key{n}"), "value");
+        cluster.put(1, &format!("key{n}"), "value");
     }
-    scene.run(4 * SECOND);
-    assert!(scene.stores().all(|store| store.len() == 20_000));
+    cluster.run(4 * SECOND);
+    assert!(cluster.stores().all(|store| store.len() == 20_000));
 }
 
 #[test]
-fn what_is_not_on_disk_is_neither_sent_nor_claimed() {
+fn a_write_is_neither_sent_nor_claimed_before_it_is_on_disk() {
     let mut store = Store::new(Config::lan(NodeId(1), Origin(1), 1), Vec::new()).unwrap();
     let peers = Input::Peers {
         live: vec![NodeId(2)],
@@ -309,7 +308,7 @@ fn what_is_not_on_disk_is_neither_sent_nor_claimed() {
 }
 
 #[test]
-fn a_record_with_a_number_that_no_write_has_is_refused_by_name() {
+fn a_record_with_an_out_of_range_sequence_number_is_rejected() {
     for (kind, numbers) in [(b'g', vec![1, 2, u64::MAX]), (b'v', vec![u64::MAX])] {
         let mut w = base::wire::Writer::new();
         numbers.into_iter().for_each(|n| w.number(n));
@@ -326,10 +325,10 @@ fn a_record_with_a_number_that_no_write_has_is_refused_by_name() {
 
 #[test]
 fn too_long_keys_and_values_are_refused_and_counted() {
-    let mut scene = Scene::new(1, 1);
-    scene.give(1, Input::Put(vec![0; crate::KEY_MAX + 1], Vec::new()));
-    scene.give(1, Input::Put(b"k".to_vec(), vec![0; (64 << 10) + 1]));
-    scene.give(1, Input::Delete(Vec::new()));
-    assert_eq!(scene.store(1).counters().refused, 3);
-    assert!(scene.store(1).is_empty());
+    let mut cluster = TestCluster::new(1, 1);
+    cluster.input(1, Input::Put(vec![0; crate::KEY_MAX + 1], Vec::new()));
+    cluster.input(1, Input::Put(b"k".to_vec(), vec![0; (64 << 10) + 1]));
+    cluster.input(1, Input::Delete(Vec::new()));
+    assert_eq!(cluster.store(1).counters().refused, 3);
+    assert!(cluster.store(1).is_empty());
 }

@@ -23,7 +23,7 @@ pub(super) const WARNINGS: [(&str, Action); 2] = [
     ("TargetSlow", Action::Slow),
     ("CertificateEndsSoon", Action::Expiring),
 ];
-/// T for nodes, zones and sinks.
+/// The alert deadline (T in [`Invariant`]) for nodes, zones and sinks.
 pub(super) const LIMIT: Duration = Duration::from_secs(70);
 
 impl Truth<'_> {
@@ -171,7 +171,7 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
             let covered = covered(truth, &incidents, sink, target);
             let zone = zone_is_notified(&incidents, sink, edition);
             let of = |alertname| open(&incidents, sink, alertname, |it| it == name);
-            // Of a target that flaps, only outages that last two minutes are notified.
+            // For a flapping target, only outages that last two minutes are notified.
             let flapping = of(FLAPPING);
             let missing = |due: &Spans| {
                 ((due.held(limit) - &flapping) | &due.held(limit + SECOND * 120))
@@ -181,7 +181,8 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
             let (mut anywhere, mut reported) = (Spans::default(), None);
             for (node, _) in truth.nodes() {
                 let listed = truth.lists(node, target, edition);
-                // A file that comes with restarts takes effect at no step's time.
+                // A config file that is rolled out by restarts has no single time at which it takes
+                // effect.
                 let removed = Spans::after(listed.iter().map(|it| it.1 - SECOND / 4), SECOND / 4);
                 let listed = (listed & &truth.runs[node]) - &silenced - &removed;
                 let sees = |verdict| verdicts[node].when(|it| *it == Some(verdict));
@@ -298,7 +299,7 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
                     | &truth.blocked(alert.alertname, &alert.name)
             }
         };
-        // A true alert may be late, if something kept it from being sent.
+        // A correct alert may be late if a fault delayed its delivery.
         let limit = target.map_or(LIMIT, |it| truth.limit(it))
             + truth.env.scenario.sinks[request.sink].after;
         let silenced = target
@@ -451,7 +452,7 @@ pub(super) fn routing(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// A zone from which a target has failed for as long as from any, but that an alert omits.
+/// Finds a zone that an alert omits, although the target has failed there for as long as anywhere.
 fn unnamed_zone<'a>(
     truth: &Truth<'a>,
     request: &Notification,

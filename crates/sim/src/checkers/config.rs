@@ -14,9 +14,9 @@ pub(crate) const CONVERGENCE: Duration = Duration::from_secs(5);
 const SPREAD: Duration = Duration::from_millis(1_500);
 /// The time that a config takes to be in effect on all nodes.
 const ROLLOUT: Duration = Duration::from_secs(20);
-/// The nodes that start within this time found the cluster.
+/// Nodes that start within this time are the cluster's founding members.
 const FOUNDING: Duration = Duration::from_mins(1);
-/// What a node may send per second while nothing changes, and per probe or state change.
+/// The traffic budget of a node: per idle second, and per probe or state change.
 const IDLE_BYTES: u64 = 4_000;
 const STATUS_BYTES: u64 = 128;
 

@@ -1,7 +1,7 @@
 //! Invariant E: an unrelated target or a short restart changes no other notification.
 //!
-//! It compares a run with one that lacks everything marked as `unrelated`. Any change moves some
-//! check by a moment, so only facts that do not depend on timing are compared.
+//! It compares a run with one that lacks everything marked as `unrelated`. Any change shifts some
+//! checks slightly, so only facts that do not depend on timing are compared.
 
 use std::collections::BTreeSet;
 
@@ -72,8 +72,8 @@ pub fn check_independence(
         let first = (forgets.unwrap_or_default() & &apart.recently(SECOND * 5)).first();
         first.map(Spans::since).unwrap_or_default()
     };
-    // A node that restarts in a partition, and is away again before it has found its peers missing,
-    // can report them only after its return.
+    // A node that restarts in a partition, and stops again before it has detected its missing
+    // peers, can report them only after its return.
     let silence = |(restart, node): (&Effect, usize)| {
         let away = truths[0].spans(Action::Offline, env.nodes[node].1)
             | &truths[0].spans(Action::Stall, node)

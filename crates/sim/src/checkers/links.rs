@@ -120,7 +120,8 @@ pub(super) fn transport(truth: &Truth<'_>, violations: &mut Violations) {
         }
     }
     for (node, record) in truth.nodes().filter(|_| is_flat) {
-        // A probe and its response for both budgets: their bursts, one per 10 s and one per second.
+        // Allow a probe and a response for both probe budgets: their bursts, plus one per 10 s and
+        // one per second.
         let budget = 2 * (2 * 17 + env.scenario.end.as_secs() * 11 / 10);
         // On a long link, the first probe times out, because it takes two round trips.
         let dials = record

@@ -23,7 +23,7 @@ pub(super) struct Incident<'a> {
 }
 
 impl Incident<'_> {
-    /// When the last that the sink had received was a problem.
+    /// The times at which the sink's latest alert was a problem.
     pub(super) fn open(&self) -> Spans {
         let mut is_open = Series::default();
         self.alerts
@@ -121,7 +121,8 @@ fn may_be_lost(truth: &Truth<'_>, sink: usize) -> Spans {
         let is_idle = truth.when(None, has_no_path).held(SECOND * 30);
         (exits | &splits | &truth.spans(Action::Stall, node)) - &is_idle
     });
-    // The peers of a node with a bad link may learn that it tries, but not that it has failed.
+    // The peers of a node with a bad link may learn of its delivery attempt, but not that it
+    // failed.
     let links = match truth.runs.len() {
         1 => Spans::default(),
         _ => truth.broken_links(),
@@ -140,7 +141,7 @@ fn has_evidence(
     let has_happened = |steps: Spans| steps.meets(Time::ZERO, request.at);
     let target = truth.target_of(alert.alertname, &alert.name);
     let earliest = opened - target.map_or(LIMIT, |it| truth.limit(it));
-    // A certificate's alert does not say when it began, and its problem may never have arrived.
+    // A certificate alert has no start time, and its problem notification may never have arrived.
     let is_dated = alert.alertname != "CertificateEndsSoon" || incident.alerts[0].1.end.is_none();
     let since = began(truth, alert, opened).filter(|_| is_dated);
     let since = since.unwrap_or(earliest);
@@ -214,7 +215,8 @@ fn has_evidence(
     probes.filter(|it| it.at >= since).any(is_evidence)
 }
 
-/// When an incident's subject has been well or gone for T, while its sink could be notified.
+/// When an incident's subject has been healthy or removed for the alert deadline, while its sink
+/// was reachable.
 fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
     let Notification {
         at: opened,
@@ -248,7 +250,7 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
         - &truth.rejects(Action::RejectRecoveries, incident.sink, incident.name);
     let limit = target.map_or(LIMIT, |it| truth.limit(it));
     let due = |(node, _)| {
-        // Only a node that has met the sender since can know of the alert.
+        // Only a node that has since been connected with the sender can know of the alert.
         let met =
             truth.when(None, |moment, _| moment.connects(node, sender)) - &truth.broken_links();
         // Another side of a partition may still have the problem.

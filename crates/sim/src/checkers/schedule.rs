@@ -151,7 +151,8 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
     let yields = truth
         .looks_reset()
         .extended_by(&sinks_down.recently(SECOND * 8));
-    // A minute after its witnesses have returned, a node takes back the targets that it has yielded.
+    // A node takes back the targets that it gave up a minute after the hosts that it tests its
+    // uplink against are reachable again.
     let lost = truth.united.complement() | &truth.rough | &yields;
     let lost = lost | &truth.during(|it| matches!(it, Action::Offline | Action::Blackout));
     let longer = lost.extended_by(&truth.disturbed);
@@ -250,7 +251,7 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
     catching_up_is_paced(truth, violations);
 }
 
-/// After a stall, a node makes at most half as many checks again as the whole schedule has.
+/// In the second after a stall, a node checks at most about 1.5 times the scheduled rate.
 fn catching_up_is_paced(truth: &Truth<'_>, violations: &mut Violations) {
     let rate: f64 = truth
         .editions()

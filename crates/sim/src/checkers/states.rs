@@ -193,7 +193,7 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
             );
             violations.add(Invariant::NoFalseDowntime, end, about, message);
         }
-        // To nodes that have lost all their data, or have met no other, every target is new.
+        // Every target is new to nodes that have lost all their data or have never reached a peer.
         let wiped = truth.spans(Action::Wipe, node).iter().last().map(|it| it.1);
         let has_met = |it: &Probe| {
             let met = truth.when(None, |moment, _| moment.connects(node, it.node.into()));

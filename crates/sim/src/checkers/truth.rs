@@ -1,4 +1,4 @@
-//! What really happened in a run: which nodes ran and were connected, and what each could see.
+//! The ground truth of a run: which nodes ran and were connected, and what each could observe.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ pub(super) const SECOND: Duration = Duration::from_secs(1);
 const OUTAGES: [Action; 4] = [Action::Drop, Action::Refuse, Action::Hang, Action::Error];
 /// Faults that only make some packets between nodes late or lost.
 const LOSSY: [Action; 3] = [Action::Lose, Action::Delay, Action::Duplicate];
-/// Faults for which the manual states no time limit below T.
+/// Faults for which the manual states no time limit below the general alert deadline.
 const ROUGH: [Action; 7] = [
     Action::Congest,
     Action::NoDns,
@@ -242,7 +242,8 @@ impl<'a> Truth<'a> {
         effects.map(extent).collect()
     }
 
-    /// When a sink and a target both refuse connections, as they seem to behind a router that resets them.
+    /// When a sink and a target both refuse connections, which looks like a router that resets
+    /// them.
     pub(super) fn looks_reset(&self) -> Spans {
         let refusals = self.during(|it| it == Action::Refuse).recently(SECOND * 6);
         (self.during(|it| it == Action::SinkDown) & &refusals).recently(SECOND * 8)
@@ -408,8 +409,9 @@ impl<'a> Truth<'a> {
         }
     }
 
-    /// Whether a node's uplink returns before its first timeout of a target with `fall: 1` can be
-    /// tested, which takes up to a second. Nothing shows any more that the uplink was the cause.
+    /// Whether a node's uplink recovers before the node can test it after the first timeout of a
+    /// target with `fall: 1`. The test takes up to a second, and then no longer implicates the
+    /// uplink.
     fn is_blip(&self, target: usize, node: usize, at: Time) -> bool {
         if self.env.editions(target).all(|it| it.fall > 1) {
             return false;
@@ -494,7 +496,7 @@ impl<'a> Truth<'a> {
         listed - &self.spans(Action::Pause, target).recently(SECOND * 3)
     }
 
-    /// T, for the slowest edition of a target.
+    /// The alert deadline (the time to a verdict plus 60 s) for the slowest edition of a target.
     pub(super) fn limit(&self, target: usize) -> Duration {
         let editions = self.env.editions(target);
         let slowest = editions
@@ -684,7 +686,8 @@ impl<'a> Truth<'a> {
         let may_be_late = overdue
             .chain(failures.map(|it| (it.0, it.1 + Duration::from_millis(1))))
             .collect();
-        // These start a new period: a deadline belongs to a definition, and to a disk.
+        // These steps start a new period, because a deadline is lost with its definition or its
+        // disk.
         let resets = self.edits_of(job) | &self.spans(Action::Pause, job) | &self.data_losses();
         let offline = self.during(|it| it == Action::Offline);
         let deaf = self.disturbed.recently(SECOND * 3) | &offline | &self.reconnecting();

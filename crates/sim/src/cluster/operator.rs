@@ -96,7 +96,7 @@ impl Cluster {
             Action::Rename => machine.renames += 1,
             Action::Flush => self.network.flush(node),
             Action::Stall => self.stall(node, effect.until),
-            // Two chains of waits would keep the node from running at all.
+            // Two overlapping starvation timers would keep the node from running at all.
             Action::Starve if env.active(Action::Starve, node, now).count() > 1 => {}
             Action::Starve => self.starve(node),
             Action::Ping => self.send_at(now, node, Message::Ping(index, 0)),

@@ -88,7 +88,7 @@ pub(super) struct Process {
     pub(super) resolved: BTreeMap<usize, Time>,
     /// The notifications in flight, each with its result and the time at which that is known.
     pub(super) responses: BTreeMap<u64, (Time, Answer)>,
-    /// Whether each part was failing at the last report to the node.
+    /// Whether each subsystem was failing at the last report to the node.
     faults: BTreeMap<Fault, bool>,
     /// When the dead man's switch is called next.
     pub(super) alive_at: Time,
@@ -101,7 +101,7 @@ pub(super) struct Process {
     /// The start and the end of the latest turn.
     busy_since: Time,
     busy_until: Time,
-    /// What acknowledges pings during that turn.
+    /// The responder that acknowledges pings during that turn.
     responder: Option<Responder>,
     /// The outputs of the turn in progress; `Some` while a [`Message::Idle`] is scheduled.
     turn: Option<Vec<Output>>,
@@ -353,7 +353,7 @@ impl Cluster {
         self.poll_api(node);
     }
 
-    /// Tells the node when a part begins to fail or to work, if the scenario ever breaks that part.
+    /// Notifies the node when a subsystem starts or stops failing, if the scenario ever breaks it.
     fn report_faults(&mut self, node: usize) {
         let (now, env) = (self.now, Rc::clone(&self.env));
         for effect in env.effects_on(Subject::Node, node) {
@@ -388,7 +388,7 @@ impl Cluster {
         let local = process.clock.local(now);
         let is_due = |deadline: Option<Time>| deadline.is_some_and(|due| due <= local);
         let is_router_due = is_due(process.router.as_ref().and_then(Router::deadline));
-        // Every input lets the node do what is due, so a busy loop needs no tick.
+        // Every input also runs the node's due timers, so a busy event loop needs no tick.
         if process.turn.is_none() && is_due(process.node.deadline()) {
             self.submit(node, Input::Tick);
             let process = self.process(node);

@@ -44,7 +44,7 @@ impl Cluster {
         loss == 0 || self.rng.below(1_000) >= loss || self.rng.below(1_000) >= loss
     }
 
-    /// Whether a node's router resets a connection in the name of the server.
+    /// Whether a node's router resets a connection on the server's behalf.
     fn is_reset(&self, node: usize, path: Path) -> bool {
         matches!(path, Path::SourceOffline) && self.env.sites[self.env.nodes[node].1].resets
     }
@@ -128,7 +128,7 @@ impl Cluster {
             Path::Open(out, into) => out.max(into),
             Path::SourceOffline | Path::Unreachable => 1_000,
         };
-        // A prompt handshake loses neither of its two packets.
+        // A handshake completes promptly only if neither of its two packets is lost.
         let arrived = (0..4).filter(|_| loss == 0 || (0..2).all(|_| self.rng.below(1_000) >= loss));
         let is_prompt = arrived.count() >= 3;
         let is_down = env.meets(&[Action::SinkDown], sink, node, now).is_some();

@@ -1,4 +1,4 @@
-//! Computes the figures of a simulation from its record.
+//! Computes the statistics of a simulation from its record.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ pub struct Spread {
 }
 
 impl Spread {
-    /// Of these durations, in any order.
+    /// Summarizes durations given in any order.
     #[must_use]
     pub fn of(mut spans: Vec<Duration>) -> Self {
         spans.sort_unstable();
@@ -253,7 +253,7 @@ fn bounds(simulation: &Simulation, truth: &Truth<'_>) -> Bounds {
     }
 }
 
-/// How long after `from` the first time before `until` is that is not in `wrong`.
+/// The time from `from` to the first instant before `until` that is not in `wrong`.
 fn time_until_right(wrong: &Spans, from: Time, until: Time) -> Option<Duration> {
     let right = wrong.around(from).map_or(from, |it| it.1);
     (right < until).then(|| right.since(from))

@@ -223,7 +223,7 @@ impl Draw {
         }
     }
 
-    /// Perhaps adds a target or a short restart that must change no other notification.
+    /// Randomly adds a target or a short restart that must change no other notification.
     pub(super) fn unrelated_change(&mut self) {
         let (zones, node) = (self.zones(), self.node());
         match self.rng.below(8) {

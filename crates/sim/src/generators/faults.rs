@@ -217,7 +217,7 @@ impl Draw {
         }
     }
 
-    /// Perhaps adds a lasting fault of a node's disk, discovery list, secret file or config file.
+    /// Randomly adds a lasting fault of a node's disk, discovery list, secret file or config file.
     pub(super) fn own_fault(&mut self) {
         use Action::{BadList, BadReload, FullDisk, LostSecret};
         if self.rng.chance(20) {

@@ -87,7 +87,7 @@ impl Rollout {
             .ok_or(lists)
     }
 
-    /// How many members a node sees, and how many it knows of.
+    /// The numbers of live and of known members on a node.
     fn seen_of_known(&self, host: u32) -> Option<(usize, usize)> {
         let cluster = self.0.cluster();
         let (_, view, _) = cluster.views().find(|it| it.0 == host as usize)?;
@@ -95,10 +95,10 @@ impl Rollout {
     }
 }
 
-/// Older than the minute in which a cluster has nothing to keep.
+/// Longer than a cluster's first minute, in which its config is still easily replaced.
 const SETTLED: u64 = 75;
 
-/// A cluster whose nodes all have this file, and had it for a while.
+/// An established cluster whose nodes all have this file.
 fn cluster(seed: u64, hosts: u32, file: &str) -> Rollout {
     let mut fleet = Rollout::new(seed, hosts);
     (0..hosts).for_each(|host| fleet.start(host, file));
@@ -113,12 +113,12 @@ fn all_check(fleet: &Rollout, file: &str) {
 }
 
 #[test]
-fn a_file_that_is_reloaded_on_one_node_takes_effect_on_all_and_an_old_one_does_not_undo_it() {
+fn a_reload_on_one_node_applies_to_all_and_stale_files_do_not_undo_it() {
     let mut fleet = cluster(1, 5, "ab");
     fleet.reload(0, "abc");
     fleet.run(2);
     all_check(&fleet, "abc");
-    // A log rotation has the others read their old files again.
+    // A log rotation makes the other nodes reload their old files.
     (1..5).for_each(|host| fleet.reload(host, "ab"));
     fleet.run(15);
     all_check(&fleet, "abc");
@@ -147,7 +147,7 @@ fn a_reload_in_a_clusters_first_minute_is_not_outvoted() {
 }
 
 #[test]
-fn a_file_that_comes_with_restarts_takes_effect_with_the_last_node() {
+fn a_file_deployed_by_a_rolling_restart_takes_effect_with_the_last_node() {
     let mut fleet = cluster(2, 5, "abc");
     for file in ["ab", "abc", "abd"] {
         let before = fleet.checked(0);
@@ -163,7 +163,7 @@ fn a_file_that_comes_with_restarts_takes_effect_with_the_last_node() {
 }
 
 #[test]
-fn a_file_that_comes_with_new_images_takes_effect_with_the_last_node() {
+fn a_file_deployed_by_replacing_nodes_takes_effect_with_the_last_node() {
     for is_renamed in [false, true] {
         let mut fleet = cluster(3, 5, "ab");
         for host in 0..5 {
@@ -182,7 +182,7 @@ fn a_file_that_comes_with_new_images_takes_effect_with_the_last_node() {
 }
 
 #[test]
-fn a_file_that_comes_while_nodes_crash_is_in_effect_once_all_have_it() {
+fn a_file_deployed_while_nodes_crash_takes_effect_once_all_have_it() {
     for seed in 0..6 {
         let mut fleet = cluster(10 + seed, 5, "ab");
         let order = (0..5).map(|n| (n * 2 + u32::try_from(seed).unwrap()) % 5);
@@ -194,7 +194,7 @@ fn a_file_that_comes_while_nodes_crash_is_in_effect_once_all_have_it() {
             fleet.start(host, "abc");
             fleet.run(seed % 3);
             if nth == 2 {
-                // It dies once more before anybody has heard of it.
+                // It crashes again before any peer learns of its restart.
                 fleet.kill(host);
                 fleet.run(2);
                 fleet.start(host, "abc");
@@ -206,7 +206,7 @@ fn a_file_that_comes_while_nodes_crash_is_in_effect_once_all_have_it() {
 }
 
 #[test]
-fn of_two_files_that_are_reloaded_at_once_all_nodes_take_the_same() {
+fn all_nodes_choose_the_same_of_two_concurrently_reloaded_files() {
     for seed in 0..8 {
         let mut fleet = cluster(20 + seed, 3, "ab");
         fleet.reload(0, "abx");
@@ -221,7 +221,7 @@ fn of_two_files_that_are_reloaded_at_once_all_nodes_take_the_same() {
 }
 
 #[test]
-fn a_rollback_holds_though_a_node_was_away_meanwhile() {
+fn a_config_rollback_survives_the_return_of_an_offline_node() {
     let mut fleet = cluster(30, 3, "ab");
     fleet.kill(2);
     fleet.run(5);
@@ -229,19 +229,19 @@ fn a_rollback_holds_though_a_node_was_away_meanwhile() {
         (0..2).for_each(|host| fleet.reload(host, file));
         fleet.run(5);
     }
-    // It gets the file that was taken back: its deployment was late.
+    // Its deployment is late, so it gets the file that was rolled back.
     fleet.start(2, "abc");
     fleet.run(20);
     all_check(&fleet, "ab");
 }
 
 #[test]
-fn a_rollback_holds_though_a_node_died_right_after_it_had_taken_the_bad_file() {
+fn a_config_rollback_survives_a_node_that_crashed_with_the_bad_file() {
     for seed in 0..5 {
         let mut fleet = cluster(40 + seed, 3, "abc");
         fleet.cut(&[2], 30);
         fleet.run(1);
-        // Only this one has ever read it, and nobody has heard of it.
+        // Only this node has read the file, and no peer has learned of it.
         fleet.reload(2, "a");
         fleet.run(1);
         fleet.kill(2);
@@ -256,11 +256,11 @@ fn a_rollback_holds_though_a_node_died_right_after_it_had_taken_the_bad_file() {
 }
 
 #[test]
-fn after_a_cut_with_rollouts_on_both_sides_the_newest_is_in_effect() {
+fn the_newest_file_wins_after_rollouts_on_both_sides_of_a_partition() {
     let mut fleet = cluster(50, 5, "a");
     fleet.cut(&[3, 4], 60);
     fleet.run(20);
-    // An old file, read again and again, is no news.
+    // Reloading an old file does not make it newer.
     for _ in 0..10 {
         fleet.reload(3, "a");
         fleet.run(1);
@@ -274,7 +274,7 @@ fn after_a_cut_with_rollouts_on_both_sides_the_newest_is_in_effect() {
 }
 
 #[test]
-fn a_file_that_differs_for_good_changes_nothing_however_often_its_node_restarts() {
+fn restarting_a_node_with_a_divergent_file_never_changes_the_config() {
     let mut fleet = cluster(60, 3, "abc");
     for _ in 0..3 {
         fleet.stop(2);
@@ -282,7 +282,7 @@ fn a_file_that_differs_for_good_changes_nothing_however_often_its_node_restarts(
         fleet.run(10);
         all_check(&fleet, "abc");
     }
-    // Neither does it when it is the only one that is left for a while.
+    // The file has no effect even while its node is the only one running.
     fleet.stop(0);
     fleet.stop(1);
     fleet.run(30);
@@ -293,7 +293,7 @@ fn a_file_that_differs_for_good_changes_nothing_however_often_its_node_restarts(
 }
 
 #[test]
-fn of_five_that_start_at_once_one_with_an_odd_file_is_outvoted() {
+fn one_divergent_file_among_five_new_nodes_is_outvoted() {
     for odd in 0..5 {
         let mut fleet = Rollout::new(70 + u64::from(odd), 5);
         fleet.start(odd, "x");
@@ -307,7 +307,7 @@ fn of_five_that_start_at_once_one_with_an_odd_file_is_outvoted() {
 }
 
 #[test]
-fn one_node_that_grows_to_three_keeps_its_targets_whatever_the_new_ones_bring() {
+fn a_node_keeps_its_targets_when_two_nodes_with_other_files_join() {
     let mut fleet = Rollout::new(80, 3);
     fleet.start(0, "abcdefgh");
     fleet.run(SETTLED);
@@ -317,7 +317,7 @@ fn one_node_that_grows_to_three_keeps_its_targets_whatever_the_new_ones_bring() 
 }
 
 #[test]
-fn of_two_clusters_that_never_met_the_larger_keeps_its_file() {
+fn the_larger_cluster_keeps_its_file_when_two_clusters_merge() {
     for (small, large) in [([0, 1], [2, 3, 4]), ([3, 4], [0, 1, 2])] {
         let mut fleet = Rollout::new(90, 5);
         fleet.cut(&small, 200);
@@ -329,7 +329,7 @@ fn of_two_clusters_that_never_met_the_larger_keeps_its_file() {
         small.iter().for_each(|host| fleet.reload(*host, "st"));
         fleet.run(5);
         assert_eq!(fleet.checked(small[0]), "st");
-        // However long it took, they find each other.
+        // The clusters find each other even after a long time.
         fleet.run(100);
         all_check(&fleet, "lm");
         assert_eq!(fleet.seen_of_known(0), Some((5, 5)));
@@ -337,7 +337,7 @@ fn of_two_clusters_that_never_met_the_larger_keeps_its_file() {
 }
 
 #[test]
-fn nodes_that_get_other_names_on_their_disks_are_nobody_more() {
+fn renamed_nodes_do_not_count_as_additional_members() {
     let mut fleet = cluster(100, 3, "ab");
     (0..3).for_each(|host| fleet.kill(host));
     for host in 0..3 {
@@ -352,7 +352,7 @@ fn nodes_that_get_other_names_on_their_disks_are_nobody_more() {
 }
 
 #[test]
-fn a_node_that_is_alone_from_now_on_keeps_all_and_brings_it_back() {
+fn a_node_keeps_its_targets_when_it_becomes_standalone_and_when_it_rejoins() {
     let mut fleet = cluster(110, 3, "ab");
     fleet.0.step("put z by=n2");
     fleet.run(3);
@@ -362,7 +362,7 @@ fn a_node_that_is_alone_from_now_on_keeps_all_and_brings_it_back() {
     fleet.start(0, "ab");
     fleet.run(10);
     assert_eq!(fleet.checked(0), "abz");
-    // Its file counts at once now.
+    // Its file now takes effect immediately.
     fleet.reload(0, "abc");
     fleet.run(3);
     assert_eq!(fleet.checked(0), "abcz");

@@ -1,4 +1,4 @@
-//! The simulation and the figures of `roundsman simulate`.
+//! The simulation and the statistics of `roundsman simulate`.
 
 use base::{Duration, Time};
 use health::{Defect, Rule};
@@ -51,7 +51,7 @@ fn the_same_simulation_gives_the_same_forecast() {
 }
 
 #[test]
-fn every_outage_is_shown_and_over_within_its_bound_while_nothing_else_goes_wrong() {
+fn outages_and_recoveries_are_shown_within_their_bounds_without_faults() {
     for seed in 0..20 {
         let forecast = small(seed).run();
         assert_eq!(forecast.violations, [], "seed {seed}");
@@ -90,7 +90,7 @@ fn invariants_hold_and_targets_are_taken_over_when_nodes_are_killed() {
 }
 
 #[test]
-fn no_gap_is_longer_than_detection_and_an_interval_however_long_that_is() {
+fn check_gaps_never_exceed_the_detection_time_plus_one_interval() {
     for (seed, seconds) in [(1, 1), (2, 5), (3, 10), (4, 10), (5, 30), (6, 60), (7, 60)] {
         let simulation = Simulation {
             nodes: 5,
@@ -112,7 +112,7 @@ fn no_gap_is_longer_than_detection_and_an_interval_however_long_that_is() {
 }
 
 #[test]
-fn invariants_hold_over_partitions_and_the_sides_become_one_again() {
+fn invariants_hold_during_partitions_and_the_cluster_reconverges() {
     for seed in 0..20 {
         let mut simulation = small(seed);
         let alone = (0..4).map(|host| vec![Host(host)]).collect();
@@ -146,7 +146,7 @@ fn no_check_is_due_while_no_node_runs() {
 }
 
 #[test]
-fn fleets_at_the_edge_are_simulated_like_any_other() {
+fn clusters_with_extreme_settings_can_be_simulated() {
     for (nodes, targets, confirm) in [(1, 8, 2), (2, 8, 2), (3, 0, 2), (3, 1, 0), (20, 3, 5)] {
         let simulation = Simulation {
             nodes,
@@ -179,7 +179,7 @@ fn a_target_with_a_long_interval_is_checked_soon_after_a_takeover() {
 
 /// The survivor of a pair decides alone. While the link between the two is cut, both do.
 #[test]
-fn a_pair_of_which_one_is_gone_shows_every_outage_and_invents_none() {
+fn the_survivor_of_two_nodes_shows_every_outage_and_no_false_one() {
     for seed in 0..10 {
         let mut simulation = Simulation {
             nodes: 2,
@@ -201,7 +201,7 @@ fn a_pair_of_which_one_is_gone_shows_every_outage_and_invents_none() {
 
 /// Handing a target over must not remove the definition that a running vote needs.
 #[test]
-fn a_vote_outlasts_the_ownership_of_its_target() {
+fn a_vote_completes_after_its_target_is_handed_over() {
     for seed in 0..30 {
         let simulation = Simulation {
             nodes: 5,
@@ -267,7 +267,7 @@ fn violated_by(defect: Defect, change: impl Fn(&mut Simulation)) -> Vec<Invarian
 }
 
 #[test]
-fn down_without_votes_in_a_minority_is_a_false_alarm() {
+fn a_minority_marking_down_without_votes_is_detected_as_a_false_alarm() {
     let invariants = violated_by(Defect::VotesIgnored, |simulation| {
         simulation.partitions = vec![two_against_two(15, 105)];
     });
@@ -278,13 +278,13 @@ fn down_without_votes_in_a_minority_is_a_false_alarm() {
 }
 
 #[test]
-fn a_watermark_over_a_pending_verdict_is_a_false_age() {
+fn a_watermark_past_a_pending_verdict_is_detected_as_a_false_check_time() {
     let invariants = violated_by(Defect::WatermarkIgnoresPending, |_| {});
     assert!(invariants.contains(&Invariant::HonestAge), "{invariants:?}");
 }
 
 #[test]
-fn a_takeover_with_a_new_schedule_is_a_burst() {
+fn a_takeover_that_resets_the_schedule_is_detected_as_a_burst() {
     let invariants = violated_by(Defect::TakeoverWithoutPhase, |simulation| {
         simulation.interval = Duration::from_secs(60);
         simulation.span = Duration::from_secs(260);
@@ -295,7 +295,7 @@ fn a_takeover_with_a_new_schedule_is_a_burst() {
 }
 
 #[test]
-fn targets_of_a_dead_node_that_wait_for_their_schedule_are_unchecked_for_too_long() {
+fn a_late_first_check_after_a_takeover_is_detected_as_a_gap() {
     let invariants = violated_by(Defect::MissedIsMissed, |simulation| {
         simulation.interval = Duration::from_secs(20);
         simulation.targets = 40;
@@ -309,7 +309,7 @@ fn targets_of_a_dead_node_that_wait_for_their_schedule_are_unchecked_for_too_lon
 }
 
 #[test]
-fn concurrent_statuses_that_are_never_merged_are_no_convergence() {
+fn unmerged_concurrent_statuses_are_detected_as_a_convergence_failure() {
     let invariants = violated_by(Defect::NoCollapse, |simulation| {
         simulation.partitions = vec![two_against_two(15, 105)];
     });
@@ -331,7 +331,7 @@ fn of_the_readme(seed: u64, minutes: u64) -> Simulation {
 }
 
 #[test]
-fn a_thousand_targets_violate_no_invariant_while_they_begin_and_when_a_node_is_back() {
+fn a_thousand_targets_violate_no_invariant_at_startup_or_after_a_restart() {
     for seed in [1, 3] {
         assert_eq!(of_the_readme(seed, 4).run().violations, [], "seed {seed}");
     }

@@ -30,7 +30,7 @@ fn churn_scenarios_have_no_new_failure() {
 }
 
 #[test]
-fn lone_scenarios_have_no_new_failure() {
+fn standalone_scenarios_have_no_new_failure() {
     has_no_new_failures(generators::lone, 200);
 }
 
@@ -53,7 +53,7 @@ fn the_same_scenario_gives_the_same_record_and_another_seed_gives_another() {
 }
 
 #[test]
-fn every_scenario_survives_its_text_form() {
+fn every_scenario_survives_a_round_trip_through_text() {
     for ((_, generator), seed) in generators::ALL
         .into_iter()
         .flat_map(|it| (0..100).map(move |seed| (it, seed)))

@@ -135,7 +135,7 @@ fn a_lost_uplink_is_no_outage_of_a_plugin_or_of_a_target_behind_a_vpn() {
 }
 
 #[test]
-fn a_plugin_has_no_outage_after_a_boot_without_uplink_or_with_only_peers_as_witnesses() {
+fn a_plugin_has_no_outage_after_a_boot_without_uplink_or_when_only_peers_can_test_it() {
     let zones = "node far count=2 zone=far\n";
     for rest in [
         "sink hook\n45s kill n1",
@@ -157,7 +157,7 @@ fn a_plugin_has_no_outage_after_a_boot_without_uplink_or_with_only_peers_as_witn
 }
 
 #[test]
-fn a_plugin_that_fails_with_the_partner_or_with_the_only_public_host_is_notified() {
+fn a_plugin_that_fails_along_with_the_only_peer_or_public_host_is_notified() {
     // Without its partner, a node cannot rule out that it has lost its uplink.
     for (nodes, fault, state) in [
         (2, "30s.. kill n2", State::Unchecked),
@@ -219,7 +219,7 @@ fn an_outvoted_public_target_does_not_hide_the_outage_of_a_private_one() {
 }
 
 #[test]
-fn a_stall_before_or_during_a_check_does_not_cost_an_interval() {
+fn a_stall_before_or_during_a_check_does_not_skip_an_interval() {
     let text = "end 900s\nsite home delay=0.2s\nnode n1 site=home\ntarget web interval=300s fall=1\n\
                 sink hook\n10s.. drop web";
     let (at, _) = alerts(&holds(text), "web")[0];

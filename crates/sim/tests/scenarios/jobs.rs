@@ -15,7 +15,7 @@ fn script(nodes: u32, every: u64) -> Script {
     script
 }
 
-/// A lone node and a cluster, each with a job that is due every 20 s and has just reported.
+/// A standalone node and a cluster, each with a job that is due every 20 s and has just reported.
 fn scripts() -> [Script; 2] {
     [1, 3].map(|nodes| {
         let mut script = script(nodes, 20);
@@ -75,7 +75,7 @@ fn notified_states(script: &Script) -> Vec<sim::State> {
 }
 
 #[test]
-fn a_recreated_job_inherits_nothing() {
+fn a_recreated_job_inherits_no_state() {
     for mut script in scripts() {
         script.wait(1);
         script.step("fail job");
@@ -89,7 +89,7 @@ fn a_recreated_job_inherits_nothing() {
 }
 
 #[test]
-fn a_job_that_is_removed_while_its_owner_is_away_leaves_nothing_to_a_namesake() {
+fn a_job_removed_while_its_owner_is_offline_is_recreated_without_its_old_state() {
     for away in ["n1", "n2", "n3"] {
         let mut script = script(3, 20);
         script.step("fail job");
@@ -163,7 +163,7 @@ fn a_pause_neither_causes_nor_ends_an_outage() {
 }
 
 #[test]
-fn a_node_that_keeps_restarting_waits_only_once() {
+fn repeated_restarts_extend_a_jobs_deadline_only_once() {
     let [mut script, _] = scripts();
     for _ in 0..8 {
         script.wait(7);

@@ -21,7 +21,7 @@ fn downs(run: &Run) -> usize {
 }
 
 #[test]
-fn the_wall_clock_an_hour_forward_and_back_changes_nothing() {
+fn wall_clock_jumps_of_an_hour_change_nothing() {
     let run = holds(&scenario("count=500", 30, "8s..16s ahead n1 delay=3600s"));
     assert_eq!(downs(&run), 0);
     assert!(run.record.probes.iter().all(|it| it.len() >= 27));
@@ -36,7 +36,7 @@ fn a_stall_of_thirty_seconds_causes_no_outage_and_no_burst() {
 }
 
 #[test]
-fn with_fifty_checks_at_once_and_one_target_in_twenty_silent_only_the_silent_are_down() {
+fn only_unresponsive_targets_go_down_with_a_limit_of_fifty_concurrent_checks() {
     let text = scenario(
         "count=1899",
         40,

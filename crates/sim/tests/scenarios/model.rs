@@ -43,7 +43,7 @@ fn a_state_is_shown_only_after_the_commit() {
 
 /// The measurement is that of `docs/internals/simulator.md`, per target.
 #[test]
-fn the_longest_turn_is_within_a_factor_of_two_of_that_of_real_nodes() {
+fn the_longest_event_loop_turn_is_within_a_factor_of_two_of_real_nodes() {
     for targets in [2_000, 8_000] {
         let record = record(&format!(
             "end 30s\nnode n1\ntarget t count={targets} interval=3600s"

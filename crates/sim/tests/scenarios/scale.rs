@@ -38,7 +38,7 @@ fn a_mass_outage_notifies_each_target_once_and_makes_no_other_stale() {
 
 #[test]
 fn an_overloaded_node_checks_all_targets_equally_often_and_warns_once() {
-    // 60 checks of half a second are due per second, and there is room for 40.
+    // 60 checks of half a second are due per second, and there is capacity for 40.
     let run = sim::run(
         &parse(
             "end 220s\ndetail api\nnode n1 concurrency=20\nsink hook\n\
@@ -94,7 +94,7 @@ fn a_busy_node_is_not_declared_dead_but_a_stuck_one_is() {
 }
 
 #[test]
-fn no_turn_of_a_large_reload_takes_100_ms() {
+fn no_event_loop_turn_takes_100_ms_during_a_large_reload() {
     for nodes in [1, 2] {
         let text = format!(
             "end 50s\ndetail minimal\nnode n count={nodes}\ntarget web\n\
@@ -115,7 +115,7 @@ fn no_turn_of_a_large_reload_takes_100_ms() {
 }
 
 #[test]
-fn the_turns_of_a_takeover_do_not_grow_with_the_number_of_targets() {
+fn event_loop_turns_during_a_takeover_do_not_grow_with_the_number_of_targets() {
     let longest = |count: u32| {
         let text = format!(
             "end 40s\ndetail api\nnode n count=2\ntarget t count={count} interval=86400s\n\
@@ -150,7 +150,7 @@ fn a_sender_that_is_still_applying_a_revision_ends_no_alert_of_its_targets() {
 }
 
 #[test]
-fn a_short_stall_does_not_cost_a_target_its_check_of_a_whole_minute() {
+fn a_short_stall_does_not_skip_the_check_of_a_target_with_a_one_minute_interval() {
     let run = holds(
         "end 200s\ndetail api\nnode n\ntarget web count=300 interval=60s\n100s..102s stall n",
     );
@@ -159,7 +159,7 @@ fn a_short_stall_does_not_cost_a_target_its_check_of_a_whole_minute() {
 }
 
 #[test]
-fn a_node_that_joins_is_not_blamed_for_the_age_of_its_targets() {
+fn a_joining_node_causes_no_alert_about_overdue_checks() {
     let text = "end 290s\ndetail minimal\nnode n count=3\nnode new\n\
                 target web count=2000 interval=60s\nsink hook\n0s..260s kill new";
     let mut cluster = sim::Cluster::new(&parse(text));

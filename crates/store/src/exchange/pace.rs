@@ -1,4 +1,4 @@
-//! The size of an exchange's parts, which follows the time that their confirmations take.
+//! Adapts the size of an exchange's parts to the latency of their confirmations.
 //!
 //! The window is a fixed number of parts, so their size decides how much is queued in front of a
 //! slow link. Does not know what a part contains.
@@ -7,7 +7,7 @@ use base::Duration;
 
 use super::CONFIRM_EVERY;
 
-/// The initial, least and greatest size of a part, in bytes.
+/// The initial, minimum and maximum size of a part, in bytes.
 const INITIAL: usize = 4 << 10;
 const MIN: usize = 1 << 10;
 const MAX: usize = 64 << 10;
@@ -39,9 +39,9 @@ impl Pace {
         self.size
     }
 
-    /// The bytes that the next part may take. After a large entry, the parts up to the next
+    /// The bytes available to the next part. After a large entry, the parts up to the next
     /// confirmation are empty, so that a window never holds eight such entries.
-    pub(super) const fn room(&self) -> usize {
+    pub(super) const fn budget(&self) -> usize {
         self.size.saturating_sub(self.excess)
     }
 

@@ -116,7 +116,7 @@ impl Requests {
         self.is_pending = true;
     }
 
-    /// Takes out the exchange that this part begins or continues, advanced by the part.
+    /// Removes and returns the exchange that this part starts or continues, advanced by one part.
     fn advance(&mut self, now: Time, exchange: u32, number: u32) -> Option<Running> {
         let (buffered, live) = if number == 0 {
             self.measure(now, exchange).then(Default::default)?
@@ -182,7 +182,7 @@ impl Store {
     /// Requests an exchange by sending this node's vector, unless one is in progress.
     pub(crate) fn request_exchange(&mut self, to: NodeId, answer: bool) {
         // Until a reset is on disk, the claims are those from before it, and would cause another.
-        let unwritten = self.at_disk.front().map(|(flush, _)| *flush);
+        let unwritten = self.pending_flushes.front().map(|(flush, _)| *flush);
         let is_writing = |it: &Peer| unwritten.is_some() && it.requests.reset_in >= unwritten;
         if self.has_reset_beyond(to, 0) || self.peers.values().any(is_writing) {
             return;

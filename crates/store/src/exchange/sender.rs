@@ -10,37 +10,37 @@ use std::collections::VecDeque;
 use base::{NodeId, Origin, Time, Way};
 
 use super::pace::Pace;
-use super::{CONFIRM_EVERY, EXPIRY, Has, PART_MAX, PROBE, UNKNOWN};
+use super::{CONFIRM_EVERY, EXPIRY, PART_MAX, PROBE, PeerVector, UNKNOWN};
 use crate::message::{Live, Marker, Message, Sent, Vector, size_of};
-use crate::table::At;
-use crate::{Defect, FlushId, Known, Output, Seen, Slot, Store};
+use crate::table::EntryId;
+use crate::{Defect, FlushId, OriginState, Output, Seen, Slot, Store};
 
 /// The maximum number of unconfirmed parts.
 const WINDOW: u32 = 2 * CONFIRM_EVERY;
 /// The live dots in one part. A dot takes one to eight bytes.
 const LIVE_DOTS_MAX: usize = 16 << 10;
 
-/// An exchange on its way to a peer.
+/// An outgoing exchange.
 #[derive(Clone, Debug)]
 pub(super) struct Transfer {
     exchange: u32,
-    has: Has,
+    has: PeerVector,
     resets: bool,
     /// The entries that have not been sent yet.
-    queue: VecDeque<(At, Slot, u64)>,
+    queue: VecDeque<(EntryId, Slot, u64)>,
     /// The dots already scanned. Later arrivals are queued before the marker.
     scanned: Vec<Seen>,
     /// The remaining parts, once the marker has been split, in the order of sending.
     tail: VecDeque<Vec<u8>>,
     /// The number of parts that the receiver has confirmed.
     confirmed: u32,
-    /// The parts after those.
+    /// The parts sent but not yet confirmed.
     unconfirmed: VecDeque<InFlight>,
-    /// The last of them has the marker.
+    /// The last unconfirmed part carries the marker.
     has_marker: bool,
     /// The number of probes sent.
     probes: u32,
-    heard_at: Time,
+    last_response_at: Time,
     pace: Pace,
 }
 
@@ -56,7 +56,7 @@ struct InFlight {
 
 impl Transfer {
     pub(super) fn is_expired(&self, now: Time) -> bool {
-        now.since(self.heard_at) >= EXPIRY
+        now.since(self.last_response_at) >= EXPIRY
     }
 
     /// The number of the next new part.
@@ -64,7 +64,7 @@ impl Transfer {
         self.confirmed + u32::try_from(self.unconfirmed.len()).expect("at most a window")
     }
 
-    fn has_room(&self) -> bool {
+    fn is_window_open(&self) -> bool {
         // Until the first confirmation, the link is unknown and the receiver may start over.
         let window = match self.confirmed {
             0 => CONFIRM_EVERY,
@@ -84,7 +84,7 @@ impl Transfer {
 
 impl Store {
     /// Starts to send everything that a peer lacks, in place of any earlier transfer.
-    pub(super) fn start_transfer(&mut self, to: NodeId, exchange: u32, has: Has) {
+    pub(super) fn start_transfer(&mut self, to: NodeId, exchange: u32, has: PeerVector) {
         let running = &mut self.peers.entry(to).or_default().transfer;
         if running.as_ref().is_some_and(|it| it.exchange == exchange) {
             // The network has duplicated the request.
@@ -102,7 +102,7 @@ impl Store {
             unconfirmed: VecDeque::new(),
             has_marker: false,
             probes: 0,
-            heard_at: self.now,
+            last_response_at: self.now,
             pace: Pace::new(),
         });
         self.queue_missing(&mut transfer);
@@ -125,7 +125,7 @@ impl Store {
             self.signal(from, exchange, UNKNOWN);
             return;
         }
-        transfer.heard_at = self.now;
+        transfer.last_response_at = self.now;
         if next >= PROBE {
             self.resend_lost(from, &mut transfer, next - PROBE);
         } else if next > transfer.confirmed {
@@ -159,7 +159,7 @@ impl Store {
             return;
         }
         // A marker that still waits for the disk is not lost, and must not be sent early.
-        let is_held = transfer.has_marker && self.held_out.iter().any(|held| held.1 == to);
+        let is_held = transfer.has_marker && self.deferred_markers.iter().any(|held| held.1 == to);
         let count = transfer.unconfirmed.len() - usize::from(is_held);
         for part in transfer.unconfirmed.iter_mut().take(count) {
             (part.sent_at, part.probes) = (self.now, transfer.probes);
@@ -169,15 +169,15 @@ impl Store {
     }
 
     /// Whether the peer is below a local floor and needs a reset.
-    fn has_missed(&self, has: &Has) -> bool {
+    fn has_missed(&self, has: &PeerVector) -> bool {
         let is_missed =
-            |(slot, known): (Slot, &Known)| known.floor > 0 && has.reach(slot) < known.floor;
+            |(slot, known): (Slot, &OriginState)| known.floor > 0 && has.reach(slot) < known.floor;
         !Defect::FloorIgnored.is_in(self.config.defect) && (0..).zip(&self.known).any(is_missed)
     }
 
     /// Queues every live entry that the peer lacks and that no earlier scan has found.
     fn queue_missing(&self, transfer: &mut Transfer) {
-        let mut lists: VecDeque<Vec<(At, Slot, u64)>> = VecDeque::new();
+        let mut lists: VecDeque<Vec<(EntryId, Slot, u64)>> = VecDeque::new();
         transfer.scanned.resize(self.known.len(), Seen::default());
         let mut all = transfer.has.seen.iter().peekable();
         for ((slot, known), scanned) in (0..).zip(&self.known).zip(&mut transfer.scanned) {
@@ -188,7 +188,7 @@ impl Store {
             let Some(oldest) = known.seen.first_not_in(scanned) else {
                 continue;
             };
-            let mut found: Vec<(At, Slot, u64)> = self
+            let mut found: Vec<(EntryId, Slot, u64)> = self
                 .table
                 .of_origin(slot)
                 .map(|at| (at, slot, self.table.dot(at).1))
@@ -215,7 +215,7 @@ impl Store {
 
     /// Sends new parts until the window is full or the marker is out.
     fn fill_window(&mut self, to: NodeId, transfer: &mut Transfer) {
-        while transfer.has_room() {
+        while transfer.is_window_open() {
             let number = transfer.next();
             let (bytes, is_last) = match transfer.tail.pop_front() {
                 Some(bytes) => (bytes, transfer.tail.is_empty()),
@@ -245,7 +245,7 @@ impl Store {
     /// Fills the next part, and returns whether it has the marker.
     fn next_part(&self, transfer: &mut Transfer) -> (Vec<u8>, bool) {
         let (exchange, number, whole) = (transfer.exchange, transfer.next(), transfer.resets);
-        let (entries, size) = self.fill_part(transfer, transfer.pace.room());
+        let (entries, size) = self.fill_part(transfer, transfer.pace.budget());
         transfer.pace.filled(number, size);
         if transfer.queue.is_empty() {
             // The marker carries the current vector, so entries that arrived meanwhile go first.
@@ -293,24 +293,28 @@ impl Store {
         let flush = if is_changed {
             Some(FlushId(self.flush + 1))
         } else {
-            self.at_disk.back().map(|(flush, _)| *flush)
+            self.pending_flushes.back().map(|(flush, _)| *flush)
         };
         // The oldest marker stays, or requests that are faster than the disk would never get a
         // response.
         let mut is_oldest = true;
-        self.held_out
+        self.deferred_markers
             .retain(|held| held.1 != to || std::mem::take(&mut is_oldest));
         match flush {
-            Some(flush) => self.held_out.push_back((flush, to, way, bytes)),
+            Some(flush) => self.deferred_markers.push_back((flush, to, way, bytes)),
             None => self.outputs.push_back(Output::Send(to, way, bytes)),
         }
     }
 
-    /// Takes entries until they exceed `room` bytes. Returns them by origin, and their size.
-    fn fill_part(&self, transfer: &mut Transfer, room: usize) -> (Vec<(Origin, Vec<Sent>)>, usize) {
+    /// Takes entries until they exceed `budget` bytes. Returns them by origin, and their size.
+    fn fill_part(
+        &self,
+        transfer: &mut Transfer,
+        budget: usize,
+    ) -> (Vec<(Origin, Vec<Sent>)>, usize) {
         let mut groups: Vec<(Origin, Vec<Sent>)> = Vec::new();
         let mut bytes = 32;
-        while bytes < room && !self.is_cut(bytes) {
+        while bytes < budget && !self.is_cut(bytes) {
             let Some((at, slot, seq)) = transfer.queue.pop_front() else {
                 break;
             };
@@ -336,7 +340,7 @@ impl Store {
         Defect::TruncateAndAdvance.is_in(self.config.defect) && bytes >= 120
     }
 
-    /// The rule of Scuttlebutt, for tests: what is claimed ends with the last thing sent.
+    /// Injects [`Defect::TruncateAndAdvance`]: the marker's vector ends at the last entry sent.
     fn cut_short(
         &self,
         transfer: &mut Transfer,

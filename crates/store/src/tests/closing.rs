@@ -1,21 +1,21 @@
-//! Origins that are closed, copies that are late, disks that are slow: found by the simulator.
+//! Regression tests from the simulator: closed origins, late copies and slow disks.
 
-use super::scene::is_news;
+use super::cluster::is_push;
 use super::*;
 
-/// A write under a third node's origin, which the others then close while the third is away.
-fn closed_while_away() -> (Scene, Store, Origin) {
-    let mut scene = Scene::new(3, 1);
-    scene.put(3, "k", "v");
-    scene.run(2 * SECOND);
-    let origin = scene.store(3).origin().expect("it has written");
-    let away = scene.take_out(3);
-    scene.connect_all();
+/// Node 3 writes and goes offline, and the other two nodes close its origin.
+fn closed_while_away() -> (TestCluster, Store, Origin) {
+    let mut cluster = TestCluster::new(3, 1);
+    cluster.put(3, "k", "v");
+    cluster.run(2 * SECOND);
+    let origin = cluster.store(3).origin().expect("it has written");
+    let away = cluster.take_offline(3);
+    cluster.connect_all();
     for id in 1..=2 {
-        scene.give(id, Input::Retire(origin));
+        cluster.input(id, Input::Retire(origin));
     }
-    scene.run(20 * SECOND);
-    (scene, away, origin)
+    cluster.run(20 * SECOND);
+    (cluster, away, origin)
 }
 
 fn is_closed(store: &Store, origin: Origin) -> bool {
@@ -23,184 +23,186 @@ fn is_closed(store: &Store, origin: Origin) -> bool {
     closed.iter().any(|(other, _)| *other == origin)
 }
 
-/// Broken once: the write was ignored, and what it had replaced was claimed and not held.
+/// Regression test: the write was ignored, and the entry that it replaced was claimed but not held.
 #[test]
-fn a_write_under_a_closed_origin_opens_it_again_and_is_carried_on() {
-    let (mut scene, away, origin) = closed_while_away();
-    assert!(is_closed(scene.store(1), origin));
-    scene.bring_back(3, away);
+fn a_write_under_a_closed_origin_reopens_it_and_is_replicated() {
+    let (mut cluster, away, origin) = closed_while_away();
+    assert!(is_closed(cluster.store(1), origin));
+    cluster.bring_online(3, away);
     let alone = Input::Peers {
         live: Vec::new(),
         frontier: Vec::new(),
     };
-    scene.give(3, alone);
-    scene.put(3, "other", "written while away");
-    scene.connect_all();
-    scene.join(1, 3);
+    cluster.input(3, alone);
+    cluster.put(3, "other", "written while away");
+    cluster.connect_all();
+    cluster.join(1, 3);
     let written = "written while away";
-    assert_eq!(scene.get(1, "other").as_deref(), Some(written));
-    assert!(!is_closed(scene.store(1), origin));
-    scene.run(30 * SECOND);
-    for (id, store) in (1..).zip(scene.stores()) {
+    assert_eq!(cluster.get(1, "other").as_deref(), Some(written));
+    assert!(!is_closed(cluster.store(1), origin));
+    cluster.run(30 * SECOND);
+    for (id, store) in (1..).zip(cluster.stores()) {
         assert!(is_closed(store, origin), "on {id}");
         assert_eq!(store.get(b"other"), Some(written.as_bytes()));
         assert_eq!(store.get(b"k"), Some(&b"v"[..]));
     }
 }
 
-/// Broken once: only the floors of open origins were told, and what it held stayed beside the news.
+/// Regression test: pushes carried only the floors of open origins, so a stale entry survived as a
+/// sibling of the pushed one.
 #[test]
-fn news_is_left_alone_by_who_has_not_heard_of_a_closing() {
-    let (mut scene, away, _) = closed_while_away();
-    // What superseded the away node's write is forgotten, and its origin closed.
-    scene.put(1, "k", "new");
-    scene.run(10 * SECOND);
-    scene.delete(1, "k");
-    scene.run(10 * SECOND);
-    let before = scene.store(1).origin().expect("it has written");
-    scene.boot(1);
-    scene.connect_all();
-    scene.run(10 * SECOND);
-    assert!(is_closed(scene.store(1), before));
-    scene.bring_back(3, away);
-    scene.connect_all();
-    scene.world.intercept();
-    scene.put(1, "k", "newest");
-    scene.world.skip(SECOND);
-    scene.give(1, Input::Tick);
-    let news = scene
+fn a_node_that_missed_the_closing_of_an_origin_ignores_pushes() {
+    let (mut cluster, away, _) = closed_while_away();
+    // The writes that superseded the offline node's entry are collected, and their origin closed.
+    cluster.put(1, "k", "new");
+    cluster.run(10 * SECOND);
+    cluster.delete(1, "k");
+    cluster.run(10 * SECOND);
+    let before = cluster.store(1).origin().expect("it has written");
+    cluster.boot(1);
+    cluster.connect_all();
+    cluster.run(10 * SECOND);
+    assert!(is_closed(cluster.store(1), before));
+    cluster.bring_online(3, away);
+    cluster.connect_all();
+    cluster.world.intercept();
+    cluster.put(1, "k", "newest");
+    cluster.world.skip(SECOND);
+    cluster.input(1, Input::Tick);
+    let news = cluster
         .world
         .intercept()
         .into_iter()
-        .find(is_news)
-        .expect("it is told at once");
-    scene.give(3, Input::Received(NodeId(1), news.way, news.bytes));
-    assert_eq!(scene.store(3).entries(b"k").len(), 1);
-    assert_eq!(scene.store(3).counters().late, 1);
-    scene.run(20 * SECOND);
-    assert_eq!(scene.get(3, "k").as_deref(), Some("newest"));
-    assert_eq!(scene.store(3).entries(b"k").len(), 1);
+        .find(is_push)
+        .expect("it is pushed at once");
+    cluster.input(3, Input::Received(NodeId(1), news.way, news.bytes));
+    assert_eq!(cluster.store(3).entries(b"k").len(), 1);
+    assert_eq!(cluster.store(3).counters().late, 1);
+    cluster.run(20 * SECOND);
+    assert_eq!(cluster.get(3, "k").as_deref(), Some("newest"));
+    assert_eq!(cluster.store(3).entries(b"k").len(), 1);
 }
 
-/// Broken once: the copy stood beside the write that had superseded its original.
+/// Regression test: the copy remained as a sibling of the write that superseded its original.
 #[test]
-fn a_copy_of_what_was_superseded_meanwhile_goes_at_once_on_both_sides() {
+fn a_copy_of_a_superseded_entry_is_dropped_on_both_sides_of_a_sync() {
     for towards in [(1, 4), (4, 1)] {
-        let mut scene = Scene::new(5, 1);
-        scene.put(5, "k", "original");
-        scene.run(5 * SECOND);
-        let origin = scene.store(5).origin().expect("it has written");
-        scene.take_out(5);
-        // The halves do not hear of each other; only one of them gives the origin up.
-        let others = [3, 4].map(|id| (id, scene.take_out(id)));
-        scene.connect_all();
-        scene.world.intercept();
-        scene.put(1, "k", "superseded");
-        scene.run(20 * SECOND);
-        assert_eq!(scene.store(1).entries(b"k")[0].context, 0);
-        let first = [1, 2].map(|id| (id, scene.take_out(id)));
+        let mut cluster = TestCluster::new(5, 1);
+        cluster.put(5, "k", "original");
+        cluster.run(5 * SECOND);
+        let origin = cluster.store(5).origin().expect("it has written");
+        cluster.take_offline(5);
+        // The cluster is partitioned, and only one side retires the origin.
+        let others = [3, 4].map(|id| (id, cluster.take_offline(id)));
+        cluster.connect_all();
+        cluster.world.intercept();
+        cluster.put(1, "k", "superseded");
+        cluster.run(20 * SECOND);
+        assert_eq!(cluster.store(1).entries(b"k")[0].context, 0);
+        let first = [1, 2].map(|id| (id, cluster.take_offline(id)));
         for (id, store) in others {
-            scene.bring_back(id, store);
+            cluster.bring_online(id, store);
         }
-        scene.connect_all();
-        scene.world.intercept();
+        cluster.connect_all();
+        cluster.world.intercept();
         for id in [3, 4] {
-            scene.give(id, Input::Retire(origin));
+            cluster.input(id, Input::Retire(origin));
         }
-        scene.run(20 * SECOND);
-        assert!(scene.store(4).entries(b"k")[0].copy_of.is_some());
+        cluster.run(20 * SECOND);
+        assert!(cluster.store(4).entries(b"k")[0].copy_of.is_some());
         for (id, store) in first {
-            scene.bring_back(id, store);
+            cluster.bring_online(id, store);
         }
-        scene.connect_all();
-        scene.join(towards.0, towards.1);
+        cluster.connect_all();
+        cluster.join(towards.0, towards.1);
         for id in [1, 4] {
-            assert_eq!(scene.get(id, "k").as_deref(), Some("superseded"));
-            assert_eq!(scene.store(id).entries(b"k").len(), 1, "on {id}");
+            assert_eq!(cluster.get(id, "k").as_deref(), Some("superseded"));
+            assert_eq!(cluster.store(id).entries(b"k").len(), 1, "on {id}");
         }
     }
 }
 
-/// Broken once: the last write of an owner was taken for all of them, and answers that lacked an
-/// earlier one were called fresh.
+/// Regression test: an owner's last write was taken to imply all earlier ones, so responses that
+/// lacked one of them were reported as fresh.
 #[test]
-fn a_write_beyond_a_gap_is_seen_and_is_not_all_that_came_before() {
-    let mut scene = Scene::new(2, 1);
-    scene.lose(100);
-    scene.put(2, "k", "v");
-    scene.delete(2, "k");
-    scene.lose(0);
-    scene.world.skip(SECOND);
-    scene.give(2, Input::Tick);
-    let last = scene.store(2).version().expect("it has written");
-    assert!(scene.store(2).has_all_up_to(last));
-    scene.take_out(2);
-    scene.deliver_news();
-    assert!(scene.store(1).is_satisfied(last));
-    assert!(!scene.store(1).has_all_up_to(last));
-    assert!(!scene.store(1).claims_all_up_to(last));
+fn seeing_a_write_beyond_a_gap_does_not_imply_the_earlier_writes() {
+    let mut cluster = TestCluster::new(2, 1);
+    cluster.set_loss(100);
+    cluster.put(2, "k", "v");
+    cluster.delete(2, "k");
+    cluster.set_loss(0);
+    cluster.world.skip(SECOND);
+    cluster.input(2, Input::Tick);
+    let last = cluster.store(2).version().expect("it has written");
+    assert!(cluster.store(2).has_all_up_to(last));
+    cluster.take_offline(2);
+    cluster.deliver_pushes();
+    assert!(cluster.store(1).is_satisfied(last));
+    assert!(!cluster.store(1).has_all_up_to(last));
+    assert!(!cluster.store(1).claims_all_up_to(last));
 }
 
-/// Broken once: nobody could fill the gap, so the delete was never stable and nothing was closed.
+/// Regression test: no node could fill the gap, so the delete never became stable and the origin
+/// stayed open.
 #[test]
 fn a_delete_beyond_a_gap_does_not_keep_its_origin_open() {
-    let mut scene = Scene::new(3, 1);
-    // The first write is superseded before anybody hears of it; the others learn the rest only.
-    scene.lose(100);
-    scene.put(3, "k", "v");
-    scene.delete(3, "k");
-    scene.lose(0);
-    scene.world.skip(SECOND);
-    scene.give(3, Input::Tick);
-    let origin = scene.store(3).origin().expect("it has written");
-    scene.take_out(3);
-    scene.deliver_news();
-    let seen = scene.store(1).vector().seen;
+    let mut cluster = TestCluster::new(3, 1);
+    // The first write is superseded before it is sent, so the peers receive only the delete.
+    cluster.set_loss(100);
+    cluster.put(3, "k", "v");
+    cluster.delete(3, "k");
+    cluster.set_loss(0);
+    cluster.world.skip(SECOND);
+    cluster.input(3, Input::Tick);
+    let origin = cluster.store(3).origin().expect("it has written");
+    cluster.take_offline(3);
+    cluster.deliver_pushes();
+    let seen = cluster.store(1).vector().seen;
     assert!(
         seen.iter()
             .any(|(o, seen)| *o == origin && seen.prefix() == 0)
     );
-    scene.connect_all();
+    cluster.connect_all();
     for id in 1..=2 {
-        scene.give(id, Input::Retire(origin));
+        cluster.input(id, Input::Retire(origin));
     }
-    scene.run(30 * SECOND);
-    for (id, store) in (1..).zip(scene.stores()) {
+    cluster.run(30 * SECOND);
+    for (id, store) in (1..).zip(cluster.stores()) {
         assert!(is_closed(store, origin), "on {id}: {:?}", store.vector());
         assert!(store.is_empty(), "on {id}");
     }
 }
 
-/// Broken once: deletes stayed for ever, because a peer's claims were awaited that its disk had
-/// lost.
+/// Regression test: tombstones were never collected, because collection waited for writes that a
+/// peer had claimed and then lost.
 #[test]
-fn what_a_lost_disk_had_claimed_is_not_waited_for() {
-    let mut scene = Scene::new(2, 1);
-    scene.put(1, "gone", "x");
-    scene.delete(1, "gone");
-    scene.run(Duration::from_millis(500));
-    scene.disk(2).back_up();
-    scene.put(2, "k", "v");
-    // The peer says what it has, and its disk goes back in time before it could tell the rest.
+fn garbage_collection_does_not_wait_for_writes_lost_in_a_disk_rollback() {
+    let mut cluster = TestCluster::new(2, 1);
+    cluster.put(1, "gone", "x");
+    cluster.delete(1, "gone");
+    cluster.run(Duration::from_millis(500));
+    cluster.disk(2).back_up();
+    cluster.put(2, "k", "v");
+    // The peer reports its claims, and its disk is rolled back before it can send the entries.
     let vector = Message::Vector {
         exchange: 1,
         answer: false,
-        vector: scene.store(2).claimed(),
+        vector: cluster.store(2).claimed(),
     };
     let from = NodeId(2);
-    scene.give(1, Input::Received(from, Way::Datagram, vector.encode()));
-    scene.world.skip(SECOND);
-    scene.give(1, Input::Tick);
-    assert_eq!(scene.store(1).len(), 1);
-    scene.disk(2).roll_back();
-    scene.boot(2);
-    scene.world.intercept();
-    scene.connect_all();
-    scene.run(30 * SECOND);
-    assert!(scene.stores().all(Store::is_empty));
+    cluster.input(1, Input::Received(from, Way::Datagram, vector.encode()));
+    cluster.world.skip(SECOND);
+    cluster.input(1, Input::Tick);
+    assert_eq!(cluster.store(1).len(), 1);
+    cluster.disk(2).roll_back();
+    cluster.boot(2);
+    cluster.world.intercept();
+    cluster.connect_all();
+    cluster.run(30 * SECOND);
+    assert!(cluster.stores().all(Store::is_empty));
 }
 
-/// Broken once: on a disk that took seconds, each pull added one more, and all went out at once.
+/// Regression test: with a slow disk, each pull queued another marker, and all were sent at once.
 #[test]
 fn only_the_oldest_and_the_newest_marker_for_each_peer_wait_for_the_disk() {
     let mut store = Store::new(Config::lan(NodeId(1), Origin(1), 1), Vec::new()).unwrap();
@@ -212,13 +214,16 @@ fn only_the_oldest_and_the_newest_marker_for_each_peer_wait_for_the_disk() {
     store.handle(Time(4), Input::Peers { live, frontier });
     while store.poll().is_some() {}
     for n in 0..50 {
-        let ask = Message::Vector {
+        let request = Message::Vector {
             exchange: n,
             answer: false,
             vector: crate::Vector::default(),
         };
         let from = NodeId(2 + u64::from(n % 2));
-        store.handle(Time(5), Input::Received(from, Way::Datagram, ask.encode()));
+        store.handle(
+            Time(5),
+            Input::Received(from, Way::Datagram, request.encode()),
+        );
     }
     let is_sent = |output: &Output| matches!(output, Output::Send(..));
     assert!(!std::iter::from_fn(|| store.poll()).any(|o| is_sent(&o)));

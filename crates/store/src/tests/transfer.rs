@@ -1,10 +1,10 @@
-//! What replication costs on slow and broken links.
+//! Tests of the cost of replication on slow and broken links.
 
 use base::{Duration, NodeId, Origin, Time, Way};
 use world::{Link, Packet};
 
 use super::SECOND;
-use super::scene::Scene;
+use super::cluster::TestCluster;
 use crate::exchange::PART_MAX;
 use crate::{Config, Input, Message, Output, Store, Vector};
 
@@ -19,39 +19,39 @@ fn link(delay_ms: u64, kbits: u64) -> Link {
 
 /// Two stores, of which the second has missed `count` values of `size` bytes. With `resets`, it has
 /// also missed a collected delete.
-fn backlog(link: Link, count: usize, size: usize, resets: bool) -> Scene {
-    let mut scene = Scene::new(2, 1);
-    let away = scene.take_out(2);
-    scene.connect_all();
+fn backlog(link: Link, count: usize, size: usize, resets: bool) -> TestCluster {
+    let mut cluster = TestCluster::new(2, 1);
+    let away = cluster.take_offline(2);
+    cluster.connect_all();
     for n in 0..count {
-        scene.put(1, &format!("{n:05}"), &"x".repeat(size));
+        cluster.put(1, &format!("{n:05}"), &"x".repeat(size));
     }
     if resets {
-        scene.put(1, "gone", "x");
-        scene.delete(1, "gone");
+        cluster.put(1, "gone", "x");
+        cluster.delete(1, "gone");
     }
-    scene.run(4 * SECOND);
-    scene.world.network.default = link;
-    scene.bring_back(2, away);
-    scene.connect_all();
-    scene
+    cluster.run(4 * SECOND);
+    cluster.world.network.default = link;
+    cluster.bring_online(2, away);
+    cluster.connect_all();
+    cluster
 }
 
-fn has_converged(scene: &Scene) -> bool {
-    scene.store(1).vector() == scene.store(2).vector()
+fn has_converged(cluster: &TestCluster) -> bool {
+    cluster.store(1).vector() == cluster.store(2).vector()
 }
 
 /// Runs until the stores agree, calling `each` every 100 ms. Returns how long that took.
-fn converge(scene: &mut Scene, mut each: impl FnMut(&mut Scene, u32)) -> Duration {
+fn converge(cluster: &mut TestCluster, mut each: impl FnMut(&mut TestCluster, u32)) -> Duration {
     for step in 0..3_000 {
-        if has_converged(scene) {
-            assert!(scene.are_equal());
+        if has_converged(cluster) {
+            assert!(cluster.are_equal());
             return 100 * step * MILLI;
         }
-        each(scene, step);
-        scene.run(100 * MILLI);
+        each(cluster, step);
+        cluster.run(100 * MILLI);
     }
-    panic!("no convergence after {} bytes", scene.sent(1));
+    panic!("no convergence after {} bytes", cluster.sent(1));
 }
 
 fn part_number(packet: &Packet) -> Option<u32> {
@@ -62,14 +62,14 @@ fn part_number(packet: &Packet) -> Option<u32> {
 }
 
 /// Delivers what is in flight, and the responses, except for the packets that `is_lost` selects.
-fn deliver_except(scene: &mut Scene, mut is_lost: impl FnMut(&Packet) -> bool) {
+fn deliver_except(cluster: &mut TestCluster, mut is_lost: impl FnMut(&Packet) -> bool) {
     loop {
-        let packets = scene.world.intercept();
+        let packets = cluster.world.intercept();
         if packets.is_empty() {
             return;
         }
         for packet in packets.into_iter().filter(|packet| !is_lost(packet)) {
-            scene.deliver(packet);
+            cluster.deliver(packet);
         }
     }
 }
@@ -78,75 +78,78 @@ fn deliver_except(scene: &mut Scene, mut is_lost: impl FnMut(&Packet) -> bool) {
 fn a_backlog_crosses_any_link_about_once_and_at_its_speed() {
     for (delay, kbits) in [(20, 100), (75, 3_000), (300, 1_000), (1, 100_000)] {
         for (count, size, resets) in [(2_000, 500, false), (2_000, 500, true), (16, 62_500, true)] {
-            let mut scene = backlog(link(delay, kbits), count, size, resets);
-            let took = converge(&mut scene, |_, _| {});
-            let case = format!("{kbits} kbit/s, {size} bytes: {took:?}, {}", scene.sent(1));
-            assert!(scene.sent(1) < 1_300_000, "{case}");
+            let mut cluster = backlog(link(delay, kbits), count, size, resets);
+            let took = converge(&mut cluster, |_, _| {});
+            let case = format!(
+                "{kbits} kbit/s, {size} bytes: {took:?}, {}",
+                cluster.sent(1)
+            );
+            assert!(cluster.sent(1) < 1_300_000, "{case}");
             let limit = 10_500_000 / kbits + 16 * delay + 500;
             assert!(took < Duration::from_millis(limit), "{case}");
-            assert_eq!(scene.store(2).counters().resets > 0, resets, "{case}");
+            assert_eq!(cluster.store(2).counters().resets > 0, resets, "{case}");
         }
     }
 }
 
 #[test]
 fn a_reset_whose_live_dots_exceed_a_message_is_complete_and_drops_only_deleted_entries() {
-    let mut scene = Scene::new(2, 1);
-    scene.put(1, "stale", "x");
-    scene.run(4 * SECOND);
-    let away = scene.take_out(2);
-    scene.connect_all();
+    let mut cluster = TestCluster::new(2, 1);
+    cluster.put(1, "stale", "x");
+    cluster.run(4 * SECOND);
+    let away = cluster.take_offline(2);
+    cluster.connect_all();
     for n in 0..PART_MAX {
-        scene.put(1, &n.to_string(), "");
+        cluster.put(1, &n.to_string(), "");
     }
-    scene.delete(1, "stale");
-    scene.run(4 * SECOND);
-    scene.bring_back(2, away);
-    scene.connect_all();
+    cluster.delete(1, "stale");
+    cluster.run(4 * SECOND);
+    cluster.bring_online(2, away);
+    cluster.connect_all();
     let mut has_lost_one = false;
-    converge(&mut scene, |scene, _| {
-        scene.give(
+    converge(&mut cluster, |cluster, _| {
+        cluster.input(
             2,
             Input::Received(NodeId(1), Way::Datagram, Message::Pull(0).encode()),
         );
-        deliver_except(scene, |packet| {
+        deliver_except(cluster, |packet| {
             assert!(packet.bytes.len() <= PART_MAX);
             let is_live = matches!(Message::decode(&packet.bytes), Ok(Message::Part { marker: Some(it), .. }) if it.is_piece());
             is_live && !std::mem::replace(&mut has_lost_one, true)
         });
     });
-    assert!(has_lost_one && scene.store(2).counters().resets > 0);
-    assert_eq!(scene.store(2).get(b"stale"), None);
+    assert!(has_lost_one && cluster.store(2).counters().resets > 0);
+    assert_eq!(cluster.store(2).get(b"stale"), None);
 }
 
 #[test]
 fn a_large_reset_comes_from_one_peer_only() {
-    let mut scene = Scene::new(3, 1);
-    let away = scene.take_out(3);
-    scene.connect_all();
+    let mut cluster = TestCluster::new(3, 1);
+    let away = cluster.take_offline(3);
+    cluster.connect_all();
     for n in 0..400 {
-        scene.put(1, &n.to_string(), &"x".repeat(50_000));
+        cluster.put(1, &n.to_string(), &"x".repeat(50_000));
     }
-    scene.put(1, "gone", "x");
-    scene.delete(1, "gone");
-    scene.run(10 * SECOND);
-    let before = scene.sent(1) + scene.sent(2);
-    scene.world.network.default = link(20, 20_000);
-    scene.bring_back(3, away);
-    scene.connect_all();
-    scene.run(30 * SECOND);
-    assert!(scene.are_equal() && scene.store(3).counters().resets > 0);
-    let sent = scene.sent(1) + scene.sent(2) - before;
+    cluster.put(1, "gone", "x");
+    cluster.delete(1, "gone");
+    cluster.run(10 * SECOND);
+    let before = cluster.sent(1) + cluster.sent(2);
+    cluster.world.network.default = link(20, 20_000);
+    cluster.bring_online(3, away);
+    cluster.connect_all();
+    cluster.run(30 * SECOND);
+    assert!(cluster.are_equal() && cluster.store(3).counters().resets > 0);
+    let sent = cluster.sent(1) + cluster.sent(2) - before;
     assert!(sent < 27_000_000, "{sent}");
 }
 
 #[test]
 fn a_slow_link_has_at_most_three_seconds_of_data_queued() {
     for kbits in [100, 200, 400, 1_000] {
-        let mut scene = backlog(link(20, kbits), 4_000, 100, false);
-        converge(&mut scene, |scene, step| {
+        let mut cluster = backlog(link(20, kbits), 4_000, 100, false);
+        converge(&mut cluster, |cluster, step| {
             let carried = u64::from(step) * kbits * 125 / 10;
-            let queued = scene.sent(1).saturating_sub(carried);
+            let queued = cluster.sent(1).saturating_sub(carried);
             assert!(queued <= 3 * kbits * 125, "{kbits} kbit/s: {queued}");
         });
     }
@@ -154,25 +157,25 @@ fn a_slow_link_has_at_most_three_seconds_of_data_queued() {
 
 #[test]
 fn frequent_pulls_do_not_restart_a_slow_exchange() {
-    let mut scene = backlog(link(600, 1_000), 2_000, 500, false);
-    converge(&mut scene, |scene, _| {
+    let mut cluster = backlog(link(600, 1_000), 2_000, 500, false);
+    converge(&mut cluster, |cluster, _| {
         let pull = Message::Pull(0).encode();
-        scene.give(2, Input::Received(NodeId(1), Way::Datagram, pull));
+        cluster.input(2, Input::Received(NodeId(1), Way::Datagram, pull));
     });
-    assert!(scene.sent(1) < 1_400_000, "{}", scene.sent(1));
+    assert!(cluster.sent(1) < 1_400_000, "{}", cluster.sent(1));
 }
 
 #[test]
 fn an_exchange_resumes_after_each_broken_connection() {
     for resets in [false, true] {
-        let mut scene = backlog(link(20, 200), 2_000, 500, resets);
+        let mut cluster = backlog(link(20, 200), 2_000, 500, resets);
         let mut breaks = 0;
-        let took = converge(&mut scene, |scene, step| {
+        let took = converge(&mut cluster, |cluster, step| {
             if step % 80 == 79 {
-                breaks += u64::from(!scene.world.intercept().is_empty());
+                breaks += u64::from(!cluster.world.intercept().is_empty());
             }
         });
-        let sent = scene.sent(1);
+        let sent = cluster.sent(1);
         assert!(breaks >= 5 && took < 100 * SECOND, "{breaks}, {took:?}");
         assert!(sent < 1_100_000 + breaks * 40_000, "{breaks}, {sent}");
     }
@@ -180,52 +183,52 @@ fn an_exchange_resumes_after_each_broken_connection() {
 
 #[test]
 fn a_lost_marker_is_sent_again_without_the_rest_of_the_reset() {
-    let mut scene = backlog(link(1, 0), 2_000, 500, true);
-    deliver_except(&mut scene, |packet| {
+    let mut cluster = backlog(link(1, 0), 2_000, 500, true);
+    deliver_except(&mut cluster, |packet| {
         let message = Message::decode(&packet.bytes);
         matches!(message, Ok(Message::Part { marker, .. }) if marker.is_some())
     });
-    assert!(scene.store(2).is_empty());
-    assert!(converge(&mut scene, |_, _| {}) < 4 * SECOND);
-    assert!(scene.sent(1) < 1_200_000, "{}", scene.sent(1));
+    assert!(cluster.store(2).is_empty());
+    assert!(converge(&mut cluster, |_, _| {}) < 4 * SECOND);
+    assert!(cluster.sent(1) < 1_200_000, "{}", cluster.sent(1));
 }
 
 #[test]
 fn parts_after_a_gap_are_kept_but_their_marker_is_not() {
-    let mut scene = backlog(link(1, 0), 25, 500, false);
-    deliver_except(&mut scene, |packet| part_number(packet) == Some(1));
-    assert_eq!(scene.store(2).len(), 17);
-    assert!(!has_converged(&scene));
+    let mut cluster = backlog(link(1, 0), 25, 500, false);
+    deliver_except(&mut cluster, |packet| part_number(packet) == Some(1));
+    assert_eq!(cluster.store(2).len(), 17);
+    assert!(!has_converged(&cluster));
 }
 
 #[test]
 fn a_restarted_sender_is_asked_again_within_seconds() {
-    let mut scene = backlog(link(20, 1_000), 2_000, 500, false);
-    scene.run(7 * SECOND);
-    assert!(!has_converged(&scene));
-    scene.boot(1);
-    scene.connect_all();
-    assert!(converge(&mut scene, |_, _| {}) < 6 * SECOND);
+    let mut cluster = backlog(link(20, 1_000), 2_000, 500, false);
+    cluster.run(7 * SECOND);
+    assert!(!has_converged(&cluster));
+    cluster.boot(1);
+    cluster.connect_all();
+    assert!(converge(&mut cluster, |_, _| {}) < 6 * SECOND);
 }
 
 /// Released versions send no probes.
 #[test]
 fn a_sender_that_cannot_resume_gets_a_new_request() {
-    let mut scene = backlog(link(1, 0), 2_000, 500, true);
-    deliver_except(&mut scene, |packet| part_number(packet) == Some(5));
+    let mut cluster = backlog(link(1, 0), 2_000, 500, true);
+    deliver_except(&mut cluster, |packet| part_number(packet) == Some(5));
     for _ in 0..13 {
-        scene.world.skip(SECOND);
-        (1..=2).for_each(|id| scene.give(id, Input::Tick));
-        deliver_except(&mut scene, |packet| part_number(packet) >= Some(1 << 31));
+        cluster.world.skip(SECOND);
+        (1..=2).for_each(|id| cluster.input(id, Input::Tick));
+        deliver_except(&mut cluster, |packet| part_number(packet) >= Some(1 << 31));
     }
-    assert!(has_converged(&scene));
+    assert!(has_converged(&cluster));
 }
 
 /// Released versions accept only consecutive parts, and confirm every fourth.
 #[test]
 fn a_receiver_that_cannot_resume_gets_consecutive_parts() {
-    let mut scene = backlog(link(1, 0), 100, 20_000, false);
-    scene.world.intercept();
+    let mut cluster = backlog(link(1, 0), 100, 20_000, false);
+    cluster.world.intercept();
     let mut request = Message::Vector {
         exchange: 7,
         answer: false,
@@ -233,9 +236,9 @@ fn a_receiver_that_cannot_resume_gets_consecutive_parts() {
     };
     let (mut next, mut count) = (0, 0);
     loop {
-        scene.give(1, Input::Received(NodeId(2), Way::Stream, request.encode()));
+        cluster.input(1, Input::Received(NodeId(2), Way::Stream, request.encode()));
         let before = next;
-        for packet in scene.world.intercept() {
+        for packet in cluster.world.intercept() {
             let Ok(Message::Part {
                 number,
                 entries,
@@ -302,15 +305,15 @@ fn the_request_timeout_rises_and_falls_with_the_latency() {
 #[test]
 fn a_stream_of_changes_costs_each_node_about_one_copy_per_peer() {
     for (nodes, limit) in [(3, 300), (6, 800)] {
-        let mut scene = Scene::new(nodes, 1);
-        scene.world.network.default = Link::lan();
+        let mut cluster = TestCluster::new(nodes, 1);
+        cluster.world.network.default = Link::lan();
         for n in 0..2_000 {
-            scene.put(n % nodes + 1, &format!("{n:020}"), &"x".repeat(80));
-            scene.run(2 * MILLI);
+            cluster.put(n % nodes + 1, &format!("{n:020}"), &"x".repeat(80));
+            cluster.run(2 * MILLI);
         }
-        scene.run(2 * SECOND);
-        assert!(scene.stores().all(|store| store.len() == 2_000));
-        let each = (1..=nodes).map(|id| scene.sent(id)).sum::<u64>() / nodes / 2_000;
+        cluster.run(2 * SECOND);
+        assert!(cluster.stores().all(|store| store.len() == 2_000));
+        let each = (1..=nodes).map(|id| cluster.sent(id)).sum::<u64>() / nodes / 2_000;
         assert!(each <= limit, "{nodes} nodes: {each} bytes");
     }
 }

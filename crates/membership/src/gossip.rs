@@ -4,82 +4,82 @@ use std::net::SocketAddr;
 
 use base::{Duration, NodeId, Time, Way};
 
-use crate::alarms::Alarm;
+use crate::gossip_queue::{self, GossipQueue};
 use crate::message::{Builder, Claim, Message};
-use crate::rumours::{self, Rumours};
+use crate::timers::Timer;
 use crate::{Membership, Output};
 
-/// Members that are told in each round.
+/// The number of members that receive gossip in each round.
 const FAN_OUT: usize = 3;
-/// Pieces of news looked at for one packet; more than fit into 1,200 bytes.
-const LOOKED_AT: usize = 48;
+/// The number of queued updates considered per packet; more than fit into 1,200 bytes.
+const MAX_CANDIDATES: usize = 48;
 
 /// Transmissions of an update that arrived in a large table sync; pulls spread the rest. Otherwise
 /// each of 1,000 nodes that start together would send 1,000 updates 16 times.
-const TOLD_IN_BULK: u32 = 2;
+const BULK_TRANSMISSIONS: u32 = 2;
 
-/// News and when it was last told.
+/// The gossip queue and its schedule.
 #[derive(Debug, Default)]
-pub(crate) struct Push {
-    pub(crate) rumours: Rumours,
+pub(crate) struct GossipState {
+    pub(crate) queue: GossipQueue,
     fresh: bool,
-    /// A large table sync is being merged: see [`TOLD_IN_BULK`].
+    /// A large table sync is being merged: see [`BULK_TRANSMISSIONS`].
     pub(crate) in_bulk: bool,
     last: Time,
     due: Option<Time>,
 }
 
-impl Push {
+impl GossipState {
     pub(crate) fn add(&mut self, id: NodeId, cluster: usize) {
-        let told = if self.in_bulk {
-            rumours::limit(cluster).saturating_sub(TOLD_IN_BULK)
+        let transmissions = if self.in_bulk {
+            gossip_queue::limit(cluster).saturating_sub(BULK_TRANSMISSIONS)
         } else {
             0
         };
-        self.rumours.add(id, told);
+        self.queue.add(id, transmissions);
         self.fresh = true;
     }
 }
 
 impl Membership {
-    /// Rounds of news follow each other a tenth of the probe interval apart: 100 ms by default.
-    fn round(&self) -> Duration {
+    /// The gossip interval: a tenth of the probe interval, 100 ms by default.
+    fn gossip_interval(&self) -> Duration {
         self.config.probe_every / 10
     }
 
-    /// What is new goes out within this call, unless a round has only just gone out.
-    pub(crate) fn tell_at_once(&mut self, now: Time) {
-        if !self.push.fresh || self.phase.is_over() {
+    /// Gossips new updates immediately, unless the last round was very recent.
+    pub(crate) fn flush_gossip(&mut self, now: Time) {
+        if !self.gossip.fresh || self.phase.is_over() {
             return;
         }
-        self.push.fresh = false;
-        let soonest = self.push.last + self.round() / 5;
-        if now >= soonest || self.push.last == Time::ZERO {
-            self.tell(now);
-        } else if self.push.due.is_none_or(|due| due > soonest) {
-            self.tell_by(soonest);
+        self.gossip.fresh = false;
+        let soonest = self.gossip.last + self.gossip_interval() / 5;
+        if now >= soonest || self.gossip.last == Time::ZERO {
+            self.gossip(now);
+        } else if self.gossip.due.is_none_or(|due| due > soonest) {
+            self.schedule_gossip(soonest);
         }
     }
 
     pub(crate) fn gossip_due(&mut self, now: Time) {
-        if self.push.due.is_some_and(|due| due <= now) {
-            self.push.due = None;
-            self.tell(now);
+        if self.gossip.due.is_some_and(|due| due <= now) {
+            self.gossip.due = None;
+            self.gossip(now);
         }
     }
 
-    fn tell_by(&mut self, at: Time) {
-        if let Some(old) = self.push.due.replace(at) {
-            self.alarms.unset(old, Alarm::Gossip);
+    fn schedule_gossip(&mut self, at: Time) {
+        if let Some(old) = self.gossip.due.replace(at) {
+            self.timers.unset(old, Timer::Gossip);
         }
-        self.alarms.set(at, Alarm::Gossip);
+        self.timers.set(at, Timer::Gossip);
     }
 
-    /// One round: each of a few random members gets what was told least.
-    fn tell(&mut self, now: Time) {
-        self.push.last = now;
+    /// Runs one gossip round: sends the least transmitted updates to a few random members.
+    fn gossip(&mut self, now: Time) {
+        self.gossip.last = now;
         for id in self.table.random(&mut self.rng, FAN_OUT, self.config.me.id) {
-            if self.push.rumours.is_empty() {
+            if self.gossip.queue.is_empty() {
                 break;
             }
             if let Some(record) = self.table.get(id) {
@@ -87,36 +87,33 @@ impl Membership {
                 self.send(now, address, Way::Datagram, &Message::Gossip, &[]);
             }
         }
-        if !self.push.rumours.is_empty() {
-            self.tell_by(now + self.round());
+        if !self.gossip.queue.is_empty() {
+            self.schedule_gossip(now + self.gossip_interval());
         }
     }
 
-    /// Sends one packet: the claims that it must carry, then news as long as there is room.
+    /// Sends a packet with the `required` claims, and fills the remaining space with queued updates.
     pub(crate) fn send(
         &mut self,
         now: Time,
         to: SocketAddr,
         way: Way,
         message: &Message,
-        must: &[Claim],
+        required: &[Claim],
     ) {
         let mut packet = Builder::new(self.config.me.id, message, self.config.packet_size);
-        for claim in must {
+        for claim in required {
             // Name and zone are bounded so that two claims always fit.
-            assert!(
-                packet.add(&claim.encode()),
-                "a claim that must be told does not fit"
-            );
+            assert!(packet.add(&claim.encode()), "a required claim does not fit");
         }
-        let limit = rumours::limit(self.table.size());
-        let mut rumours = std::mem::take(&mut self.push.rumours);
+        let limit = gossip_queue::limit(self.table.size());
+        let mut queue = std::mem::take(&mut self.gossip.queue);
         let mut gone = Vec::new();
-        rumours.tell(limit, LOOKED_AT, |id| {
+        queue.transmit(limit, MAX_CANDIDATES, |id| {
             if packet.is_full() {
                 return None;
             }
-            if must.iter().any(|claim| claim.id() == id) {
+            if required.iter().any(|claim| claim.id() == id) {
                 return Some(true);
             }
             let Some(claim) = self.claim_on(now, id) else {
@@ -126,23 +123,23 @@ impl Membership {
             Some(packet.add(&claim.encode()))
         });
         for id in gone {
-            rumours.drop_news(id);
+            queue.remove(id);
         }
-        self.push.rumours = rumours;
+        self.gossip.queue = queue;
         self.outputs
             .push_back(Output::Send(to, way, packet.finish()));
     }
 
-    /// What this node has to say about `id`, if anything.
+    /// This node's current claim about `id`, if it has one.
     pub(crate) fn claim_on(&self, now: Time, id: NodeId) -> Option<Claim> {
         if let Some(record) = self.table.get(id) {
             return Some(record.claim(self.age_s(now, record.forget_at)));
         }
-        let stone = self.table.tombstone(id)?;
-        let age_s = self.age_s(now, Some(stone.forget_at));
+        let tombstone = self.table.tombstone(id)?;
+        let age_s = self.age_s(now, Some(tombstone.forget_at));
         Some(Claim::Forgotten {
             id,
-            incarnation: stone.incarnation,
+            incarnation: tombstone.incarnation,
             age_s,
         })
     }
@@ -155,7 +152,7 @@ impl Membership {
     }
 
     /// When an entry of age `age_s` expires; `None` if it already has.
-    pub(crate) fn end_of(&self, now: Time, age_s: u64) -> Option<Time> {
+    pub(crate) fn expiry_of(&self, now: Time, age_s: u64) -> Option<Time> {
         let left = self
             .config
             .remember_dead

@@ -1,4 +1,4 @@
-//! Stores in the simulated world, under a test's script. Their disks are always in time.
+//! A simulated cluster of stores for tests. Disk writes complete immediately.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,7 +17,7 @@ fn id_at(address: SocketAddr) -> u64 {
     address.port().into()
 }
 
-pub(super) fn is_news(packet: &Packet) -> bool {
+pub(super) fn is_push(packet: &Packet) -> bool {
     matches!(Message::decode(&packet.bytes), Ok(Message::News { .. }))
 }
 
@@ -31,14 +31,14 @@ impl Node for Store {
 
     fn call(&mut self, now: Time, input: Input) {
         self.handle(now, input);
-        // Hashes and floors are cached; they must be what they would be if made anew.
-        // Broken once: a claim that grew with an own write was not hashed again.
-        let kept = self.hash();
+        // The cached hashes and floors must equal freshly computed ones. This once caught a claim
+        // that was not rehashed after a local write.
+        let cached = self.hash();
         let each = self.known.iter().map(|known| self.hash_of(known));
-        assert_eq!(kept, each.fold(0, u64::wrapping_add));
-        let kept = self.forgotten();
-        assert_eq!(kept.closings, self.closings());
-        assert_eq!(kept.floors, self.floors_of(|known| !known.is_closed()));
+        assert_eq!(cached, each.fold(0, u64::wrapping_add));
+        let cached = self.gc_state();
+        assert_eq!(cached.closings, self.closings());
+        assert_eq!(cached.floors, self.floors_of(|known| !known.is_closed()));
     }
 
     fn persisted(&mut self, now: Time, transaction: u64) {
@@ -74,33 +74,33 @@ impl Node for Store {
     }
 }
 
-/// Stores by their ids, from 1.
-pub(super) struct Scene {
+/// Stores identified by ids from 1.
+pub(super) struct TestCluster {
     pub(super) world: World<Store>,
     pub(super) confirmed: Vec<Version>,
     rng: Rng,
     defect: Option<Defect>,
 }
 
-impl Scene {
+impl TestCluster {
     pub(super) fn new(size: u64, seed: u64) -> Self {
         Self::with_defect(size, seed, None)
     }
 
     pub(super) fn with_defect(size: u64, seed: u64, defect: Option<Defect>) -> Self {
-        let mut scene = Self {
+        let mut cluster = Self {
             world: World::scripted(seed, Link::distant(0)),
             confirmed: Vec::new(),
             rng: Rng::new(seed),
             defect,
         };
         for id in 1..=size {
-            scene.world.host_at(address(id));
-            scene.disk(id).latency = Some(Duration::ZERO);
-            scene.boot(id);
+            cluster.world.host_at(address(id));
+            cluster.disk(id).latency = Some(Duration::ZERO);
+            cluster.boot(id);
         }
-        scene.connect_all();
-        scene
+        cluster.connect_all();
+        cluster
     }
 
     fn host(&self, id: u64) -> Host {
@@ -119,7 +119,7 @@ impl Scene {
         self.world.disk_mut(self.host(id))
     }
 
-    /// Starts a store anew from its disk.
+    /// Starts or restarts a store from its disk.
     pub(super) fn boot(&mut self, id: u64) {
         let mut config = Config::lan(NodeId(id), Origin(self.rng.word() | 1), self.rng.word());
         config.defect = self.defect;
@@ -131,32 +131,32 @@ impl Scene {
                 key,
                 content: Some(content),
             });
-        self.bring_back(
+        self.bring_online(
             id,
             Store::new(config, records.collect()).expect("its own records"),
         );
     }
 
-    /// Takes a store out of the world, with its memory as it is.
-    pub(super) fn take_out(&mut self, id: u64) -> Store {
+    /// Takes a store offline and returns it with its in-memory state.
+    pub(super) fn take_offline(&mut self, id: u64) -> Store {
         self.world.kill(self.host(id)).expect("it runs")
     }
 
-    pub(super) fn bring_back(&mut self, id: u64, store: Store) {
+    pub(super) fn bring_online(&mut self, id: u64, store: Store) {
         self.world.start(self.host(id), store);
     }
 
-    /// Tells every running store that exactly the running ones are its peers.
+    /// Sets every running store's peers to exactly the running stores.
     pub(super) fn connect_all(&mut self) {
         let addresses = self.world.nodes().map(|(host, _)| self.world.address(host));
         let all: Vec<NodeId> = addresses.map(id_at).map(NodeId).collect();
         for id in &all {
             let (live, frontier) = (all.clone(), all.clone());
-            self.give(id.0, Input::Peers { live, frontier });
+            self.input(id.0, Input::Peers { live, frontier });
         }
     }
 
-    pub(super) const fn lose(&mut self, percent: u64) {
+    pub(super) const fn set_loss(&mut self, percent: u64) {
         self.world.network.default.loss = percent * 10;
     }
 
@@ -165,15 +165,15 @@ impl Scene {
         self.world.network.sent(self.host(id)).total()
     }
 
-    pub(super) fn give(&mut self, id: u64, input: Input) {
+    pub(super) fn input(&mut self, id: u64, input: Input) {
         let host = self.host(id);
-        let mut said = self.world.act(host, |store, now| store.call(now, input));
-        said.extend(self.world.sync(host));
-        self.note(said);
+        let mut outputs = self.world.act(host, |store, now| store.call(now, input));
+        outputs.extend(self.world.sync(host));
+        self.record(outputs);
     }
 
-    fn note(&mut self, said: Vec<Output>) {
-        for output in said {
+    fn record(&mut self, outputs: Vec<Output>) {
+        for output in outputs {
             if let Output::Confirmed(version) = output {
                 self.confirmed.push(version);
             }
@@ -183,39 +183,39 @@ impl Scene {
     pub(super) fn run(&mut self, span: Duration) {
         let end = self.world.now() + span;
         while let Some(step) = self.world.step_until(end) {
-            self.note(step.observed);
+            self.record(step.observed);
         }
     }
 
     pub(super) fn deliver(&mut self, packet: Packet) {
         let from = NodeId(id_at(packet.from));
-        self.give(
+        self.input(
             id_at(packet.to),
             Input::Received(from, packet.way, packet.bytes),
         );
     }
 
-    /// Of all that is under way only the news arrives.
-    pub(super) fn deliver_news(&mut self) {
+    /// Delivers the pushes in flight, and drops all other packets.
+    pub(super) fn deliver_pushes(&mut self) {
         for packet in self.world.intercept() {
-            if is_news(&packet) {
+            if is_push(&packet) {
                 self.deliver(packet);
             }
         }
     }
 
-    /// One exchange in both directions, and nobody else hears it.
+    /// Runs one exchange in both directions between `a` and `b`, and drops all other traffic.
     pub(super) fn join(&mut self, a: u64, b: u64) {
         self.world.intercept();
-        let asker = self.world.node_mut(self.host(a)).expect("it runs");
-        let pull = Message::Pull(asker.hash()).encode();
-        // Exchanges that were begun before are over by now.
+        let requester = self.world.node_mut(self.host(a)).expect("it runs");
+        let pull = Message::Pull(requester.hash()).encode();
+        // Let earlier exchanges time out.
         self.world.skip(Duration::from_secs(11));
-        self.give(b, Input::Received(NodeId(a), Way::Datagram, pull));
+        self.input(b, Input::Received(NodeId(a), Way::Datagram, pull));
         let takes_part = |address| [a, b].contains(&id_at(address));
         loop {
             let mut packets = self.world.intercept();
-            packets.retain(|p| takes_part(p.from) && takes_part(p.to) && !is_news(p));
+            packets.retain(|p| takes_part(p.from) && takes_part(p.to) && !is_push(p));
             if packets.is_empty() {
                 return;
             }
@@ -224,11 +224,11 @@ impl Scene {
     }
 
     pub(super) fn put(&mut self, id: u64, key: &str, value: &str) {
-        self.give(id, Input::Put(key.into(), value.into()));
+        self.input(id, Input::Put(key.into(), value.into()));
     }
 
     pub(super) fn delete(&mut self, id: u64, key: &str) {
-        self.give(id, Input::Delete(key.into()));
+        self.input(id, Input::Delete(key.into()));
     }
 
     pub(super) fn get(&self, id: u64, key: &str) -> Option<String> {
@@ -236,8 +236,8 @@ impl Scene {
         Some(String::from_utf8(value.to_vec()).expect("text"))
     }
 
-    /// All that every store shows.
-    pub(super) fn shown(&self) -> Vec<BTreeMap<Vec<u8>, Vec<u8>>> {
+    /// The visible keys and values of each store.
+    pub(super) fn contents(&self) -> Vec<BTreeMap<Vec<u8>, Vec<u8>>> {
         let of = |store: &Store| {
             let keys = store.iter().map(|(key, _)| key.to_vec());
             keys.filter_map(|key| Some((key.clone(), store.get(&key)?.to_vec())))
@@ -247,7 +247,7 @@ impl Scene {
     }
 
     pub(super) fn are_equal(&self) -> bool {
-        let shown = self.shown();
-        shown.windows(2).all(|two| two[0] == two[1])
+        let contents = self.contents();
+        contents.windows(2).all(|two| two[0] == two[1])
     }
 }

@@ -16,8 +16,8 @@ pub(crate) const ORIGINS_MAX: usize = Slot::MAX as usize - 535;
 
 impl Store {
     /// Whether all origins in a message of `bytes` bytes fit within the limit.
-    pub(crate) fn has_room_for(&self, message: &Message, bytes: usize) -> bool {
-        // An origin takes eight bytes: far from the bound nothing needs to be counted.
+    pub(crate) fn fits_origin_limit(&self, message: &Message, bytes: usize) -> bool {
+        // An origin takes eight bytes, so far below the limit the message need not be scanned.
         if self.known.len() + bytes / size_of::<Origin>() <= ORIGINS_MAX {
             return true;
         }
@@ -26,8 +26,8 @@ impl Store {
         fresh.is_empty() || self.known.len() + fresh.len() <= ORIGINS_MAX
     }
 
-    /// Whether this origin has a place or gets one.
-    pub(crate) fn has_room(&self, origin: Origin) -> bool {
+    /// Whether this origin has a slot or can get one.
+    pub(crate) fn can_admit_origin(&self, origin: Origin) -> bool {
         self.known.len() < ORIGINS_MAX || self.slots.contains_key(&origin)
     }
 }
@@ -94,9 +94,9 @@ mod tests {
         Store::new(Config::lan(NodeId(1), Origin(1), 7), Vec::new()).expect("an empty disk")
     }
 
-    fn hear(store: &mut Store, message: &Message) {
-        let came = Input::Received(NodeId(2), Way::Stream, message.encode());
-        store.handle(Time(1), came);
+    fn receive(store: &mut Store, message: &Message) {
+        let input = Input::Received(NodeId(2), Way::Stream, message.encode());
+        store.handle(Time(1), input);
         while store.poll().is_some() {}
     }
 
@@ -112,30 +112,30 @@ mod tests {
     }
 
     #[test]
-    fn more_origins_than_there_is_room_for_are_counted_and_change_nothing() {
+    fn a_message_that_exceeds_the_origin_limit_is_counted_and_dropped() {
         let mut store = store();
-        let most = ORIGINS_MAX as u64;
-        hear(&mut store, &vector_of(10..10 + most));
+        let max = ORIGINS_MAX as u64;
+        receive(&mut store, &vector_of(10..10 + max));
         assert_eq!(
             (store.known.len(), store.counters().crowded),
             (ORIGINS_MAX, 0)
         );
-        hear(&mut store, &vector_of(10..10 + most + 1));
-        hear(&mut store, &Message::Ack(Origin(5), Seen::up_to(1)));
+        receive(&mut store, &vector_of(10..10 + max + 1));
+        receive(&mut store, &Message::Ack(Origin(5), Seen::up_to(1)));
         store.handle(Time(1), Input::Retire(Origin(6)));
         assert_eq!(
             (store.known.len(), store.counters().crowded),
             (ORIGINS_MAX, 2)
         );
-        // What is known goes on, and so do own writes.
-        hear(&mut store, &vector_of(10..20));
+        // Known origins and local writes keep working.
+        receive(&mut store, &vector_of(10..20));
         store.handle(Time(2), Input::Put(b"key".to_vec(), b"value".to_vec()));
         assert_eq!(store.counters().crowded, 2);
-        assert!(store.is_behind(), "it is on its way to the disk");
+        assert!(store.is_behind(), "the write is staged");
     }
 
     #[test]
-    fn an_origin_is_found_wherever_a_message_names_it() {
+    fn origins_are_collected_from_every_field_of_a_message() {
         let sent = Sent {
             seq: 1,
             key: b"k".to_vec(),

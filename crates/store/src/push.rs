@@ -1,44 +1,44 @@
-//! Pushes new entries (*news*) to peers: at once when idle, otherwise in rounds.
+//! Pushes new entries to peers: at once when idle, otherwise in rounds.
 //!
 //! Only entries that were new here are forwarded, and never to their sender (Enes and others 2019:
 //! without these two rules deltas cost as much as whole states). Each is sent a bounded number of
-//! times, and only once to each peer while a small cluster has a backlog. If the backlog grows too large or too old, it is dropped in favour of exchanges, which
-//! use streams.
+//! times, and only once to each peer while a small cluster has a backlog. If the backlog grows too
+//! large or too old, it is dropped in favour of exchanges, which use streams.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Duration, NodeId, Origin, Time, Way};
 
 use crate::message::{Message, Sent, size_of};
-use crate::table::At;
+use crate::table::EntryId;
 use crate::{Seen, Slot, Store};
 
 /// A larger backlog is left to exchanges.
 const BACKLOG_BYTES: usize = 32 << 10;
 /// An older backlog is left to exchanges.
 const BACKLOG_AGE: Duration = Duration::from_secs(2);
-/// Bytes before the entries of one origin, at most.
+/// The maximum size of the header of one origin's group of entries.
 const GROUP_BYTES: usize = 11;
-/// Bytes of one floor on the wire, at most for numbers below 2³⁵.
+/// The maximum encoded size of a floor below 2³⁵.
 const FLOOR_BYTES: usize = 13;
-/// Datagrams to one peer in one round.
+/// The maximum datagrams per peer and round.
 const DATAGRAMS: usize = 4;
 /// With at most this many peers, one copy for each costs less than the usual transmissions.
 const FEW_PEERS: usize = 7;
 
-/// What waits to be pushed.
+/// The entries that are waiting to be pushed.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct News {
-    waiting: BTreeMap<(Slot, u64), Piece>,
+pub(crate) struct PushQueue {
+    waiting: BTreeMap<(Slot, u64), QueuedEntry>,
     bytes: usize,
     next_round: Time,
-    /// Peers are asked to compare in this many more rounds.
-    compares: u32,
+    /// The number of further rounds that send pulls, to prompt peers to start exchanges.
+    pull_rounds: u32,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Piece {
-    at: At,
+struct QueuedEntry {
+    at: EntryId,
     left: usize,
     since: Time,
     from: Option<NodeId>,
@@ -48,10 +48,10 @@ struct Piece {
     is_new: bool,
 }
 
-impl News {
-    /// When the next round is due, if anything waits.
+impl PushQueue {
+    /// When the next round is due, if there is anything to send.
     pub(crate) fn due(&self) -> Option<Time> {
-        (!self.waiting.is_empty() || self.compares > 0).then_some(self.next_round)
+        (!self.waiting.is_empty() || self.pull_rounds > 0).then_some(self.next_round)
     }
 
     fn clear(&mut self) {
@@ -61,13 +61,17 @@ impl News {
 }
 
 impl Store {
-    /// What is new and on disk is to be pushed on.
-    pub(crate) fn announce(&mut self, fresh: Vec<(Slot, u64, Option<NodeId>)>, is_bulk: bool) {
+    /// Queues new, persisted entries for pushing.
+    pub(crate) fn enqueue_pushes(
+        &mut self,
+        fresh: Vec<(Slot, u64, Option<NodeId>)>,
+        is_bulk: bool,
+    ) {
         if fresh.is_empty() || self.live.is_empty() {
             return;
         }
         if !self.config.push || is_bulk {
-            self.news.compares = self.news.compares.max(2);
+            self.push_queue.pull_rounds = self.push_queue.pull_rounds.max(2);
             return;
         }
         let left = self.transmissions();
@@ -77,7 +81,7 @@ impl Store {
             };
             let over = self.contexts.get(&at).map_or(0, |c| c.over.len() + 1);
             let size = size_of(seq, self.table.key(at).len(), self.table.value(at), over);
-            let piece = Piece {
+            let queued = QueuedEntry {
                 at,
                 left,
                 since: self.now,
@@ -86,17 +90,22 @@ impl Store {
                 size,
                 is_new: true,
             };
-            if self.news.waiting.insert((slot, seq), piece).is_none() {
-                self.news.bytes += size;
+            if self
+                .push_queue
+                .waiting
+                .insert((slot, seq), queued)
+                .is_none()
+            {
+                self.push_queue.bytes += size;
             }
-            if self.news.bytes > BACKLOG_BYTES {
+            if self.push_queue.bytes > BACKLOG_BYTES {
                 self.fall_back();
                 return;
             }
         }
     }
 
-    /// A peer's bit in [`Piece::holders`]. When the peers change, a few pushes may be repeated or
+    /// A peer's bit in [`QueuedEntry::holders`]. When the peers change, a few pushes may be repeated or
     /// left to an exchange.
     fn bit_of(&self, peer: NodeId) -> u8 {
         let at = self.live.iter().take(FEW_PEERS).position(|id| *id == peer);
@@ -105,10 +114,10 @@ impl Store {
 
     /// Whether each entry goes to every peer just once, and exchanges repair the losses.
     const fn sends_once(&self) -> bool {
-        self.live.len() <= FEW_PEERS && self.news.bytes > self.config.packet_size
+        self.live.len() <= FEW_PEERS && self.push_queue.bytes > self.config.packet_size
     }
 
-    fn live_at(&self, slot: Slot, seq: u64) -> Option<At> {
+    fn live_at(&self, slot: Slot, seq: u64) -> Option<EntryId> {
         let mut live = self.table.of_origin(slot);
         live.find(|&at| self.table.dot(at).1 <= seq)
             .filter(|&at| self.table.is(at, slot, seq))
@@ -117,11 +126,11 @@ impl Store {
     /// Drops the backlog and prompts peers to start exchanges instead.
     fn fall_back(&mut self) {
         self.counters.backlogs += 1;
-        self.news.clear();
-        self.news.compares = self.news.compares.max(3);
+        self.push_queue.clear();
+        self.push_queue.pull_rounds = self.push_queue.pull_rounds.max(3);
     }
 
-    /// How often one piece of news is sent from here.
+    /// How often this node transmits each entry.
     fn transmissions(&self) -> usize {
         if self.config.transmissions > 0 {
             return self.config.transmissions;
@@ -131,45 +140,45 @@ impl Store {
         7 + digits as usize
     }
 
-    /// Sends what waits, when its round has come.
-    pub(crate) fn spread(&mut self) {
-        if self.now < self.news.next_round || self.news.due().is_none() {
+    /// Runs a push round if one is due.
+    pub(crate) fn push_round(&mut self) {
+        if self.now < self.push_queue.next_round || self.push_queue.due().is_none() {
             return;
         }
-        self.news.next_round = self.now + self.config.round;
-        let peers = self.some_peers(self.config.fan_out);
-        if self.news.compares > 0 {
-            self.news.compares -= 1;
+        self.push_queue.next_round = self.now + self.config.round;
+        let peers = self.random_peers(self.config.fan_out);
+        if self.push_queue.pull_rounds > 0 {
+            self.push_queue.pull_rounds -= 1;
             let hash = self.hash();
             for &peer in &peers {
                 self.send(peer, Way::Datagram, &Message::Pull(hash));
             }
         }
-        let forgotten = self.forgotten();
-        let (closings, floors) = (forgotten.closings, &forgotten.floors);
+        let gc_state = self.gc_state();
+        let (closings, floors) = (gc_state.closings, &gc_state.floors);
         if floors.len() * FLOOR_BYTES > self.config.packet_size / 2 {
             // Every datagram must carry all floors, and they would take over half of it.
             self.fall_back();
         }
         if self.sends_once() {
-            for peer in self.some_peers(FEW_PEERS) {
+            for peer in self.random_peers(FEW_PEERS) {
                 self.push_to(peer, true, closings, floors);
             }
             let all = (1 << self.live.len()) - 1;
-            self.news
+            self.push_queue
                 .waiting
-                .retain(|_, piece| piece.holders & all != all);
+                .retain(|_, queued| queued.holders & all != all);
         } else {
             for (n, &peer) in peers.iter().enumerate() {
                 // A write needs one more disk, so only the first peer is asked for an ack.
                 self.push_to(peer, n == 0, closings, floors);
             }
         }
-        self.tidy();
+        self.prune_queue();
     }
 
     /// Up to `count` live peers, in random order.
-    fn some_peers(&mut self, count: usize) -> Vec<NodeId> {
+    fn random_peers(&mut self, count: usize) -> Vec<NodeId> {
         let mut all = self.live.clone();
         let count = count.min(all.len());
         for i in 0..count {
@@ -180,32 +189,42 @@ impl Store {
         all
     }
 
-    fn push_to(&mut self, peer: NodeId, may_ask: bool, closings: u64, floors: &[(Origin, u64)]) {
+    fn push_to(
+        &mut self,
+        peer: NodeId,
+        may_request_ack: bool,
+        closings: u64,
+        floors: &[(Origin, u64)],
+    ) {
         let head = 26 + floors.len() * FLOOR_BYTES;
-        let room = self.config.packet_size.saturating_sub(head);
+        let capacity = self.config.packet_size.saturating_sub(head);
         let mut packets: Vec<(Vec<(Slot, u64)>, bool)> = Vec::new();
         let mut origins = BTreeSet::new();
         let (bit, sends_once) = (self.bit_of(peer), self.sends_once());
         // Start as if a packet were full, so that the first entry opens one.
-        let mut used = room;
-        // What was sent least goes first.
-        let mut order: Vec<((Slot, u64), Piece)> =
-            self.news.waiting.iter().map(|(k, p)| (*k, *p)).collect();
-        order.sort_by_key(|(dot, piece)| (usize::MAX - piece.left, *dot));
-        for (dot, piece) in order {
+        let mut used = capacity;
+        // The least transmitted entries go first.
+        let mut order: Vec<((Slot, u64), QueuedEntry)> = self
+            .push_queue
+            .waiting
+            .iter()
+            .map(|(k, p)| (*k, *p))
+            .collect();
+        order.sort_by_key(|(dot, queued)| (usize::MAX - queued.left, *dot));
+        for (dot, queued) in order {
             let (slot, seq) = dot;
-            let has_it = piece.from == Some(peer) || (sends_once && piece.holders & bit != 0);
-            if has_it || piece.left == 0 || !self.table.is(piece.at, slot, seq) {
+            let has_it = queued.from == Some(peer) || (sends_once && queued.holders & bit != 0);
+            if has_it || queued.left == 0 || !self.table.is(queued.at, slot, seq) {
                 continue;
             }
-            if piece.size + GROUP_BYTES > room {
+            if queued.size + GROUP_BYTES > capacity {
                 continue;
             }
             let head = |origins: &BTreeSet<Slot>| match origins.contains(&slot) {
                 true => 0,
                 false => GROUP_BYTES,
             };
-            if used + piece.size + head(&origins) > room {
+            if used + queued.size + head(&origins) > capacity {
                 if packets.len() == DATAGRAMS {
                     break;
                 }
@@ -213,18 +232,18 @@ impl Store {
                 origins.clear();
                 used = 0;
             }
-            used += piece.size + head(&origins);
+            used += queued.size + head(&origins);
             origins.insert(slot);
-            let (packet, asks) = packets.last_mut().expect("one was just made");
+            let (packet, wants_ack) = packets.last_mut().expect("one was just made");
             packet.push(dot);
-            *asks |= piece.is_new && Some(slot) == self.mine && may_ask;
+            *wants_ack |= queued.is_new && Some(slot) == self.mine && may_request_ack;
         }
         for (dots, ack) in packets {
             for dot in &dots {
-                if let Some(piece) = self.news.waiting.get_mut(dot) {
-                    piece.left = piece.left.saturating_sub(1);
-                    piece.holders |= bit;
-                    piece.is_new &= !ack;
+                if let Some(queued) = self.push_queue.waiting.get_mut(dot) {
+                    queued.left = queued.left.saturating_sub(1);
+                    queued.holders |= bit;
+                    queued.is_new &= !ack;
                 }
             }
             let mut entries = self.grouped(dots);
@@ -249,7 +268,7 @@ impl Store {
         let mut groups: Vec<(Origin, Vec<Sent>)> = Vec::new();
         for (slot, seq) in dots {
             let origin = self.known[usize::from(slot)].origin;
-            let at = self.news.waiting[&(slot, seq)].at;
+            let at = self.push_queue.waiting[&(slot, seq)].at;
             match groups.last_mut() {
                 Some((last, group)) if *last == origin => group.push(self.entry(at)),
                 _ => groups.push((origin, vec![self.entry(at)])),
@@ -258,21 +277,21 @@ impl Store {
         groups
     }
 
-    /// Forgets what was sent often enough, was superseded, or has waited too long.
-    fn tidy(&mut self) {
+    /// Dequeues entries that were sent often enough, were superseded, or have waited too long.
+    fn prune_queue(&mut self) {
         let (table, now) = (&self.table, self.now);
         let mut is_late = false;
         let mut bytes = 0;
-        let room = self.config.packet_size / 2 - 40;
-        self.news.waiting.retain(|&(slot, seq), piece| {
-            let stays = piece.left > 0 && table.is(piece.at, slot, seq);
+        let capacity = self.config.packet_size / 2 - 40;
+        self.push_queue.waiting.retain(|&(slot, seq), queued| {
+            let stays = queued.left > 0 && table.is(queued.at, slot, seq);
             // Entries too large for a datagram must go by exchange.
-            let fits = piece.size <= room;
-            is_late |= stays && (!fits || now.since(piece.since) > BACKLOG_AGE);
-            bytes += if stays { piece.size } else { 0 };
+            let fits = queued.size <= capacity;
+            is_late |= stays && (!fits || now.since(queued.since) > BACKLOG_AGE);
+            bytes += if stays { queued.size } else { 0 };
             stays
         });
-        self.news.bytes = bytes;
+        self.push_queue.bytes = bytes;
         if is_late {
             self.fall_back();
         }
@@ -280,7 +299,7 @@ impl Store {
 
     /// Merges pushed entries. If this node is below one of the sender's floors or has closed other
     /// origins, the entries may lack contexts that it needs, so it requests an exchange instead.
-    pub(crate) fn hear(
+    pub(crate) fn on_push(
         &mut self,
         from: NodeId,
         ack: bool,
@@ -288,7 +307,7 @@ impl Store {
         floors: Vec<(Origin, u64)>,
         entries: &[(Origin, Vec<Sent>)],
     ) {
-        let is_other = closings != self.forgotten().closings;
+        let is_other = closings != self.gc_state().closings;
         let is_behind = |(origin, floor): &(Origin, u64)| {
             let slot = self.slots.get(origin);
             slot.map_or(0, |&slot| self.known[usize::from(slot)].reach()) < *floor
@@ -318,15 +337,15 @@ impl Store {
         }
     }
 
-    /// Tells a peer what of an origin is on disk here.
+    /// Sends a peer the dots of an origin that are on disk here.
     pub(crate) fn acknowledge(&mut self, to: NodeId, slot: Slot) {
         let known = &self.known[usize::from(slot)];
         let message = Message::Ack(known.origin, self.claim(known).clone());
         self.send(to, Way::Datagram, &message);
     }
 
-    /// A peer has said what of an origin is on its disk.
-    pub(crate) fn acknowledged(&mut self, from: NodeId, origin: Origin, seen: Seen) {
+    /// Handles a peer's ack of the dots that it has on disk.
+    pub(crate) fn on_ack(&mut self, from: NodeId, origin: Origin, seen: Seen) {
         let slot = self.slot(origin);
         if Some(slot) == self.mine {
             self.confirm_seen(&seen);

@@ -7,50 +7,50 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::NodeId;
 
-/// Times that each node tells a piece of news, per decimal digit of the cluster's size.
+/// Transmissions of each update per decimal digit of the cluster size (SWIM's lambda).
 const LAMBDA: u32 = 4;
 
 /// Members with a pending update, and its transmission count.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Rumours {
-    told: BTreeMap<NodeId, (u32, u64)>,
+pub(crate) struct GossipQueue {
+    pending: BTreeMap<NodeId, (u32, u64)>,
     order: BTreeSet<(u32, u64, NodeId)>,
     count: u64,
 }
 
-impl Rumours {
+impl GossipQueue {
     /// Queues an update about `id`, replacing any earlier one. Its count starts at `times`.
     pub(crate) fn add(&mut self, id: NodeId, times: u32) {
-        self.drop_news(id);
+        self.remove(id);
         self.count += 1;
-        // Of what was told equally often, the newest goes first.
+        // Among updates with equal transmission counts, the newest is sent first.
         let newest = u64::MAX - self.count;
-        self.told.insert(id, (times, newest));
+        self.pending.insert(id, (times, newest));
         self.order.insert((times, newest, id));
     }
 
-    /// There is nothing to be told about `id` any more.
-    pub(crate) fn drop_news(&mut self, id: NodeId) {
-        if let Some((times, stamp)) = self.told.remove(&id) {
+    /// Removes the pending update about `id`.
+    pub(crate) fn remove(&mut self, id: NodeId) {
+        if let Some((times, stamp)) = self.pending.remove(&id) {
             self.order.remove(&(times, stamp, id));
         }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.told.is_empty()
+        self.pending.is_empty()
     }
 
-    /// Offers ids, the least told first; those for which `tell` is true were told once more.
-    /// Ends when `tell` gives `None` or after `most` ids.
-    pub(crate) fn tell(
+    /// Offers up to `max` ids to `transmit`, the least transmitted first. `Some(true)` counts as a
+    /// transmission, and `None` stops the iteration.
+    pub(crate) fn transmit(
         &mut self,
         limit: u32,
-        most: usize,
-        mut tell: impl FnMut(NodeId) -> Option<bool>,
+        max: usize,
+        mut transmit: impl FnMut(NodeId) -> Option<bool>,
     ) {
         let mut done = Vec::new();
-        for &(times, stamp, id) in self.order.iter().take(most) {
-            match tell(id) {
+        for &(times, stamp, id) in self.order.iter().take(max) {
+            match transmit(id) {
                 Some(true) => done.push((times, stamp, id)),
                 Some(false) => {}
                 None => break,
@@ -59,17 +59,17 @@ impl Rumours {
         for (times, stamp, id) in done {
             self.order.remove(&(times, stamp, id));
             if times + 1 >= limit {
-                self.told.remove(&id);
+                self.pending.remove(&id);
             } else {
-                self.told.insert(id, (times + 1, stamp));
+                self.pending.insert(id, (times + 1, stamp));
                 self.order.insert((times + 1, stamp, id));
             }
         }
     }
 }
 
-/// How often each node tells one piece of news in a cluster of `n`: 4 below 10, 8 below 100,
-/// 12 below 1,000. A share of about n^-6 never hears it by push; the digest pull is for those.
+/// How often each node transmits an update in a cluster of `n`: 4 below 10, 8 below 100, 12 below
+/// 1,000. Gossip misses about n^-6 of the nodes; digest pulls cover those.
 pub(crate) fn limit(n: usize) -> u32 {
     // Ceiling of log10(n + 1).
     LAMBDA * n.checked_ilog10().map_or(1, |digits| digits + 1)
@@ -86,12 +86,12 @@ mod tests {
     }
 
     #[test]
-    fn news_is_told_as_often_as_the_limit_says_and_no_more() {
-        let mut rumours = Rumours::default();
-        rumours.add(NodeId(1), 0);
+    fn an_update_is_transmitted_exactly_limit_times() {
+        let mut queue = GossipQueue::default();
+        queue.add(NodeId(1), 0);
         let mut times = 0;
-        while !rumours.is_empty() {
-            rumours.tell(4, 9, |_| {
+        while !queue.is_empty() {
+            queue.transmit(4, 9, |_| {
                 times += 1;
                 Some(true)
             });
@@ -100,30 +100,30 @@ mod tests {
     }
 
     #[test]
-    fn what_did_not_fit_stays_and_the_least_told_goes_first() {
-        let mut rumours = Rumours::default();
-        rumours.add(NodeId(1), 0);
-        rumours.tell(4, 9, |_| Some(true));
-        rumours.add(NodeId(2), 0);
+    fn unsent_updates_stay_queued_and_the_least_transmitted_comes_first() {
+        let mut queue = GossipQueue::default();
+        queue.add(NodeId(1), 0);
+        queue.transmit(4, 9, |_| Some(true));
+        queue.add(NodeId(2), 0);
         let mut seen = Vec::new();
-        rumours.tell(4, 9, |id| {
+        queue.transmit(4, 9, |id| {
             seen.push(id.0);
             Some(false)
         });
-        assert_eq!((seen, rumours.is_empty()), (vec![2, 1], false));
+        assert_eq!((seen, queue.is_empty()), (vec![2, 1], false));
     }
 
     #[test]
-    fn newer_news_about_a_member_starts_anew() {
-        let mut rumours = Rumours::default();
-        rumours.add(NodeId(1), 0);
+    fn a_newer_update_resets_the_transmission_count() {
+        let mut queue = GossipQueue::default();
+        queue.add(NodeId(1), 0);
         for _ in 0..3 {
-            rumours.tell(4, 9, |_| Some(true));
+            queue.transmit(4, 9, |_| Some(true));
         }
-        rumours.add(NodeId(1), 0);
+        queue.add(NodeId(1), 0);
         let mut times = 0;
-        while !rumours.is_empty() {
-            rumours.tell(4, 9, |_| {
+        while !queue.is_empty() {
+            queue.transmit(4, 9, |_| {
                 times += 1;
                 Some(true)
             });

@@ -1,0 +1,621 @@
+//! Tests of small simulated clusters, over many seeds.
+
+use std::collections::BTreeSet;
+
+use base::{Duration, NodeId};
+
+use crate::testing::{TestCluster, address, member};
+use crate::{Config, Defect, Incarnation, Input, Meta, Output, Standing, State};
+
+const fn seconds(n: u64) -> Duration {
+    Duration::from_secs(n)
+}
+
+#[test]
+fn nodes_that_join_at_once_converge() {
+    for seed in 0..30 {
+        let cluster = TestCluster::of(30, seed);
+        assert!(cluster.is_converged(), "seed {seed}");
+    }
+}
+
+#[test]
+fn one_live_seed_among_nine_is_found_by_the_third_attempt() {
+    for seed in 0..60 {
+        let mut cluster = TestCluster::new(seed);
+        cluster.start(Config::lan(member(1), seed));
+        cluster.start(Config::lan(member(2), seed ^ 1));
+        let unused = (100..108).map(address);
+        let list = unused.chain([address(2)]).collect();
+        cluster.input(1, Input::Join(list));
+        cluster.run(seconds(2));
+        let others = cluster.node(1).others().len();
+        assert_eq!(others, 1, "seed {seed}");
+    }
+}
+
+#[test]
+fn every_node_detects_a_crash_within_seven_seconds() {
+    let mut worst = Vec::new();
+    for seed in 0..60 {
+        let mut cluster = TestCluster::of(30, seed);
+        cluster.run(seconds(5));
+        let from = cluster.now();
+        cluster.crash(7);
+        cluster.run(seconds(12));
+        let deaths = cluster.deaths();
+        let by: BTreeSet<NodeId> = deaths.iter().map(|&(_, by, _)| by).collect();
+        let of: BTreeSet<NodeId> = deaths.iter().map(|&(_, _, of)| of).collect();
+        assert_eq!(
+            (by.len(), of),
+            (29, BTreeSet::from([NodeId(7)])),
+            "seed {seed}"
+        );
+        worst.push(deaths.last().expect("29 of them").0.since(from));
+    }
+    worst.sort_unstable();
+    assert!(
+        worst[30] <= seconds(4) && worst[59] <= seconds(7),
+        "{worst:?}"
+    );
+}
+
+/// Fails if a node keeps its long probe interval, or its poor local health, after the partition has
+/// healed.
+#[test]
+fn a_crash_just_after_a_partition_heals_is_detected_as_fast_as_usual() {
+    let mut worst = Vec::new();
+    for seed in 0..60 {
+        let mut cluster = TestCluster::of(4, seed);
+        cluster.run(seconds(5));
+        for id in 1..=4 {
+            cluster.partition([id], seconds(20));
+        }
+        cluster.run(seconds(20));
+        cluster.run(seconds(3));
+        let from = cluster.now();
+        cluster.crash(4);
+        cluster.run(seconds(20));
+        let deaths = cluster.deaths();
+        let last = deaths
+            .iter()
+            .rfind(|(at, _, of)| *at > from && *of == NodeId(4));
+        worst.push(last.expect("it is dead").0.since(from));
+    }
+    worst.sort_unstable();
+    assert!(
+        worst[30] <= seconds(4) && worst[59] <= seconds(7),
+        "{worst:?}"
+    );
+}
+
+/// A sole survivor waits longest, because it may be the faulty node itself.
+///
+/// Fails if helpers that sent no nack are not probed at once, or if a suspicion waits for
+/// confirmations from members that are suspects themselves.
+#[test]
+fn survivors_soon_detect_a_simultaneous_crash_of_most_nodes() {
+    let alone = [(3, 1, 17), (4, 1, 17), (5, 1, 18)];
+    let few = [(5, 2, 7), (7, 3, 8), (7, 2, 10), (10, 4, 10), (30, 10, 16)];
+    for (n, left, limit) in alone.into_iter().chain(few) {
+        let mut times = Vec::new();
+        for seed in 0..40 {
+            let mut cluster = TestCluster::of(n, seed);
+            cluster.run(seconds(5));
+            let from = cluster.now();
+            (left + 1..=n).for_each(|id| cluster.crash(id));
+            cluster.run(seconds(60));
+            let deaths = cluster.deaths();
+            let count = (n - left) * left;
+            assert_eq!(deaths.len() as u64, count, "{left} of {n}, seed {seed}");
+            let last = deaths.last().expect("they are dead").0.since(from);
+            times.push(last);
+        }
+        // With two survivors of seven, about 3% of seeds take longer, up to 14.3 s.
+        times.sort_unstable();
+        let is_soon = times[38] < seconds(limit) && times[39] < seconds(limit + 5);
+        assert!(is_soon, "{left} of {n}: {times:?}");
+    }
+}
+
+#[test]
+fn packet_loss_alone_never_gets_a_node_declared_dead() {
+    for seed in world::seeds(2).take(10) {
+        let mut cluster = TestCluster::of(20, seed);
+        cluster.set_loss(20);
+        cluster.run(seconds(300));
+        assert_eq!(cluster.deaths(), [], "seed {seed}");
+        assert!(
+            cluster
+                .nodes()
+                .any(|node| node.counters().probes_rescued > 0)
+        );
+    }
+}
+
+#[test]
+fn a_stalled_node_declares_no_peer_dead_and_recovers_within_two_seconds() {
+    for seed in 0..20 {
+        let mut cluster = TestCluster::of(20, seed);
+        cluster.set_loss(10);
+        for _ in 0..5 {
+            cluster.pause(3, seconds(5));
+            cluster.run(seconds(7));
+            assert!(cluster.is_converged(), "seed {seed}");
+            cluster.run(seconds(13));
+        }
+        let deaths = cluster.deaths();
+        assert!(
+            deaths.iter().all(|&(_, _, of)| of == NodeId(3)),
+            "seed {seed}: {deaths:?}"
+        );
+    }
+}
+
+#[test]
+fn the_cluster_converges_within_ten_seconds_after_an_hour_long_partition() {
+    for seed in world::seeds(1).take(4) {
+        let mut cluster = TestCluster::of(20, seed);
+        cluster.partition(1..=10, seconds(3_600));
+        cluster.run(seconds(3_600));
+        assert_eq!(cluster.node(1).living(), 10, "seed {seed}");
+        let before = cluster.deaths().len();
+        cluster.run(seconds(10));
+        assert!(cluster.is_converged(), "seed {seed}");
+        assert_eq!(
+            cluster.deaths().len(),
+            before,
+            "seed {seed}: healing the partition must not cause deaths"
+        );
+    }
+}
+
+#[test]
+fn an_isolated_node_rejoins_after_the_partition_heals() {
+    let mut cluster = TestCluster::of(10, 1);
+    cluster.partition([4], seconds(600));
+    cluster.run(seconds(600));
+    assert_eq!((cluster.node(4).living(), cluster.node(1).living()), (1, 9));
+    cluster.run(seconds(10));
+    assert!(cluster.is_converged());
+}
+
+#[test]
+fn a_node_that_leaves_is_marked_as_left_and_never_as_dead() {
+    for seed in 0..20 {
+        let mut cluster = TestCluster::of(10, seed);
+        cluster.input(5, Input::Leave);
+        cluster.run(seconds(2));
+        let left =
+            |(_, by, output): &(_, NodeId, Output)| *by == NodeId(5) && *output == Output::Left;
+        assert!(cluster.seen.iter().any(left), "seed {seed}");
+        cluster.crash(5);
+        cluster.run(seconds(20));
+        assert_eq!(cluster.deaths(), []);
+        let of = |id| cluster.node(id).member(NodeId(5)).map(|m| m.state);
+        assert_eq!(
+            (of(1), of(9)),
+            (Some(State::Left), Some(State::Left)),
+            "seed {seed}"
+        );
+    }
+}
+
+#[test]
+fn a_node_without_peers_leaves_immediately() {
+    let mut cluster = TestCluster::new(1);
+    cluster.start(Config::lan(member(1), 1));
+    cluster.input(1, Input::Leave);
+    assert_eq!(cluster.seen.last().map(|seen| &seen.2), Some(&Output::Left));
+}
+
+#[test]
+fn a_node_that_left_can_rejoin() {
+    let mut cluster = TestCluster::of(5, 1);
+    cluster.input(5, Input::Leave);
+    cluster.run(seconds(3));
+    cluster.input(5, Input::Join(vec![address(1)]));
+    cluster.run(seconds(3));
+    assert!(cluster.is_converged());
+}
+
+#[test]
+fn a_restarted_node_rejoins_with_a_higher_incarnation() {
+    let mut cluster = TestCluster::of(5, 1);
+    cluster.crash(3);
+    cluster.run(seconds(10));
+    assert_eq!(
+        cluster.node(1).member(NodeId(3)).map(|m| m.state),
+        Some(State::Dead)
+    );
+    let mut again = member(3);
+    again.incarnation = Incarnation(60_000);
+    cluster.start(Config::lan(again, 99));
+    cluster.input(3, Input::Join(vec![address(1)]));
+    cluster.run(seconds(2));
+    assert!(cluster.is_converged());
+}
+
+#[test]
+fn a_node_restarted_with_a_lower_incarnation_still_rejoins() {
+    let mut cluster = TestCluster::of(5, 1);
+    cluster.crash(3);
+    cluster.run(seconds(10));
+    let mut again = member(3);
+    again.incarnation = Incarnation(3);
+    cluster.start(Config::lan(again, 99));
+    cluster.input(3, Input::Join(vec![address(1)]));
+    cluster.run(seconds(3));
+    assert!(cluster.is_converged());
+}
+
+#[test]
+fn metadata_and_address_changes_reach_every_node() {
+    let mut cluster = TestCluster::of(6, 1);
+    let meta = Meta {
+        zone: "b".into(),
+        weight: 7,
+        wire: (1, 2),
+        standing: Standing::Draining,
+    };
+    cluster.input(2, Input::Describe(meta.clone()));
+    cluster.run(seconds(1));
+    let seen = cluster.node(6).member(NodeId(2)).expect("known");
+    assert_eq!(seen.meta, meta);
+    cluster.relocate(2, 77);
+    cluster.run(seconds(20));
+    let seen = cluster.node(6).member(NodeId(2)).expect("known");
+    assert_eq!((seen.address, seen.state), (address(77), State::Alive));
+    assert!(cluster.is_converged());
+}
+
+#[test]
+fn a_forgotten_member_is_removed_on_every_node_until_it_rejoins() {
+    let mut cluster = TestCluster::of(6, 1);
+    cluster.crash(2);
+    cluster.run(seconds(15));
+    cluster.input(5, Input::Forget(NodeId(2)));
+    cluster.run(seconds(20));
+    assert!(cluster.nodes().all(|node| node.member(NodeId(2)).is_none()));
+    let digests: BTreeSet<u64> = cluster.nodes().map(|node| node.digest()).collect();
+    assert_eq!(digests.len(), 1);
+    let mut again = member(2);
+    again.incarnation = Incarnation(60_000);
+    cluster.start(Config::lan(again, 99));
+    cluster.input(2, Input::Join(vec![address(1)]));
+    cluster.run(seconds(3));
+    assert!(cluster.is_converged());
+}
+
+#[test]
+fn a_request_to_forget_a_live_member_is_rejected() {
+    let mut cluster = TestCluster::of(3, 1);
+    cluster.input(1, Input::Forget(NodeId(2)));
+    cluster.run(seconds(2));
+    assert!(cluster.is_converged());
+    assert_eq!(cluster.node(1).counters().wishes_refused, 1);
+}
+
+/// Starts a node with a new id at a dead member's name and address, with `seeds` as its seed
+/// addresses.
+fn replace_dead_member(seed: u64, seeds: Vec<std::net::SocketAddr>) -> TestCluster {
+    let mut cluster = TestCluster::of(6, seed);
+    cluster.crash(3);
+    cluster.run(seconds(15));
+    let mut late = member(50);
+    (late.name, late.address) = (member(3).name, address(3));
+    late.incarnation = Incarnation(90_000);
+    cluster.start(Config::lan(late, seed));
+    cluster.input(3, Input::Join(seeds));
+    cluster.run(seconds(5));
+    cluster
+}
+
+/// Fails if a node ignores the sender of a ping meant for its address's previous node.
+#[test]
+fn a_node_at_a_dead_members_address_joins_despite_outdated_seeds() {
+    for seed in 0..20 {
+        let cluster = replace_dead_member(seed, vec![address(70), address(71)]);
+        assert!(cluster.is_converged(), "seed {seed}");
+        assert_eq!(cluster.node(3).living(), 6, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_node_without_seeds_does_not_join_the_cluster_that_used_its_address() {
+    let cluster = replace_dead_member(1, vec![]);
+    assert_eq!(cluster.node(3).living(), 1);
+}
+
+fn refused(cluster: &TestCluster) -> Vec<NodeId> {
+    let seen = cluster.seen.iter();
+    seen.filter(|seen| matches!(seen.2, Output::Refused { .. }))
+        .map(|seen| seen.1)
+        .collect()
+}
+
+#[test]
+fn a_node_with_a_live_members_name_is_refused_regardless_of_its_clock() {
+    for (seed, boot) in [(1, 5), (2, 1_000), (3, 90_000)] {
+        let mut cluster = TestCluster::of(6, seed);
+        cluster.run(seconds(5));
+        let mut late = member(50);
+        late.name = member(3).name;
+        late.incarnation = Incarnation(boot);
+        cluster.start(Config::lan(late, seed));
+        cluster.input(50, Input::Join(vec![address(1), address(3)]));
+        cluster.run(seconds(3));
+        assert_eq!(refused(&cluster), [NodeId(50)], "boot {boot}");
+        cluster.crash(50);
+        assert!(cluster.is_converged(), "boot {boot}");
+    }
+}
+
+#[test]
+fn a_new_node_takes_over_the_name_of_a_member_that_just_crashed() {
+    for seed in 0..10 {
+        let mut cluster = TestCluster::of(6, seed);
+        cluster.run(seconds(5));
+        cluster.crash(3);
+        let mut late = member(50);
+        late.name = member(3).name;
+        late.incarnation = Incarnation(90_000);
+        cluster.start(Config::lan(late, seed));
+        cluster.input(50, Input::Join(vec![address(1)]));
+        cluster.run(seconds(4));
+        assert_eq!(refused(&cluster), [], "seed {seed}");
+        assert!(cluster.is_converged(), "seed {seed}");
+        assert!(cluster.node(1).member(NodeId(3)).is_none(), "seed {seed}");
+    }
+}
+
+#[test]
+fn exactly_one_of_two_nodes_joining_under_the_same_name_remains() {
+    for seed in 0..40 {
+        let mut cluster = TestCluster::of(6, seed);
+        cluster.run(seconds(1));
+        for id in [50, 51] {
+            let mut twin = member(id);
+            twin.name = "twin".into();
+            twin.incarnation = Incarnation(5_000 + id % 3);
+            cluster.start(Config::lan(twin, seed + id));
+            cluster.input(id, Input::Join(vec![address(1 + id % 2)]));
+        }
+        cluster.run(seconds(5));
+        let ended = refused(&cluster);
+        assert_eq!(ended.len(), 1, "seed {seed}: {ended:?}");
+        cluster.crash(ended[0].0);
+        cluster.run(seconds(3));
+        assert!(cluster.is_converged(), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_mass_loss_is_reported_once() {
+    let mut cluster = TestCluster::of(12, 1);
+    for id in 7..=12 {
+        cluster.crash(id);
+    }
+    cluster.run(seconds(60));
+    let reports = cluster
+        .seen
+        .iter()
+        .filter(|seen| seen.1 == NodeId(1) && matches!(seen.2, Output::MassLoss { .. }));
+    assert_eq!(reports.count(), 1);
+}
+
+#[test]
+fn a_seed_node_that_starts_late_is_found() {
+    let mut cluster = TestCluster::new(1);
+    for id in [2, 3] {
+        cluster.start(Config::lan(member(id), id));
+        cluster.input(id, Input::Join(vec![address(1)]));
+    }
+    cluster.run(seconds(120));
+    assert_eq!(cluster.node(2).living(), 1);
+    cluster.start(Config::lan(member(1), 1));
+    cluster.run(seconds(15));
+    assert!(cluster.is_converged());
+}
+
+#[test]
+fn the_same_seed_gives_the_same_run() {
+    let run = || {
+        let mut cluster = TestCluster::of(8, 5);
+        cluster.set_loss(20);
+        cluster.run(seconds(30));
+        (cluster.bytes(), cluster.seen)
+    };
+    assert_eq!(run(), run());
+}
+
+#[test]
+fn an_idle_node_sends_less_than_300_bytes_per_second() {
+    for n in [10, 50] {
+        let mut cluster = TestCluster::of(n, 1);
+        cluster.run(seconds(30));
+        let before = cluster.bytes();
+        cluster.run(seconds(60));
+        let each = (cluster.bytes() - before) / 60 / n;
+        assert!(each < 300, "{each} bytes a second at {n}");
+    }
+}
+
+/// Twenty nodes, with `tweak` applied to the settings of all, or of `only` one.
+fn cluster_with(tweak: impl Fn(&mut Config), only: Option<u64>, seed: u64) -> TestCluster {
+    let mut cluster = TestCluster::new(seed);
+    for id in 1..=20 {
+        let mut config = Config::lan(member(id), seed ^ (id << 32));
+        if only.is_none_or(|only| only == id) {
+            tweak(&mut config);
+        }
+        cluster.start(config);
+        cluster.input(id, Input::Join(vec![address(1)]));
+    }
+    cluster.run(seconds(2));
+    cluster
+}
+
+#[test]
+fn without_refutation_a_stalled_node_stays_dead() {
+    let mut cluster = cluster_with(|config| config.defect = Defect::NoRefutation, None, 1);
+    cluster.pause(3, seconds(8));
+    cluster.run(seconds(60));
+    assert!(!cluster.is_converged());
+}
+
+#[test]
+fn a_partition_never_heals_once_dead_members_have_expired() {
+    let mut cluster = cluster_with(|config| config.remember_dead = seconds(30), None, 1);
+    cluster.partition(1..=10, seconds(200));
+    cluster.run(seconds(200));
+    // Seed addresses are retried indefinitely, but node 1 has none, and the other addresses have
+    // expired.
+    cluster.run(seconds(10));
+    assert!(!cluster.is_converged());
+}
+
+#[test]
+#[ignore = "half a minute of CPU time"]
+fn without_stall_detection_a_stalled_node_declares_healthy_peers_dead() {
+    let wrongly_dead = |defect| -> usize {
+        let of_seed = |seed| {
+            let mut cluster = cluster_with(|config| config.defect = defect, Some(3), seed);
+            cluster.set_loss(40);
+            for _ in 0..20 {
+                // The node stalls with suspicions pending, for longer than their timeout.
+                cluster.pause(3, seconds(15));
+                cluster.run(seconds(18));
+            }
+            let deaths = cluster.deaths();
+            deaths
+                .iter()
+                .filter(|&&(_, by, of)| by == NodeId(3) && of != NodeId(3))
+                .count()
+        };
+        (0..5).map(of_seed).sum()
+    };
+    assert_eq!(wrongly_dead(Defect::None), 0);
+    assert!(wrongly_dead(Defect::IgnoresOwnStalls) > 0);
+}
+
+#[test]
+fn a_refused_node_cannot_join_again() {
+    let mut cluster = TestCluster::of(4, 1);
+    cluster.run(seconds(5));
+    let mut late = member(50);
+    late.name = member(3).name;
+    cluster.start(Config::lan(late, 1));
+    cluster.input(50, Input::Join(vec![address(1)]));
+    cluster.run(seconds(2));
+    assert_eq!(refused(&cluster), [NodeId(50)]);
+    cluster.input(50, Input::Join(vec![address(1)]));
+    cluster.run(seconds(2));
+    cluster.crash(50);
+    assert!(cluster.is_converged());
+}
+
+#[test]
+fn a_claim_with_an_incarnation_too_high_to_refute_is_ignored() {
+    let mut cluster = TestCluster::of(3, 1);
+    let mut claimed = member(2);
+    claimed.incarnation = Incarnation(1 << 62);
+    claimed.state = State::Dead;
+    let (born, accusers) = (Incarnation(1), Vec::new());
+    let claim = crate::message::Claim::About {
+        member: claimed,
+        born,
+        accusers,
+        age_s: 0,
+    };
+    let message = crate::message::Message::Gossip;
+    let packet = crate::Packet {
+        sender: NodeId(9),
+        message,
+        claims: vec![claim],
+    };
+    let bytes = crate::message::encode(&packet);
+    cluster.input(2, Input::Received(address(9), base::Way::Datagram, bytes));
+    assert_eq!(cluster.node(2).me().incarnation, Incarnation(1_000));
+}
+
+#[test]
+fn a_flood_of_fake_members_is_capped_and_evicts_no_real_member() {
+    let mut cluster = TestCluster::new(1);
+    for id in 1..=3 {
+        let mut config = Config::lan(member(id), id);
+        config.max_members = 10;
+        cluster.start(config);
+        cluster.input(id, Input::Join(vec![address(1)]));
+    }
+    cluster.run(Duration::from_secs(2));
+    for id in 100..1_100 {
+        let claim = crate::message::Claim::About {
+            member: member(id),
+            born: Incarnation(1),
+            accusers: Vec::new(),
+            age_s: 0,
+        };
+        let packet = crate::Packet {
+            sender: NodeId(id),
+            message: crate::message::Message::Gossip,
+            claims: vec![claim],
+        };
+        let bytes = crate::message::encode(&packet);
+        cluster.input(2, Input::Received(address(id), base::Way::Datagram, bytes));
+    }
+    assert_eq!(cluster.node(2).members().count(), 11);
+    assert_eq!(cluster.node(2).counters().over_bounds, 1_000 - 8);
+    // The fake members never respond; the real ones stay alive.
+    cluster.run(Duration::from_secs(60));
+    for id in 1..=3 {
+        let lives = |other: u64| {
+            let found = cluster.node(id).members().find(|m| m.id == NodeId(other));
+            found.is_some_and(|m| m.state == State::Alive)
+        };
+        assert!((1..=3).all(lives), "{id}");
+    }
+}
+
+/// Nodes 1 and 2, whose round trip takes longer than the timeout of a ping.
+fn distant_pair() -> TestCluster {
+    let mut cluster = TestCluster::new(1);
+    cluster.delay(Duration::from_millis(300));
+    for id in 1..=2 {
+        cluster.start(Config::lan(member(id), id));
+        cluster.input(id, Input::Join(vec![address(1)]));
+    }
+    cluster.run(Duration::from_secs(10));
+    cluster
+}
+
+/// Crashes a member, and returns how long node 1 suspects it.
+fn time_to_refute(mut cluster: TestCluster, id: u64) -> Duration {
+    cluster.crash(id);
+    cluster.run(Duration::from_secs(30));
+    let since = |state: State| {
+        let found = cluster.seen.iter().rfind(|(_, by, output)| {
+            matches!(output, Output::Changed(it) if (by.0, it.id.0, it.state) == (1, id, state))
+        });
+        found.expect("it was in this state").0
+    };
+    since(State::Dead).since(since(State::Suspect))
+}
+
+#[test]
+fn a_suspect_whose_acks_are_always_late_has_time_to_reconnect() {
+    let time = time_to_refute(distant_pair(), 2);
+    assert!(time >= Duration::from_secs(4), "{time:?}");
+}
+
+#[test]
+fn a_suspect_without_rtt_samples_gets_the_same_timeout_as_measured_peers() {
+    let mut cluster = distant_pair();
+    cluster.start(Config::lan(member(3), 3));
+    cluster.input(3, Input::Join(vec![address(1)]));
+    while cluster.node(1).living() < 3 {
+        cluster.run(Duration::from_millis(10));
+    }
+    let time = time_to_refute(cluster, 3);
+    assert!(time >= Duration::from_secs(4), "{time:?}");
+}

@@ -1,0 +1,133 @@
+//! The timer queue, and a clock that does not advance while the process is stalled.
+//!
+//! Does not know what a timer is for.
+
+use std::collections::BTreeSet;
+
+use base::{Duration, NodeId, Time};
+
+/// The kinds of timer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Timer {
+    /// The ack timeout of the probe with this sequence number.
+    AckTimeout(u32),
+    /// The ack timeout of a ping sent on behalf of another node.
+    IndirectProbe(u32),
+    /// The end of this member's suspicion timeout.
+    SuspicionTimeout(NodeId),
+    /// The next gossip round.
+    Gossip,
+    /// The next periodic probe.
+    Probe,
+    /// The next digest pull.
+    Pull,
+    /// The next ping to a dead member, in case it is reachable again.
+    Recontact,
+    /// The next attempt to join through the seed addresses.
+    Join,
+    /// The next attempt to announce that this node leaves.
+    Leave,
+    /// The earliest expiry of a dead member or tombstone.
+    Expiry,
+}
+
+/// Timers ordered by due time.
+#[derive(Debug, Default)]
+pub(crate) struct Timers(BTreeSet<(Time, Timer)>);
+
+impl Timers {
+    pub(crate) fn set(&mut self, at: Time, timer: Timer) {
+        self.0.insert((at, timer));
+    }
+
+    pub(crate) fn unset(&mut self, at: Time, timer: Timer) {
+        self.0.remove(&(at, timer));
+    }
+
+    pub(crate) fn first(&self) -> Option<Time> {
+        self.0.first().map(|&(at, _)| at)
+    }
+
+    pub(crate) fn pop(&mut self, now: Time) -> Option<Timer> {
+        if self.first()? > now {
+            return None;
+        }
+        self.0.pop_first().map(|(_, timer)| timer)
+    }
+}
+
+/// A timer that fires this late means that the process was stopped or starved.
+const STALL: Duration = Duration::from_millis(250);
+/// Timers are delayed by up to this much more after a stall, so that packets already queued in the
+/// socket are read first.
+const GRACE: Duration = Duration::from_secs(1);
+
+/// A clock that excludes stalls of this process, so that no timeout runs while this node could not
+/// have read the answer.
+#[derive(Debug, Default)]
+pub(crate) struct StallFreeClock {
+    behind: Duration,
+    ignores_stalls: bool,
+}
+
+impl StallFreeClock {
+    pub(crate) const fn new(ignores_stalls: bool) -> Self {
+        Self {
+            behind: Duration::ZERO,
+            ignores_stalls,
+        }
+    }
+
+    /// Returns the stall-free time at `now`, and the length of the stall that just ended, if any.
+    pub(crate) fn enter(&mut self, now: Time, due: Option<Time>) -> (Time, Option<Duration>) {
+        let own = now - self.behind;
+        let late = due.map_or(Duration::ZERO, |due| own.since(due));
+        if late < STALL || self.ignores_stalls {
+            return (own, None);
+        }
+        self.behind += late + late.min(GRACE);
+        (now - self.behind, Some(late))
+    }
+
+    /// Converts a stall-free time to the caller's clock.
+    pub(crate) fn to_external(&self, own: Time) -> Time {
+        own + self.behind
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timers_fire_in_order_and_never_early() {
+        let mut timers = Timers::default();
+        timers.set(Time(20), Timer::Pull);
+        timers.set(Time(10), Timer::Probe);
+        assert_eq!(timers.pop(Time(9)), None);
+        assert_eq!(timers.pop(Time(30)), Some(Timer::Probe));
+        assert_eq!(timers.pop(Time(30)), Some(Timer::Pull));
+        assert_eq!(timers.pop(Time(30)), None);
+    }
+
+    #[test]
+    fn a_stall_delays_timers_by_its_length_plus_a_grace_period() {
+        let mut clock = StallFreeClock::new(false);
+        let second = 1_000_000;
+        assert_eq!(clock.enter(Time(second), Some(Time(second))).1, None);
+        let due = Time(2 * second);
+        let (own, stall) = clock.enter(Time(7 * second), Some(due));
+        assert_eq!(stall, Some(Duration::from_secs(5)));
+        assert_eq!(own, Time(second));
+        assert_eq!(clock.to_external(due), Time(8 * second));
+    }
+
+    #[test]
+    fn a_slightly_late_timer_is_not_a_stall() {
+        let mut clock = StallFreeClock::new(false);
+        assert_eq!(
+            clock.enter(Time(240_000), Some(Time(0))),
+            (Time(240_000), None)
+        );
+    }
+}
