@@ -19,8 +19,6 @@ pub enum Checker {
     Roundsman,
     /// Another build of it, which `ROUNDSMAN_BEFORE` names
     Before,
-    /// A bare loop: connect, GET, read, reset
-    Floor,
 }
 
 /// The processes of a checker that was started.
@@ -72,13 +70,12 @@ impl Checker {
             Self::Haproxy => "haproxy",
             Self::Roundsman => "roundsman",
             Self::Before => "before",
-            Self::Floor => "bare loop",
         }
     }
 
     /// Starts it on core 0.
     pub fn start(self, job: &Job, folder: &Path) -> Result<Started> {
-        let log = |name: &str| folder.join(format!("{}.log", name.replace(' ', "-")));
+        let log = |name: &str| folder.join(format!("{name}.log"));
         let one = |program: PathBuf, arguments: &[String]| -> Result<Started> {
             let log = log(self.name());
             let running = Running::pinned(0, &program, arguments, &log)?;
@@ -98,14 +95,6 @@ impl Checker {
                     .context("set ROUNDSMAN_BEFORE to the path of the build to compare with")?;
                 one(program.into(), &roundsman(job, folder, "bench")?)
             }
-            Self::Floor => one(
-                beside("floor")?,
-                &[
-                    format!("--targets={}", job.targets),
-                    format!("--interval-ms={}", job.interval_ms),
-                    format!("--port={}", job.port),
-                ],
-            ),
         }
     }
 }
@@ -162,7 +151,7 @@ pub fn need_haproxy() -> Result<()> {
         .arg("-v")
         .output()
         .map(drop)
-        .context("haproxy is missing: apt-get install haproxy, or leave it out with --checkers roundsman,floor")
+        .context("haproxy is missing: apt-get install haproxy, or leave it out with --checkers roundsman")
 }
 
 fn haproxy_config(job: &Job) -> String {

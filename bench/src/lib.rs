@@ -1,18 +1,14 @@
-//! What the benches share: processes and their accounts, the target server's log, tables.
+//! Code that the benchmarks share.
 //!
-//! Core 1 is for the targets, core 0 for the checker. Every figure comes from the target's own
-//! log and from the kernel's accounting, never from the checker's word.
+//! The targets run on core 1 and the checker on core 0. Figures come from the target server's log
+//! and from the kernel, not from the checker under test.
 
 pub mod account;
 pub mod checkers;
-pub mod cluster;
-pub mod copies;
 pub mod ensemble;
 pub mod http;
 pub mod namespace;
 pub mod network;
-pub mod ours;
 pub mod remote;
-pub mod serf;
 pub mod timeliness;
 pub mod wire;

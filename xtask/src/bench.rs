@@ -14,30 +14,17 @@ pub(crate) enum Name {
     Cluster,
     /// Check results processed per second by the pure core, with 1,000 to 1,000,000 targets
     Core,
-    /// Cost of keeping months of history: time per check, writes and disk usage
-    History,
     /// Target assignment: moves, balance and computation time
     Ownership,
     /// Traffic, memory and time of the replicated store with a million keys
     Store,
-    /// CPU time, scheduling delay and memory of real checks, compared with HAProxy and a minimal
-    /// loop
+    /// CPU time, scheduling delay and memory of real checks, compared with HAProxy
     Probes,
     /// CPU time of HTTP, TCP, ICMP and DNS probes, compared with blackbox_exporter
     Exporter,
     /// Rebalanser handovers with 100 members on the in-memory, log, etcd and ZooKeeper backends
     Groups,
-    /// Replication of state changes by gossip, a log and etcd: latency, cost and behaviour in a
-    /// minority partition
-    Convergence,
-    /// Resources moved when a member joins or leaves, compared with kazoo's `SetPartitioner` on the
-    /// same ZooKeeper
-    Moves,
-    /// Crash detection, join time and idle traffic of 30 agents on real sockets, compared with
-    /// HashiCorp Serf
-    Membership,
-    /// The membership benchmark in simulated time, also with 1,000 members, for a full day and
-    /// across partitions
+    /// Failure detection and joins in simulated time, with up to 1,000 members and with partitions
     MembershipSim,
     /// Latency and cost of replication between stores, in simulated time
     Spread,
@@ -50,98 +37,37 @@ pub(crate) enum Name {
 
 /// Builds and runs the benchmark `name`, passing `rest` to it unchanged.
 pub(crate) fn run(name: Name, rest: &[String]) -> Result<()> {
-    let (binary, needs): (&str, &[&str]) = match name {
+    let binary = match name {
         Name::Fleet => return fleet(rest),
         Name::Cluster => return cluster(rest),
-        Name::Core => ("core", &["--package", "roundsman-bench", "--bin", "core"]),
-        Name::History => (
-            "history",
-            &["--package", "roundsman-bench", "--bin", "history"],
-        ),
-        Name::Ownership => (
-            "ownership",
-            &["--package", "roundsman-bench", "--bin", "ownership"],
-        ),
-        Name::Groups => (
-            "groups",
-            &[
-                "--package",
-                "roundsman-bench",
-                "--package",
-                "rebalanser-cli",
-                "--features",
-                "etcd,zookeeper",
-                "--bin",
-                "groups",
-                "--bin",
-                "rebalanser",
-            ],
-        ),
-        Name::Moves => (
-            "moves",
-            &[
-                "--package",
-                "roundsman-bench",
-                "--features",
-                "zookeeper",
-                "--bin",
-                "moves",
-            ],
-        ),
-        Name::Convergence => (
-            "convergence",
-            &[
-                "--package",
-                "roundsman-bench",
-                "--features",
-                "etcd",
-                "--bin",
-                "convergence",
-            ],
-        ),
-        Name::Store => ("store", &["--package", "roundsman-bench", "--bin", "store"]),
-        Name::Spread => (
-            "spread",
-            &["--package", "roundsman-bench", "--bin", "spread"],
-        ),
-        Name::Scale => ("scale", &["--package", "roundsman-bench", "--bin", "scale"]),
-        Name::Probes | Name::Exporter => (
-            match name {
-                Name::Probes => "probes",
-                _ => "exporter",
-            },
-            &[
-                "--package",
-                "roundsman-bench",
-                "--package",
-                "roundsman",
-                "--bins",
-            ],
-        ),
-        Name::Membership => (
-            "membership",
-            &["--package", "roundsman-bench", "--bin", "membership"],
-        ),
-        Name::MembershipSim => (
-            "membership_sim",
-            &["--package", "roundsman-bench", "--bin", "membership_sim"],
-        ),
+        Name::Core => "core",
+        Name::Ownership => "ownership",
+        Name::Store => "store",
+        Name::Probes => "probes",
+        Name::Exporter => "exporter",
+        Name::Groups => "groups",
+        Name::MembershipSim => "membership_sim",
+        Name::Spread => "spread",
+        Name::Scale => "scale",
     };
+    let mut build = cargo(&["build", "--release", "--package", "roundsman-bench"]);
+    build.args(["--bin", binary]);
     match name {
-        Name::Probes | Name::Exporter | Name::Groups | Name::Convergence | Name::Moves => {
+        Name::Probes | Name::Exporter => {
             tools::install(&tools::TOOLS);
+            build.args(["--bin", "target"]);
+            build.args(["--package", "roundsman", "--bin", "roundsman"]);
         }
-        Name::Membership => tools::install(&tools::BENCH_TOOLS),
+        Name::Groups => {
+            tools::install(&tools::TOOLS);
+            build.args(["--package", "rebalanser-cli", "--bin", "rebalanser"]);
+            build.args(["--features", "etcd,zookeeper"]);
+        }
         _ => {}
     }
-    process::run(cargo(&["build", "--release"]).args(needs))?;
+    process::run(&mut build)?;
     let program = root().join("target/release").join(binary);
     let mut command = std::process::Command::new(program);
-    for tool in &tools::BENCH_TOOLS {
-        if let Some(path) = tool.path() {
-            command.env(tool.variable, path);
-        }
-    }
     process::run(command.args(rest).current_dir(root()))
 }
 

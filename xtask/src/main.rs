@@ -23,8 +23,8 @@ mod reasons;
 mod simulations;
 mod specs;
 mod steps;
-mod tally;
 mod test;
+mod test_counts;
 mod timeline;
 mod tools;
 

@@ -10,7 +10,7 @@ use anyhow::{Result, ensure};
 
 use crate::process::{root, run};
 use crate::steps::Steps;
-use crate::tally::Tally;
+use crate::test_counts::TestCounts;
 use crate::tools::{self, TOOLS, on_workspace};
 
 /// Each test executable, and a regular expression for the names of its selected tests.
@@ -32,12 +32,12 @@ pub(crate) fn run_selected() -> Result<()> {
         "the programs are missing from target/dist; run `cargo xtask dist` first"
     );
     tools::install(&TOOLS);
-    let (mut steps, mut tally) = (Steps::default(), Tally::start()?);
+    let (mut steps, mut totals) = (Steps::default(), TestCounts::start()?);
     if steps.run("build", || run(selected(&dist).arg("--no-run"))) {
         steps.run("control", || all_fail_without(&dist.join("missing")));
-        steps.run("tests", || tally.count(selected(&dist)));
+        steps.run("tests", || totals.count(selected(&dist)));
     }
-    tally.finish(steps, true)
+    totals.finish(steps, true)
 }
 
 /// Makes the tests that `command` runs use the programs in `folder`.
@@ -63,14 +63,14 @@ fn all_fail_without(missing: &Path) -> Result<()> {
     let output = selected(missing).arg("--color=never").output()?;
     let report = String::from_utf8_lossy(&output.stderr);
     let lines: Vec<String> = report.lines().map(str::to_owned).collect();
-    let tally = Tally::read(&lines);
+    let totals = TestCounts::read(&lines);
     let passed = report.lines().filter(|line| line.contains(" PASS ["));
     ensure!(
-        tally.passed == 0,
+        totals.passed == 0,
         "these tests were skipped, or do not use the packaged programs:\n{}",
         passed.collect::<Vec<_>>().join("\n")
     );
-    ensure!(tally.failed > 0, "no test ran:\n{report}");
+    ensure!(totals.failed > 0, "no test ran:\n{report}");
     Ok(())
 }
 

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail};
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
-        .expect("xtask lies in the workspace's root")
+        .expect("xtask is in the workspace root")
         .to_owned()
 }
 

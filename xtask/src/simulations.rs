@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use crate::process::{cargo, run};
 use crate::steps::Steps;
-use crate::tally::Tally;
+use crate::test_counts::TestCounts;
 
 /// The packages with seeded tests, and the factor on each test's default number of seeds. Together
 /// they should take about ten minutes on two cores. A slice of the campaign uses the same factors.
@@ -18,15 +18,15 @@ pub(crate) const SCALES: [(&str, u64); 3] = [
 
 /// Runs the tests of every package, starting at seed 0.
 pub(crate) fn run_all() -> Result<()> {
-    let (mut steps, mut tally) = (Steps::default(), Tally::start()?);
+    let (mut steps, mut totals) = (Steps::default(), TestCounts::start()?);
     if steps.run("build", || run(nextest("run").arg("--no-run"))) {
         for (package, _) in SCALES {
             let mut tests = seeded(package, 0);
             tests.args(["-E", &format!("package(={package})")]);
-            steps.run(package, || tally.count(tests));
+            steps.run(package, || totals.count(tests));
         }
     }
-    tally.finish(steps, true)
+    totals.finish(steps, true)
 }
 
 /// A nextest command for the optimized build. It always builds all packages, because another

@@ -26,7 +26,7 @@ use crate::tools::on_workspace;
 use configuration::{Configuration, HEAD, Row, write_table};
 use tlc::{Check, Tlc};
 
-pub(crate) use tlc::is_to_be_had;
+pub(crate) use tlc::is_available;
 
 /// Arguments of `cargo xtask specs`.
 #[derive(Debug, Default, clap::Args)]
@@ -97,8 +97,8 @@ pub(crate) fn run(options: &Options) -> Result<usize> {
             Err(error) => wrong.push(format!("{error:#}")),
         }
     }
-    let bad = rows.iter().filter(|row| !row.is_right);
-    wrong.extend(bad.map(|row| format!("{}: {}", row.name, row.came)));
+    let bad = rows.iter().filter(|row| !row.is_expected);
+    wrong.extend(bad.map(|row| format!("{}: {}", row.name, row.actual)));
     if !wrong.is_empty() {
         bail!("unexpected results: {}", wrong.join("; "));
     }
@@ -167,8 +167,10 @@ fn side_by_side<T: Sync, R: Send>(
             let Some(one) = all.get(at) else {
                 return;
             };
-            let came = what(one);
-            done.lock().expect("nobody panics with it").insert(at, came);
+            let actual = what(one);
+            done.lock()
+                .expect("the lock is not poisoned")
+                .insert(at, actual);
         }
     };
     thread::scope(|scope| {
@@ -176,7 +178,7 @@ fn side_by_side<T: Sync, R: Send>(
             scope.spawn(work);
         }
     });
-    let done = done.into_inner().expect("nobody panics with it");
+    let done = done.into_inner().expect("the lock is not poisoned");
     done.into_values().collect()
 }
 
@@ -230,15 +232,15 @@ fn check_trace(tlc: &Tlc, file: &Path, must_be_good: bool) -> Result<()> {
     })?;
     let is_good = run.violated.as_deref() == Some("Unfinished");
     if !is_good && !run.holds {
-        bail!("trace {name}: {}", run.complaint);
+        bail!("trace {name}: {}", run.first_error);
     }
     let steps = module.steps();
-    let said = if is_good { "allowed" } else { "refused" };
-    println!("trace {name}: {said} ({steps} steps, {} s)", run.seconds);
+    let verdict = if is_good { "allowed" } else { "refused" };
+    println!("trace {name}: {verdict} ({steps} steps, {} s)", run.seconds);
     if is_good != must_be_good {
         let next = run.consumed + 1;
         let line = module.line(next).unwrap_or("the end of the trace");
-        bail!("trace {name} was unexpectedly {said}; step {next}: {line}");
+        bail!("trace {name} was unexpectedly {verdict}; step {next}: {line}");
     }
     Ok(())
 }
@@ -250,7 +252,7 @@ mod tests {
     #[test]
     fn what_is_done_side_by_side_comes_back_in_order() {
         let all: Vec<u64> = (0..100).collect();
-        let came = side_by_side(&all, 3, |n| n * n);
-        assert_eq!(came, all.iter().map(|n| n * n).collect::<Vec<_>>());
+        let actual = side_by_side(&all, 3, |n| n * n);
+        assert_eq!(actual, all.iter().map(|n| n * n).collect::<Vec<_>>());
     }
 }

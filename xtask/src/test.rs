@@ -8,7 +8,7 @@ use anyhow::{Result, bail};
 use crate::process::{cargo, root, run, works};
 use crate::specs;
 use crate::steps::Steps;
-use crate::tally::Tally;
+use crate::test_counts::TestCounts;
 use crate::tools::{self, TOOLS, on_workspace};
 
 /// The quick tests, which need no other program or process: unit tests, transcripts and the
@@ -30,10 +30,10 @@ pub(crate) fn run_quick() -> Result<()> {
 
 /// Installs the tools if permitted, then builds and runs all tests. With `strict`, a skip is a failure.
 pub(crate) fn run_all(strict: bool) -> Result<()> {
-    let (mut steps, mut tally) = (Steps::default(), Tally::start()?);
+    let (mut steps, mut totals) = (Steps::default(), TestCounts::start()?);
     steps.run("protoc", || {
         if !tools::install_protoc() {
-            tally.skip("needs protoc and its standard files")?;
+            totals.skip("needs protoc and its standard files")?;
         }
         Ok(())
     });
@@ -49,38 +49,38 @@ pub(crate) fn run_all(strict: bool) -> Result<()> {
         return steps.finish();
     }
     if works(&mut cargo(&["nextest", "--version"])) {
-        steps.run("tests", || run_nextest(&mut tally));
+        steps.run("tests", || run_nextest(&mut totals));
     } else {
         steps.run("tests", || {
-            tally.count(on_workspace(&["test", "--tests", "--no-fail-fast"]))
+            totals.count(on_workspace(&["test", "--tests", "--no-fail-fast"]))
         });
     }
     steps.run("doctests", || {
-        tally.count(on_workspace(&["test", "--doc", "--no-fail-fast"]))
+        totals.count(on_workspace(&["test", "--doc", "--no-fail-fast"]))
     });
-    steps.run("specs", || check_specs(&mut tally));
+    steps.run("specs", || check_specs(&mut totals));
 
     for tool in TOOLS.iter().filter(|tool| tool.path().is_none()) {
         println!("missing: {}", tool.name);
     }
-    tally.finish(steps, strict)
+    totals.finish(steps, strict)
 }
 
 /// Runs the two profiles of `.config/nextest.toml` at the same time. Real-time tests mostly wait,
 /// so the simulations use the idle CPU at the lowest priority.
-fn run_nextest(tally: &mut Tally) -> Result<()> {
+fn run_nextest(totals: &mut TestCounts) -> Result<()> {
     let [simulated, real] = ["simulated", "real-time"]
         .map(|profile| on_workspace(&["nextest", "run", "--tests", "--profile", profile]));
     let background = thread::spawn(move || {
-        let (mut steps, mut tally) = (Steps::default(), Tally::default());
+        let (mut steps, mut totals) = (Steps::default(), TestCounts::default());
         steps.run("simulated tests", || {
-            tally.count(at_lowest_priority(&simulated))
+            totals.count(at_lowest_priority(&simulated))
         });
-        (steps, tally)
+        (steps, totals)
     });
-    let real = tally.count(real);
+    let real = totals.count(real);
     let (steps, more) = background.join().expect("counting does not panic");
-    tally.add(&more);
+    totals.add(&more);
     real.and(steps.finish())
 }
 
@@ -98,11 +98,11 @@ fn at_lowest_priority(command: &Command) -> Command {
 }
 
 /// Checks the recorded traces and the changed specs; without TLC they are one skipped test.
-fn check_specs(tally: &mut Tally) -> Result<()> {
-    if !specs::is_to_be_had() {
-        return tally.skip("needs TLC");
+fn check_specs(totals: &mut TestCounts) -> Result<()> {
+    if !specs::is_available() {
+        return totals.skip("needs TLC");
     }
-    let checked = specs::run(&specs::Options::changed()).inspect_err(|_| tally.failed += 1)?;
-    tally.passed += checked;
+    let checked = specs::run(&specs::Options::changed()).inspect_err(|_| totals.failed += 1)?;
+    totals.passed += checked;
     Ok(())
 }

@@ -9,7 +9,7 @@
 mod clocks;
 mod holders;
 mod line;
-mod story;
+mod output;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -58,13 +58,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         }
         return print(&read(&options.files)?, options);
     };
-    let sound = simulate(scenario, None)?;
+    let baseline = simulate(scenario, None)?;
     let Some(defect) = &options.mutation else {
-        return print(&sound, options);
+        return print(&baseline, options);
     };
-    let broken = simulate(scenario, Some(defect))?;
-    print(&broken, options)?;
-    println!("{}", story::first_wrong(&broken, &sound));
+    let mutated = simulate(scenario, Some(defect))?;
+    print(&mutated, options)?;
+    println!("{}", output::first_divergence(&mutated, &baseline));
     Ok(())
 }
 
@@ -131,12 +131,12 @@ fn print(lines: &[Line], options: &Options) -> Result<()> {
     let from = options
         .from
         .as_deref()
-        .map(|t| moment(t, first))
+        .map(|t| parse_time(t, first))
         .transpose()?;
     let until = options
         .until
         .as_deref()
-        .map(|t| moment(t, first))
+        .map(|t| parse_time(t, first))
         .transpose()?;
     let is_selected = |line: &&Line| {
         (options.all || !line.is_verbose())
@@ -145,7 +145,7 @@ fn print(lines: &[Line], options: &Options) -> Result<()> {
             && options.target.as_ref().is_none_or(|t| line.concerns(t))
     };
     let chosen: Vec<&Line> = lines.iter().filter(is_selected).collect();
-    for text in story::render(&chosen) {
+    for text in output::render(&chosen) {
         println!("{text}");
     }
     for text in holders::render(&lines, options.target.as_deref()) {
@@ -162,7 +162,7 @@ fn print(lines: &[Line], options: &Options) -> Result<()> {
 }
 
 /// Parses a timestamp, or seconds since `first`, into microseconds since the epoch.
-fn moment(text: &str, first: u64) -> Result<u64> {
+fn parse_time(text: &str, first: u64) -> Result<u64> {
     if let Ok(seconds) = text.parse::<f64>() {
         let span = std::time::Duration::try_from_secs_f64(seconds)?;
         return Ok(first + u64::try_from(span.as_micros())?);
@@ -178,12 +178,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_moment_is_a_time_or_seconds_since_the_first_line() {
-        assert_eq!(moment("2.5", 1_000_000).unwrap(), 3_500_000);
-        assert_eq!(moment("1970-01-01T00:00:02Z", 9).unwrap(), 2_000_000);
-        assert_eq!(moment("1970-01-01 00:00:02.25", 9).unwrap(), 2_250_000);
+    fn time_is_a_timestamp_or_seconds_since_the_first_line() {
+        assert_eq!(parse_time("2.5", 1_000_000).unwrap(), 3_500_000);
+        assert_eq!(parse_time("1970-01-01T00:00:02Z", 9).unwrap(), 2_000_000);
+        assert_eq!(parse_time("1970-01-01 00:00:02.25", 9).unwrap(), 2_250_000);
         for wrong in ["noon", "-1", "12:00"] {
-            assert!(moment(wrong, 0).is_err(), "{wrong}");
+            assert!(parse_time(wrong, 0).is_err(), "{wrong}");
         }
     }
 }

@@ -118,14 +118,6 @@ pub(crate) const TOOLS: [Tool; 16] = [
     },
 ];
 
-/// Optional tools that only benchmarks use.
-pub(crate) const BENCH_TOOLS: [Tool; 1] = [Tool {
-    name: "serf",
-    programs: &["serf"],
-    package: "serf",
-    variable: "ROUNDSMAN_BENCH_SERF",
-}];
-
 /// The tools that only the campaign needs.
 pub(crate) const CAMPAIGN_TOOLS: [Tool; 1] = [Tool {
     name: "rabbitmq",

@@ -1,8 +1,7 @@
-//! What members of a group feel on each registry: how fast resources are shared, handed over, and
-//! served again after a crash.
+//! Measures handovers on each registry after a join, a leave and a crash.
 //!
-//! Members and judge live in this process; each member has its own connection to a registry of three
-//! servers. Start reading at [`measure`].
+//! The members and the checker run in this process. Each member has its own connection to a
+//! registry of three servers. Start reading at [`measure`].
 #![expect(
     clippy::print_stdout,
     clippy::print_stderr,
@@ -159,21 +158,21 @@ fn start_servers(row: &Row, arguments: &Arguments) -> Result<(Option<Ensemble>, 
     Ok((ensemble, network))
 }
 
-/// What a coordinator waits for more newcomers.
+/// How long a coordinator waits for further new members.
 const DEBOUNCE: Duration = Duration::from_millis(200);
 
 fn measure(row: &Row, arguments: &Arguments) -> Result<()> {
     let runtime = Builder::new_multi_thread().enable_all().build()?;
     let (kind, label) = (row.kind, &row.label);
     let (ensemble, _network) = start_servers(row, arguments)?;
-    let ground = Ground {
+    let harness = Harness {
         kind,
         url: ensemble.as_ref().map(|ensemble| ensemble.url.clone()),
         memory: Memory::new(),
         writes: Arc::default(),
-        judge: Arc::new(Judge::new(arguments.resources)),
+        checker: Arc::new(Checker::new(arguments.resources)),
     };
-    let group = ground.group()?;
+    let group = harness.group()?;
     let names: Vec<String> = (0..arguments.resources)
         .map(|at| format!("r{at:05}"))
         .collect();
@@ -187,37 +186,37 @@ fn measure(row: &Row, arguments: &Arguments) -> Result<()> {
 
     let mut members = Vec::new();
     for who in 0..arguments.members {
-        members.push(ground.join(&runtime, who)?);
+        members.push(harness.join(&runtime, who)?);
     }
-    ground.judge.settle(arguments.members)?;
-    // Beats and plans come to rest.
+    harness.checker.settle(arguments.members)?;
+    // Wait until heartbeats and assignments are stable.
     thread::sleep(Duration::from_secs(2));
 
     let (mut joins, mut leaves) = (Vec::new(), Vec::new());
     for round in 0..usize::from(arguments.rounds) {
-        let joining = ground.step();
-        members.push(ground.join(&runtime, arguments.members + round)?);
+        let joining = harness.step();
+        members.push(harness.join(&runtime, arguments.members + round)?);
         joins.push(joining.ends(arguments.members + 1)?);
         thread::sleep(Duration::from_secs(1));
 
-        let leaving = ground.step();
+        let leaving = harness.step();
         runtime.block_on(members.remove(0).leave());
         leaves.push(leaving.ends(arguments.members)?);
         thread::sleep(Duration::from_secs(1));
     }
     let (joined, left) = (Outcome::sum(&joins), Outcome::sum(&leaves));
-    let lone = runtime.block_on(ground.lone_write())?;
+    let lone = runtime.block_on(harness.unwatched_write())?;
 
-    // It has a runtime of its own, which can end without a farewell.
+    // Stopping its own runtime crashes this member without a leave message.
     let doomed = Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()?;
-    let last = ground.join(&doomed, usize::MAX)?;
-    ground.judge.settle(arguments.members + 1)?;
+    let last = harness.join(&doomed, usize::MAX)?;
+    harness.checker.settle(arguments.members + 1)?;
     thread::sleep(Duration::from_secs(2));
 
-    let crashing = ground.step();
+    let crashing = harness.step();
     doomed.shutdown_timeout(Duration::from_secs(1));
     drop(last);
     let crashed = crashing.ends(arguments.members)?;
@@ -233,23 +232,23 @@ fn measure(row: &Row, arguments: &Arguments) -> Result<()> {
         left.gap(),
         millis(crashed.took),
         kind.ttl().as_secs(),
-        ground.judge.ledger().at_once,
+        harness.checker.ledger().overlaps,
         lone,
     );
     runtime.shutdown_timeout(Duration::from_secs(2));
     Ok(())
 }
 
-/// One registry, and who looks on.
-struct Ground {
+/// One registry and the checker of its group.
+struct Harness {
     kind: Kind,
     url: Option<String>,
     memory: Memory,
     writes: Arc<AtomicU64>,
-    judge: Arc<Judge>,
+    checker: Arc<Checker>,
 }
 
-impl Ground {
+impl Harness {
     /// A connection of its own.
     fn registry(&self) -> Result<Arc<dyn Registry>> {
         Ok(match &self.url {
@@ -272,9 +271,9 @@ impl Ground {
         config.ttl = self.kind.ttl();
         config.stop_budget = config.ttl / 5;
         config.debounce = DEBOUNCE;
-        let judge = Arc::clone(&self.judge);
+        let checker = Arc::clone(&self.checker);
         Ok(group.join_with(config, move |work| {
-            let using = Using::begin(&judge, &work, who);
+            let using = Ownership::begin(&checker, &work, who);
             async move {
                 work.stopped().await;
                 drop(using);
@@ -284,7 +283,7 @@ impl Ground {
     }
 
     /// The median time of a write that nobody watches. A gap holds one write, so it can't be shorter.
-    async fn lone_write(&self) -> Result<Duration> {
+    async fn unwatched_write(&self) -> Result<Duration> {
         let registry = self.registry()?;
         let mut times = Vec::new();
         for _ in 0..21 {
@@ -297,11 +296,11 @@ impl Ground {
         Ok(times[times.len() / 2])
     }
 
-    /// Something happens now.
+    /// Starts timing a join, a leave or a crash.
     fn step(&self) -> Step<'_> {
-        self.judge.ledger().turns.clear();
+        self.checker.ledger().turns.clear();
         Step {
-            ground: self,
+            harness: self,
             begin: Instant::now(),
             writes: self.writes.load(Relaxed),
         }
@@ -316,7 +315,7 @@ struct Counted {
 
 impl Registry for Counted {
     fn submit(&self, op: Op) -> Answer<'_, Reply> {
-        // A write that changes one key only is a sign of life, which is due whether or not anything moves.
+        // A write to a single key is a heartbeat, which is not a cost of the handover.
         if matches!(&op, Op::Write { changes, .. } if changes.len() > 1) {
             self.writes.fetch_add(1, Relaxed);
         }
@@ -329,7 +328,7 @@ impl Registry for Counted {
 }
 
 /// Sees every use of every resource.
-struct Judge {
+struct Checker {
     resources: usize,
     ledger: Mutex<Ledger>,
 }
@@ -342,10 +341,10 @@ struct Ledger {
     /// Since the last step: when its use ended, and when the next one began.
     turns: BTreeMap<String, [Option<Instant>; 2]>,
     /// How often a resource had two users.
-    at_once: u32,
+    overlaps: u32,
 }
 
-impl Judge {
+impl Checker {
     fn new(resources: usize) -> Self {
         Self {
             resources,
@@ -386,33 +385,33 @@ impl Judge {
 }
 
 /// A use of a resource, until it is dropped.
-struct Using {
-    judge: Arc<Judge>,
+struct Ownership {
+    checker: Arc<Checker>,
     resource: String,
     who: usize,
 }
 
-impl Using {
-    fn begin(judge: &Arc<Judge>, work: &Work, who: usize) -> Self {
+impl Ownership {
+    fn begin(checker: &Arc<Checker>, work: &Work, who: usize) -> Self {
         let resource = work.resource().to_owned();
-        let mut ledger = judge.ledger();
+        let mut ledger = checker.ledger();
         if ledger.users.insert(resource.clone(), who).is_some() {
-            ledger.at_once += 1;
+            ledger.overlaps += 1;
         }
         *ledger.counts.entry(who).or_default() += 1;
         ledger.turns.entry(resource.clone()).or_default()[1] = Some(Instant::now());
         drop(ledger);
         Self {
-            judge: Arc::clone(judge),
+            checker: Arc::clone(checker),
             resource,
             who,
         }
     }
 }
 
-impl Drop for Using {
+impl Drop for Ownership {
     fn drop(&mut self) {
-        let mut ledger = self.judge.ledger();
+        let mut ledger = self.checker.ledger();
         if ledger.users.get(&self.resource) == Some(&self.who) {
             ledger.users.remove(&self.resource);
         }
@@ -427,14 +426,14 @@ impl Drop for Using {
     }
 }
 
-/// From one happening until all is even again.
+/// The period from a membership change until the group is balanced.
 struct Step<'g> {
-    ground: &'g Ground,
+    harness: &'g Harness,
     begin: Instant,
     writes: u64,
 }
 
-/// What a step came to.
+/// The measurements of a step.
 struct Outcome {
     took: Duration,
     writes: u64,
@@ -444,10 +443,10 @@ struct Outcome {
 
 impl Step<'_> {
     fn ends(self, members: usize) -> Result<Outcome> {
-        self.ground.judge.settle(members)?;
+        self.harness.checker.settle(members)?;
         let took = self.begin.elapsed();
-        let writes = self.ground.writes.load(Relaxed) - self.writes;
-        let ledger = self.ground.judge.ledger();
+        let writes = self.harness.writes.load(Relaxed) - self.writes;
+        let ledger = self.harness.checker.ledger();
         let gap = |turn: &[Option<Instant>; 2]| Some(turn[1]?.saturating_duration_since(turn[0]?));
         let mut gaps: Vec<Duration> = ledger.turns.values().filter_map(gap).collect();
         gaps.sort_unstable();

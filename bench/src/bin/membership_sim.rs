@@ -1,7 +1,7 @@
 //! Membership in the simulator: how fast the dead and the new are known, and what it costs.
 //!
 //! Virtual time, LAN delays of 0.2 to 2 ms; every figure is a pure function of its seeds, so it is
-//! the same on every machine. Real sockets are measured by the bench `membership`.
+//! the same on every machine.
 #![expect(clippy::print_stdout, reason = "a tool for people")]
 
 use base::Duration;

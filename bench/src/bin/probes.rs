@@ -1,7 +1,7 @@
-//! Real checks side by side: HAProxy, roundsman and a bare loop, in alternation, one at a time.
+//! Compares the real checks of roundsman and HAProxy, which run alternately.
 //!
-//! The checker has core 0, the targets core 1. Figures come from the targets' log and from the
-//! kernel. Start reading at [`measure`]; each mode is one function.
+//! The checker runs on core 0 and the targets on core 1. Figures come from the target server's log
+//! and from the kernel. [`measure`] selects the mode.
 #![expect(
     clippy::print_stdout,
     clippy::print_stderr,
@@ -24,7 +24,7 @@ use roundsman_bench::remote::Targets;
 use roundsman_bench::timeliness::{Timeliness, median, timeliness};
 use roundsman_bench::wire::{Mode, address, now_ns};
 
-/// Real checks: CPU, lateness and memory beside HAProxy and a bare loop.
+/// Real checks: CPU, lateness and memory, compared with HAProxy.
 #[derive(Debug, Parser)]
 struct Arguments {
     /// How many targets, each an address of its own
@@ -43,7 +43,7 @@ struct Arguments {
     #[arg(long, default_value_t = 3)]
     rounds: u32,
     /// Who is measured
-    #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Checker::Haproxy, Checker::Roundsman, Checker::Floor])]
+    #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Checker::Haproxy, Checker::Roundsman])]
     checkers: Vec<Checker>,
     /// Where the targets listen; the port above is for control
     #[arg(long, default_value_t = 18_080)]
@@ -51,9 +51,6 @@ struct Arguments {
     /// Roundsman keeps its connections
     #[arg(long)]
     keep_alive: bool,
-    /// So many targets in a hundred accept and stay silent; figures are the others'
-    #[arg(long, default_value_t = 0)]
-    silent_percent: u64,
     /// Measure roundsman's memory at 10,000 and 100,000 targets every 10 s
     #[arg(long, conflicts_with_all = ["tls", "detect", "targets", "interval_ms"])]
     memory: bool,
@@ -147,115 +144,44 @@ impl Bench<'_> {
             need_haproxy()?;
         }
         let mut targets = self.targets(&[])?;
-        let silent = self.silence(&targets, &job)?;
+        let mode = match job.keep_alive {
+            true => ", roundsman keeps connections",
+            false => "",
+        };
         println!(
-            "{} targets every {} ms{}{}, {} rounds of {} s",
-            job.targets,
-            job.interval_ms,
-            if job.keep_alive {
-                ", roundsman keeps connections"
-            } else {
-                ""
-            },
-            if silent > 0 {
-                format!(", {silent} of them silent")
-            } else {
-                String::new()
-            },
-            arguments.rounds,
-            arguments.secs,
+            "{} targets every {} ms{mode}, {} rounds of {} s",
+            job.targets, job.interval_ms, arguments.rounds, arguments.secs,
         );
-        let mut checkers = arguments.checkers.clone();
-        if silent > 0 {
-            // The bare loop has no timeouts and would run out of descriptors.
-            checkers.retain(|&checker| checker != Checker::Floor);
-        }
         heading();
         let mut all: Vec<(Checker, Window)> = Vec::new();
         for _ in 0..arguments.rounds {
-            for &checker in &checkers {
-                let window = self.window(checker, &job, &mut targets, silent)?;
+            for &checker in &arguments.checkers {
+                let window = self.window(checker, &job, &mut targets)?;
                 row(checker.name(), &window);
                 all.push((checker, window));
             }
         }
         println!("medians");
-        for &checker in &checkers {
+        for &checker in &arguments.checkers {
             if let Some(middle) = middle(&all, checker) {
                 row(checker.name(), &middle);
             }
         }
         goals(&all, &job);
-        if silent > 0 && checkers.contains(&Checker::Roundsman) {
-            self.beside_no_silence(&all, &job, &mut targets)?;
-        }
         Ok(())
-    }
-
-    /// Silent targets shall cost the others nothing: the same again with every target up.
-    fn beside_no_silence(
-        &self,
-        silent: &[(Checker, Window)],
-        job: &Job,
-        targets: &mut Targets,
-    ) -> Result<()> {
-        for index in 0..job.targets {
-            targets.set(address(index), Mode::Up)?;
-        }
-        println!("the same with no target silent");
-        let mut all = Vec::new();
-        for _ in 0..self.arguments.rounds {
-            let window = self.window(Checker::Roundsman, job, targets, 0)?;
-            row(Checker::Roundsman.name(), &window);
-            all.push((Checker::Roundsman, window));
-        }
-        if let (Some(with), Some(without)) = (
-            middle(silent, Checker::Roundsman),
-            middle(&all, Checker::Roundsman),
-        ) {
-            // A quarter, and a millisecond, is what two runs of the same differ by.
-            let most = without.late.late_p99 * 1.25 + 1.0;
-            goal("lateness p99 of the others", with.late.late_p99, most);
-        }
-        Ok(())
-    }
-
-    /// Silences a share of the targets, chosen by a fixed seed; returns how many.
-    fn silence(&self, targets: &Targets, job: &Job) -> Result<u32> {
-        let mut rng = Rng::new(7);
-        let mut silent = 0;
-        for index in 0..job.targets {
-            if rng.chance(self.arguments.silent_percent) {
-                targets.set(address(index), Mode::Silent)?;
-                silent += 1;
-            }
-        }
-        Ok(silent)
     }
 
     /// Starts a checker, waits until it has seen every target, measures, ends it.
-    fn window(
-        &self,
-        checker: Checker,
-        job: &Job,
-        targets: &mut Targets,
-        silent: u32,
-    ) -> Result<Window> {
+    fn window(&self, checker: Checker, job: &Job, targets: &mut Targets) -> Result<Window> {
         let mut running = checker.start(job, self.folder)?;
         await_all(checker, &mut running, targets, job)?;
         thread::sleep(Duration::from_secs(2));
         running.check(checker.name())?;
         targets.records()?;
-        self.measure(&running, job, targets, silent)
+        self.measure(&running, job, targets)
     }
 
-    fn measure(
-        &self,
-        running: &Started,
-        job: &Job,
-        targets: &mut Targets,
-        silent: u32,
-    ) -> Result<Window> {
+    fn measure(&self, running: &Started, job: &Job, targets: &mut Targets) -> Result<Window> {
         let pids = running.pids();
         let cpu_of = || pids.iter().map(|&pid| cpu_seconds(pid)).sum::<f64>();
         let (cpu, core) = (cpu_of(), core_busy_seconds(0));
@@ -264,7 +190,7 @@ impl Bench<'_> {
         let seconds = (to - from) as f64 / 1e9;
         let late = timeliness(&records, job.interval_ms as f64);
         let rss = pids.iter().map(|&pid| rss_kib(pid)).sum::<u64>() as f64;
-        let due = f64::from(job.targets - silent) * seconds * 1_000.0 / job.interval_ms as f64;
+        let due = f64::from(job.targets) * seconds * 1_000.0 / job.interval_ms as f64;
         Ok(Window {
             cpu_ms_per_1000: cpu * 1e6 / records.len().max(1) as f64,
             of_due: late.checks as f64 / due,
@@ -350,7 +276,7 @@ impl Bench<'_> {
                 let before = targets.seen()?;
                 windows.push((
                     Checker::Roundsman,
-                    self.measure(&running, &job, &mut targets, 0)?,
+                    self.measure(&running, &job, &mut targets)?,
                 ));
                 let after = targets.seen()?;
                 handshakes.0 += after.full - before.full;
@@ -570,13 +496,6 @@ fn goals(all: &[(Checker, Window)], job: &Job) {
             most,
         );
         goal("lateness p99, ms", ours.late.late_p99, theirs.late.late_p99);
-    }
-    if let Some(floor) = middle(all, Checker::Floor) {
-        goal(
-            "CPU / bare loop's",
-            ours.cpu_ms_per_1000 / floor.cpu_ms_per_1000,
-            1.0,
-        );
     }
     if let Some(before) = middle(all, Checker::Before) {
         let ratio = ours.cpu_ms_per_1000 / before.cpu_ms_per_1000;

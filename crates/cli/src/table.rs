@@ -1,4 +1,7 @@
 //! Formatting of human-readable output: tables, durations and sanitized text.
+//!
+//! The `comfy-table` crate is not used: it would replace only [`rows`], and it pads by display
+//! width instead of characters, which would change the output.
 
 use std::time::{Duration, SystemTime};
 

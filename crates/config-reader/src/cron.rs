@@ -2,6 +2,9 @@
 //!
 //! Clock changes follow cron(8). A job at a fixed time runs right after a change that skips that time,
 //! and once if the time repeats. A job with `*` as its minute or hour follows the new time.
+//!
+//! The `croner` crate is not used: it treats `0 0-23/2 * * *` as a wildcard job at a clock change,
+//! unlike cron(8), and its error messages differ.
 
 use base::Wall;
 use health::Schedule;

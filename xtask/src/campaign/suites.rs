@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::rotation::{Outcome, Turn};
 use crate::process::{self, cargo, read, root, works};
-use crate::tally::Tally;
+use crate::test_counts::TestCounts;
 use crate::tools::{self, CAMPAIGN_TOOLS, TOOLS, on_workspace};
 use crate::{check, dist, fuzz, kubernetes, packaged, simulations, specs};
 
@@ -227,14 +227,14 @@ fn run_seeded(mut command: Command, first: u64, seeds: &mut Option<Range<u64>>) 
 }
 
 fn run_tests(command: Command) -> Result<Outcome> {
-    let mut tally = Tally::start()?;
-    tally.count(command)?;
-    ensure!(tally.passed > 0, "no test ran");
-    let skipped = Tally::skipped()?;
+    let mut totals = TestCounts::start()?;
+    totals.count(command)?;
+    ensure!(totals.passed > 0, "no test ran");
+    let skipped = TestCounts::skipped()?;
     if skipped.is_empty() {
         return Ok(Outcome::Passed);
     }
-    let count = format!("{} of {} tests skipped", skipped.len(), tally.passed);
+    let count = format!("{} of {} tests skipped", skipped.len(), totals.passed);
     let reasons = Vec::from_iter(BTreeSet::from_iter(skipped)).join(", ");
     Ok(Outcome::NotRun(format!("{count}: {reasons}")))
 }
@@ -303,7 +303,7 @@ fn fuzz() -> Result<Outcome> {
 
 fn specs() -> Result<Outcome> {
     tools::install(&TOOLS);
-    given(specs::is_to_be_had(), "TLC", || {
+    given(specs::is_available(), "TLC", || {
         specs::run(&specs::Options::long()).map(|_| ())
     })
 }

@@ -54,8 +54,8 @@ fn archive(tar: &Path, folder: &Path, entry: &str, owner: &str, operation: &str)
 }
 
 fn sum(file: &Path) -> Result<String> {
-    let said = read(Command::new("sha256sum").arg(file))?;
-    let sum = said
+    let output = read(Command::new("sha256sum").arg(file))?;
+    let sum = output
         .split_whitespace()
         .next()
         .context("sha256sum printed no checksum")?;
@@ -64,13 +64,15 @@ fn sum(file: &Path) -> Result<String> {
 
 /// Derives the image configuration from the Containerfile.
 fn configure(recipe: &str, layer: &str) -> Result<Value> {
-    let said = |word: &str| {
+    let instruction = |word: &str| {
         let mut lines = recipe.lines();
         let line = lines.find_map(|line| line.strip_prefix(word)?.strip_prefix(' '));
         line.with_context(|| format!("the Containerfile has no {word} instruction"))
     };
     let list = |text: &str| serde_json::from_str::<Vec<String>>(text);
-    let ports = said("EXPOSE")?.split(' ').map(|port| (port, json!({})));
+    let ports = instruction("EXPOSE")?
+        .split(' ')
+        .map(|port| (port, json!({})));
     let ports: std::collections::BTreeMap<&str, Value> = ports.collect();
     let architecture = match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -81,17 +83,17 @@ fn configure(recipe: &str, layer: &str) -> Result<Value> {
         "architecture": architecture,
         "os": "linux",
         "config": {
-            "User": said("USER")?,
+            "User": instruction("USER")?,
             "ExposedPorts": ports,
-            "Volumes": { said("VOLUME")?: {} },
-            "StopSignal": said("STOPSIGNAL")?,
-            "Entrypoint": list(said("ENTRYPOINT")?)?,
-            "Cmd": list(said("CMD")?)?,
+            "Volumes": { instruction("VOLUME")?: {} },
+            "StopSignal": instruction("STOPSIGNAL")?,
+            "Entrypoint": list(instruction("ENTRYPOINT")?)?,
+            "Cmd": list(instruction("CMD")?)?,
             "WorkingDir": "/",
         },
         "rootfs": { "type": "layers", "diff_ids": [layer] },
     });
-    if let Ok(health) = said("HEALTHCHECK") {
+    if let Ok(health) = instruction("HEALTHCHECK") {
         let command = list(
             health
                 .strip_prefix("CMD ")

@@ -1,4 +1,7 @@
 //! Builds a Debian package with its control files and maintainer scripts.
+//!
+//! `cargo-deb` is not used: CI would have to build it, and this module would still have to generate
+//! the manual, the completions and the changelog.
 
 use std::fs;
 use std::path::Path;
@@ -42,8 +45,8 @@ fn number(version: &Version) -> String {
 }
 
 fn architecture() -> Result<String> {
-    let said = read(Command::new("dpkg").arg("--print-architecture"))?;
-    Ok(said.trim().to_owned())
+    let output = read(Command::new("dpkg").arg("--print-architecture"))?;
+    Ok(output.trim().to_owned())
 }
 
 fn fill(tree: &Path, product: &Product, program: &Path, version: &Version) -> Result<()> {

@@ -86,8 +86,8 @@ fn has_every_registry(program: &Path) -> Result<()> {
             .arg(format!("{scheme}://{}", free_address()?))
             .args(["--", "/no/such/command"])
             .output()?;
-        let said = String::from_utf8_lossy(&refused.stderr);
-        ensure!(said.contains("/no/such/command"), "{said}");
+        let stderr = String::from_utf8_lossy(&refused.stderr);
+        ensure!(stderr.contains("/no/such/command"), "{stderr}");
     }
     Ok(())
 }
@@ -199,9 +199,9 @@ fn is_ready(address: SocketAddr) -> Result<bool> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(START))?;
     stream.write_all(b"GET /readyz HTTP/1.1\r\nhost: trial\r\nconnection: close\r\n\r\n")?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    Ok(answer.starts_with("HTTP/1.1 200 "))
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    Ok(response.starts_with("HTTP/1.1 200 "))
 }
 
 /// A program started by [`isolated`]. It is killed if the test fails.

@@ -9,8 +9,7 @@ use anyhow::{Context, Result, bail};
 use super::tlc::{Check, Run, Tlc};
 use crate::process::root;
 
-pub(super) const HEAD: &str =
-    "| configuration | must | came out | states | distinct | seconds |\n|---|---|---|---|---|---|";
+pub(super) const HEAD: &str = "| configuration | must | came out | states | distinct | seconds |\n|---|---|---|---|---|---|";
 const RULE: &str = "|---|---|---|---|---|---|";
 
 /// One `.cfg`.
@@ -73,23 +72,23 @@ impl Configuration {
             // TLC finds a counterexample quickly.
             is_short: self.must_fail.is_some(),
         })?;
-        Ok(self.judge(&run))
+        Ok(self.evaluate(&run))
     }
 
     /// Whether `run` had the expected result.
-    fn judge(&self, run: &Run) -> Row {
+    fn evaluate(&self, run: &Run) -> Row {
         // TLC does not name a violated temporal property, so there must be only one.
         let violated = run.violated.clone().or_else(|| {
             (run.is_temporal && self.properties.len() == 1).then(|| self.properties[0].clone())
         });
-        let came = match (&violated, run.holds) {
+        let actual = match (&violated, run.holds) {
             (None, true) => "holds".to_owned(),
             // Configurations with larger constants may run until the time limit.
-            (None, false) if run.is_cut_off && self.name.ends_with("_long") => {
+            (None, false) if run.is_timed_out && self.name.ends_with("_long") => {
                 "holds so far".to_owned()
             }
             (Some(name), false) => format!("{name} fails"),
-            _ => format!("broke: {}", run.complaint),
+            _ => format!("broke: {}", run.first_error),
         };
         Row {
             name: self.name.clone(),
@@ -97,8 +96,8 @@ impl Configuration {
                 .must_fail
                 .as_ref()
                 .map_or_else(|| "hold".to_owned(), |name| format!("fail {name}")),
-            is_right: !came.starts_with("broke") && violated == self.must_fail,
-            came,
+            is_expected: !actual.starts_with("broke") && violated == self.must_fail,
+            actual,
             states: run.states,
             distinct: run.distinct,
             seconds: run.seconds,
@@ -111,8 +110,8 @@ impl Configuration {
 pub(super) struct Row {
     pub(super) name: String,
     must: String,
-    pub(super) came: String,
-    pub(super) is_right: bool,
+    pub(super) actual: String,
+    pub(super) is_expected: bool,
     states: u64,
     distinct: u64,
     seconds: u64,
@@ -122,7 +121,7 @@ impl Row {
     pub(super) fn line(&self) -> String {
         format!(
             "| {} | {} | {} | {} | {} | {} |",
-            self.name, self.must, self.came, self.states, self.distinct, self.seconds
+            self.name, self.must, self.actual, self.states, self.distinct, self.seconds
         )
     }
 }
@@ -207,42 +206,58 @@ mod tests {
 
     #[test]
     fn a_variant_that_passes_is_wrong() {
-        assert!(!failing("Converges").judge(&run(true, None, false)).is_right);
+        assert!(
+            !failing("Converges")
+                .evaluate(&run(true, None, false))
+                .is_expected
+        );
     }
 
     #[test]
     fn a_variant_must_fail_by_the_named_property() {
-        assert!(failing("Converges").judge(&run(false, None, true)).is_right);
-        assert!(!failing("Clean").judge(&run(false, None, true)).is_right);
+        assert!(
+            failing("Converges")
+                .evaluate(&run(false, None, true))
+                .is_expected
+        );
+        assert!(
+            !failing("Clean")
+                .evaluate(&run(false, None, true))
+                .is_expected
+        );
         let clean = run(false, Some("Clean"), false);
-        assert!(failing("Clean").judge(&clean).is_right);
-        assert!(!failing("Converges").judge(&clean).is_right);
+        assert!(failing("Clean").evaluate(&clean).is_expected);
+        assert!(!failing("Converges").evaluate(&clean).is_expected);
     }
 
     #[test]
     fn a_run_that_broke_is_never_right() {
         let holding = Configuration::read("Swim_x", "\\* must hold\n").unwrap();
-        assert!(holding.judge(&run(true, None, false)).is_right);
-        assert!(!holding.judge(&run(false, None, false)).is_right);
+        assert!(holding.evaluate(&run(true, None, false)).is_expected);
+        assert!(!holding.evaluate(&run(false, None, false)).is_expected);
         assert!(
             !failing("Converges")
-                .judge(&run(false, None, false))
-                .is_right
+                .evaluate(&run(false, None, false))
+                .is_expected
         );
     }
 
     #[test]
     fn only_a_long_check_that_must_hold_may_be_cut_off() {
         let cut_off = Run {
-            is_cut_off: true,
+            is_timed_out: true,
             ..Run::default()
         };
         let read = |name, text| Configuration::read(name, text).unwrap();
-        let long = read("Swim_x_long", "\\* must hold\n").judge(&cut_off);
-        assert!(long.is_right && long.came == "holds so far");
-        assert!(!read("Swim_x", "\\* must hold\n").judge(&cut_off).is_right);
+        let long = read("Swim_x_long", "\\* must hold\n").evaluate(&cut_off);
+        assert!(long.is_expected && long.actual == "holds so far");
+        assert!(
+            !read("Swim_x", "\\* must hold\n")
+                .evaluate(&cut_off)
+                .is_expected
+        );
         let failing = read("Swim_x_long", "\\* must fail: Clean\n");
-        assert!(!failing.judge(&cut_off).is_right);
+        assert!(!failing.evaluate(&cut_off).is_expected);
     }
 
     #[test]
@@ -258,7 +273,7 @@ mod tests {
 
     #[test]
     fn rows_of_checks_that_were_not_made_stay_if_their_checks_are_there() {
-        let row = failing("Converges").judge(&run(false, None, true));
+        let row = failing("Converges").evaluate(&run(false, None, true));
         let table = format!("\n{HEAD}\n| Old | hold | holds | 1 | 1 | 1 |\n| Swim_a | hold |\n");
         let merged = merged(&table, &[row], |name| name != "Old");
         let lines: Vec<&str> = merged.lines().collect();

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::line::Line;
 
 /// A vote: the requester, the target and the round.
-type Case = (Arc<str>, String, u64);
+type Vote = (Arc<str>, String, u64);
 /// Two lines, the first of which came first: node and time of both.
 type Order = ((Arc<str>, u64), (Arc<str>, u64));
 
@@ -36,7 +36,7 @@ pub(super) fn correct(lines: &mut [Line]) -> Vec<String> {
     for line in lines.iter_mut() {
         line.at += shifts.get(&line.node).copied().unwrap_or(0);
     }
-    let mut said: Vec<String> = shifts
+    let mut notes: Vec<String> = shifts
         .iter()
         .map(|(node, shift)| {
             format!(
@@ -46,11 +46,11 @@ pub(super) fn correct(lines: &mut [Line]) -> Vec<String> {
         })
         .collect();
     if !is_settled {
-        said.push(
+        notes.push(
             "clocks changed during the run: the order between nodes is not certain".to_owned(),
         );
     }
-    said
+    notes
 }
 
 /// Advances each clock that puts a response before its request. Returns whether any changed.
@@ -69,7 +69,7 @@ fn raise(orders: &[Order], shifts: &mut BTreeMap<Arc<str>, u64>) -> bool {
 
 /// The ordering constraints between lines.
 fn orders(lines: &[Line]) -> Vec<Order> {
-    let mut asked: BTreeMap<Case, Vec<u64>> = BTreeMap::new();
+    let mut requests: BTreeMap<Vote, Vec<u64>> = BTreeMap::new();
     let case = |line: &Line, by: &str| {
         Some((
             Arc::from(by),
@@ -82,7 +82,7 @@ fn orders(lines: &[Line]) -> Vec<Order> {
             continue;
         }
         if let Some(case) = case(line, &line.node) {
-            asked.entry(case).or_default().push(line.at);
+            requests.entry(case).or_default().push(line.at);
         }
     }
     let mut orders = Vec::new();
@@ -90,10 +90,10 @@ fn orders(lines: &[Line]) -> Vec<Order> {
         let Some(case) = line.text("to").and_then(|by| case(line, by)) else {
             continue;
         };
-        let said = (Arc::clone(&line.node), line.at);
+        let response = (Arc::clone(&line.node), line.at);
         // Rounds start over after a restart, so a repeated number is ambiguous.
-        if let Some([at]) = asked.get(&case).map(Vec::as_slice) {
-            orders.push(((Arc::clone(&case.0), *at), said.clone()));
+        if let Some([at]) = requests.get(&case).map(Vec::as_slice) {
+            orders.push(((Arc::clone(&case.0), *at), response));
         }
     }
     orders
@@ -104,7 +104,7 @@ mod tests {
     use super::super::line::tests::line;
     use super::*;
 
-    fn asked(node: &str, ms: u64) -> Line {
+    fn request(node: &str, ms: u64) -> Line {
         line(
             node,
             ms,
@@ -113,7 +113,7 @@ mod tests {
         )
     }
 
-    fn said(node: &str, ms: u64, to: &str) -> Line {
+    fn response(node: &str, ms: u64, to: &str) -> Line {
         let fields = format!(",\"name\":\"web\",\"case\":1,\"to\":\"{to}\"");
         line(node, ms, "said what it sees", &fields)
     }
@@ -121,21 +121,21 @@ mod tests {
     #[test]
     fn a_response_before_its_request_reveals_a_slow_clock() {
         let mut lines = [
-            asked("n1", 5_000),
-            said("n2", 4_600, "n1"),
-            said("n3", 5_100, "n1"),
+            request("n1", 5_000),
+            response("n2", 4_600, "n1"),
+            response("n3", 5_100, "n1"),
         ];
         assert_eq!(correct(&mut lines), ["the clock of n2 is moved by +400 ms"]);
         assert_eq!(lines.map(|line| line.at), [5_000_000, 5_000_000, 5_100_000]);
     }
 
     #[test]
-    fn corrections_follow_from_each_other() {
+    fn corrections_are_transitive() {
         let mut lines = [
-            asked("n1", 5_000),
-            said("n2", 4_000, "n1"),
-            asked("n2", 4_000),
-            said("n3", 4_500, "n2"),
+            request("n1", 5_000),
+            response("n2", 4_000, "n1"),
+            request("n2", 4_000),
+            response("n3", 4_500, "n2"),
         ];
         assert_eq!(correct(&mut lines).len(), 2);
         assert_eq!(lines[3].at, 5_000_000);
@@ -144,24 +144,24 @@ mod tests {
     #[test]
     fn contradictory_orders_are_reported() {
         let mut lines = [
-            asked("n1", 5_000),
-            said("n2", 4_000, "n1"),
-            asked("n2", 4_100),
-            said("n1", 3_000, "n2"),
+            request("n1", 5_000),
+            response("n2", 4_000, "n1"),
+            request("n2", 4_100),
+            response("n1", 3_000, "n2"),
         ];
-        let said = correct(&mut lines);
+        let notes = correct(&mut lines);
         assert!(
-            said.last().is_some_and(|s| s.contains("not certain")),
-            "{said:?}"
+            notes.last().is_some_and(|s| s.contains("not certain")),
+            "{notes:?}"
         );
     }
 
     #[test]
     fn clocks_that_agree_are_left_alone() {
         let mut lines = [
-            asked("n1", 5_000),
-            said("n2", 5_001, "n1"),
-            said("n9", 1, "n8"),
+            request("n1", 5_000),
+            response("n2", 5_001, "n1"),
+            response("n9", 1, "n8"),
         ];
         assert_eq!(correct(&mut lines), Vec::<String>::new());
     }

@@ -3,53 +3,53 @@
 use std::collections::BTreeMap;
 
 use super::line::Line;
-use super::story::clock;
+use super::output::clock;
 
 /// One period of work on a resource.
-struct Turn<'a> {
+struct Tenure<'a> {
     start: &'a Line,
     why: Option<&'a str>,
     end: Option<u64>,
 }
 
-/// Formats the turns of each resource, or of `only` one. `lines` must be sorted by time.
+/// Formats the tenures of each resource, or of `only` one. `lines` must be sorted by time.
 pub(super) fn render(lines: &[Line], only: Option<&str>) -> Vec<String> {
     let mut output = Vec::new();
-    for (resource, turns) in turns(lines) {
+    for (resource, tenures) in tenures(lines) {
         if only.is_some_and(|only| only != resource) {
             continue;
         }
         output.push(format!("{}:", resource.escape_debug()));
-        for (at, turn) in turns.iter().enumerate() {
-            output.push(turn.render());
-            output.extend(turns.get(at + 1).and_then(|next| turn.clash(next)));
+        for (at, tenure) in tenures.iter().enumerate() {
+            output.push(tenure.render());
+            output.extend(tenures.get(at + 1).and_then(|next| tenure.conflict(next)));
         }
     }
     output
 }
 
-fn turns(lines: &[Line]) -> BTreeMap<&str, Vec<Turn<'_>>> {
-    let mut all: BTreeMap<&str, Vec<Turn<'_>>> = BTreeMap::new();
+fn tenures(lines: &[Line]) -> BTreeMap<&str, Vec<Tenure<'_>>> {
+    let mut all: BTreeMap<&str, Vec<Tenure<'_>>> = BTreeMap::new();
     for line in lines {
         let (Some(resource), Some(token)) = (line.text("resource"), line.number("token")) else {
             continue;
         };
-        let turns = all.entry(resource).or_default();
+        let tenures = all.entry(resource).or_default();
         if line.is("work_started") {
-            turns.push(Turn {
+            tenures.push(Tenure {
                 start: line,
                 why: None,
                 end: None,
             });
-        } else if let Some(turn) = turns.iter_mut().rfind(|turn| turn.token() == token) {
-            turn.why = turn.why.or(line.text("why"));
-            turn.end = turn.end.or(line.is("work_ended").then_some(line.at));
+        } else if let Some(tenure) = tenures.iter_mut().rfind(|tenure| tenure.token() == token) {
+            tenure.why = tenure.why.or(line.text("why"));
+            tenure.end = tenure.end.or(line.is("work_ended").then_some(line.at));
         }
     }
     all
 }
 
-impl Turn<'_> {
+impl Tenure<'_> {
     fn token(&self) -> u64 {
         self.start.number("token").unwrap_or(0)
     }
@@ -69,7 +69,7 @@ impl Turn<'_> {
 
     /// Reports an overlap or a non-increasing token. A stalled member may log its end long after
     /// its guard has stopped the work.
-    fn clash(&self, next: &Self) -> Option<String> {
+    fn conflict(&self, next: &Self) -> Option<String> {
         let (one, other) = (&self.start.node, &next.start.node);
         if next.token() <= self.token() {
             return Some(format!("  ! {other} began with no larger token than {one}"));
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_at_once_are_found_in_the_logs_alone() {
+    fn overlapping_owners_are_reported() {
         let (first, second) = (
             r#","resource":"q","token":5"#,
             r#","resource":"q","token":6"#,

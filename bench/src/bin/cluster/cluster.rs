@@ -14,7 +14,7 @@ use roundsman_bench::wire::now_ns;
 use tempfile::TempDir;
 
 use crate::gaps::Gaps;
-use crate::log::{Event, Findings};
+use crate::log::{Event, LogSummary};
 use crate::monitor::Monitor;
 use crate::node::{Launcher, Node};
 use crate::scenario::{Scenario, TARGET_PORT};
@@ -44,7 +44,7 @@ pub(crate) struct Cluster<'a> {
     pub(crate) nodes: Vec<Node>,
     pub(crate) targets: Targets,
     pub(crate) gaps: Gaps,
-    pub(crate) findings: Findings,
+    pub(crate) logged: LogSummary,
     /// When the current phase times out.
     pub(crate) deadline: Instant,
     launcher: Launcher<'a>,
@@ -74,7 +74,7 @@ impl<'a> Cluster<'a> {
             nodes: Vec::new(),
             targets: Targets::start(in_memory.path(), TARGET_PORT, &[])?,
             gaps: Gaps::new(scenario.targets, now_ns()),
-            findings: Findings::default(),
+            logged: LogSummary::default(),
             deadline: Instant::now(),
             launcher: Launcher {
                 binary: &setup.binary,
@@ -114,7 +114,7 @@ impl<'a> Cluster<'a> {
     pub(crate) fn kill_node(&mut self) -> Result<String> {
         let node = self.nodes.pop().context("no node is running")?;
         self.monitor.unwatch(node.pid());
-        let killed = &mut self.findings.killed;
+        let killed = &mut self.logged.killed;
         killed.insert(node.name.clone(), Instant::now());
         Ok(node.name.clone())
     }
@@ -125,7 +125,7 @@ impl<'a> Cluster<'a> {
         self.nodes.iter_mut().try_for_each(Node::check)?;
         self.gaps.add(&self.targets.records()?);
         for (at, event) in self.events.try_iter() {
-            self.findings.add(at, event);
+            self.logged.add(at, event);
         }
         Ok(())
     }

@@ -49,7 +49,7 @@ fn parse(line: &str) -> Option<Event> {
 
 /// What all nodes have logged.
 #[derive(Debug, Default)]
-pub(crate) struct Findings {
+pub(crate) struct LogSummary {
     /// When each node was killed.
     pub(crate) killed: BTreeMap<String, Instant>,
     /// When each killed node was first reported dead.
@@ -59,7 +59,7 @@ pub(crate) struct Findings {
     pub(crate) warnings: BTreeMap<String, u64>,
 }
 
-impl Findings {
+impl LogSummary {
     pub(crate) fn add(&mut self, at: Instant, event: Event) {
         match event {
             Event::Death(node) if self.killed.get(&node).is_some_and(|&killed| killed <= at) => {
@@ -97,14 +97,11 @@ not JSON
     fn a_death_is_false_unless_the_node_was_killed_before() {
         let start = Instant::now();
         let at = |second| start + Duration::from_secs(second);
-        let mut findings = Findings::default();
-        findings.killed.insert("n3".into(), at(10));
+        let mut logged = LogSummary::default();
+        logged.killed.insert("n3".into(), at(10));
         for (second, node) in [(9, "n3"), (13, "n3"), (14, "n3"), (15, "n1")] {
-            findings.add(at(second), Event::Death(node.into()));
+            logged.add(at(second), Event::Death(node.into()));
         }
-        assert_eq!(
-            (findings.false_deaths, findings.detected["n3"]),
-            (2, at(13))
-        );
+        assert_eq!((logged.false_deaths, logged.detected["n3"]), (2, at(13)));
     }
 }

@@ -44,8 +44,8 @@ pub(crate) fn measure(cluster: &mut Cluster, phase: Phase) -> Result<Measurement
         checks: cluster.gaps.checks() - checks_before,
         longest_gap_s: cluster.gaps.take_longest_s(now_ns()),
         stalls: cluster.monitor.take_stalls(),
-        false_deaths: mem::take(&mut cluster.findings.false_deaths),
-        warnings: mem::take(&mut cluster.findings.warnings),
+        false_deaths: mem::take(&mut cluster.logged.false_deaths),
+        warnings: mem::take(&mut cluster.logged.warnings),
         alerts_of_failing: alerts.of_failing,
         alerts_of_others: alerts.of_others,
         sent_bytes: sent_before.and_then(|before| {
@@ -164,10 +164,10 @@ fn join(cluster: &mut Cluster, found: &mut Measurement) -> Result<bool> {
 
 fn kill(cluster: &mut Cluster, found: &mut Measurement) -> Result<bool> {
     let name = cluster.kill_node()?;
-    if !cluster.wait(|cluster| cluster.findings.detected.contains_key(&name))? {
+    if !cluster.wait(|cluster| cluster.logged.detected.contains_key(&name))? {
         return Ok(false);
     }
-    let delay = cluster.findings.detected[&name] - cluster.findings.killed[&name];
+    let delay = cluster.logged.detected[&name] - cluster.logged.killed[&name];
     found.note = format!("detected in {:.1} s", delay.as_secs_f64());
     // Without its only node, a zone no longer checks, and the targets need not be shown as up.
     let may_lose_a_zone = cluster.scenario.zones > 1;

@@ -2,6 +2,8 @@
 //!
 //! Each message is one datagram to `NOTIFY_SOCKET`; without that variable, nothing is sent.
 //! `run/report.rs` decides what to send.
+//!
+//! The `sd-notify` crate is not used: it supports neither abstract sockets nor a send timeout.
 
 use std::ffi::OsStr;
 use std::io;

@@ -21,7 +21,7 @@ fn skips() -> PathBuf {
 
 /// The test counts that the runner reported.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Tally {
+pub(crate) struct TestCounts {
     /// Includes the skipped tests.
     pub(crate) passed: usize,
     pub(crate) failed: usize,
@@ -29,7 +29,7 @@ pub(crate) struct Tally {
     flaky: usize,
 }
 
-impl Tally {
+impl TestCounts {
     /// Starts counting, with an empty list of skipped tests.
     pub(crate) fn start() -> Result<Self> {
         fs::create_dir_all(root().join("target/tmp")).context("target/tmp")?;
@@ -120,10 +120,10 @@ impl Tally {
 
     /// Reads "18 passed (1 slow), 1 failed, 2 timed out, 3 skipped".
     fn of_counts(counts: &str) -> Self {
-        let mut tally = Self::default();
+        let mut totals = Self::default();
         let words: Vec<&str> = counts.split([' ', ',', '(', ')']).collect();
         if let Some(at) = words.iter().position(|word| *word == "flaky") {
-            tally.flaky = words[at - 1].parse().unwrap_or(0);
+            totals.flaky = words[at - 1].parse().unwrap_or(0);
         }
         for part in counts.split([',', ';']) {
             let mut words = part.split_whitespace();
@@ -131,12 +131,12 @@ impl Tally {
                 continue;
             };
             match words.next() {
-                Some("passed") => tally.passed += number,
-                Some("failed" | "timed" | "exec") => tally.failed += number,
+                Some("passed") => totals.passed += number,
+                Some("failed" | "timed" | "exec") => totals.failed += number,
                 _ => {}
             }
         }
-        tally
+        totals
     }
 
     pub(crate) fn add(&mut self, other: &Self) {
@@ -165,9 +165,9 @@ fn counted<'a>(lines: &[&'a str]) -> BTreeMap<&'a str, usize> {
 mod tests {
     use super::*;
 
-    fn read(lines: &[&str]) -> Tally {
+    fn read(lines: &[&str]) -> TestCounts {
         let lines: Vec<String> = lines.iter().map(|&line| line.to_owned()).collect();
-        Tally::read(&lines)
+        TestCounts::read(&lines)
     }
 
     #[test]
@@ -177,7 +177,7 @@ mod tests {
             "        PASS [   0.004s] roundsman-base time::tests::x",
             "     Summary [   1.2s] 24 tests run: 20 passed (1 slow, 1 flaky), 3 failed, 1 timed out, 2 skipped",
         ]);
-        let expected = Tally {
+        let expected = TestCounts {
             passed: 20,
             failed: 4,
             flaky: 1,
@@ -187,7 +187,7 @@ mod tests {
             "test result: ok. 7 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out; finished in 0.00s",
             "test result: FAILED. 3 passed; 2 failed; 0 ignored; 0 measured; 0 filtered out; finished in 0.00s",
         ]);
-        let expected = Tally {
+        let expected = TestCounts {
             passed: 10,
             failed: 2,
             flaky: 0,
@@ -201,25 +201,29 @@ mod tests {
 
     #[test]
     fn a_skipped_test_does_not_count_as_passed() {
-        let tally = Tally {
+        let totals = TestCounts {
             passed: 10,
             failed: 0,
-            ..Tally::default()
+            ..TestCounts::default()
         };
-        assert_eq!(tally.line(3), "7 passed, 0 failed, 3 skipped");
+        assert_eq!(totals.line(3), "7 passed, 0 failed, 3 skipped");
     }
 
     #[test]
     fn a_retry_or_an_unexpected_skip_fails_the_run() {
-        let tally = Tally {
+        let totals = TestCounts {
             passed: 10,
-            ..Tally::default()
+            ..TestCounts::default()
         };
-        assert!(tally.verify(&[], true).is_ok());
-        assert!(tally.verify(&["needs ../shared"], true).is_ok());
-        assert!(tally.verify(&["needs etcd"], false).is_ok());
-        assert!(tally.verify(&["needs etcd"], true).is_err());
-        assert!(Tally { flaky: 1, ..tally }.verify(&[], false).is_err());
-        assert!(Tally::default().verify(&[], false).is_err());
+        assert!(totals.verify(&[], true).is_ok());
+        assert!(totals.verify(&["needs ../shared"], true).is_ok());
+        assert!(totals.verify(&["needs etcd"], false).is_ok());
+        assert!(totals.verify(&["needs etcd"], true).is_err());
+        assert!(
+            TestCounts { flaky: 1, ..totals }
+                .verify(&[], false)
+                .is_err()
+        );
+        assert!(TestCounts::default().verify(&[], false).is_err());
     }
 }

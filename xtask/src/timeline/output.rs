@@ -76,15 +76,15 @@ pub(super) fn clock(at: u64) -> String {
 
 /// The first line of a run with a planted defect that the same run without the defect does not have, or
 /// the first that it lacks.
-pub(super) fn first_wrong(broken: &[Line], sound: &[Line]) -> String {
-    let (broken, sound) = (in_order(broken), in_order(sound));
-    let most = broken.len().max(sound.len());
-    let Some(at) = (0..most).find(|&at| broken.get(at) != sound.get(at)) else {
+pub(super) fn first_divergence(mutated: &[Line], baseline: &[Line]) -> String {
+    let (mutated, baseline) = (in_order(mutated), in_order(baseline));
+    let most = mutated.len().max(baseline.len());
+    let Some(at) = (0..most).find(|&at| mutated.get(at) != baseline.get(at)) else {
         return "first wrong step: none; both runs are the same".to_owned();
     };
-    let was_due = |line: &Line| sound[at.min(sound.len())..].contains(&line);
-    let (what, line) = match (broken.get(at), sound.get(at)) {
-        (Some(line), _) if !was_due(line) => ("", line),
+    let is_expected = |line: &Line| baseline[at.min(baseline.len())..].contains(&line);
+    let (what, line) = match (mutated.get(at), baseline.get(at)) {
+        (Some(line), _) if !is_expected(line) => ("", line),
         (_, Some(line)) => ("missing: ", line),
         (Some(line), None) => ("", line),
         (None, None) => unreachable!("one of them is longer"),
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn repeats_are_folded_over_nodes_and_time_and_nothing_is_too_long() {
+    fn repeated_lines_are_folded_and_long_lines_truncated() {
         let gone = ",\"member\":\"n9\",\"state\":\"dead\",\"incarnation\":3";
         let long = format!(",\"x\":\"{}\"", "é".repeat(300));
         let lines = [
@@ -127,27 +127,27 @@ mod tests {
 
     #[test]
     fn the_first_wrong_step_is_an_extra_or_a_missing_line() {
-        let sound = [
+        let baseline = [
             line("n1", 1, "a", ""),
             line("n1", 2, "asks", ""),
             line("n2", 3, "b", ""),
         ];
-        let hasty = [
+        let extra = [
             line("n1", 1, "a", ""),
             line("n1", 2, "writes", ""),
             line("n2", 3, "b", ""),
         ];
-        let lazy = [line("n1", 1, "a", ""), line("n2", 3, "b", "")];
+        let missing = [line("n1", 1, "a", ""), line("n2", 3, "b", "")];
         assert_eq!(
-            first_wrong(&hasty, &sound),
+            first_divergence(&extra, &baseline),
             "first wrong step: 00:00:00.002 n1 writes"
         );
         assert_eq!(
-            first_wrong(&lazy, &sound),
+            first_divergence(&missing, &baseline),
             "first wrong step: 00:00:00.002 n1 missing: asks"
         );
         assert_eq!(
-            first_wrong(&sound, &sound),
+            first_divergence(&baseline, &baseline),
             "first wrong step: none; both runs are the same"
         );
     }
