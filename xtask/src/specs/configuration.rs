@@ -9,7 +9,8 @@ use anyhow::{Context, Result, bail};
 use super::tlc::{Check, Run, Tlc};
 use crate::process::root;
 
-pub(super) const HEAD: &str = "| configuration | must | came out | states | distinct | seconds |\n|---|---|---|---|---|---|";
+pub(super) const HEAD: &str =
+    "| configuration | must | came out | states | distinct | seconds |\n|---|---|---|---|---|---|";
 const RULE: &str = "|---|---|---|---|---|---|";
 
 /// One `.cfg`.
