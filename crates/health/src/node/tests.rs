@@ -12,10 +12,10 @@ use base::{Duration, Origin, Version};
 
 use super::*;
 use crate::cluster::ClusterConfig;
-use crate::status::State;
 use crate::definition::{Definition, Rule, Source};
 use crate::input::{Batch, Check, Diff, Event, Key, Probed, Record, Write};
 use crate::outcome::{Finding, Phase, Reason};
+use crate::status::State;
 use crate::testing::definition;
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -43,16 +43,16 @@ use std::net::SocketAddr;
 use base::{Duration, Origin, Version};
 
 use super::*;
-use crate::defect::Defect;
-use crate::status::State;
 use crate::account::{Account, Findings, Missing, Past};
 use crate::cluster::{ClusterConfig, WIRE};
+use crate::defect::Defect;
 use crate::definition::Definition;
 use crate::definition::Source;
 use crate::input::{Key, Probed, Write};
 use crate::outcome::Reason;
 use crate::outcome::{Doubt, Finding, Phase};
 use crate::reach::Reach;
+use crate::status::State;
 use crate::testing::definition;
 use base::{NodeId, Ticket, Wall, Way};
 use test_cluster::{TestCluster, address, host, target};

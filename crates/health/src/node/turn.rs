@@ -126,7 +126,8 @@ impl Node {
     fn cluster_housekeeping(&mut self) {
         self.verdicts(Verdicts::decide_alone);
         // Must precede the watermarks, which make receivers wait for this write.
-        self.origins.publish(&mut self.shared.context(), self.config.release);
+        self.origins
+            .publish(&mut self.shared.context(), self.config.release);
         self.incidents
             .publish_sinks(&mut self.shared.context(), self.verdicts.uplink());
         self.apply_effects();

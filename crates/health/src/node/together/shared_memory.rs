@@ -19,8 +19,14 @@ fn duplicates(cluster: &TestCluster, at: usize) -> Vec<String> {
             duplicates.push(format!("the status of {}", row.name()));
         }
     }
-    let chunks = node.shared.targets.rows().iter().count().div_ceil(crate::rows::CHUNK);
-    if node.view().shared_with(&node.shared.targets.rows()) != chunks {
+    let chunks = node
+        .shared
+        .targets
+        .rows()
+        .iter()
+        .count()
+        .div_ceil(crate::rows::CHUNK);
+    if node.view().shared_with(node.shared.targets.rows()) != chunks {
         duplicates.push("chunks".to_owned());
     }
     duplicates

@@ -383,9 +383,7 @@ impl TestCluster {
     fn replied(&mut self, at: usize, reply: Reply) {
         match reply {
             Reply::WallClock => self.send_wall_clock(at),
-            Reply::Alerted(id) => {
-                self.handle(at, Input::Alerted(id, alerts::Answer::Delivered))
-            }
+            Reply::Alerted(id) => self.handle(at, Input::Alerted(id, alerts::Answer::Delivered)),
             Reply::Connected(server) => {
                 let connection = crate::Connection::Prompt(crate::Scope::Public);
                 self.handle(at, Input::Connected(server, connection));

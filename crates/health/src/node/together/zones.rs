@@ -353,6 +353,9 @@ fn each_all_checks_from_every_zone_and_a_removed_target_leaves_no_state() {
     (0..3).for_each(|at| cluster.reload(at, crate::file::Cause::Asked));
     cluster.run(5);
     assert_eq!(cluster.node(0).view().all_rows().count(), 0);
-    assert_eq!(cluster.node(0).shared.cluster.names_with_status().count(), 0);
+    assert_eq!(
+        cluster.node(0).shared.cluster.names_with_status().count(),
+        0
+    );
     assert_eq!(sent(&mut cluster), [""; 0]);
 }
