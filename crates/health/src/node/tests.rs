@@ -44,7 +44,7 @@ struct Harness {
     seqs: Vec<u64>,
     replies: Vec<(Request, Answer)>,
     diffs: Vec<Diff>,
-    alerts: Vec<crate::alerts::Message>,
+    alerts: Vec<alerts::Message>,
 }
 
 impl Harness {
