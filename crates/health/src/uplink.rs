@@ -5,6 +5,7 @@
 //! they were silent does not depend on the uplink, and needs none. Start reading at
 //! [`Uplink::judge`]; `docs/internals/evidence.md` has the reasons. Does not know statuses or votes.
 
+mod hosts;
 mod scope;
 #[cfg(test)]
 mod tests;
@@ -14,8 +15,10 @@ use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use base::{Duration, Time, hash64};
+use base::{Duration, Slot, Time, hash64};
 
+pub(crate) use hosts::Host;
+use hosts::Hosts;
 pub(crate) use scope::Location;
 pub use scope::{Connection, Scope};
 pub(crate) use witnesses::{Avoided, Witness};
@@ -80,7 +83,7 @@ pub(crate) struct Attempt {
     /// `None` if the check got no address.
     pub(crate) address: Option<IpAddr>,
     pub(crate) interval: Duration,
-    /// The target was up before, and is a host instead of a plugin.
+    /// The target was up before, or is new and has refused. It is a host instead of a plugin.
     pub(crate) is_up: bool,
     /// The target's address refused the connection.
     pub(crate) is_refusal: bool,
@@ -132,36 +135,6 @@ struct Path {
     /// When it was last seen to do so.
     resets_until: Time,
     hosts: Hosts,
-}
-
-/// The targets as each other's witnesses, for a node that has no better ones.
-#[derive(Debug, Default)]
-struct Hosts {
-    responded: Time,
-    /// The first host that has stopped responding since then, and whether another has too.
-    silent: Option<(Option<IpAddr>, bool)>,
-    is_lost: bool,
-    restored: Time,
-}
-
-impl Hosts {
-    const fn responded(&mut self, now: Time) {
-        if self.is_lost {
-            self.restored = now;
-        }
-        (self.responded, self.silent, self.is_lost) = (now, None, false);
-    }
-
-    /// Whether several hosts have stopped responding, and none has responded for an interval.
-    fn explain(&mut self, now: Time, attempt: &Attempt) -> bool {
-        if attempt.is_up {
-            let (first, several) = self.silent.get_or_insert((attempt.address, false));
-            *several |= *first != attempt.address;
-        }
-        let several = self.silent.is_some_and(|(_, several)| several);
-        self.is_lost |= several && now.since(self.responded) >= attempt.interval;
-        self.is_lost || attempt.started < self.restored
-    }
 }
 
 /// What is known of the route to private addresses outside this node's subnet.
@@ -385,7 +358,13 @@ impl Uplink {
     }
 
     /// Notes that a target on another machine has responded.
-    pub(crate) fn responded(&mut self, now: Time, location: Location, so_far: &mut Responses) {
+    pub(crate) fn responded(
+        &mut self,
+        now: Time,
+        location: Location,
+        host: Option<Host>,
+        so_far: &mut Responses,
+    ) {
         if std::mem::take(&mut self.outvoted) > 0 {
             self.report();
         }
@@ -393,10 +372,26 @@ impl Uplink {
             self.route = Route::Works;
         }
         // A response also proves the paths to what is nearer.
-        for path in &mut self.paths[..=location as usize] {
-            path.hosts.responded(now);
+        for path in &mut self.paths[..location as usize] {
+            path.hosts.responded(now, None);
         }
+        let host = host.filter(|_| location == Location::Public);
+        self.paths[location as usize].hosts.responded(now, host);
         self.count_response(location, so_far);
+    }
+
+    /// The target to probe now, because a timeout is [`Proof::Pending`] until another host responds.
+    pub(crate) fn take_host_to_probe(&mut self, now: Time, attempt: &Attempt) -> Option<Slot> {
+        let path = &mut self.paths[attempt.location as usize];
+        (!path.has_servers).then(|| path.hosts.take_probe(now, attempt))?
+    }
+
+    /// Notes the end of a probe outside the schedule.
+    pub(crate) fn host_probed(&mut self, slot: Slot, is_timeout: bool) {
+        let hosts = &mut self.paths[Location::Public as usize].hosts;
+        if hosts.probed(slot, is_timeout) {
+            self.outputs.push_back(Output::Progress);
+        }
     }
 
     /// Notes that a target has responded, without concluding anything about others.
@@ -432,6 +427,7 @@ impl Uplink {
             return Proof::Missing;
         }
         let path = &mut self.paths[attempt.location as usize];
+        path.hosts.timed_out(attempt.address);
         // Witnesses that have never responded are probably behind a firewall.
         let enough = if path.silence == 0 { 1 } else { RESPONSES_MIN };
         let is_independent = responses.silence == path.silence && responses.count >= enough;
@@ -444,10 +440,12 @@ impl Uplink {
         let is_weak = path.needed.is_none()
             || is_public && !path.has_servers
             || is_independent && path.silent_since.is_some();
-        if is_weak && path.hosts.explain(now, attempt) {
-            return Proof::Missing;
+        let hosts = is_weak.then(|| path.hosts.judge(now, attempt));
+        match path.prove((attempt.started, attempt.since), is_independent) {
+            _ if hosts == Some(Proof::Missing) => Proof::Missing,
+            Proof::Given if hosts == Some(Proof::Pending) && !path.has_servers => Proof::Pending,
+            proof => proof,
         }
-        path.prove((attempt.started, attempt.since), is_independent)
     }
 
     /// Whether a heartbeat that was due at `due` could have arrived. The previous one arrived at

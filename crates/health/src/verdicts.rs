@@ -1,6 +1,6 @@
 //! The component that turns the results of checks into statuses.
 //!
-//! A result is first tested as evidence (`evidence.rs`) and then counted (`results.rs`). A `down`
+//! A result is tested as evidence (`evidence.rs`, `recovery.rs`) and counted (`results.rs`). A `down`
 //! needs votes (`votes.rs`, `voter.rs`) before it is written (`status.rs`). A target without a result
 //! goes to the next node (`yields.rs`), and has a gap if no node gets one (`coverage.rs`). Start
 //! reading at [`Verdicts::count`], and drain [`Verdicts::poll`] after every call. Does not know when
@@ -13,6 +13,7 @@ mod lateness;
 mod older;
 mod overall;
 mod reasons;
+mod recovery;
 mod results;
 mod status;
 mod voter;

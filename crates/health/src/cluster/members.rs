@@ -409,6 +409,12 @@ impl Cluster {
             .filter(|(name, _)| self.living(name).is_none())
     }
 
+    /// Whether a member has this name, even one that is dead or has left.
+    pub(crate) fn is_known(&self, name: &str) -> bool {
+        self.membership.members().any(|it| *it.name == *name)
+            || self.peers.remembered().any(|it| *it.name == *name)
+    }
+
     /// Passes the current members to the quorum and the store.
     pub(super) fn count_members(&mut self) {
         let known: Vec<NodeId> = self

@@ -195,6 +195,15 @@ impl Job {
         self.age(now).saturating_sub(due).saturating_sub(push.grace)
     }
 
+    /// Whether the next heartbeat would have arrived by now if the job ran as it did last time.
+    pub(crate) fn is_late(&mut self, push: &Push, now: Now) -> bool {
+        let Some(due) = self.due(push, now).filter(|_| self.record.last.is_some()) else {
+            return false;
+        };
+        let usual = due + now.calendar.delay_of(push, self.arrival(now));
+        self.age(now) > usual + TOLERANCE.max(push.grace / 10)
+    }
+
     /// Waits for the following run if a heartbeat may have been sent while it could not be received.
     /// Returns whether the record changed.
     ///

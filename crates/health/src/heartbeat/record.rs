@@ -33,6 +33,8 @@ pub(crate) struct Record {
     pub(super) receipts: Option<u8>,
     /// An owner saw the deadline pass.
     pub(crate) is_missed: bool,
+    /// An owner saw the usual time of the next heartbeat pass while that could have been received.
+    pub(crate) is_late: bool,
     /// The age that the heartbeat may reach without an outage, because the next one could not be
     /// received.
     pub(crate) extension: Duration,
@@ -138,6 +140,7 @@ impl Record {
         }
         if other.rank() == self.rank() {
             self.is_missed |= other.is_missed;
+            self.is_late |= other.is_late;
             self.is_extension_used |= other.is_extension_used;
             self.extension = self.extension.max(other.extension);
             other.stamps.iter().for_each(|at| self.add_stamp(*at));
@@ -189,6 +192,9 @@ impl Record {
         if self.is_extension_used {
             w.field_bytes(10, &[]);
         }
+        if self.is_late {
+            w.field_bytes(13, &[]);
+        }
         if let Some(count) = self.receipts {
             w.field_number(12, count.into());
         }
@@ -219,6 +225,7 @@ impl Record {
                     });
                 }
                 10 => record.is_extension_used = true,
+                13 => record.is_late = true,
                 12 => record.receipts = Some(field.small("receipts")?),
                 11 => record.replaces = Some(field.signed()?),
                 _ => {}
@@ -262,6 +269,7 @@ mod tests {
             receiver: Some(4),
             receipts: Some(2),
             is_missed: true,
+            is_late: true,
             is_extension_used: true,
             extension: Duration::from_secs(5),
             ..Record::after(None, run(false), Wall(9))

@@ -21,6 +21,7 @@ const TEST_EVERY_MAX: Duration = Duration::from_mins(1);
 /// most until the longest batching delay of notifications has passed.
 const HOLD_MIN: Duration = Duration::from_secs(2);
 const HOLD_MAX: Duration = Duration::from_secs(20);
+const LATE: &str = "the heartbeat is late, unless it was sent while no node could receive it";
 
 impl PushTargets {
     /// The outcome of a check; `None` unless the target is a `push` target. `has_sinks` is whether
@@ -77,6 +78,11 @@ impl PushTargets {
             false => Proof::Given,
         };
         let obstacle = self.obstacle(cx, &name).filter(|_| !status.is_outage());
+        let is_listening = writes
+            && proof == Proof::Given
+            && obstacle.is_none()
+            && cx.now > self.draining_until.max(self.catching_up_until)
+            && self.restored.is_empty();
         let awake = cx.now.since(self.woke_at.max(cx.cluster.began()));
         let waited = match status.state {
             State::Unknown => awake.min(cx.now.since(defined)),
@@ -95,6 +101,7 @@ impl PushTargets {
         if let Some(took) = job.record.last.as_ref().and_then(|last| last.took) {
             outcome.phases.add(Phase::Processing, took);
         }
+        let is_extended = !job.record.extension.is_zero();
         if finding == Finding::Failed(Reason::Missed) && !job.record.is_missed {
             if cx.now < self.draining_until {
                 return waiting;
@@ -118,13 +125,20 @@ impl PushTargets {
         {
             // The deadline is extended, but it is unknown whether the job still runs.
             return Outcome::new(Finding::Inconclusive(Doubt::NothingAnswers));
-        } else if finding == waiting.finding
-            && waited > push.every + push.grace
-            && !job.record.extension.is_zero()
-        {
+        } else if finding == waiting.finding && job.record.is_late && is_extended {
+            // The job is probably dead, but a late heartbeat may have been lost.
+            outcome.finding = Finding::Inconclusive(Doubt::NothingAnswers);
+            outcome.detail = Some(LATE.into());
+            return outcome;
+        } else if finding == waiting.finding && waited > push.every + push.grace && is_extended {
             // The run that the extension waited for could not be received either.
             outcome.finding = Finding::Inconclusive(Doubt::NothingAnswers);
             return outcome;
+        } else if finding == Finding::Passed && is_listening && !is_extended {
+            if !job.record.is_late && job.is_late(push, now) {
+                job.record.is_late = true;
+                self.store_job(cx, &name);
+            }
         } else if writes && job.is_awaited_run_due(push, now) {
             job.record.is_extension_used = true;
             self.store_job(cx, &name);
@@ -157,7 +171,9 @@ impl PushTargets {
         // Many jobs spend long in their grace period, or before their first heartbeat.
         let is_overdue = !job.overdue(push, now).is_zero();
         let pause = (push.every / 20).min(TEST_EVERY_MAX);
-        let is_test_due = is_overdue || cx.now.since(self.tested_at) >= pause;
+        let has_become_late =
+            !job.record.is_late && job.record.extension.is_zero() && job.is_late(push, now);
+        let is_test_due = is_overdue || has_become_late || cx.now.since(self.tested_at) >= pause;
         if proof == Proof::Missing && job.extend(push, now, false) {
             self.store_job(cx, name);
         }

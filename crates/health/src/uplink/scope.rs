@@ -38,9 +38,9 @@ impl Scope {
 /// Where a target on another machine is, judging by its address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Location {
-    /// It has a private address and is restricted to this node's zone.
+    /// It has a private address in this node's subnet, and is restricted to this node's zone.
     Site,
-    /// It has a private address in this node's subnet.
+    /// It has such an address, and is not restricted.
     Private,
     /// It has another private address, which may be at the far end of a VPN.
     Routed,

@@ -125,13 +125,13 @@ fn a_target_that_responds_while_the_witnesses_are_silent_needs_no_witness() {
     let mut responses = Responses::default();
     harness
         .uplink
-        .responded(harness.now, location(PRIVATE), &mut responses);
+        .responded(harness.now, location(PRIVATE), None, &mut responses);
     for _ in 0..RESPONSES_MIN {
         assert_eq!(harness.times_out(PRIVATE, responses), Proof::Missing);
         harness.wait(5);
         harness
             .uplink
-            .responded(harness.now, location(PRIVATE), &mut responses);
+            .responded(harness.now, location(PRIVATE), None, &mut responses);
     }
     assert_eq!(harness.times_out(PRIVATE, responses), Proof::Given);
     // The next loss of the uplink may be of another kind.
@@ -147,7 +147,7 @@ fn a_sink_behind_a_firewall_hides_no_outage() {
     harness.silent = vec![server("chat")];
     harness
         .uplink
-        .responded(harness.now, location(PUBLIC), &mut responses);
+        .responded(harness.now, location(PUBLIC), None, &mut responses);
     harness.handle(sinks(&["chat"]));
     // At first, the link may be lossy instead.
     assert_eq!(harness.times_out(PUBLIC, responses), Proof::Missing);
@@ -159,13 +159,19 @@ fn a_sink_behind_a_firewall_hides_no_outage() {
 fn without_witnesses_one_silent_host_is_down_but_several_indicate_an_uplink_failure() {
     let mut harness = Harness::with([sinks(&["lan-mail"])]);
     assert!((0..20).all(|_| harness.counts(PUBLIC)));
-    harness
-        .uplink
-        .responded(harness.now, location(PRIVATE), &mut Responses::default());
+    harness.uplink.responded(
+        harness.now,
+        location(PRIVATE),
+        None,
+        &mut Responses::default(),
+    );
     assert!(!harness.counts(OTHER) && !harness.counts(PUBLIC));
-    harness
-        .uplink
-        .responded(harness.now, location(OTHER), &mut Responses::default());
+    harness.uplink.responded(
+        harness.now,
+        location(OTHER),
+        None,
+        &mut Responses::default(),
+    );
     assert!(harness.counts(PUBLIC));
 }
 

@@ -82,8 +82,9 @@ impl Rank {
 /// Whether a server beyond the uplink accepts connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Acceptance {
-    /// It has never accepted one, or it really refuses them. Its refusals count as responses.
+    /// It really refuses them, or is not beyond the uplink. Its refusals count as responses.
     Unknown,
+    /// Also the assumption at the start, when the router may be resetting connections already.
     Accepts,
     /// It has refused connections since this time, or else the router is resetting all connections.
     Refuses(Time),
@@ -126,7 +127,7 @@ impl Tests {
     pub(super) fn shows_resets(&self) -> bool {
         match self.acceptance {
             Acceptance::Unknown => false,
-            Acceptance::Accepts => self.is_prompt(),
+            Acceptance::Accepts => self.is_prompt() || self.last.is_none(),
             Acceptance::Refuses(_) | Acceptance::Contradicted(_) => true,
         }
     }
@@ -175,7 +176,10 @@ impl Witnesses {
                     running: None,
                     proven: None,
                     last: None,
-                    acceptance: Acceptance::Unknown,
+                    acceptance: match rank.is_server() {
+                        true => Acceptance::Accepts,
+                        false => Acceptance::Unknown,
+                    },
                     probation: 0,
                     losses: 0,
                     lossy: None,
@@ -289,6 +293,10 @@ impl Witnesses {
                 Scope::Public => Some(Rank::PublicSink),
             };
         }
+        let is_beyond = tests.rank >= Some(Rank::PublicSink);
+        if !is_beyond {
+            tests.acceptance = Acceptance::Unknown;
+        }
         let connection = match (connection, tests.acceptance) {
             (Connection::Refused(scope), Acceptance::Unknown) => Connection::Prompt(scope),
             (Connection::Refused(scope), Acceptance::Contradicted(at)) if at <= started => {
@@ -304,8 +312,16 @@ impl Witnesses {
                     false => Connection::Prompt(scope),
                 }
             }
+            // A name that cannot be resolved does not show whether the router resets connections.
+            (connection @ Connection::Failed(None, _), acceptance) => {
+                tests.acceptance = match acceptance {
+                    Acceptance::Accepts => Acceptance::Refuses(now),
+                    Acceptance::Contradicted(at) if at <= started => Acceptance::Unknown,
+                    _ => acceptance,
+                };
+                connection
+            }
             (connection, acceptance) => {
-                let is_beyond = tests.rank >= Some(Rank::PublicSink);
                 let accepts = is_beyond && matches!(connection, Connection::Prompt(_));
                 if accepts || acceptance != Acceptance::Unknown {
                     tests.acceptance = Acceptance::Accepts;

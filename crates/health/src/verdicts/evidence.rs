@@ -10,7 +10,7 @@ use crate::defect::Defect;
 use crate::input::{Output, Probed};
 use crate::outcome::{Doubt, Finding, Reason};
 use crate::status::State;
-use crate::uplink::{self, Attempt, Connection, Location, Proof, Responses, Scope, Witness};
+use crate::uplink::{self, Attempt, Connection, Host, Location, Proof, Responses, Scope, Witness};
 use crate::verdict;
 
 /// A failure waits this long for an uplink test only if the process was stalled. The target is then
@@ -20,6 +20,10 @@ const NO_ROUTE: &str = "the node has no route to private addresses outside its s
 
 fn has_expired(now: Time, (attempt, probed): &(Attempt, Probed)) -> bool {
     now.since(attempt.started) >= probed.timeout + UNPROVEN_MAX
+}
+
+fn host_of(probed: &Probed) -> Option<Host> {
+    probed.address.map(|address| (address, probed.slot))
 }
 
 impl Verdicts {
@@ -32,6 +36,11 @@ impl Verdicts {
             (judged, probed.detail) = (Finding::Inconclusive(Doubt::Unable), Some(NO_ROUTE.into()));
         }
         let proof = self.prove(cx, &probed, judged);
+        if judged == Finding::Passed
+            && let Some(why) = self.outage_elsewhere(cx, slot)
+        {
+            (judged, probed.detail) = (Finding::Inconclusive(Doubt::Unable), Some(why));
+        }
         let (finding, detail) = match proof {
             Proof::Given | Proof::Pending => (judged, probed.detail),
             Proof::Missing => (Finding::Inconclusive(Doubt::NothingAnswers), None),
@@ -66,8 +75,8 @@ impl Verdicts {
                 if !is_refusal && location == Location::Public {
                     self.uplink.passed_router(cx.now, active.last_start);
                 }
-                let responses = &mut active.responses;
-                self.uplink.responded(cx.now, location, responses);
+                let (host, responses) = (host_of(probed), &mut active.responses);
+                self.uplink.responded(cx.now, location, host, responses);
                 return Proof::Given;
             }
         }
@@ -82,8 +91,12 @@ impl Verdicts {
             location,
             address: probed.address,
             interval: active.interval,
-            is_up: counters.state == State::Up
-                && !matches!(finding, Finding::Failed(Reason::Exit(_))),
+            is_up: match finding {
+                Finding::Failed(Reason::Exit(_)) => false,
+                // A node may start for the first time while its router resets connections.
+                Finding::Failed(Reason::Refused) => counters.state != State::Down,
+                _ => counters.state == State::Up,
+            },
         };
         match self.uplink.judge(cx.now, &attempt, &mut active.responses) {
             _ if Defect::TimeoutNeedsNoWitness.is_in(cx.defect) => return Proof::Given,
@@ -103,12 +116,24 @@ impl Verdicts {
         if !is_timeout {
             self.uplink.handle(cx.now, uplink::Input::Urgent);
         }
+        self.probe_other_host(cx, &attempt);
         let timeout = (attempt, probed.clone());
         let waiting = self.unproven.get(&probed.slot);
         if waiting.is_none_or(|it| has_expired(cx.now, it)) {
             self.unproven.insert(probed.slot, timeout);
         }
         Proof::Pending
+    }
+
+    /// Probes another host ahead of its schedule if a timeout has no better witness.
+    fn probe_other_host(&mut self, cx: &mut Context<'_>, attempt: &Attempt) {
+        match self.uplink.take_host_to_probe(cx.now, attempt) {
+            Some(slot) if cx.is_live(slot) && cx.may_probe(slot) => {
+                self.probe_for(cx, cx.cluster.me, 0, slot);
+            }
+            Some(slot) => self.uplink.host_probed(slot, false),
+            None => {}
+        }
     }
 
     fn location(&self, cx: &Context<'_>, probed: &Probed) -> Location {
@@ -121,8 +146,8 @@ impl Verdicts {
         };
         match probed.address.map(Scope::of) {
             Some(Scope::Public) | None => Location::Public,
-            Some(_) if cx.targets.has_zones() && is_in_zone() => Location::Site,
             Some(Scope::Private) if probed.is_routed => Location::Routed,
+            Some(_) if cx.targets.has_zones() && is_in_zone() => Location::Site,
             Some(Scope::Private | Scope::Local) => Location::Private,
         }
     }
@@ -135,18 +160,20 @@ impl Verdicts {
         probed: &Probed,
         finding: Finding,
     ) -> Finding {
+        let is_timeout = matches!(finding, Finding::Failed(reason) if reason.is_timeout());
+        self.uplink.host_probed(probed.slot, is_timeout);
         match finding {
             _ if probed.local => {}
             Finding::Inconclusive(_) => {}
-            Finding::Failed(reason) if reason.is_timeout() => {
+            Finding::Failed(_) if is_timeout => {
                 if self.uplink.is_contradicted() {
                     return Finding::Inconclusive(Doubt::NothingAnswers);
                 }
             }
             Finding::Passed | Finding::Failed(_) => {
                 let responses = &mut Responses::default();
-                let location = self.location(cx, probed);
-                self.uplink.responded(cx.now, location, responses);
+                let (location, host) = (self.location(cx, probed), host_of(probed));
+                self.uplink.responded(cx.now, location, host, responses);
             }
         }
         finding

@@ -6,6 +6,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use health::Scope;
+
 use super::history::LookupHistory;
 use super::servers::{Answer, Found, LookupError};
 use crate::lock;
@@ -28,6 +30,16 @@ pub(crate) enum Cached {
     Addresses(Arc<[SocketAddr]>, Option<Arc<str>>),
     NoAddress,
     NoName,
+}
+
+impl Cached {
+    /// Whether it has an address outside the private ranges; `None` without any address.
+    fn is_public(&self) -> Option<bool> {
+        let Self::Addresses(list, _) = self else {
+            return None;
+        };
+        Some(list.iter().any(|it| Scope::of(it.ip()) != Scope::Private))
+    }
 }
 
 /// The results for one address family.
@@ -65,10 +77,18 @@ impl Entry {
         now: Instant,
     ) -> bool {
         let since = *self.troubled.get_or_insert(now);
+        let is_public = self
+            .known
+            .as_ref()
+            .and_then(Cached::is_public)
+            .unwrap_or(true);
         match is_answered {
-            true => history.is_name_specific(name, since, now),
+            true => history.is_name_specific((name, is_public), since, now),
             // A resolver may wait longer for a dead domain's servers than a check does.
-            false => now - since >= LAST_KNOWN && history.has_resolved_within(LAST_KNOWN / 2, now),
+            false => {
+                now - since >= LAST_KNOWN
+                    && history.has_resolved_within(is_public, LAST_KNOWN / 2, now)
+            }
         }
     }
 
@@ -108,7 +128,6 @@ impl Cache {
         let now = Instant::now();
         match found {
             Ok((answer, seconds)) => {
-                history.resolved(now);
                 entry.troubled = None;
                 let known = match answer {
                     Answer::Addresses(list) => {
@@ -118,6 +137,7 @@ impl Cache {
                     Answer::NoAddress => Cached::NoAddress,
                     Answer::NoName => Cached::NoName,
                 };
+                history.resolved(known.is_public() == Some(true), now);
                 let seconds = seconds.clamp(TTL_MIN, TTL_MAX);
                 entry.until = Some(now + Duration::from_secs(seconds.into()));
                 entry.known = Some(known.clone());
@@ -186,10 +206,10 @@ mod tests {
         let at = |minutes| start + Duration::from_mins(minutes);
         let mut fails = |minutes| entry.record_failure("shop", false, &history, at(minutes));
         assert!(!fails(0));
-        history.resolved(at(1));
+        history.resolved(true, at(1));
         assert!(!fails(2), "brief packet loss");
         assert!(!fails(10), "the resolver itself does not respond");
-        history.resolved(at(11));
+        history.resolved(true, at(11));
         assert!(fails(12));
     }
 }

@@ -1,7 +1,8 @@
 //! Decides whether a failed lookup is caused by the name or by the name servers.
 //!
 //! A resolver without an uplink returns the same errors as a healthy resolver does for a broken
-//! domain. Recent results for other names distinguish the two.
+//! domain. Recent results for other names distinguish the two. Such a resolver still knows the
+//! names of its own network, so those prove nothing about other names.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -17,20 +18,26 @@ pub(crate) struct LookupHistory(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    resolved: Option<Instant>,
+    /// The last conclusive response, and the last with an address outside the private ranges.
+    resolved: [Option<Instant>; 2],
     /// The last failures of two different names.
     failed: [Option<(Instant, Box<str>)>; 2],
 }
 
 impl LookupHistory {
     /// Records a conclusive response, positive or negative.
-    pub(crate) fn resolved(&self, now: Instant) {
-        lock(&self.0).resolved = Some(now);
+    pub(crate) fn resolved(&self, is_public: bool, now: Instant) {
+        lock(&self.0).resolved[..=usize::from(is_public)].fill(Some(now));
     }
 
     /// Records a failure of `name`, which has been failing since `since`. Returns true if no other
     /// name failed recently, or if another name has resolved since then.
-    pub(crate) fn is_name_specific(&self, name: &str, since: Instant, now: Instant) -> bool {
+    pub(crate) fn is_name_specific(
+        &self,
+        (name, is_public): (&str, bool),
+        since: Instant,
+        now: Instant,
+    ) -> bool {
         let mut state = lock(&self.0);
         let [first, second] = &mut state.failed;
         if !matches!(first, Some((_, last)) if **last == *name) {
@@ -38,13 +45,17 @@ impl LookupHistory {
         }
         *first = Some((now, name.into()));
         let is_alone = !matches!(second, Some((at, _)) if now.duration_since(*at) < WINDOW);
-        is_alone || state.resolved.is_some_and(|resolved| resolved > since)
+        is_alone || state.resolved[usize::from(is_public)] > Some(since)
     }
 
     /// Whether any lookup succeeded in the `period` before `now`.
-    pub(crate) fn has_resolved_within(&self, period: Duration, now: Instant) -> bool {
-        lock(&self.0)
-            .resolved
+    pub(crate) fn has_resolved_within(
+        &self,
+        is_public: bool,
+        period: Duration,
+        now: Instant,
+    ) -> bool {
+        lock(&self.0).resolved[usize::from(is_public)]
             .is_some_and(|at| now.duration_since(at) < period)
     }
 }
@@ -59,23 +70,23 @@ mod tests {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         assert!(
-            history.is_name_specific("a", at(1), at(1)),
+            history.is_name_specific(("a", true), at(1), at(1)),
             "nothing else failed"
         );
-        assert!(!history.is_name_specific("b", at(2), at(2)));
-        assert!(!history.is_name_specific("a", at(1), at(3)));
-        history.resolved(at(4));
+        assert!(!history.is_name_specific(("b", true), at(2), at(2)));
+        assert!(!history.is_name_specific(("a", true), at(1), at(3)));
+        history.resolved(true, at(4));
         assert!(
-            history.is_name_specific("a", at(1), at(5)),
+            history.is_name_specific(("a", true), at(1), at(5)),
             "another name resolved since"
         );
-        assert!(history.is_name_specific("b", at(2), at(6)));
+        assert!(history.is_name_specific(("b", true), at(2), at(6)));
         assert!(
-            !history.is_name_specific("c", at(7), at(7)),
+            !history.is_name_specific(("c", true), at(7), at(7)),
             "no name resolved since"
         );
         assert!(
-            history.is_name_specific("c", at(7), at(100)),
+            history.is_name_specific(("c", true), at(7), at(100)),
             "the other failures are old"
         );
     }

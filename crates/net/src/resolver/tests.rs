@@ -166,6 +166,28 @@ fn a_search_list_never_turns_a_failing_server_into_no_such_name() {
 }
 
 #[test]
+fn a_local_name_does_not_prove_that_public_names_can_be_resolved() {
+    let net = FakeDns::new(1);
+    let names = net.names();
+    let failing = ["shop.test.", "blog.test."];
+    for name in failing {
+        net.set(0, name, Behavior::Fail);
+        any(&names, name).expect_err("the server fails");
+    }
+    net.set(0, "nas.lan.", give(&["192.168.7.2"]));
+    assert_eq!(any(&names, "nas.lan").as_deref(), Ok("192.168.7.2"));
+    for name in failing {
+        fails(any(&names, name), INCONCLUSIVE, "returned");
+    }
+    net.set(0, "other.test.", give(&["198.51.100.1"]));
+    assert_eq!(any(&names, "other.test").as_deref(), Ok("198.51.100.1"));
+    for name in failing {
+        let failed = Finding::Failed(Reason::NameServer);
+        fails(any(&names, name), failed, "returned");
+    }
+}
+
+#[test]
 fn the_last_known_addresses_are_used_while_the_servers_fail() {
     let net = FakeDns::with_records(&[("shop.test.", &["10.0.0.1"])]);
     let names = net.names();

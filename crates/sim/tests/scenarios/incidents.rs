@@ -297,3 +297,112 @@ fn a_target_on_this_side_of_a_lossy_uplink_recovers_in_time() {
         "{alerts:?}"
     );
 }
+
+#[test]
+fn a_node_that_has_never_seen_an_outage_does_not_end_it() {
+    let steps = [
+        "100s..110s kill n1",
+        "100s..110s stop n2",
+        "100s..220s kill n1,n2",
+        "100s..115s stop n*",
+    ];
+    for step in steps {
+        let text = format!(
+            "end 400s\nnode n count=3\ntarget web count=6 interval=5s\nsink hook\n\
+             20s..300s refuse web* by=n1,n2\n{step}"
+        );
+        let run = sim::run(&parse(&text), None);
+        let alerts = alerts(&run, "web");
+        let (problems, ends): (Vec<_>, Vec<_>) = alerts.iter().partition(|it| it.1);
+        let is_timely = |it: &&(u64, bool)| (300..345).contains(&it.0);
+        assert!(problems.len() >= 3, "{step}: {alerts:?}");
+        assert_eq!(ends.len(), problems.len(), "{step}: {alerts:?}");
+        assert!(ends.iter().all(is_timely), "{step}: {alerts:?}");
+    }
+}
+
+#[test]
+fn a_node_that_joins_does_not_end_an_outage_that_the_others_still_see() {
+    let text = "end 300s\nnode n count=4\ntarget web count=12 interval=5s\nsink hook\n\
+                0s..100s kill n4\n20s..200s refuse web* by=n1,n2,n3";
+    let alerts = alerts(&sim::run(&parse(text), None), "web");
+    let ends = Vec::from_iter(alerts.iter().filter(|it| !it.1).map(|it| it.0));
+    assert_eq!((alerts.len(), ends.len()), (24, 12), "{alerts:?}");
+    assert!(ends.iter().all(|at| (200..230).contains(at)), "{alerts:?}");
+}
+
+#[test]
+fn an_outage_ends_although_the_nodes_that_saw_it_are_gone() {
+    let run = holds(
+        "end 200s\nnode n count=7\ntarget web count=14 interval=5s confirm=1\nsink hook\n\
+         20s..100s refuse web*\n100s.. kill n1,n2,n3",
+    );
+    let ends = alerts(&run, "web").into_iter().filter(|it| !it.1);
+    assert_eq!(ends.count(), 14);
+}
+
+#[test]
+fn a_node_that_starts_behind_a_router_that_resets_connections_sees_no_outage() {
+    for (start, fall) in [("0s", 1), ("0s", 3), ("30s", 1), ("30s", 3)] {
+        let text = format!(
+            "end 240s\nsite home resets=true\nnode n site=home\n\
+             target web count=3 interval=5s fall={fall}\nsink hook\n\
+             {start}..120s offline home\n50s..55s kill n\n180s.. refuse web*"
+        );
+        let run = holds(&text);
+        assert!(
+            matches!(alerts(&run, "web")[..], [(180.., true), _, _]),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn a_lost_uplink_is_no_outage_of_a_restricted_target_behind_a_vpn() {
+    let run = holds(
+        "end 260s\nsite home access=nat\nnode n site=home zone=home\nnode vps zone=vps\n\
+         target erp vpn=true from=home interval=5s\nsink mail private=true site=home\n\
+         30s..120s offline home\n200s.. drop erp",
+    );
+    let mut notifications = run.record.notifications.iter();
+    let is_down = |it: &sim::Alert| it.name.starts_with("erp") && it.state == State::Down;
+    let down = notifications.find(|it| it.alerts.iter().any(is_down));
+    let at = down.map(|it| it.at.0 / 1_000_000);
+    assert!(matches!(at, Some(200..230)), "{at:?}");
+}
+
+#[test]
+fn a_host_with_a_long_interval_distinguishes_a_lost_uplink_from_an_outage() {
+    for sink in ["sink mail private=true site=home", ""] {
+        let text = format!(
+            "end 260s\nsite home access=nat\nnode n site=home\ntarget web interval=5s\n\
+             target blog interval=3600s\n{sink}\n30s..120s offline home\n200s.. drop web"
+        );
+        let is_down_at = |seconds| {
+            let mut cluster = sim::Cluster::new(&parse(&text));
+            cluster.run_until(base::Time::ZERO + base::Duration::from_secs(seconds));
+            let (_, view, _) = cluster.views().next().expect("a node");
+            view.get("web").expect("a row").state() == health::State::Down
+        };
+        assert_eq!([110, 218].map(is_down_at), [false, true], "{text}");
+    }
+}
+
+#[test]
+fn a_job_that_was_late_before_a_restart_or_an_uplink_loss_is_notified_in_time() {
+    let faults = ["kill n*", "stop n*", "offline home"];
+    for (nodes, fault) in [1, 3].into_iter().flat_map(|it| faults.map(|f| (it, f))) {
+        let text = |fault: &str| {
+            format!(
+                "end 1000s\nsite home\nnode n count={nodes} site=home\nsink hook\n\
+                 target job every=600s manual=true interval=1s\n10s succeed job\n{fault}"
+            )
+        };
+        // The heartbeat is due at 610 s, and its grace period ends at 616 s.
+        let first = |fault| alerts(&holds(&text(fault)), "job").first().copied();
+        let late = format!("615s..630s {fault}");
+        assert!(matches!(first(&late), Some((..690, true))), "{late}");
+        let punctual = format!("605s..630s {fault}");
+        assert_eq!(first(&punctual), None, "{punctual}");
+    }
+}

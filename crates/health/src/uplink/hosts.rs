@@ -1,0 +1,102 @@
+//! The targets as each other's witnesses, for a node that has no better ones.
+//!
+//! One silent host is an outage, and several are a lost uplink. If no other host has been checked
+//! lately, one that used to respond is probed ahead of its schedule.
+
+use std::net::IpAddr;
+
+use base::{Duration, Slot, Time};
+
+use super::{Attempt, Proof};
+
+/// How long a verdict waits for the probe of another host.
+const PROBE_MAX: Duration = Duration::from_secs(15);
+
+/// An address, and a target that has it.
+pub(crate) type Host = (IpAddr, Slot);
+
+/// What the hosts of one location show about the path to it.
+#[derive(Debug, Default)]
+pub(super) struct Hosts {
+    responded: Time,
+    /// The last two that have responded and not timed out since, latest first.
+    responsive: [Option<Host>; 2],
+    /// The target that is being probed ahead of its schedule, and since when.
+    probing: Option<(Slot, Time)>,
+    /// The first host that has stopped responding since the last response, and whether another has
+    /// too.
+    silent: Option<(Option<IpAddr>, bool)>,
+    is_lost: bool,
+    restored: Time,
+}
+
+impl Hosts {
+    /// `host` is given only if it may be probed as a witness.
+    pub(super) fn responded(&mut self, now: Time, host: Option<Host>) {
+        if self.is_lost {
+            self.restored = now;
+        }
+        (self.responded, self.silent, self.is_lost) = (now, None, false);
+        let [first, second] = &mut self.responsive;
+        if let Some(host) = host
+            && let Some(previous) = first.replace(host)
+            && previous.0 != host.0
+        {
+            *second = Some(previous);
+        }
+    }
+
+    /// A host that is known to be silent proves nothing about the uplink.
+    pub(super) fn timed_out(&mut self, address: Option<IpAddr>) {
+        for host in &mut self.responsive {
+            host.take_if(|host| Some(host.0) == address);
+        }
+    }
+
+    /// A timeout is [`Proof::Missing`] if several hosts have stopped responding, and none has
+    /// responded for an interval.
+    pub(super) fn judge(&mut self, now: Time, attempt: &Attempt) -> Proof {
+        if attempt.is_up {
+            let (first, several) = self.silent.get_or_insert((attempt.address, false));
+            *several |= *first != attempt.address;
+        }
+        let several = self.silent.is_some_and(|(_, several)| several);
+        self.is_lost |= several && now.since(self.responded) >= attempt.interval;
+        if self.is_lost || attempt.started < self.restored {
+            return Proof::Missing;
+        }
+        let is_probing = (self.probing).is_some_and(|(_, since)| now.since(since) < PROBE_MAX);
+        let has_other = is_probing || self.responsive.iter().any(Option::is_some);
+        match has_other && self.lacks_response(attempt) {
+            true => Proof::Pending,
+            false => Proof::Given,
+        }
+    }
+
+    /// Whether only this attempt's host is silent, and no other has responded lately.
+    fn lacks_response(&self, attempt: &Attempt) -> bool {
+        attempt.is_up
+            && self.silent == Some((attempt.address, false))
+            && self.responded + attempt.interval < attempt.started
+    }
+
+    /// The target whose probe a pending timeout waits for, unless it has been started.
+    pub(super) fn take_probe(&mut self, now: Time, attempt: &Attempt) -> Option<Slot> {
+        let is_probing = (self.probing).is_some_and(|(_, since)| now.since(since) < PROBE_MAX);
+        if is_probing || !self.lacks_response(attempt) {
+            return None;
+        }
+        let (_, slot) = self.responsive.iter_mut().find_map(Option::take)?;
+        self.probing = Some((slot, now));
+        Some(slot)
+    }
+
+    /// Returns whether a timeout was waiting for this probe.
+    pub(super) fn probed(&mut self, slot: Slot, is_timeout: bool) -> bool {
+        let is_awaited = self.probing.take_if(|it| it.0 == slot).is_some();
+        if let Some((_, several)) = &mut self.silent {
+            *several |= is_awaited && is_timeout;
+        }
+        is_awaited
+    }
+}

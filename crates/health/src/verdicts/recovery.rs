@@ -1,0 +1,49 @@
+//! Decides whether a pass on this node is evidence that an outage is over.
+//!
+//! A target may fail from some places only. A node that has never seen it fail would end the outage
+//! at a takeover, so its passes are inconclusive, and it yields the target to a node that has.
+
+use std::sync::Arc;
+
+use base::Slot;
+
+use super::Verdicts;
+use crate::context::Context;
+use crate::status::State;
+
+impl Verdicts {
+    /// Why a pass on this node does not count, if only other nodes have seen the target's outage.
+    pub(super) fn outage_elsewhere(&self, cx: &Context<'_>, slot: Slot) -> Option<Arc<str>> {
+        let active = &cx.active[slot.index()];
+        if active.counters.state != State::Down || active.has_failed || cx.cluster.others() == 0 {
+            return None;
+        }
+        let (row, me) = (cx.row(slot), &cx.cluster.name);
+        let entry = row.entry();
+        // All nodes evaluate the same heartbeat. A single vote in a pair awaits the partner's.
+        if row.definition().probe.is_push() || entry.sole_voter().is_some() {
+            return None;
+        }
+        let votes = entry.votes.as_ref().map_or(&[][..], |it| &it.votes);
+        let voters = votes.iter().filter(|it| it.passed == Some(false));
+        let writer = (votes.is_empty() && !entry.is_chosen).then_some(&entry.by);
+        let mut failed = Vec::from_iter(voters.map(|it| &it.node).chain(writer));
+        if failed.contains(&me) {
+            return None;
+        }
+        // The death of those nodes is no recovery to one for which the target has passed all along.
+        let has_passed = (votes.iter()).any(|it| it.node == *me && it.passed == Some(true));
+        failed.retain(|name| {
+            let mut members = cx.cluster.ownership.members();
+            match members.find(|it| it.name == **name) {
+                Some(member) => {
+                    member.is_eligible(cx.zones_of(slot))
+                        && !self.yields.has_yielded(name, row.name())
+                }
+                None => has_passed && cx.cluster.is_known(name),
+            }
+        });
+        let names = Vec::from_iter(failed.into_iter().map(|name| &**name)).join(", ");
+        (!names.is_empty()).then(|| format!("it passes here, but has failed from {names}").into())
+    }
+}
