@@ -68,10 +68,12 @@ impl Calendar {
         Some(between(at, next))
     }
 
-    /// How long after its scheduled time a heartbeat at `at` has arrived, within the grace period.
+    /// How long after its scheduled time a heartbeat at `at` has arrived; zero unless it was
+    /// within the grace period.
     fn delay_of(self, push: &Push, at: Wall) -> Duration {
         let run = push.schedule.as_ref().and_then(|it| self.0(it, at));
-        run.map_or(Duration::ZERO, |(run, _)| between(run, at).min(push.grace))
+        let delay = run.map(|(run, _)| between(run, at));
+        delay.filter(|it| *it <= push.grace).unwrap_or_default()
     }
 }
 

@@ -195,12 +195,13 @@ impl Job {
         self.age(now).saturating_sub(due).saturating_sub(push.grace)
     }
 
-    /// Whether the next heartbeat would have arrived by now if the job ran as it did last time.
+    /// Whether the next heartbeat would have arrived by now, even if the run took twice as long as
+    /// the previous one.
     pub(crate) fn is_late(&mut self, push: &Push, now: Now) -> bool {
         let Some(due) = self.due(push, now).filter(|_| self.record.last.is_some()) else {
             return false;
         };
-        let usual = due + now.calendar.delay_of(push, self.arrival(now));
+        let usual = due + now.calendar.delay_of(push, self.arrival(now)) * 2;
         self.age(now) > usual + TOLERANCE.max(push.grace / 10)
     }
 

@@ -127,9 +127,13 @@ impl PushTargets {
             return Outcome::new(Finding::Inconclusive(Doubt::NothingAnswers));
         } else if finding == waiting.finding && job.record.is_late && is_extended {
             // The job is probably dead, but a late heartbeat may have been lost.
-            outcome.finding = Finding::Inconclusive(Doubt::NothingAnswers);
-            outcome.detail = Some(LATE.into());
-            return outcome;
+            if status.state == State::Up {
+                // It must be `unknown` before the gap takes it from its owner.
+                self.effects.push_back(Effect::Retry(slot));
+            } else {
+                outcome.finding = Finding::Inconclusive(Doubt::NothingAnswers);
+                outcome.detail = Some(LATE.into());
+            }
         } else if finding == waiting.finding && waited > push.every + push.grace && is_extended {
             // The run that the extension waited for could not be received either.
             outcome.finding = Finding::Inconclusive(Doubt::NothingAnswers);

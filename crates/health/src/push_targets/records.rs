@@ -89,11 +89,14 @@ impl PushTargets {
             self.jobs.remove(target);
             return;
         };
+        let known = self.jobs.get(target);
+        let has_new_stamps = known.is_none_or(|job| job.record.stamps != record.stamps);
+        let is_marked_late = record.is_late && !has_new_stamps;
         self.set_job(cx, target, record, self.is_in_contact(cx));
         self.unstamped.insert(Arc::clone(target));
         // Records that a starting node receives may have timestamps from a wrong clock.
         let is_starting = !cx.is_alone && cx.now.since(cx.cluster.began()) < REJOIN;
-        if cx.is_booting || is_starting {
+        if cx.is_booting || is_starting && !is_marked_late {
             self.restored.push(Arc::clone(target));
         }
     }

@@ -9,7 +9,7 @@ use base::{Duration, Slot, Time};
 
 use super::{Attempt, Proof};
 
-/// How long a verdict waits for the probe of another host.
+/// A host that has not responded to its probe after this long counts as silent.
 const PROBE_MAX: Duration = Duration::from_secs(15);
 
 /// An address, and a target that has it.
@@ -60,13 +60,15 @@ impl Hosts {
             let (first, several) = self.silent.get_or_insert((attempt.address, false));
             *several |= *first != attempt.address;
         }
+        if let Some((slot, _)) = self.probing.filter(|it| now.since(it.1) >= PROBE_MAX) {
+            self.probed(slot, true);
+        }
         let several = self.silent.is_some_and(|(_, several)| several);
         self.is_lost |= several && now.since(self.responded) >= attempt.interval;
         if self.is_lost || attempt.started < self.restored {
             return Proof::Missing;
         }
-        let is_probing = (self.probing).is_some_and(|(_, since)| now.since(since) < PROBE_MAX);
-        let has_other = is_probing || self.responsive.iter().any(Option::is_some);
+        let has_other = self.responsive.iter().any(Option::is_some);
         match has_other && self.lacks_response(attempt) {
             true => Proof::Pending,
             false => Proof::Given,
@@ -82,20 +84,23 @@ impl Hosts {
 
     /// The target whose probe a pending timeout waits for, unless it has been started.
     pub(super) fn take_probe(&mut self, now: Time, attempt: &Attempt) -> Option<Slot> {
-        let is_probing = (self.probing).is_some_and(|(_, since)| now.since(since) < PROBE_MAX);
-        if is_probing || !self.lacks_response(attempt) {
+        if self.probing.is_some() || !self.lacks_response(attempt) {
             return None;
         }
-        let (_, slot) = self.responsive.iter_mut().find_map(Option::take)?;
+        let (_, slot) = self.responsive.into_iter().flatten().next()?;
         self.probing = Some((slot, now));
         Some(slot)
     }
 
-    /// Returns whether a timeout was waiting for this probe.
+    /// Returns whether a timeout was waiting for this probe. A host that timed out is probed again
+    /// at the next loss of the uplink. Any other is a witness again only if it has responded.
     pub(super) fn probed(&mut self, slot: Slot, is_timeout: bool) -> bool {
         let is_awaited = self.probing.take_if(|it| it.0 == slot).is_some();
         if let Some((_, several)) = &mut self.silent {
             *several |= is_awaited && is_timeout;
+        }
+        for host in &mut self.responsive {
+            host.take_if(|host| is_awaited && !is_timeout && host.1 == slot);
         }
         is_awaited
     }

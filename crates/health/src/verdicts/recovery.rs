@@ -15,7 +15,7 @@ impl Verdicts {
     /// Why a pass on this node does not count, if only other nodes have seen the target's outage.
     pub(super) fn outage_elsewhere(&self, cx: &Context<'_>, slot: Slot) -> Option<Arc<str>> {
         let active = &cx.active[slot.index()];
-        if active.counters.state != State::Down || active.has_failed || cx.cluster.others() == 0 {
+        if active.counters.state != State::Down || active.has_failed || cx.is_alone {
             return None;
         }
         let (row, me) = (cx.row(slot), &cx.cluster.name);

@@ -2,7 +2,7 @@
 //!
 //! A resolver without an uplink returns the same errors as a healthy resolver does for a broken
 //! domain. Recent results for other names distinguish the two. Such a resolver still knows the
-//! names of its own network, so those prove nothing about other names.
+//! names of its own network, so those do not excuse it if several public domains fail.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -20,8 +20,33 @@ pub(crate) struct LookupHistory(Mutex<State>);
 struct State {
     /// The last conclusive response, and the last with an address outside the private ranges.
     resolved: [Option<Instant>; 2],
-    /// The last failures of two different names.
-    failed: [Option<(Instant, Box<str>)>; 2],
+    names: Failures,
+    public_domains: Failures,
+}
+
+/// The last failures of two different names.
+#[derive(Default)]
+struct Failures([Option<(Instant, Box<str>)>; 2]);
+
+impl Failures {
+    /// Records a failure, and returns whether another name has failed recently.
+    fn has_other(&mut self, name: &str, now: Instant) -> bool {
+        let [first, second] = &mut self.0;
+        if !matches!(first, Some((_, last)) if **last == *name) {
+            *second = first.take();
+        }
+        *first = Some((now, name.into()));
+        matches!(second, Some((at, _)) if now.duration_since(*at) < WINDOW)
+    }
+}
+
+/// Approximates the registered domain: the last two labels, or three as in `shop.co.uk`.
+fn domain_of(name: &str) -> &str {
+    let name = name.trim_end_matches('.');
+    let mut lengths = name.rsplit('.').map(str::len);
+    let is_nested = matches!((lengths.next(), lengths.next()), (Some(2), Some(..=3)));
+    let dot = name.rmatch_indices('.').nth(1 + usize::from(is_nested));
+    dot.map_or(name, |(at, _)| &name[at + 1..])
 }
 
 impl LookupHistory {
@@ -39,13 +64,8 @@ impl LookupHistory {
         now: Instant,
     ) -> bool {
         let mut state = lock(&self.0);
-        let [first, second] = &mut state.failed;
-        if !matches!(first, Some((_, last)) if **last == *name) {
-            *second = first.take();
-        }
-        *first = Some((now, name.into()));
-        let is_alone = !matches!(second, Some((at, _)) if now.duration_since(*at) < WINDOW);
-        is_alone || state.resolved[usize::from(is_public)] > Some(since)
+        let needs_public = is_public && state.public_domains.has_other(domain_of(name), now);
+        !state.names.has_other(name, now) || state.resolved[usize::from(needs_public)] > Some(since)
     }
 
     /// Whether any lookup succeeded in the `period` before `now`.
@@ -63,6 +83,21 @@ impl LookupHistory {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_local_name_is_enough_to_blame_a_single_domain() {
+        for (names, is_domain_blamed) in [
+            (["www.shop.test.", "api.eu.shop.test."], true),
+            (["shop.co.uk.", "api.shop.co.uk."], true),
+            (["shop.co.uk.", "blog.co.uk."], false),
+        ] {
+            let (history, start) = (LookupHistory::default(), Instant::now());
+            let later = start + Duration::from_secs(1);
+            history.resolved(false, later);
+            let blamed = names.map(|name| history.is_name_specific((name, true), start, later));
+            assert_eq!(blamed[1], is_domain_blamed, "{names:?}");
+        }
+    }
 
     #[test]
     fn servers_are_blamed_if_several_names_fail_and_none_resolves() {

@@ -304,6 +304,7 @@ fn a_node_that_has_never_seen_an_outage_does_not_end_it() {
         "100s..110s kill n1",
         "100s..110s stop n2",
         "100s..220s kill n1,n2",
+        "100s..140s stop n1,n2",
         "100s..115s stop n*",
     ];
     for step in steps {
@@ -373,10 +374,12 @@ fn a_lost_uplink_is_no_outage_of_a_restricted_target_behind_a_vpn() {
 
 #[test]
 fn a_host_with_a_long_interval_distinguishes_a_lost_uplink_from_an_outage() {
-    for sink in ["sink mail private=true site=home", ""] {
+    let (sink, once) = ("sink mail private=true site=home", "30s..120s offline home");
+    let twice = "30s..60s offline home\n62s..120s offline home";
+    for (sink, timeout, loss) in [(sink, 1, once), ("", 1, twice), (sink, 30, once)] {
         let text = format!(
             "end 260s\nsite home access=nat\nnode n site=home\ntarget web interval=5s\n\
-             target blog interval=3600s\n{sink}\n30s..120s offline home\n200s.. drop web"
+             target blog interval=3600s timeout={timeout}s\n{sink}\n{loss}\n200s.. drop web"
         );
         let is_down_at = |seconds| {
             let mut cluster = sim::Cluster::new(&parse(&text));
