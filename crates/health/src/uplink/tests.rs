@@ -13,6 +13,7 @@ struct Harness {
     uplink: Uplink,
     now: Time,
     silent: Vec<Witness>,
+    refuses: bool,
     tests: usize,
     unreachable: Vec<Arc<str>>,
 }
@@ -47,6 +48,7 @@ impl Harness {
                     };
                     let result = match self.silent.contains(&witness) {
                         true => Connection::Failed(Some(scope), "timeout".into()),
+                        false if self.refuses => Connection::Refused(scope),
                         false => Connection::Prompt(scope),
                     };
                     self.tests += 1;
@@ -216,4 +218,19 @@ fn a_restarted_node_knows_that_its_servers_have_responded_unless_they_have_chang
         harness.wait(10);
         assert_eq!(harness.uplink.is_disconnected(), is_disconnected, "{sink}");
     }
+}
+
+#[test]
+fn a_server_that_has_always_refused_proves_the_return_of_the_uplink() {
+    let mut harness = Harness {
+        refuses: true,
+        ..Harness::default()
+    };
+    harness.handle(Input::Configured(vec!["closed".into()]));
+    harness.silent = vec![server("closed")];
+    harness.wait(20);
+    assert!(!harness.counts(PUBLIC));
+    harness.silent.clear();
+    harness.wait(20);
+    assert!(harness.counts(PUBLIC));
 }

@@ -104,6 +104,7 @@ pub(super) struct Tests {
     pub(super) proven: Option<Time>,
     pub(super) last: Option<Connection>,
     acceptance: Acceptance,
+    has_accepted: bool,
     /// How many prompt tests must still follow before one counts.
     probation: u8,
     /// See [`LOSS_PER_FAILURE`].
@@ -180,6 +181,7 @@ impl Witnesses {
                         true => Acceptance::Accepts,
                         false => Acceptance::Unknown,
                     },
+                    has_accepted: false,
                     probation: 0,
                     losses: 0,
                     lossy: None,
@@ -323,9 +325,14 @@ impl Witnesses {
             }
             (connection, acceptance) => {
                 let accepts = is_beyond && matches!(connection, Connection::Prompt(_));
-                if accepts || acceptance != Acceptance::Unknown {
-                    tests.acceptance = Acceptance::Accepts;
-                }
+                // A router that lets a test time out is not the one that has been refusing.
+                tests.has_accepted |= accepts;
+                let is_expected =
+                    accepts || tests.has_accepted && acceptance != Acceptance::Unknown;
+                tests.acceptance = match is_expected {
+                    true => Acceptance::Accepts,
+                    false => Acceptance::Unknown,
+                };
                 connection
             }
         };
