@@ -143,9 +143,8 @@ impl Driver {
                 self.apply_sections();
             }
             Err(errors) => {
-                self.handle.meters.reload_ok.set(0);
-                self.handle.supervisor.has_reloaded();
-                self.report_load(&errors);
+                // Whoever sees the metric or the supervisor's state change looks for the cause in
+                // the log, so that comes first.
                 for error in &errors {
                     tracing::error!(event = "config_error", "{error}");
                 }
@@ -154,6 +153,9 @@ impl Driver {
                     faults = errors.len(),
                     "the config was not reloaded; the previous config stays in effect"
                 );
+                self.handle.meters.reload_ok.set(0);
+                self.handle.supervisor.has_reloaded();
+                self.report_load(&errors);
                 for reply in self.reloading.drain(..) {
                     let _ = reply.send(Err(errors.clone()));
                 }
