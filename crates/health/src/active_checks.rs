@@ -38,7 +38,7 @@ pub(crate) struct ActiveCheck {
     pub(crate) dirty: bool,
     /// The last check was conclusive and left no verdict pending.
     pub(crate) has_result: bool,
-    /// A check has failed here since the target last passed while it was not down.
+    /// A check has failed here since the target last passed while it was up.
     pub(crate) has_failed: bool,
     pub(crate) responses: Responses,
     /// The last check went to a private address outside the node's subnet.

@@ -29,8 +29,8 @@ const REJOIN: Duration = Duration::from_secs(10);
 pub(crate) enum Effect {
     /// Check the target at once, if this node owns it.
     CheckNow(Slot),
-    /// Check the target again within a second.
-    Retry(Slot),
+    /// Check the target again within a second of this time.
+    Retry(Slot, Time),
     /// Test the uplink.
     TestUplink,
     /// Set the target to `unknown`, with this detail.

@@ -89,6 +89,8 @@ pub(crate) struct Attempt {
     pub(crate) is_refusal: bool,
     /// A test that started at this time or later can prove the failure.
     pub(crate) since: Time,
+    /// The start of the previous check if that failed too, and otherwise of this one.
+    pub(crate) failing_since: Time,
 }
 
 /// How often a target has responded during the witnesses' current silence; kept with the target.

@@ -128,9 +128,9 @@ impl Verdicts {
         self.retry_inconclusive(cx);
     }
 
-    /// Has a target checked again within a second.
-    pub(crate) fn retry_soon(&mut self, now: Time, slot: Slot) {
-        self.yields.retry_at(now, slot);
+    /// Has a target checked again within a second of this time.
+    pub(crate) fn retry_at(&mut self, at: Time, slot: Slot) {
+        self.yields.retry_at(at, slot);
     }
 
     /// This node no longer owns a target.

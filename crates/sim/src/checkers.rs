@@ -8,6 +8,7 @@ mod alerts;
 mod config;
 mod faults;
 mod independence;
+mod limits;
 mod links;
 mod pairing;
 mod schedule;

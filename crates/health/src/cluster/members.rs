@@ -415,6 +415,11 @@ impl Cluster {
             || self.peers.remembered().any(|it| *it.name == *name)
     }
 
+    /// When a member's last packet arrived, or else when this node started.
+    pub(crate) fn last_heard(&self, name: &str) -> Time {
+        self.peers.heard(name).unwrap_or_else(|| self.began())
+    }
+
     /// Passes the current members to the quorum and the store.
     pub(super) fn count_members(&mut self) {
         let known: Vec<NodeId> = self

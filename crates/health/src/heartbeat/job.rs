@@ -195,14 +195,16 @@ impl Job {
         self.age(now).saturating_sub(due).saturating_sub(push.grace)
     }
 
-    /// Whether the next heartbeat would have arrived by now, even if the run took twice as long as
-    /// the previous one.
-    pub(crate) fn is_late(&mut self, push: &Push, now: Now) -> bool {
-        let Some(due) = self.due(push, now).filter(|_| self.record.last.is_some()) else {
-            return false;
-        };
+    /// The time until the next heartbeat would have arrived even if the run took twice as long as
+    /// the previous one. `None` if there was no run yet, or if the record accounts for a delay.
+    pub(crate) fn until_late(&mut self, push: &Push, now: Now) -> Option<Duration> {
+        let record = &self.record;
+        if record.last.is_none() || record.is_late || !record.extension.is_zero() {
+            return None;
+        }
+        let due = self.due(push, now)?;
         let usual = due + now.calendar.delay_of(push, self.arrival(now)) * 2;
-        self.age(now) > usual + TOLERANCE.max(push.grace / 10)
+        Some((usual + TOLERANCE.max(push.grace / 10)).saturating_sub(self.age(now)))
     }
 
     /// Waits for the following run if a heartbeat may have been sent while it could not be received.

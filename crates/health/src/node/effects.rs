@@ -169,7 +169,7 @@ impl Node {
                     self.scheduler.catch_up(&mut self.shared.active, slot);
                 }
                 Effect::CheckNow(_) => {}
-                Effect::Retry(slot) => self.verdicts.retry_soon(self.shared.now, slot),
+                Effect::Retry(slot, at) => self.verdicts.retry_at(at, slot),
                 Effect::TestUplink => self.uplink(uplink::Input::Suspicion),
                 Effect::Unknown(slot, detail) => {
                     self.declare(slot, State::Unknown, Reason::None, detail)

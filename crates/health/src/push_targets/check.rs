@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::{Duration, Slot};
+use base::{Duration, Slot, Time};
 
 use super::{Effect, PushTargets, REJOIN};
 use crate::active_checks::Role;
@@ -21,6 +21,8 @@ const TEST_EVERY_MAX: Duration = Duration::from_mins(1);
 /// most until the longest batching delay of notifications has passed.
 const HOLD_MIN: Duration = Duration::from_secs(2);
 const HOLD_MAX: Duration = Duration::from_secs(20);
+/// How much later than requested a check may be repeated.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 const LATE: &str = "the heartbeat is late, unless it was sent while no node could receive it";
 
 impl PushTargets {
@@ -53,22 +55,9 @@ impl PushTargets {
         let role = cx.active[slot.index()].role;
         let writes = matches!(role, Role::Owner | Role::HandingOver);
         self.refresh_job(cx, &name);
-        // A target without a status is new, so an older record is that of a deleted target of the same name.
-        let job = self.jobs.get_mut(&name).filter(|_| status.transition == 0);
         let defined = cx.now - Duration::from_millis(now.wall.0.abs_diff(status.since.0));
-        let is_leftover = job.is_some_and(|job| {
-            job.arrived(now).is_some_and(|at| at + REJOIN < defined)
-                || !job.overdue(push, now).is_zero()
-        });
-        let record = match self.jobs.get(&name).filter(|_| writes) {
-            Some(job) => is_leftover.then(|| job.record.of_namesake(now.wall)),
-            None => writes.then(|| Record::expecting(now.wall)),
-        };
-        if let Some(record) = record {
-            self.set_job(cx, &name, record, true);
-            self.store_job(cx, &name);
-        }
         if writes {
+            self.ensure_record(cx, &name, push, (status.transition == 0).then_some(defined));
             // Voters of an older release see only the success, and would never confirm the failure.
             let is_outvoted = verdicts.times_outvoted(slot) > 1;
             self.settle_failure(cx, &name, status.is_outage(), has_sinks, is_outvoted);
@@ -78,9 +67,7 @@ impl PushTargets {
             false => Proof::Given,
         };
         let obstacle = self.obstacle(cx, &name).filter(|_| !status.is_outage());
-        let is_listening = writes
-            && proof == Proof::Given
-            && obstacle.is_none()
+        let is_listening = obstacle.is_none()
             && cx.now > self.draining_until.max(self.catching_up_until)
             && self.restored.is_empty();
         let awake = cx.now.since(self.woke_at.max(cx.cluster.began()));
@@ -107,7 +94,7 @@ impl PushTargets {
                 return waiting;
             }
             if proof == Proof::Pending {
-                self.effects.push_back(Effect::Retry(slot));
+                self.effects.push_back(Effect::Retry(slot, cx.now));
                 return waiting;
             }
             if proof == Proof::Missing || obstacle.is_some() {
@@ -129,7 +116,7 @@ impl PushTargets {
             // The job is probably dead, but a late heartbeat may have been lost.
             if status.state == State::Up {
                 // It must be `unknown` before the gap takes it from its owner.
-                self.effects.push_back(Effect::Retry(slot));
+                self.effects.push_back(Effect::Retry(slot, cx.now));
             } else {
                 outcome.finding = Finding::Inconclusive(Doubt::NothingAnswers);
                 outcome.detail = Some(LATE.into());
@@ -138,11 +125,8 @@ impl PushTargets {
             // The run that the extension waited for could not be received either.
             outcome.finding = Finding::Inconclusive(Doubt::NothingAnswers);
             return outcome;
-        } else if finding == Finding::Passed && is_listening && !is_extended {
-            if !job.record.is_late && job.is_late(push, now) {
-                job.record.is_late = true;
-                self.store_job(cx, &name);
-            }
+        } else if finding == Finding::Passed && writes && is_listening && !is_extended {
+            self.note_lateness(cx, slot, &name, push, proof);
         } else if writes && job.is_awaited_run_due(push, now) {
             job.record.is_extension_used = true;
             self.store_job(cx, &name);
@@ -151,6 +135,60 @@ impl PushTargets {
             self.show_wait(cx, slot, status, &outcome);
         }
         outcome
+    }
+
+    /// Starts the wait for the first heartbeat of a job without a record. `defined` is when the
+    /// target was created, if it has had no status yet.
+    fn ensure_record(
+        &mut self,
+        cx: &mut Context<'_>,
+        name: &Arc<str>,
+        push: &Push,
+        defined: Option<Time>,
+    ) {
+        let now = self.clocks(cx);
+        let record = match (self.jobs.get_mut(name), defined) {
+            (None, _) => Record::expecting(now.wall),
+            (Some(_), None) => return,
+            // An older record is that of a deleted target of the same name.
+            (Some(job), Some(defined)) => {
+                let is_older = job.arrived(now).is_some_and(|at| at + REJOIN < defined);
+                if !is_older && job.overdue(push, now).is_zero() {
+                    return;
+                }
+                job.record.of_namesake(now.wall)
+            }
+        };
+        self.set_job(cx, name, record, true);
+        self.store_job(cx, name);
+    }
+
+    /// Stores that a job is late as soon as it is, and checks it again after its grace period, so
+    /// that a later restart does not excuse it.
+    fn note_lateness(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        name: &Arc<str>,
+        push: &Push,
+        proof: Proof,
+    ) {
+        let now = self.clocks(cx);
+        let Some(job) = self.jobs.get_mut(name) else {
+            return;
+        };
+        let wait = match job.until_late(push, now) {
+            Some(Duration::ZERO) if proof == Proof::Given => {
+                job.record.is_late = true;
+                self.store_job(cx, name);
+                push.grace
+            }
+            Some(left) => left,
+            None => return,
+        };
+        if wait.saturating_add(RETRY_DELAY) < cx.active[slot.index()].interval {
+            self.effects.push_back(Effect::Retry(slot, cx.now + wait));
+        }
     }
 
     /// Whether a heartbeat that is due could get through the uplink. If not, waits for the next run.
@@ -175,8 +213,7 @@ impl PushTargets {
         // Many jobs spend long in their grace period, or before their first heartbeat.
         let is_overdue = !job.overdue(push, now).is_zero();
         let pause = (push.every / 20).min(TEST_EVERY_MAX);
-        let has_become_late =
-            !job.record.is_late && job.record.extension.is_zero() && job.is_late(push, now);
+        let has_become_late = job.until_late(push, now) == Some(Duration::ZERO);
         let is_test_due = is_overdue || has_become_late || cx.now.since(self.tested_at) >= pause;
         if proof == Proof::Missing && job.extend(push, now, false) {
             self.store_job(cx, name);

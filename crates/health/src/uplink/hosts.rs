@@ -1,13 +1,13 @@
 //! The targets as each other's witnesses, for a node that has no better ones.
 //!
-//! One silent host is an outage, and several are a lost uplink. If no other host has been checked
-//! lately, one that used to respond is probed ahead of its schedule.
+//! One silent host is an outage, and several are a lost uplink. If no other host has responded
+//! since a target began to fail, one that used to respond is probed ahead of its schedule.
 
 use std::net::IpAddr;
 
 use base::{Duration, Slot, Time};
 
-use super::{Attempt, Proof};
+use super::{Attempt, Location, Proof};
 
 /// A host that has not responded to its probe after this long counts as silent.
 const PROBE_MAX: Duration = Duration::from_secs(15);
@@ -54,7 +54,7 @@ impl Hosts {
     }
 
     /// A timeout is [`Proof::Missing`] if several hosts have stopped responding, and none has
-    /// responded for an interval.
+    /// responded for an interval or is left to probe.
     pub(super) fn judge(&mut self, now: Time, attempt: &Attempt) -> Proof {
         if attempt.is_up {
             let (first, several) = self.silent.get_or_insert((attempt.address, false));
@@ -64,22 +64,24 @@ impl Hosts {
             self.probed(slot, true);
         }
         let several = self.silent.is_some_and(|(_, several)| several);
-        self.is_lost |= several && now.since(self.responded) >= attempt.interval;
+        let has_other = self.responsive.iter().any(Option::is_some);
+        let is_unproven = self.lacks_response(attempt);
+        self.is_lost |=
+            several && (now.since(self.responded) >= attempt.interval || is_unproven && !has_other);
         if self.is_lost || attempt.started < self.restored {
             return Proof::Missing;
         }
-        let has_other = self.responsive.iter().any(Option::is_some);
-        match has_other && self.lacks_response(attempt) {
+        match is_unproven && has_other {
             true => Proof::Pending,
             false => Proof::Given,
         }
     }
 
-    /// Whether only this attempt's host is silent, and no other has responded lately.
+    /// Whether no other public host has responded since this attempt's target began to fail.
     fn lacks_response(&self, attempt: &Attempt) -> bool {
         attempt.is_up
-            && self.silent == Some((attempt.address, false))
-            && self.responded + attempt.interval < attempt.started
+            && attempt.location == Location::Public
+            && self.responded < attempt.failing_since
     }
 
     /// The target whose probe a pending timeout waits for, unless it has been started.
@@ -96,9 +98,7 @@ impl Hosts {
     /// at the next loss of the uplink. Any other is a witness again only if it has responded.
     pub(super) fn probed(&mut self, slot: Slot, is_timeout: bool) -> bool {
         let is_awaited = self.probing.take_if(|it| it.0 == slot).is_some();
-        if let Some((_, several)) = &mut self.silent {
-            *several |= is_awaited && is_timeout;
-        }
+        self.is_lost |= is_awaited && is_timeout && self.silent.is_some();
         for host in &mut self.responsive {
             host.take_if(|host| is_awaited && !is_timeout && host.1 == slot);
         }

@@ -73,6 +73,7 @@ impl Harness {
         let attempt = Attempt {
             started: self.now + Duration::from_millis(1),
             since: self.now + Duration::from_millis(1),
+            failing_since: self.now - Duration::from_secs(2),
             location: location(address),
             address,
             interval: Duration::from_secs(2),

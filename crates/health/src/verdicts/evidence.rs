@@ -87,6 +87,7 @@ impl Verdicts {
         let attempt = Attempt {
             is_refusal: is_refusal && probed.address.is_some(),
             since: active.last_start - active.interval * u32::from(is_repeated),
+            failing_since: active.last_start - active.interval * u32::from(counters.failures > 0),
             started: active.last_start,
             location,
             address: probed.address,

@@ -5,26 +5,36 @@
 
 use std::sync::Arc;
 
-use base::Slot;
+use base::{Duration, Slot};
 
 use super::Verdicts;
 use crate::context::Context;
 use crate::status::State;
 
+/// A node that has been absent for less than this may be restarting, together with its machine.
+const RESTART_MAX: Duration = Duration::from_mins(2);
+
 impl Verdicts {
     /// Why a pass on this node does not count, if only other nodes have seen the target's outage.
     pub(super) fn outage_elsewhere(&self, cx: &Context<'_>, slot: Slot) -> Option<Arc<str>> {
         let active = &cx.active[slot.index()];
-        if active.counters.state != State::Down || active.has_failed || cx.is_alone {
+        if active.counters.state == State::Up || active.has_failed || cx.is_alone {
             return None;
         }
         let (row, me) = (cx.row(slot), &cx.cluster.name);
+        if !row.is_outage() {
+            return None;
+        }
         let entry = row.entry();
         // All nodes evaluate the same heartbeat. A single vote in a pair awaits the partner's.
         if row.definition().probe.is_push() || entry.sole_voter().is_some() {
             return None;
         }
         let votes = entry.votes.as_ref().map_or(&[][..], |it| &it.votes);
+        // If the failure is unconfirmed for lack of votes, this pass is the missing vote.
+        if row.state() != State::Down && !votes.iter().any(|it| it.passed == Some(true)) {
+            return None;
+        }
         let voters = votes.iter().filter(|it| it.passed == Some(false));
         let writer = (votes.is_empty() && !entry.is_chosen).then_some(&entry.by);
         let mut failed = Vec::from_iter(voters.map(|it| &it.node).chain(writer));
@@ -40,7 +50,10 @@ impl Verdicts {
                     member.is_eligible(cx.zones_of(slot))
                         && !self.yields.has_yielded(name, row.name())
                 }
-                None => has_passed && cx.cluster.is_known(name),
+                None => {
+                    let absence = cx.now.since(cx.cluster.last_heard(name));
+                    (has_passed || absence < RESTART_MAX) && cx.cluster.is_known(name)
+                }
             }
         });
         let names = Vec::from_iter(failed.into_iter().map(|name| &**name)).join(", ");

@@ -48,7 +48,7 @@ impl Verdicts {
             active.passed.raise(Dated::of(active.last_start));
         }
         let before = active.counters;
-        active.has_failed = !passed || active.has_failed && before.state == State::Down;
+        active.has_failed = !passed || active.has_failed && before.state != State::Up;
         let next = active.counters.step(active.rule, passed);
         // A verdict is a result only once it is shown, and it may need votes first.
         let has_result = next.is_none() && active.counters.is_at_rest();

@@ -401,7 +401,8 @@ fn no_result(truth: &Truth<'_>, node: usize, target: usize) -> Spans {
         });
         none | &truth.lost_support(node, target, edition)
     };
-    truth.env.editions(target).map(of).collect::<Spans>() | &truth.broken_links()
+    let looks_lost = (truth.looks_reset() | &truth.looks_offline()) & &truth.failing(target);
+    truth.env.editions(target).map(of).collect::<Spans>() | &truth.broken_links() | &looks_lost
 }
 
 /// When a job is overdue, going by the heartbeats that have reached a node and its peers.

@@ -6,6 +6,7 @@ use base::Time;
 
 use super::alerts::{FLAPPING, LIMIT, NODE_DOWN, WARNINGS, ZONE_UNREACHABLE};
 use super::faults::is_fault;
+use super::limits::RESTART_MAX;
 use super::truth::{SECOND, Truth};
 use super::{About, Invariant, Violations, seconds};
 use crate::environment::Path;
@@ -212,7 +213,30 @@ fn has_evidence(
     let mut problems = incident.alerts.iter().filter(|it| it.1.end.is_none());
     let is_anywhere = original.each.is_none() || problems.all(|it| it.1.state == State::Unchecked);
     let is_evidence = |it: &Probe| is_good(it) && (is_anywhere || failed.contains(group(it)));
-    probes.filter(|it| it.at >= since).any(is_evidence)
+    let is_down = incident.alerts[0].1.state == State::Down;
+    let is_confirmed = is_down && original.each.is_none() && !original.is_job();
+    let is_elsewhere = |it: &Probe| is_confirmed && is_elsewhere(truth, target, it);
+    let mut passes = probes.filter(|it| it.at >= since && is_evidence(it));
+    passes.any(|it| !is_elsewhere(it))
+}
+
+/// Whether a check has passed on a node that never saw the outage, while the target still fails for
+/// all that did, and none of those is gone for good.
+fn is_elsewhere(truth: &Truth<'_>, target: usize, pass: &Probe) -> bool {
+    let Some((from, _)) = truth.failing(target).around(pass.at) else {
+        return false;
+    };
+    let witnesses = truth.saw_failure(target, (from, pass.at));
+    let still_fails = |&node: &usize| {
+        let met = truth.when(None, |moment, _| moment.connects(node, pass.node.into()));
+        let removals = [Action::Forget, Action::Rename, Action::Standalone];
+        let removed = Spans::from_iter(removals.map(|it| truth.spans(it, node)));
+        !truth.sight(target, node, pass.at).can_pass
+            && met.meets(pass.at - RESTART_MAX / 2, pass.at)
+            && !removed.meets(Time::ZERO, pass.at)
+    };
+    // The manual lets the partner's pass end an outage that one node of a pair has declared alone.
+    witnesses.len() > 1 && witnesses.iter().all(still_fails)
 }
 
 /// When an incident's subject has been healthy or removed for the alert deadline, while its sink

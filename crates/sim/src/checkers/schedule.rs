@@ -175,13 +175,16 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
     {
         let (name, interval) = (truth.name(target), edition.interval);
         let least = (interval * 45 / 100).min(SECOND * 49 / 10);
+        // While no pass counts, the nodes yield the target and all check it.
+        let waits = truth.nodes().map(|it| truth.lacks_witness(it.0, target));
+        let healthy = truth.healthy(target) - &waits.collect();
         // While the owner fails to reach a target, another node may take it over and overlap.
-        let steady = ((truth.healthy(target) & &truth.united) - &truth.imperfect() - &unsettled)
+        let steady = ((healthy.clone() & &truth.united) - &truth.imperfect() - &unsettled)
             .held(interval * 2 + CATCH_UP);
         // A new process cannot know which checks were made before it started.
         let boots = truth.nodes().flat_map(|(_, it)| &it.boots);
         let restarts = Spans::after(boots.map(|it| it.from), interval + takeover);
-        let unsure = truth.healthy(target).complement() | &troubled | &restarts;
+        let unsure = healthy.complement() | &troubled | &restarts;
         let mut problems = Vec::new();
         for checks in truth.checks(target, edition).into_values() {
             let mut last_by_node = BTreeMap::new();

@@ -258,6 +258,7 @@ pub(super) fn no_false_stale(truth: &Truth<'_>, violations: &mut Violations) {
             .filter_map(|(node, record)| {
                 let passes = verdicts[node].when(|it| *it == Some(Verdict::Up))
                     & &truth.has_reported(target, edition);
+                let passes = passes - &truth.lacks_witness(node, target);
                 let due = (passes & &truth.lists(node, target, edition) & &settled).held(limit);
                 Some((
                     (due & &record.shows(target, |it| it.is_stale)).first()?,
@@ -279,7 +280,7 @@ pub(super) fn no_false_stale(truth: &Truth<'_>, violations: &mut Violations) {
 
 pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
     let settled = (truth.unsettled() | &truth.reconnecting()).complement();
-    let looks_reset = truth.looks_reset();
+    let looks_lost = truth.looks_reset() | &truth.looks_offline();
     let edits = Spans::after(edits(truth), SECOND * 3 + truth.transfer_time());
     for (target, edition) in truth.editions() {
         let verdicts = truth.verdicts(target, edition);
@@ -317,12 +318,12 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
                         truth.failing(target).recently(up).extended_by(&apart) & &apart
                     }
                     None => held.clone(),
-                };
+                } | &truth.lacks_witness(node, target);
                 let can_confirm =
                     has_quorum(truth, node, edition) - &truth.lossy.recently(SECOND * 15);
                 // A partial outage does not become a full one when the other zones are lost.
                 let fails =
-                    sees(Verdict::Down) - &truth.lost_support(node, target, edition) - &looks_reset;
+                    sees(Verdict::Down) - &truth.lost_support(node, target, edition) - &looks_lost;
                 let rules: [(Spans, &str, Predicate); 5] = [
                     (fails.held(down), "fails", |it| it.state.is_outage()),
                     (

@@ -242,13 +242,6 @@ impl<'a> Truth<'a> {
         effects.map(extent).collect()
     }
 
-    /// When a sink and a target both refuse connections, which looks like a router that resets
-    /// them.
-    pub(super) fn looks_reset(&self) -> Spans {
-        let refusals = self.during(|it| it == Action::Refuse).recently(SECOND * 6);
-        (self.during(|it| it == Action::SinkDown) & &refusals).recently(SECOND * 8)
-    }
-
     /// When a step of this kind is in effect for one subject.
     pub(super) fn spans(&self, action: Action, index: usize) -> Spans {
         spans(self.env, action, index)
@@ -313,7 +306,7 @@ impl<'a> Truth<'a> {
             let verdicts = self.verdicts(target, edition);
             verdicts[node].when(|it| *it != Some(Verdict::Up)) | &self.lacks_zone(node, edition)
         });
-        doubts.collect::<Spans>().complement()
+        doubts.collect::<Spans>().complement() - &self.lacks_witness(node, target)
     }
 
     /// When a node may have no results from one of the zones of a target with `each`.

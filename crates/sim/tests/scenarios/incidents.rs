@@ -323,6 +323,36 @@ fn a_node_that_has_never_seen_an_outage_does_not_end_it() {
 }
 
 #[test]
+fn a_restart_of_all_nodes_that_saw_an_outage_does_not_end_it() {
+    // With `confirm=1` and in a pair, the votes are tied and the outage is unconfirmed.
+    let cases = [(5, 2, "n1,n2,n3"), (3, 1, "n1"), (2, 2, "n1")];
+    let steps = ["100s..110s stop", "100s..190s stop", "100s..190s kill"];
+    for ((count, confirm, by), step) in cases.into_iter().flat_map(|it| steps.map(|s| (it, s))) {
+        let text = format!(
+            "end 400s\nnode n count={count}\ntarget web count=10 interval=5s confirm={confirm}\n\
+             sink hook\n20s..300s refuse web* by={by}\n{step} {by}"
+        );
+        let alerts = alerts(&holds(&text), "web");
+        let ends = Vec::from_iter(alerts.iter().filter(|it| !it.1).map(|it| it.0));
+        assert!(!ends.is_empty(), "{text}: {alerts:?}");
+        let is_timely = |at: &u64| (300..345).contains(at);
+        assert!(ends.iter().all(is_timely), "{text}: {alerts:?}");
+    }
+}
+
+#[test]
+fn an_outage_that_only_dead_nodes_could_see_lasts_until_they_are_forgotten() {
+    let run = holds(
+        "end 600s\nnode n count=3\ntarget web count=3 interval=5s\nsink hook\n\
+         20s..200s refuse web* by=n1,n2\n100s.. kill n1,n2\n500s forget n1,n2",
+    );
+    let alerts = alerts(&run, "web");
+    let ends = Vec::from_iter(alerts.iter().filter(|it| !it.1).map(|it| it.0));
+    assert!(!ends.is_empty(), "{alerts:?}");
+    assert!(ends.iter().all(|at| (500..545).contains(at)), "{alerts:?}");
+}
+
+#[test]
 fn a_node_that_joins_does_not_end_an_outage_that_the_others_still_see() {
     let text = "end 300s\nnode n count=4\ntarget web count=12 interval=5s\nsink hook\n\
                 0s..100s kill n4\n20s..200s refuse web* by=n1,n2,n3";
@@ -335,7 +365,7 @@ fn a_node_that_joins_does_not_end_an_outage_that_the_others_still_see() {
 #[test]
 fn an_outage_ends_although_the_nodes_that_saw_it_are_gone() {
     let run = holds(
-        "end 200s\nnode n count=7\ntarget web count=14 interval=5s confirm=1\nsink hook\n\
+        "end 280s\nnode n count=7\ntarget web count=14 interval=5s confirm=1\nsink hook\n\
          20s..100s refuse web*\n100s.. kill n1,n2,n3",
     );
     let ends = alerts(&run, "web").into_iter().filter(|it| !it.1);
@@ -407,5 +437,50 @@ fn a_job_that_was_late_before_a_restart_or_an_uplink_loss_is_notified_in_time() 
         assert!(matches!(first(&late), Some((..690, true))), "{late}");
         let punctual = format!("605s..630s {fault}");
         assert_eq!(first(&punctual), None, "{punctual}");
+    }
+}
+
+#[test]
+fn a_job_that_became_late_between_two_checks_is_notified_despite_a_restart() {
+    for (start, fault) in [(624, "stop"), (630, "stop"), (636, "kill"), (660, "kill")] {
+        let text = format!(
+            "end 900s\nsite home\nnode n site=home\nsink hook\n\
+             target job every=600s manual=true interval=30s\n10s succeed job\n\
+             {start}s..{}s {fault} n",
+            start + 10
+        );
+        let first = alerts(&holds(&text), "job").first().copied();
+        assert!(matches!(first, Some((..790, true))), "{text}: {first:?}");
+    }
+}
+
+#[test]
+fn a_lost_uplink_is_no_outage_with_fall_1_if_there_is_a_second_host() {
+    for (start, hosts) in [(100, 1), (107, 1), (113, 1), (121, 1), (100, 3)] {
+        let text = format!(
+            "end 600s\nsite home access=nat\nnode n site=home\nsink mail private=true site=home\n\
+             target web interval=30s fall=1\ntarget blog count={hosts} interval=45s fall=1\n\
+             {start}s..300s offline home\n500s.. drop web"
+        );
+        let run = holds(&text);
+        let requests = run.record.notifications.iter();
+        let downs = requests.filter(|it| it.alerts.iter().any(|it| it.state == State::Down));
+        let downs = Vec::from_iter(downs.map(|it| it.at.0 / 1_000_000));
+        assert!(matches!(downs[..], [500..535]), "{text}: {downs:?}");
+    }
+}
+
+#[test]
+fn an_outage_that_looks_like_a_lost_uplink_is_notified_as_a_gap() {
+    let resets = "sink hook\n0s.. sink-down hook\n0s.. refuse web";
+    let silence = "target blog interval=3600s\n20s.. drop blog\n100s.. drop web";
+    for (steps, deadline) in [(resets, 80), (silence, 180)] {
+        let text = format!(
+            "end 300s\nsite home access=nat\nnode n site=home\ntarget web interval=5s\n\
+             sink mail private=true site=home\n{steps}"
+        );
+        let alerts = alerts(&holds(&text), "web");
+        let is_timely = matches!(alerts[..], [(at, true)] if at < deadline);
+        assert!(is_timely, "{text}: {alerts:?}");
     }
 }

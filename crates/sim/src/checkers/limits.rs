@@ -1,0 +1,78 @@
+//! The situations in which no observer could know a target's state. The manual lists them.
+
+use std::collections::BTreeSet;
+
+use base::{Duration, Time};
+
+use super::truth::{SECOND, Truth};
+use crate::record::{Probe, Response};
+use crate::scenario::{Action, Subject};
+use crate::spans::{NEVER, Spans};
+
+/// How long the manual lets an outage wait for the nodes that saw it.
+pub(super) const RESTART_MAX: Duration = Duration::from_mins(2);
+
+impl Truth<'_> {
+    /// When a sink and a target both refuse connections, which looks like a router that resets
+    /// them.
+    pub(super) fn looks_reset(&self) -> Spans {
+        let refusals = self.during(|it| it == Action::Refuse).recently(SECOND * 6);
+        (self.during(|it| it == Action::SinkDown) & &refusals).recently(SECOND * 8)
+    }
+
+    /// When several targets and nothing else lie beyond a single node's uplink, and all are silent.
+    pub(super) fn looks_offline(&self) -> Spans {
+        let env = self.env;
+        let [(_, home)] = env.nodes[..] else {
+            return Spans::default();
+        };
+        let is_remote = |it: &usize| env.targets[*it].site != home && !env.original(*it).is_job();
+        let remote = Vec::from_iter((0..env.targets.len()).filter(is_remote));
+        if remote.len() < 2 || env.sink_sites.iter().any(|it| *it != home) {
+            return Spans::default();
+        }
+        let responds = |target| {
+            self.when(Some((Subject::Target, target)), |_, at| {
+                env.meets(&[Action::Drop], target, 0, at).is_none()
+            })
+        };
+        Spans::from_iter(remote.into_iter().map(responds)).complement()
+    }
+
+    /// The nodes on which a check that started in this period has failed.
+    pub(super) fn saw_failure(&self, target: usize, period: (Time, Time)) -> BTreeSet<usize> {
+        let failed = self.probes_in(target, period);
+        let failed = failed.filter(|it| it.response != Response::Good);
+        failed.map(|it| usize::from(it.node)).collect()
+    }
+
+    fn probes_in(&self, target: usize, period: (Time, Time)) -> impl Iterator<Item = &Probe> {
+        let probes = self.record.probes[target].iter();
+        probes.filter(move |it| (period.0..period.1).contains(&it.at))
+    }
+
+    /// When a node shows an outage that only absent nodes have seen, so that no pass can come from
+    /// where the target failed. Unless the target passed elsewhere meanwhile, the wait is limited.
+    pub(super) fn lacks_witness(&self, node: usize, target: usize) -> Spans {
+        let shown = self.record.nodes[node].shows(target, |it| it.state.is_outage());
+        if self.runs.len() == 1 || shown.first().is_none() || self.env.original(target).is_job() {
+            return Spans::default();
+        }
+        let timeout = self.env.original(target).timeout;
+        let periods = Vec::from_iter(self.failing(target).iter());
+        let ends = periods.iter().skip(1).map(|it| it.0).chain([NEVER]);
+        let of = |(&(from, until), next): (&(Time, Time), Time)| {
+            let witnesses = self.saw_failure(target, (from - timeout, until));
+            let is_alone = self.when(None, |moment, _| {
+                !witnesses.is_empty() && !moment.side(node).any(|it| witnesses.contains(&it))
+            });
+            let waits = is_alone & &Spans::from_iter([(from, next)]) & &self.runs[node];
+            let mut probes = self.probes_in(target, (from, until));
+            match probes.any(|it| it.response == Response::Good) {
+                true => waits,
+                false => waits.clone() - &waits.held(RESTART_MAX),
+            }
+        };
+        periods.iter().zip(ends).map(of).collect::<Spans>() & &shown
+    }
+}
