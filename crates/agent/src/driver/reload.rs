@@ -143,8 +143,7 @@ impl Driver {
                 self.apply_sections();
             }
             Err(errors) => {
-                // Whoever sees the metric or the supervisor's state change looks for the cause in
-                // the log, so that comes first.
+                // Log first, so that the cause is available when the metric shows the failure.
                 for error in &errors {
                     tracing::error!(event = "config_error", "{error}");
                 }
