@@ -296,10 +296,7 @@ impl History {
             self.cell_store.next_roll_up().map(|_| self.now),
             (self.cell_store.pager.unwritten() > 0).then_some(self.flush_at),
             self.replication.deadline(),
-            self.pending_queries
-                .values()
-                .map(|pending_queries| pending_queries.until)
-                .min(),
+            self.query_deadline(),
         ];
         deadlines
             .into_iter()
@@ -367,7 +364,7 @@ impl History {
                 self.flush_at = now + RETRY_EVERY;
             }
         }
-        self.finish_queries();
+        self.expire_queries();
     }
 
     const fn has_new_losses(&self) -> bool {

@@ -46,7 +46,7 @@ pub(super) struct PendingQuery {
     /// By target: whether any copy so far was complete.
     complete: Vec<bool>,
     silent: BTreeSet<Arc<str>>,
-    pub(super) until: Time,
+    until: Time,
 }
 
 impl History {
@@ -132,7 +132,7 @@ impl History {
             self.outputs.push_back(Output::Send(peer, request.encode()));
         }
         let until = self.now + TIMEOUT;
-        self.pending_queries.insert(
+        self.finish_or_wait(
             number,
             PendingQuery {
                 query,
@@ -165,65 +165,67 @@ impl History {
         extension: Option<&Extension>,
     ) {
         let is_skewed = extension.is_some_and(|extension| extension.is_skewed(self.wall));
-        let Some(pending_queries) = self.pending_queries.get_mut(&number) else {
+        let Some(mut pending) = self.pending_queries.remove(&number) else {
             return;
         };
-        pending_queries.silent.remove(peer);
+        pending.silent.remove(peer);
         let mut indexes = BTreeMap::new();
-        for (at, (name, replicas)) in pending_queries.query.targets.iter().enumerate() {
+        for (at, (name, replicas)) in pending.query.targets.iter().enumerate() {
             if replicas.contains(peer) {
                 indexes.insert(*name, at);
-                pending_queries.complete[at] |=
+                pending.complete[at] |=
                     extension.is_none_or(|extension| !extension.incomplete.contains(name));
                 if is_skewed {
-                    mark_partial(
-                        &mut pending_queries.histories[at],
-                        &pending_queries.query.slices,
-                    );
+                    mark_partial(&mut pending.histories[at], &pending.query.slices);
                 }
             }
         }
         for record in records {
             if let Some(at) = indexes.get(&record.name) {
-                let cell = pending_queries.histories[*at]
+                let cell = pending.histories[*at]
                     .entry((record.ring, record.period))
                     .or_default();
                 *cell = cell.or(record.cell);
             }
         }
+        self.finish_or_wait(number, pending);
     }
 
-    /// Emits the results of queries that are complete or have timed out.
-    pub(super) fn finish_queries(&mut self) {
-        let now = self.now;
-        let over = self.pending_queries.extract_if(.., |_, pending_queries| {
-            pending_queries.silent.is_empty() || pending_queries.until <= now
-        });
-        for (
-            _,
-            PendingQuery {
-                query,
-                mut histories,
-                complete,
-                silent,
-                ..
-            },
-        ) in over
+    /// When the oldest query times out. All have the same timeout, and their numbers increase.
+    pub(super) fn query_deadline(&self) -> Option<Time> {
+        self.pending_queries.values().next().map(|it| it.until)
+    }
+
+    /// Emits the results of queries that have timed out.
+    pub(super) fn expire_queries(&mut self) {
+        while self.query_deadline().is_some_and(|at| at <= self.now)
+            && let Some((_, pending)) = self.pending_queries.pop_first()
         {
-            for (at, (_, replicas)) in query.targets.iter().enumerate() {
-                // With an offset, the reader has chosen its window by a wrong clock.
-                if !complete[at]
-                    || self.clock.offset != 0
-                    || replicas.iter().any(|peer| silent.contains(peer))
-                {
-                    mark_partial(&mut histories[at], &query.slices);
-                }
-            }
-            self.outputs.push_back(Output::Told(
-                query.number,
-                histories,
-                silent.into_iter().collect(),
-            ));
+            self.finish_query(pending);
         }
+    }
+
+    fn finish_or_wait(&mut self, number: u64, pending: PendingQuery) {
+        if pending.silent.is_empty() {
+            self.finish_query(pending);
+        } else {
+            self.pending_queries.insert(number, pending);
+        }
+    }
+
+    fn finish_query(&mut self, pending: PendingQuery) {
+        let (query, mut histories, silent) = (pending.query, pending.histories, pending.silent);
+        for (at, (_, replicas)) in query.targets.iter().enumerate() {
+            // With an offset, the reader has chosen its window by a wrong clock.
+            if !pending.complete[at]
+                || self.clock.offset != 0
+                || replicas.iter().any(|peer| silent.contains(peer))
+            {
+                mark_partial(&mut histories[at], &query.slices);
+            }
+        }
+        let silent = silent.into_iter().collect();
+        self.outputs
+            .push_back(Output::Told(query.number, histories, silent));
     }
 }
