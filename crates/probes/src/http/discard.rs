@@ -14,8 +14,8 @@ use crate::Run;
 /// How long a stream is read. Most servers log an aborted request if the client disconnects earlier.
 pub(crate) const STREAM_TIMEOUT: Duration = Duration::from_millis(100);
 const STREAM_BYTES_MAX: u64 = 64 << 10;
-/// Bounds the traffic of checking a download.
-const BYTES_MAX: u64 = 1 << 20;
+/// Bounds the traffic of checking a download that is announced to exceed `max_body`.
+const DOWNLOAD_BYTES_MAX: u64 = 1 << 20;
 
 /// `next` reads once, and returns whether the response is complete. Only the time for a small body
 /// counts as latency.
@@ -36,9 +36,13 @@ pub(super) async fn body(
     }
     let now = Instant::now();
     let halfway = now + run.until.saturating_duration_since(now) / 2;
+    let bytes_max = match response.expected_size() > response.max_body() as usize {
+        true => DOWNLOAD_BYTES_MAX,
+        false => u64::from(response.max_body()),
+    };
     while !next(response).await? {
         // If nothing arrives in the second half, the check times out.
-        if response.is_large() && (response.body_bytes() > BYTES_MAX || Instant::now() >= halfway) {
+        if response.is_large() && (response.body_bytes() > bytes_max || Instant::now() >= halfway) {
             break;
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! Native checks, redirects, `/probe` and OAuth token requests all use this module.
 
-use health::{Phase, Reason};
+use health::Phase;
 use net::proxy::proxied_request;
 use net::{Endpoint, ProbeError, Socket, io_error};
 
@@ -61,7 +61,13 @@ pub(crate) async fn http1(
         socket.acknowledge();
         run.reserve(response).await?;
         if response.discards_body() {
-            let next = async |response: &mut Response| receive_discarded(socket, response).await;
+            let next = async |response: &mut Response| {
+                let is_done = receive(socket, response, Phase::Transfer).await?;
+                if !is_done {
+                    socket.acknowledge();
+                }
+                Ok(is_done)
+            };
             return Box::pin(discard::body(run, response, next)).await;
         }
     }
@@ -81,22 +87,4 @@ async fn receive(
         }
     });
     received.await.map_err(|error| io_error(&error, phase))?
-}
-
-/// Like [`receive`], for a body that is not needed.
-async fn receive_discarded(
-    socket: &mut Socket,
-    response: &mut Response,
-) -> Result<bool, ProbeError> {
-    match receive(socket, response, Phase::Transfer).await {
-        // A reset also ends a body that the connection delimits.
-        Err(error) if response.ends_with_connection() && error.reason() == Some(Reason::Reset) => {
-            Ok(true)
-        }
-        Ok(false) => {
-            socket.acknowledge();
-            Ok(false)
-        }
-        result => result,
-    }
 }

@@ -44,8 +44,8 @@ pub(crate) struct ReadOptions {
 /// How a body is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Body {
-    /// Discard it, as `discard.rs` describes.
-    Skip,
+    /// Discard it, as `discard.rs` describes. The field is the highest status that passes.
+    Skip(u16),
     /// Discard it, and do not expect it to end.
     Stream,
     /// Store it. A declared size over the limit fails before the body is read.
@@ -226,13 +226,13 @@ impl Response {
 
     /// Whether the head is complete, and the body is not needed.
     pub(crate) fn discards_body(&self) -> bool {
-        self.stage != Stage::Head && matches!(self.options.body, Body::Skip | Body::Stream)
+        self.stage != Stage::Head && matches!(self.options.body, Body::Skip(_) | Body::Stream)
     }
 
     /// Whether the end of a discarded body does not matter.
     pub(crate) fn is_stream(&self) -> bool {
-        // The status of an error or a redirect explains more than a body that hangs.
-        self.options.body == Body::Stream || self.is_endless || self.status >= 300
+        // A status that fails the check explains more than a body that hangs.
+        self.is_endless || !matches!(self.options.body, Body::Skip(most) if self.status <= most)
     }
 
     /// Whether the body is known to exceed 64 KiB.
@@ -241,11 +241,6 @@ impl Response {
             Stage::Fixed(left) => self.body_bytes.saturating_add(left) > SMALL_MAX,
             _ => self.body_bytes > SMALL_MAX,
         }
-    }
-
-    /// Whether the body ends when the connection closes.
-    pub(crate) fn ends_with_connection(&self) -> bool {
-        self.stage == Stage::UntilClose
     }
 
     /// Whether the connection can be used for another request.
@@ -418,7 +413,7 @@ impl Response {
     fn check_declared_size(&self, size: u64) -> Result<(), ProbeError> {
         match self.options.body {
             Body::Store => self.check_size(size),
-            Body::Skip | Body::Stream | Body::Measure { .. } => Ok(()),
+            Body::Skip(_) | Body::Stream | Body::Measure { .. } => Ok(()),
         }
     }
 
@@ -428,7 +423,7 @@ impl Response {
             _ if size <= u64::from(limit) => return Ok(()),
             Body::Store => "max_body",
             Body::Measure { .. } if limit < u32::MAX => "body_size_limit",
-            Body::Skip | Body::Stream | Body::Measure { .. } => return Ok(()),
+            Body::Skip(_) | Body::Stream | Body::Measure { .. } => return Ok(()),
         };
         let detail = format!("response body has at least {size} bytes ({setting}: {limit})");
         Err(ProbeError::new(Reason::TooLarge, detail))

@@ -135,7 +135,9 @@ impl PreparedHttp {
             body: match (needs_body, self.is_stream) {
                 (true, _) => Body::Store,
                 (false, true) => Body::Stream,
-                (false, false) => Body::Skip,
+                (false, false) => {
+                    Body::Skip(self.status.iter().map(|it| it.1).max().unwrap_or(299))
+                }
             },
             max_body: self.max_body,
         }

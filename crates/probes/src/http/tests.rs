@@ -214,10 +214,38 @@ fn a_body_that_hangs_fails_without_a_body_rule() {
 }
 
 #[test]
+fn the_body_of_an_error_is_awaited_only_if_its_status_is_expected() {
+    for expected in [401, 200] {
+        let address = serve(|mut stream| {
+            read_request(&mut stream);
+            let _ = stream.write_all(b"HTTP/1.1 401 No\r\nContent-Length: 9\r\n\r\nx");
+            read_request(&mut stream);
+        });
+        let mut http = get(address);
+        http.expect.status = [(expected, expected)].into();
+        let outcome = run_probe(Probe::Http(http.into()), std::time::Duration::from_secs(1));
+        let is_timeout = matches!(reason(&outcome), Reason::Timeout(_));
+        assert_eq!(is_timeout, expected == 401, "{outcome:?}");
+    }
+}
+
+#[test]
+fn a_reset_does_not_end_a_body_without_a_length() {
+    let address = serve(|mut stream| {
+        let _ = stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n<html>");
+        // Closing with an unread request sends a reset.
+        std::thread::sleep(std::time::Duration::from_millis(200));
+    });
+    assert_eq!(reason(&run_http(get(address))), Reason::Reset);
+}
+
+#[test]
 fn a_body_that_breaks_off_late_fails_without_a_body_rule() {
     for (head, size) in [
         ("Transfer-Encoding: chunked\r\n\r\nff\r\n", 1),
         ("Content-Length: 300000\r\n\r\n", 200_000),
+        ("Content-Length: 4000000\r\n\r\n", 3_000_000),
+        ("Transfer-Encoding: chunked\r\n\r\nffffff\r\n", 3_000_000),
     ] {
         let address = serve(move |mut stream| {
             read_request(&mut stream);

@@ -43,7 +43,6 @@ const fn row(
     }
 }
 
-const ENOUGH: &str = "only the status is checked, and it was received";
 const ONE_HEADER: &str = "a malformed header is ignored, as in browsers";
 const ADDRESS: &str = "URLs allow this address syntax; the exporter resolves it as a name";
 
@@ -52,9 +51,6 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
     row("framing length as a list", EXPORTER, "", true,
         "the same length several times is one length (RFC 9112, section 6.3)"),
     row("framing empty length", CURL, "", true, "an empty header is ignored"),
-    row("framing empty length, Reset", EXPORTER, "status", true, ENOUGH),
-    row("framing nothing, Reset", CURL, "status", true, ENOUGH),
-    row("framing nothing, Reset", EXPORTER, "status", true, ENOUGH),
     row("framing gzip", EXPORTER, "body", true, "patterns match the decompressed body"),
     row("framing gzip that is none", CURL, "", true,
         "a body without a gzip header is read as it is"),

@@ -55,18 +55,24 @@ impl Framing {
 }
 
 /// Parts of the content types of events, live media and watches.
-const STREAM_TYPES: [&str; 11] = [
+const STREAM_TYPES: [&str; 17] = [
     "text/event-stream",
     "multipart/x-mixed-replace",
     "audio/",
     "video/",
     "application/ogg",
     "ndjson",
-    "application/jsonl",
+    "jsonl",
+    "json-stream",
     "application/json-seq",
     "stream+json",
     "stream=watch",
     "application/grpc",
+    "application/connect+",
+    "application/vnd.amazon.eventstream",
+    "application/vnd.docker.raw-stream",
+    "application/vnd.docker.multiplexed-stream",
+    "mjpeg",
 ];
 
 /// Whether responses with this content type usually do not end.
