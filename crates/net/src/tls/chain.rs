@@ -211,36 +211,38 @@ impl Verifier {
             return None;
         }
         let intermediates_below = u32::try_from(DEPTH - depth).ok()?;
-        let signs = |issuer: &CertificateDer<'_>| {
-            let parsed = X509Certificate::from_der(issuer);
-            // Only webpki evaluates name constraints, so a CA that has any is rejected here.
-            let may = parsed.is_ok_and(|(_, by)| {
-                by.subject() == cert.issuer()
-                    && by.basic_constraints().ok().flatten().is_some_and(|it| {
-                        it.value.ca
-                            && it
-                                .value
-                                .path_len_constraint
-                                .is_none_or(|max| intermediates_below <= max)
-                    })
+        let signs = |issuer: &CertificateDer<'_>, is_root: bool| {
+            X509Certificate::from_der(issuer).is_ok_and(|(_, by)| {
+                let is_authority = match by.basic_constraints() {
+                    Ok(Some(it)) => {
+                        let depth = it.value.path_len_constraint;
+                        it.value.ca && depth.is_none_or(|max| intermediates_below <= max)
+                    }
+                    // Version 1 has no extensions. Like OpenSSL, accept it for a self-issued root.
+                    _ => is_root && by.version() == X509Version::V1 && by.subject() == by.issuer(),
+                };
+                // Only webpki evaluates name constraints, so a CA that has any is rejected here.
+                is_authority
+                    && by.subject() == cert.issuer()
                     && check_validity(&by, now).is_ok()
                     && by.name_constraints().is_ok_and(|limits| limits.is_none())
-            });
-            may && self.is_signed(&cert, issuer)
+                    && self.is_signed(&cert, &by)
+            })
         };
-        if roots.certificates.iter().any(signs) {
+        if roots.certificates.iter().any(|root| signs(root, true)) {
             return Some(expiry_of(below));
         }
         let depth = depth.checked_sub(1)?;
         let mut above = rest
             .iter()
-            .filter(|issuer| *issuer != below && signs(issuer));
+            .filter(|issuer| *issuer != below && signs(issuer, false));
         let end = above.find_map(|issuer| self.build_path(roots, issuer, rest, now, depth))?;
         Some(end.min(expiry_of(below)))
     }
 
-    fn is_signed(&self, cert: &X509Certificate<'_>, issuer: &CertificateDer<'_>) -> bool {
-        let Ok(issuer) = EndEntityCert::try_from(issuer) else {
+    fn is_signed(&self, cert: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
+        let key = SubjectPublicKeyInfoDer::from(issuer.public_key().raw);
+        let Ok(issuer) = RawPublicKeyEntity::try_from(&key) else {
             return false;
         };
         let (text, signature) = (cert.tbs_certificate.as_ref(), &cert.signature_value.data);

@@ -186,7 +186,9 @@ fn identity((chain, key): &(Vec<u8>, Vec<u8>)) -> Result<Identity, String> {
 /// rustls compares the keys by itself, but cannot parse a version 1 certificate, which older
 /// releases of `openssl x509 -req` write by default.
 fn signer((chain, key): &Identity) -> Result<SingleCertAndKey, String> {
-    let key = ring::sign::any_supported_type(key).map_err(|error| error.to_string())?;
+    let key = ring::sign::any_supported_type(key)
+        .or_else(|error| signature::P521Key::parse(key).ok_or(error))
+        .map_err(|error| error.to_string())?;
     let leaf = chain.first().ok_or("the file contains no certificate")?;
     let (_, leaf) = X509Certificate::from_der(leaf).map_err(|error| error.to_string())?;
     if (key.public_key()).is_some_and(|public| *public != *leaf.public_key().raw) {

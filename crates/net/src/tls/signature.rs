@@ -1,20 +1,22 @@
-//! Signature algorithms that `ring` lacks but private CAs use. OpenSSL verifies them.
+//! Signature algorithms that `ring` lacks but private CAs use. OpenSSL provides them.
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use openssl::bn::BigNumContext;
 use openssl::ec::{EcGroup, EcKey, EcPoint};
 use openssl::error::ErrorStack;
 use openssl::hash::MessageDigest;
 use openssl::nid::Nid;
-use openssl::pkey::PKey;
+use openssl::pkey::{PKey, Private};
 use openssl::rsa::{Padding, Rsa};
 use openssl::sign::{RsaPssSaltlen, Verifier};
-use rustls::SignatureScheme;
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring};
 use rustls::pki_types::{
-    AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm, alg_id,
+    AlgorithmIdentifier, InvalidSignature, PrivateKeyDer, SignatureVerificationAlgorithm,
+    SubjectPublicKeyInfoDer, alg_id,
 };
+use rustls::sign::{Signer, SigningKey};
+use rustls::{SignatureAlgorithm, SignatureScheme};
 
 /// The identifier of a key that is restricted to RSA-PSS, without parameters.
 const RSA_PSS_KEY: AlgorithmIdentifier =
@@ -172,5 +174,45 @@ impl SignatureVerificationAlgorithm for Algorithm {
 
     fn signature_alg_id(&self) -> AlgorithmIdentifier {
         self.signature
+    }
+}
+
+/// The key of a client certificate on P-521.
+#[derive(Clone, Debug)]
+pub(super) struct P521Key(PKey<Private>);
+
+impl P521Key {
+    /// `None` for any other kind of key.
+    pub(super) fn parse(der: &PrivateKeyDer<'_>) -> Option<Arc<dyn SigningKey>> {
+        let key = PKey::private_key_from_der(der.secret_der()).ok()?;
+        let curve = key.ec_key().ok()?.group().curve_name()?;
+        (curve == Nid::SECP521R1).then(|| Arc::new(Self(key)) as _)
+    }
+}
+
+impl SigningKey for P521Key {
+    fn choose_scheme(&self, offered: &[SignatureScheme]) -> Option<Box<dyn Signer>> {
+        let is_offered = offered.contains(&self.scheme());
+        is_offered.then(|| Box::new(self.clone()) as _)
+    }
+
+    fn public_key(&self) -> Option<SubjectPublicKeyInfoDer<'_>> {
+        self.0.public_key_to_der().ok().map(Into::into)
+    }
+
+    fn algorithm(&self) -> SignatureAlgorithm {
+        SignatureAlgorithm::ECDSA
+    }
+}
+
+impl Signer for P521Key {
+    fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rustls::Error> {
+        openssl::sign::Signer::new(MessageDigest::sha512(), &self.0)
+            .and_then(|mut signer| signer.sign_oneshot_to_vec(message))
+            .map_err(|error| rustls::Error::General(format!("cannot sign with the key: {error}")))
+    }
+
+    fn scheme(&self) -> SignatureScheme {
+        SignatureScheme::ECDSA_NISTP521_SHA512
     }
 }

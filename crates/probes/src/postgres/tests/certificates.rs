@@ -27,9 +27,14 @@ struct Identity {
     file: NamedTempFile,
 }
 
-/// A root, or with an issuer a leaf. A leaf without an alternative name has version 1.
+/// A root, or with an issuer a leaf. A leaf without an alternative name has version 1, and so has
+/// a root named `old`. The key of `p521` is on that curve.
 fn identity(name: &str, alternative: Option<&str>, issuer: Option<&Identity>) -> Identity {
-    let group = EcGroup::from_curve_name(Nid::X9_62_PRIME256V1).unwrap();
+    let curve = match name {
+        "p521" => Nid::SECP521R1,
+        _ => Nid::X9_62_PRIME256V1,
+    };
+    let group = EcGroup::from_curve_name(curve).unwrap();
     let key = PKey::from_ec_key(EcKey::generate(&group).unwrap()).unwrap();
     let mut subject = X509Name::builder().unwrap();
     subject.append_entry_by_text("CN", name).unwrap();
@@ -47,8 +52,8 @@ fn identity(name: &str, alternative: Option<&str>, issuer: Option<&Identity>) ->
     let context = builder.x509v3_context(None, None);
     let extension = match (alternative, issuer) {
         (Some(name), _) => Some(SubjectAlternativeName::new().dns(name).build(&context)),
-        (None, None) => Some(BasicConstraints::new().critical().ca().build()),
-        (None, Some(_)) => None,
+        (None, None) if name != "old" => Some(BasicConstraints::new().critical().ca().build()),
+        (None, _) => None,
     };
     if let Some(extension) = extension {
         builder.set_version(2).unwrap();
@@ -203,4 +208,27 @@ fn a_version_1_client_certificate_is_sent() {
     let files = format!("cert_file: '{path}', key_file: '{path}'");
     assert_eq!(result(address, "verify-full", &root, &files), ACCEPTED);
     assert_ne!(result(address, "verify-full", &root, ""), ACCEPTED);
+}
+
+#[test]
+fn a_version_1_certificate_may_be_a_root_but_no_intermediate() {
+    let root = identity("old", None, None);
+    let leaf = identity("127.0.0.1", None, Some(&root));
+    let address = server(&leaf, SslVersion::TLS1_3, None);
+    assert_eq!(result(address, "verify-full", &root, ""), ACCEPTED);
+    let namesake = identity("old", None, None);
+    assert_ne!(result(address, "verify-full", &namesake, ""), ACCEPTED);
+    let below = identity("db", None, Some(&leaf));
+    let address = server(&below, SslVersion::TLS1_3, None);
+    assert_ne!(result(address, "verify-ca", &leaf, ""), ACCEPTED);
+}
+
+#[test]
+fn a_client_key_on_p521_is_used() {
+    let root = identity("root", None, None);
+    let [own, client] = ["127.0.0.1", "p521"].map(|name| identity(name, None, Some(&root)));
+    let path = client.file.path().display();
+    let files = format!("cert_file: '{path}', key_file: '{path}'");
+    let address = server(&own, SslVersion::TLS1_3, Some(&root));
+    assert_eq!(result(address, "verify-full", &root, &files), ACCEPTED);
 }
