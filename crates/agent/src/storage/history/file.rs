@@ -75,8 +75,8 @@ fn conversion_of(path: &Path) -> Option<PathBuf> {
     (!is_outdated).then_some(converted)
 }
 
-/// Returns the file to use. A conversion replaces its original after a week, and an outdated one is
-/// deleted.
+/// Returns the file to use. A conversion replaces its original after a week. After a rollback, the
+/// original is imported into it again, which keeps what both releases have recorded.
 fn settle_conversion(path: &Path) -> PathBuf {
     let sum = path.with_extension(ORIGINAL_SUM);
     if let Some(converted) = conversion_of(path) {
@@ -86,11 +86,14 @@ fn settle_conversion(path: &Path) -> PathBuf {
             return converted;
         }
     }
-    // Neither usually exists.
-    let _ = (
-        fs::remove_file(path.with_extension(CONVERTED)),
-        fs::remove_file(sum),
-    );
+    let converted = path.with_extension(CONVERTED);
+    // Neither file usually exists.
+    let _ = match converted.exists() && Format::of(&mut HistoryFile::open(path)) == Ok(Format::One)
+    {
+        true => fs::rename(converted, path.with_extension(MIGRATING)),
+        false => fs::remove_file(converted),
+    };
+    let _ = fs::remove_file(sum);
     path.to_owned()
 }
 
@@ -218,6 +221,8 @@ impl Pages for HistoryFile {
 
 #[cfg(test)]
 mod tests {
+    use health::history::Input;
+
     use super::*;
 
     #[test]
@@ -247,6 +252,21 @@ mod tests {
                 .unwrap()
                 .ends_with(b"tomorrow")
         );
+    }
+
+    #[test]
+    fn a_second_upgrade_keeps_what_was_recorded_before_the_rollback() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(FILE);
+        fs::write(&path, "roundsman hist 1").unwrap();
+        let (mut history, _) = load(&path, Wall(1), 1);
+        finish_migration(&path);
+        history.handle(base::Time::ZERO, Wall(1), Input::Running(true));
+        history.handle(base::Time::ZERO, Wall(1), Input::Checkpoint);
+        assert!(load(&path, Wall(2), 1).0.tally().last_run.is_some());
+        fs::write(&path, "roundsman hist 1\0").unwrap();
+        let (history, is_migrating) = load(&path, Wall(2), 1);
+        assert!(is_migrating && history.tally().last_run.is_some());
     }
 
     #[test]
