@@ -69,6 +69,15 @@ pub fn encode_segment(name: &str) -> String {
     utf8_percent_encode(name, RESERVED).to_string()
 }
 
+/// A target's name as one path segment. A slash at either end is encoded twice, because a proxy
+/// that decodes it would merge it with the slash of the route.
+pub fn encode_target(name: &str) -> String {
+    let start = name.len() - name.trim_start_matches('/').len();
+    let end = name.trim_end_matches('/').len().max(start);
+    let slashes = |count| "%252F".repeat(count);
+    slashes(start) + &encode_segment(&name[start..end]) + &slashes(name.len() - end)
+}
+
 /// `passed`, `failed` or `inconclusive`.
 pub const fn finding_name(finding: Finding) -> &'static str {
     match finding {
@@ -155,6 +164,8 @@ mod tests {
     #[test]
     fn a_name_is_one_segment() {
         assert_eq!(encode_segment("a/b c%ü"), "a%2Fb%20c%25%C3%BC");
+        assert_eq!(encode_target("/a/b//"), "%252Fa%2Fb%252F%252F");
+        assert_eq!(encode_target("/"), "%252F");
     }
 
     #[test]

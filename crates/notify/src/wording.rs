@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, Wall};
-use config_reader::text::{encode_segment, rfc3339};
+use config_reader::text::{encode_target, rfc3339};
 use health::alerting::{Act, End, Item, Kind, Message, Subject};
 use health::{Reason, State};
 use serde_json::{Value, json};
@@ -90,7 +90,7 @@ pub(crate) fn link(items: &[Item], origin: &Origin) -> String {
     let page = &origin.page;
     match items {
         [only] if !only.subject.is_node => {
-            format!("{page}/targets/{}", encode_segment(&only.subject.name))
+            format!("{page}/targets/{}", encode_target(&only.subject.name))
         }
         _ => format!("{page}/"),
     }

@@ -15,6 +15,9 @@ status_page: { url: 'https://status.example/acme/status' }
 targets:
   - { name: 'jobs/http://a/b c', push: 1h, labels: { status_page: Backup } }
   - { name: secret, push: 1h }
+  - { name: /var, push: 1h }
+  - { name: shop/api, push: 1h }
+  - { name: shop/api/, push: 2h }
 ";
 const NAME: &str = "jobs%2Fhttp%3A%2F%2Fa%2Fb%20c";
 
@@ -89,6 +92,20 @@ fn everything_works_behind_nginx_whether_or_not_it_rewrites_the_path() {
         for page in ["/", &format!("/targets/{NAME}"), "/status", "/status/"] {
             assert_links_open(&format!("{base}{page}"));
         }
+        let mut names = Vec::new();
+        for link in links(&format!("{base}/")) {
+            if link.contains("/targets/") && !link.ends_with("/new") {
+                let url = link.replace("/targets/", "/v1/targets/") + "/explain";
+                let text = call("GET", &url).body_mut().read_to_string();
+                let explained: serde_json::Value =
+                    serde_json::from_str(&text.expect("text")).expect("JSON");
+                names.extend(explained["target"].as_str().map(str::to_owned));
+            }
+        }
+        for name in ["/var", "shop/api", "shop/api/"] {
+            assert!(names.iter().any(|it| it == name), "{name} in {names:?}");
+        }
+        assert_eq!(call("POST", &format!("{base}/v1/push/var")).status(), 404);
         for route in ["", "/history", "/badge.svg"] {
             let url = format!("{base}/v1/targets/{NAME}{route}");
             assert_eq!(call("GET", &url).status(), 200, "{url}");
@@ -124,8 +141,12 @@ fn the_public_listener_serves_only_the_public_page() {
         let mut feed = call("GET", &format!("http://{public}/status/feed.atom"));
         let feed = feed.body_mut().read_to_string().expect("text");
         assert!(feed.contains("\"https://status.example/acme/status\"") && !feed.contains("ops."));
-        let badge = format!("http://{public}/v1/targets/{NAME}/badge.svg");
-        assert_eq!(call("GET", &badge).status(), 200);
+        for prefix in ["", "/status", "/acme/status"] {
+            let badge = format!("http://{public}{prefix}/v1/targets/{NAME}/badge.svg");
+            assert_eq!(call("GET", &badge).status(), 200, "{badge}");
+        }
+        let stripped = format!("http://{public}/feed.atom");
+        assert_eq!(call("GET", &stripped).status(), 200);
 
         let unknown = format!("http://{}/acme/status/x", node.address);
         let refusal = ureq::get(unknown)

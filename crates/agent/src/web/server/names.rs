@@ -37,15 +37,15 @@ pub(super) fn rejoin(uri: Uri, is_target: &dyn Fn(&str) -> bool) -> Uri {
     let existing = readings.iter().find_map(|&(before, name, after)| {
         let names = [
             name.to_owned(),
-            with_scheme(name),
-            name.replace(":/", "://"),
+            with_ends(name),
+            with_ends(&with_scheme(name)),
+            with_ends(&name.replace(":/", "://")),
         ];
-        // A slash at either end of the name was merged with that of the route. A request to create a
-        // plain name must not replace such a target.
-        let is_plain = (before, after) == ("/v1/targets/", "") && !name.contains('/');
+        // In a link that a person has written, a slash at either end of the name may have been
+        // merged with that of the route. Only a decoded slash shows that there is such a proxy.
         let end = if after.is_empty() { "" } else { "/" };
         let ends = [("", ""), ("", end), ("/", ""), ("/", end)].into_iter();
-        let mut names = (ends.take(if is_plain { 1 } else { 4 }))
+        let mut names = (ends.take(if name.contains('/') { 4 } else { 1 }))
             .flat_map(|(start, end)| names.each_ref().map(|it| format!("{start}{it}{end}")));
         let exists = |name: &String| is_target(&percent_decode_str(name).decode_utf8_lossy());
         Some((before, names.find(exists)?, after))
@@ -60,6 +60,15 @@ pub(super) fn rejoin(uri: Uri, is_target: &dyn Fn(&str) -> bool) -> Uri {
     format!("{before}{name}{after}{query}")
         .parse()
         .unwrap_or(uri)
+}
+
+/// Restores the slashes that [`config_reader::text::encode_target`] has encoded twice.
+fn with_ends(name: &str) -> String {
+    const SLASH: &str = "%252F";
+    let rest = name.trim_start_matches(SLASH);
+    let middle = rest.trim_end_matches(SLASH);
+    let slashes = |bytes| "/".repeat(bytes / SLASH.len());
+    slashes(name.len() - rest.len()) + middle + &slashes(rest.len() - middle.len())
 }
 
 /// Restores the second slash after `http:` and `https:`.
@@ -86,6 +95,10 @@ mod tests {
             "c/badge.svg",
             "tcp://db",
             "/var",
+            "d/e",
+            "d/e/",
+            "f/",
+            "f%2F",
         ];
         for (path, expected) in [
             ("/targets/x/y?over=1d", "/targets/x%2Fy?over=1d"),
@@ -97,7 +110,12 @@ mod tests {
                 "/targets/vms/http:/h/edit",
                 "/targets/vms%2Fhttp:%2F%2Fh%2F/edit",
             ),
-            ("/v1/push/var", "/v1/push/%2Fvar"),
+            ("/v1/push/var", "/v1/push/var"),
+            ("/v1/push/%252Fvar", "/v1/push/%2Fvar"),
+            ("/targets/d/e/edit", "/targets/d%2Fe/edit"),
+            ("/targets/d/e%252F/edit", "/targets/d%2Fe%2F/edit"),
+            ("/targets/d%2Fe%252F/edit", "/targets/d%2Fe%2F/edit"),
+            ("/targets/f%252F", "/targets/f%252F"),
             ("/v1/targets/var", "/v1/targets/var"),
             ("/targets/tcp:/db", "/targets/tcp:%2F%2Fdb"),
             ("/v1/targets/a/", "/v1/targets/a/"),

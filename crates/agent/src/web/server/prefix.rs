@@ -47,6 +47,9 @@ pub(super) fn below_page(prefix: &str, uri: &Uri, is_root_public: bool) -> Optio
         "/" if is_root_public && uri.path().ends_with('/') => Some(Uri::from_static("/status")),
         // A proxy that publishes the page at `/status/` may strip that.
         path @ ("/feed.atom" | "/logo") if is_root_public => format!("/status{path}").parse().ok(),
+        path if is_root_public && path.starts_with("/status/v1/") => {
+            path_of_badge(&shortened("/status", &short)?)
+        }
         path if path.starts_with("/v1/") && !path.ends_with("/badge.svg") => None,
         _ => public_route(&short).or_else(|| path_of_badge(&short)),
     }

@@ -5,7 +5,7 @@
 use axum::response::Response;
 use base::{Duration, Wall};
 use config::Role;
-use config_reader::text::encode_segment;
+use config_reader::text::encode_target;
 use health::{OpenRow, Selector};
 use maud::{Markup, html};
 
@@ -45,7 +45,7 @@ const DURATIONS: [(&str, &str); 5] = [
 
 /// The path of a target's page.
 pub(super) fn path(name: &str) -> String {
-    format!("/targets/{}", encode_segment(name))
+    format!("/targets/{}", encode_target(name))
 }
 
 pub(super) fn show(viewer: &Viewer, row: &OpenRow) -> Markup {

@@ -8,7 +8,7 @@ mod zones;
 
 use axum::response::Response;
 use base::{Duration, Time, Wall};
-use config_reader::text::encode_segment;
+use config_reader::text::{encode_segment, encode_target};
 use health::{Explanation, Finding, Missing, OpenRow, Row, Source, State as Condition};
 use maud::{Markup, html};
 use probes::target::target_to_json;
@@ -323,7 +323,7 @@ fn one_change(change: &Change, next: Option<&Change>, now: Wall) -> Markup {
 fn definition(details: &TargetDetails) -> Markup {
     let definition = &details.row.definition;
     let json = serde_json::to_string_pretty(&target_to_json(definition)).unwrap_or_default();
-    let api = format!("/v1/targets/{}", encode_segment(details.row.name()));
+    let api = format!("/v1/targets/{}", encode_target(details.row.name()));
     html! {
         section.card.wide aria-label="Definition" {
             h2 { "Definition" }

@@ -1,7 +1,7 @@
 //! The table of targets, a hundred to a page.
 
 use base::{Duration, Time, Wall};
-use config_reader::text::{self, encode_segment};
+use config_reader::text::{self, encode_target};
 use health::history::Past;
 use health::{Finding, OpenRow, Row};
 use maud::{Markup, html};
@@ -106,7 +106,7 @@ fn line(handle: &NodeHandle, row: &OpenRow, past: &Past, (now, wall): (Time, Wal
                 }
             }
             th scope="row" {
-                a href={ "/targets/" (encode_segment(name)) } data-row { (name) }
+                a href={ "/targets/" (encode_target(name)) } data-row { (name) }
                 span.address { (probes::safe_address(&row.definition.probe)) }
                 @if row.is_overall() { (zones(handle, row, now)) }
             }

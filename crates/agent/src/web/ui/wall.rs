@@ -3,7 +3,7 @@
 //! It is limited to 5,000 squares and less than a megabyte. The script downloads it again only when
 //! a square has changed.
 
-use config_reader::text::encode_segment;
+use config_reader::text::encode_target;
 use health::{Row, View};
 use maud::{Markup, html};
 
@@ -62,7 +62,7 @@ fn square(row: &Row, letter: &str) -> Markup {
         _ => row.state().name(),
     };
     html! {
-        a class=(letter) href={ "/targets/" (encode_segment(name)) } tabindex="-1"
+        a class=(letter) href={ "/targets/" (encode_target(name)) } tabindex="-1"
             title={ (name) ": " (label) } aria-label={ (name) " " (label) } {}
     }
 }
