@@ -2,8 +2,8 @@
 //!
 //! Only entries that were new here are forwarded, and never to their sender (Enes and others 2019:
 //! without these two rules deltas cost as much as whole states). Each is sent a bounded number of
-//! times, and only once to each peer while a small cluster has a backlog. If the backlog grows too
-//! large or too old, it is dropped in favour of exchanges, which use streams.
+//! times. While a small cluster has a backlog, only its writer sends it, once to each peer. If the
+//! backlog grows too large or too old, it is dropped in favour of exchanges, which use streams.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -161,6 +161,9 @@ impl Store {
             self.fall_back();
         }
         if self.sends_once() {
+            // Their writers reach so few peers themselves.
+            let waiting = &mut self.push_queue.waiting;
+            waiting.retain(|_, queued| queued.from.is_none());
             for peer in self.random_peers(FEW_PEERS) {
                 self.push_to(peer, true, closings, floors);
             }

@@ -194,6 +194,20 @@ fn a_lost_marker_is_sent_again_without_the_rest_of_the_reset() {
 }
 
 #[test]
+fn in_a_small_cluster_only_its_writer_pushes_a_backlog() {
+    let mut cluster = TestCluster::new(6, 1);
+    cluster.run(5 * SECOND);
+    for n in 0..1_000 {
+        cluster.put(1 + n % 6, &format!("key {n}"), &"x".repeat(200));
+        cluster.run(SECOND / 200);
+    }
+    cluster.run(3 * SECOND);
+    assert!(cluster.are_equal());
+    let sent: u64 = (1..=6).map(|id| cluster.sent(id)).sum();
+    assert!(sent < 1_000 * 200 * 5 * 2, "{sent}");
+}
+
+#[test]
 fn parts_after_a_gap_are_kept_but_their_marker_is_not() {
     let mut cluster = backlog(link(1, 0), 25, 500, false);
     deliver_except(&mut cluster, |packet| part_number(packet) == Some(1));
