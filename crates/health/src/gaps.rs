@@ -19,7 +19,7 @@ use crate::outcome::{Doubt, Reason};
 const GRACE: Duration = Duration::from_secs(25);
 /// Shorter for `push` targets, which have had their own grace period before the gap opens.
 const GRACE_OF_JOBS: Duration = Duration::from_secs(10);
-/// A gap from before a restart becomes an incident no sooner, in case the node is still connecting.
+/// No gap becomes an incident sooner, in case a restarted node is still connecting.
 pub(crate) const GRACE_OF_RESUMED: Duration = Duration::from_secs(5);
 /// A gap that is overdue by this much, and never became an incident, predates a long downtime.
 const OVERDUE_MAX: Duration = Duration::from_mins(1);
@@ -40,6 +40,8 @@ pub(crate) struct Cause {
     /// The same for all targets with this cause.
     pub(crate) reason: Arc<str>,
     pub(crate) detail: Option<Arc<str>>,
+    /// For how long the target had been failing or passed between nodes before this was known.
+    pub(crate) delay: Duration,
 }
 
 impl Cause {
@@ -51,20 +53,25 @@ impl Cause {
             _ => doubt.words(),
         };
         let detail = detail.map(|text| String::from_iter(text.chars().take(DETAIL_MAX)).into());
-        let reason = reason.into();
-        Self { reason, detail }
+        Self::new(reason, detail)
+    }
+
+    pub(crate) fn new(reason: &str, detail: Option<Arc<str>>) -> Self {
+        Self {
+            reason: reason.into(),
+            detail,
+            delay: Duration::ZERO,
+        }
     }
 
     /// None of the target's zones has a live node.
     pub(crate) fn no_live_node(detail: Option<Arc<str>>) -> Self {
-        let reason = Reason::NoLiveNode.words().into();
-        Self { reason, detail }
+        Self::new(&Reason::NoLiveNode.words(), detail)
     }
 
     /// The target can be checked again, but has no result yet.
     pub(crate) fn no_result() -> Self {
-        let (reason, detail) = (Reason::Unchecked.words().into(), None);
-        Self { reason, detail }
+        Self::new(&Reason::Unchecked.words(), None)
     }
 
     pub(crate) fn is_no_uplink(&self) -> bool {
@@ -130,8 +137,9 @@ impl Gaps {
             let since = inherited.map_or(wall, |it| it.since.max(floor).min(wall));
             if since < wall {
                 let left = u64::try_from(after(since, wait).0.saturating_sub(wall.0));
-                wait = Duration::from_millis(left.unwrap_or(0)).max(GRACE_OF_RESUMED);
+                wait = Duration::from_millis(left.unwrap_or(0));
             }
+            let wait = wait.saturating_sub(cause.delay).max(GRACE_OF_RESUMED);
             self.timers.insert((now + wait, slot));
             let reason = Arc::clone(&cause.reason);
             let group = self.groups.entry(Arc::clone(&reason)).or_default();

@@ -15,9 +15,10 @@ use faults::Family;
 pub type Generator = fn(u64) -> Scenario;
 
 /// Every generator, by name.
-pub const ALL: [(&str, Generator); 5] = [
+pub const ALL: [(&str, Generator); 6] = [
     ("mixed", mixed),
     ("disaster", disaster),
+    ("slow", slow),
     ("churn", churn),
     ("lone", lone),
     ("bulk", bulk),
@@ -135,6 +136,23 @@ pub fn disaster(seed: u64) -> Scenario {
         (draw.window.0, draw.lengths) = (seconds(80), &[(100, 8_000)]);
         draw.faults(&[Family::Restart, Family::Crash], 1);
     }
+    draw.finish()
+}
+
+/// Like [`disaster`], with intervals that are long beside the constants of the time limits, and
+/// with more nodes.
+#[must_use]
+pub fn slow(seed: u64) -> Scenario {
+    let mut draw = Draw::new("slow", seed, (70, 480), 660);
+    draw.lengths = &[(20_000, 60_000), (260_000, 330_000), (260_000, 330_000)];
+    let nodes = draw.pick(&[1, 2, 3, 3, 5, 7]);
+    draw.sites(nodes);
+    draw.targets(&[30_000, 60_000]);
+    draw.sinks();
+    let count = draw.pick(&[1, 1, 2]);
+    draw.faults(&Family::OF_SITES, count);
+    let count = draw.between(0, 2);
+    draw.outages(count);
     draw.finish()
 }
 

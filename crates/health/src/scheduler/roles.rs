@@ -109,7 +109,7 @@ impl Scheduler {
         let definition = row.scheduled();
         let ignores_phase = Defect::TakeoverWithoutPhase.is_in(cx.defect);
         let active = ActiveCheck {
-            counters: self.inherit_streak(cx.now, row, definition.rule),
+            counters: self.inherit_streak(cx.now, row, definition.rule, role),
             last_start: self.stopped.remove(slot).unwrap_or_default(),
             interval: definition.interval,
             rule: definition.rule,

@@ -47,6 +47,8 @@ struct Ring {
     lap: u64,
     /// No due time at or before this is returned again.
     done: u64,
+    /// Due times up to this one are late only because the clock has jumped over them.
+    jumped_to: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -160,9 +162,15 @@ impl Schedule {
         self.order.first().map(|&(due, _)| due)
     }
 
-    /// The node clock jumped to `now`: continues from there without making up for any check.
+    /// The node clock jumped to `now`: continues from there. The checks that a short jump has
+    /// passed over stay due, because their targets would wait for almost two intervals.
     pub(super) fn anchor(&mut self, now: NodeTime) {
         for ring in self.rings.values_mut() {
+            ring.jumped_to = now.0;
+            let passed = ring.due().and_then(|due| now.0.checked_sub(due.0));
+            if passed.is_some_and(|it| it < ring.interval / 2) {
+                continue;
+            }
             ring.done = now.0;
             ring.find_cursor();
         }
@@ -179,6 +187,7 @@ impl Ring {
             cursor: (0, 0),
             lap: 0,
             done: now.0,
+            jumped_to: 0,
         }
     }
 
@@ -263,7 +272,7 @@ impl Ring {
         if due > now {
             return None;
         }
-        if now.0 - due.0 > tolerance {
+        if now.0.saturating_sub(due.0.max(self.jumped_to)) > tolerance {
             return Some(Next::Missed(self.skip_to(now.0 - tolerance)));
         }
         let (at, index) = self.cursor;

@@ -118,10 +118,21 @@ impl Scheduler {
     }
 
     /// The first counters of a target that is checked here from now on.
-    pub(super) fn inherit_streak(&mut self, now: Time, row: &Row, rule: Rule) -> Counters {
+    pub(super) fn inherit_streak(
+        &mut self,
+        now: Time,
+        row: &Row,
+        rule: Rule,
+        role: Role,
+    ) -> Counters {
         let mut counters = Counters::new(row.state());
+        let received = match role {
+            // It needs the streak again if the suspicion is refuted and the owner fails later.
+            Role::ActiveStandby => self.streaks.received.get(row.name()).cloned(),
+            _ => self.streaks.received.remove(row.name()),
+        };
         // A streak counts from one particular status and is void after a transition.
-        if let Some((at, streak)) = self.streaks.received.remove(row.name())
+        if let Some((at, streak)) = received
             && is_valid(row, now.since(at))
             && streak.transition == row.transition()
         {

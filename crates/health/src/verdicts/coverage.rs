@@ -98,7 +98,7 @@ impl Verdicts {
             return causes?.into_iter().min_by_key(Cause::is_no_live_node);
         }
         let own = self.yields.cause(slot).cloned();
-        match cx.owned(slot).is_fallback {
+        let cause = match cx.owned(slot).is_fallback {
             true => own.or_else(|| Some(self.cause_of_yields(cx, slot))),
             false if cx.owns(slot) => own,
             false if !self.is_cut_off && !self.lacks_results(cx, slot) => None,
@@ -110,7 +110,8 @@ impl Verdicts {
                 };
                 Some(Cause::of(Doubt::NothingAnswers, detail))
             }
-        }
+        };
+        self.yields.with_relay(cx.now, slot, cause)
     }
 
     /// Whether a recent check has confirmed a target's status. A check by another node must be

@@ -106,7 +106,9 @@ impl Verdicts {
         }
         // Single timeouts are common, so only the last two before a verdict cause a test.
         // After a sleep or a gap, the first one also confirms an old outage.
-        let confirms = counters.state == State::Down && !active.has_result;
+        // A target that another node has yielded must be passed on without delay.
+        let confirms = !active.has_result
+            && (counters.state == State::Down || self.yields.is_relayed(probed.slot));
         let decides = confirms || counters.step(rule, false) == Some(State::Down);
         if decides || counters.step(rule, false) == Some(State::Down) {
             self.suspect_uplink(cx);

@@ -71,24 +71,6 @@ impl Verdicts {
         self.conclude(cx, slot, (before, next), (reason, detail));
     }
 
-    fn count_inconclusive(
-        &mut self,
-        cx: &mut Context<'_>,
-        slot: Slot,
-        doubt: Doubt,
-        detail: Option<Arc<str>>,
-    ) {
-        let active = &mut cx.active[slot.index()];
-        active.has_result = false;
-        if doubt == Doubt::NothingAnswers && active.counters.failures > 0 {
-            // The uplink may have caused the failures before it was found to be lost.
-            active.counters = Counters::new(active.counters.state);
-            self.effects.push_back(Effect::CountersChanged(slot));
-            cx.cluster.vote_rounds.drop(slot);
-        }
-        self.note_inconclusive(cx, slot, doubt, detail);
-    }
-
     /// Acts on a conclusive outcome. `before` are the counters before it, `next` the new state that
     /// they call for, if any.
     pub(super) fn conclude(

@@ -18,6 +18,7 @@ use crate::context::Context;
 use crate::defect::Defect;
 use crate::gaps::Cause;
 use crate::outcome::Doubt;
+use crate::verdict::Counters;
 
 /// How long a target stays yielded while another node checks it.
 const YIELD: Duration = Duration::from_mins(10);
@@ -28,6 +29,9 @@ const AFTER_RETURN: Duration = Duration::from_mins(1);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// A node that has received nothing from any peer for this long has no peer to yield to.
 const CONTACT: Duration = Duration::from_millis(2_500);
+/// A node that takes over a yielded target yields it too within this time and the check's timeout,
+/// unless it gets a result.
+const PASS_ON_MAX: Duration = Duration::from_secs(20);
 
 /// Why a node yields one of its targets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +44,19 @@ pub(super) enum Unable {
     Inherited,
 }
 
+/// A target that one node after another is yielding for lack of a result. Its gap must not wait
+/// until it has passed every node.
+#[derive(Debug)]
+struct Relay {
+    /// The first yield, and its cause.
+    began: Time,
+    cause: Cause,
+    /// Until when the current owner may yield it too.
+    until: Time,
+    /// It has lasted for longer than one node needs.
+    is_long: bool,
+}
+
 /// The yields of all nodes, and this node's inconclusive checks.
 #[derive(Debug, Default)]
 pub(crate) struct Yields {
@@ -49,7 +66,8 @@ pub(crate) struct Yields {
     yielded: BTreeMap<Arc<str>, (Time, Unable)>,
     /// The targets that have had no result here since an inconclusive check: since when, and why.
     inconclusive: BTreeMap<Slot, (Time, Cause)>,
-    /// Those of them that have failed here since then, often enough for a verdict.
+    relays: BTreeMap<Slot, Relay>,
+    /// The inconclusive targets that have failed here since then, often enough for a verdict.
     failed: BTreeSet<Slot>,
     /// When such checks are repeated ahead of the schedule.
     retries: BTreeSet<(Time, Slot)>,
@@ -61,6 +79,21 @@ impl Yields {
     /// Why the last check of a target had no result, if it had none.
     pub(crate) fn cause(&self, slot: Slot) -> Option<&Cause> {
         self.inconclusive.get(&slot).map(|(_, cause)| cause)
+    }
+
+    /// Whether a target has just been yielded for lack of a result.
+    pub(super) fn is_relayed(&self, slot: Slot) -> bool {
+        self.relays.contains_key(&slot)
+    }
+
+    /// Adds the duration of a target's relay to the cause of its gap. A long relay is a cause itself.
+    pub(super) fn with_relay(&self, now: Time, slot: Slot, cause: Option<Cause>) -> Option<Cause> {
+        let Some(relay) = self.relays.get(&slot) else {
+            return cause;
+        };
+        let mut cause = cause.or_else(|| relay.is_long.then(|| relay.cause.clone()))?;
+        cause.delay = cause.delay.max(relay.cause.delay + now.since(relay.began));
+        Some(cause)
     }
 
     /// The nodes that have yielded a target.
@@ -86,7 +119,11 @@ impl Yields {
     /// Forgets the inconclusive checks of a target, and returns whether there were any.
     pub(super) fn remove(&mut self, slot: Slot) -> bool {
         self.failed.remove(&slot);
-        self.inconclusive.remove(&slot).is_some()
+        let inconclusive = self.inconclusive.remove(&slot);
+        if let Some((since, _)) = inconclusive {
+            self.retries.remove(&(since + RETRY_AFTER, slot));
+        }
+        self.relays.remove(&slot).is_some() || inconclusive.is_some()
     }
 
     /// Notes a standby's verdict, and returns whether it is not its first.
@@ -104,15 +141,18 @@ impl Yields {
 fn encode(cause: &Cause) -> Vec<u8> {
     let mut w = Writer::new();
     w.bytes(cause.reason.as_bytes());
-    cause.detail.iter().for_each(|it| w.bytes(it.as_bytes()));
+    w.bytes(cause.detail.as_deref().unwrap_or_default().as_bytes());
+    w.number(cause.delay.as_secs());
     w.finish()
 }
 
 fn decode(bytes: &[u8]) -> Option<Cause> {
     let mut r = Reader::new(bytes);
-    let reason = r.text().ok()?.into();
-    let detail = r.text().ok().map(Arc::from);
-    Some(Cause { reason, detail })
+    let reason = r.text().ok()?;
+    let detail = r.text().ok().filter(|it| !it.is_empty());
+    let mut cause = Cause::new(reason, detail.map(Arc::from));
+    cause.delay = Duration::from_secs(r.number().unwrap_or(0).min(u32::MAX.into()));
+    Some(cause)
 }
 
 impl Verdicts {
@@ -127,9 +167,8 @@ impl Verdicts {
         let now = cx.now;
         let is_unable = cx.cluster.store.get(key).is_some();
         let nodes = self.yields.unable.entry(Arc::clone(target)).or_default();
-        if is_unable {
-            nodes.insert(Arc::clone(node));
-        } else {
+        let is_new = is_unable && nodes.insert(Arc::clone(node));
+        if !is_unable {
             nodes.remove(node);
         }
         if nodes.is_empty() {
@@ -147,6 +186,17 @@ impl Verdicts {
         }
         if let Some(entry) = cx.known(target) {
             let slot = entry.slot;
+            if is_new && let Some(cause) = cx.cluster.store.get(key).and_then(decode) {
+                let step = PASS_ON_MAX + cx.row(slot).pace().1;
+                let relay = self.yields.relays.entry(slot).or_insert(Relay {
+                    began: now,
+                    cause,
+                    until: now,
+                    is_long: false,
+                });
+                (relay.until, relay.is_long) = (now + step, now.since(relay.began) > step);
+                self.effects.push_back(Effect::GapChanged(slot));
+            }
             let input = ownership::Input::Unable(slot, Arc::clone(node), is_unable);
             cx.cluster.own_target(now, input);
         }
@@ -189,14 +239,24 @@ impl Verdicts {
     }
 
     /// Handles an inconclusive check. Another node may be able to get a result.
-    pub(super) fn note_inconclusive(
+    pub(super) fn count_inconclusive(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
         doubt: Doubt,
         detail: Option<Arc<str>>,
     ) {
-        let (now, cause) = (cx.now, Cause::of(doubt, detail));
+        let (now, mut cause) = (cx.now, Cause::of(doubt, detail));
+        let active = &mut cx.active[slot.index()];
+        let failures = active.counters.failures.min(active.rule.fall - 1);
+        cause.delay = active.interval * u32::from(failures);
+        active.has_result = false;
+        if doubt == Doubt::NothingAnswers && active.counters.failures > 0 {
+            // The uplink may have caused the failures before it was found to be lost.
+            active.counters = Counters::new(active.counters.state);
+            self.effects.push_back(Effect::CountersChanged(slot));
+            cx.cluster.vote_rounds.drop(slot);
+        }
         let known = self.yields.inconclusive.get(&slot);
         let since = known.map_or(now, |(since, _)| *since);
         if known.is_none() {
@@ -224,6 +284,12 @@ impl Verdicts {
             self.yields.retries.pop_first();
             self.effects.push_back(Effect::CheckSoon(slot));
         }
+        let held = self
+            .yields
+            .relays
+            .extract_if(.., |_, it| it.until <= cx.now);
+        self.effects
+            .extend(held.map(|(slot, _)| Effect::GapChanged(slot)));
         if self.uplink.is_contradicted() {
             // This node may have yielded everything, and needs a response to take it back.
             let Yields { yielded, tried, .. } = &mut self.yields;

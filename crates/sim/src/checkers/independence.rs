@@ -85,6 +85,7 @@ pub fn check_independence(
     };
     let restarts = env.effects.iter().filter(|it| it.step.unrelated);
     let restarts = restarts.flat_map(|it| it.on.iter().map(move |&node| (it, node)));
+    let loses_addresses = (restarts.clone()).any(|(it, node)| !env.has_dns(node, it.until));
     let silenced: Spans = restarts.map(silence).collect();
     let mut violations = Violations(Vec::new());
     for (sink, alertname, name) in subjects {
@@ -116,6 +117,11 @@ pub fn check_independence(
             false if alertname == ZONE_UNREACHABLE => differs - &silenced,
             false => differs,
         };
+        // A restart empties the resolver's cache, so no check is possible without a name server.
+        let is_named = target.is_some_and(|it| env.original(it).by_name);
+        if is_named && loses_addresses {
+            continue;
+        }
         // A target that never fails is notified in both runs or in neither, whenever that is.
         let never_fails = target.is_some_and(|it| truths[0].failing(it).first().is_none());
         let is_in_one = with.first().is_some() != without.first().is_some();

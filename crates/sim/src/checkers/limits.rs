@@ -58,11 +58,18 @@ impl Truth<'_> {
         if self.runs.len() == 1 || shown.first().is_none() || self.env.original(target).is_job() {
             return Spans::default();
         }
-        let timeout = self.env.original(target).timeout;
+        let original = self.env.original(target);
         let periods = Vec::from_iter(self.failing(target).iter());
         let ends = periods.iter().skip(1).map(|it| it.0).chain([NEVER]);
         let of = |(&(from, until), next): (&(Time, Time), Time)| {
-            let witnesses = self.saw_failure(target, (from - timeout, until));
+            let mut witnesses = self.saw_failure(target, (from - original.timeout, until));
+            if original.confirm == 0 {
+                // Without votes, only the last owner is on record.
+                let last = self
+                    .probes_in(target, (from - original.timeout, until))
+                    .last();
+                witnesses.retain(|node| last.is_some_and(|it| usize::from(it.node) == *node));
+            }
             let is_alone = self.when(None, |moment, _| {
                 !witnesses.is_empty() && !moment.side(node).any(|it| witnesses.contains(&it))
             });

@@ -184,7 +184,12 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
         // A new process cannot know which checks were made before it started.
         let boots = truth.nodes().flat_map(|(_, it)| &it.boots);
         let restarts = Spans::after(boots.map(|it| it.from), interval + takeover);
-        let unsure = healthy.complement() | &troubled | &restarts;
+        // With a long interval, a check without a result is repeated ahead of the schedule.
+        let repeats = match interval > SECOND * 10 {
+            true => lost.recently(interval + SECOND * 10),
+            false => Spans::default(),
+        };
+        let unsure = healthy.complement() | &troubled | &restarts | &repeats;
         let mut problems = Vec::new();
         for checks in truth.checks(target, edition).into_values() {
             let mut last_by_node = BTreeMap::new();
@@ -199,6 +204,7 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
                         && !edits.meets(at, check.at)
                         // A node that is cut off from some peers may be an owner and a voter at once.
                         && !split.contains(check.at)
+                        && !repeats.contains(check.at)
                         && !clocks.recently(SECOND * 2).contains(check.at)
                 });
                 let any = nth

@@ -25,6 +25,11 @@ fn disasters_have_no_new_failure() {
 }
 
 #[test]
+fn scenarios_with_long_intervals_have_no_new_failure() {
+    has_no_new_failures(generators::slow, 40);
+}
+
+#[test]
 fn churn_scenarios_have_no_new_failure() {
     has_no_new_failures(generators::churn, 100);
 }

@@ -29,6 +29,27 @@ fn a_restart_loop_does_not_postpone_the_alert_about_a_gap() {
 }
 
 #[test]
+fn a_lost_uplink_is_notified_in_time_at_any_interval_and_with_any_number_of_nodes() {
+    for (nodes, interval) in [(1, 60), (3, 10), (7, 60), (20, 30)] {
+        let limit = 90 + 3 * interval + 60;
+        let run = holds(&format!(
+            "end {limit}s\nsite home\nnode n count={nodes} site=home\n\
+             target web interval={interval}s timeout=5s\nsink mail private=true site=home\n\
+             sink switch\n90s.. offline home"
+        ));
+        assert_eq!(alerts(&run, "web").len(), 1, "{nodes} nodes, {interval}s");
+    }
+}
+
+#[test]
+fn a_short_step_of_the_clock_skips_no_check() {
+    let run = holds("end 105s\nnode n\ntarget web count=40 interval=60s\n70s.. ahead n delay=20s");
+    for probes in &run.record.probes {
+        assert!(probes.iter().any(|it| it.at.0 > 45_000_000), "{probes:?}");
+    }
+}
+
+#[test]
 fn zones_that_are_stopped_and_started_one_after_the_other_cause_no_alert() {
     let run = holds(
         "end 420s\nnode a zone=a\nnode b zone=b\ntarget db from=b interval=10s\nsink hook\n\
