@@ -322,7 +322,9 @@ impl<'a> Fields<'a> {
     pub fn take(&mut self, key: &'static str) -> Option<Node<'a>> {
         self.known.push(key);
         let place = self.pairs.iter().position(|(k, _)| k.text == key)?;
+        // All entries of these are often commented out. Other keys may have been cut off.
         Some(self.pairs.remove(place).1)
+            .filter(|it| !matches!(key, "labels" | "headers") || !is_empty(it))
     }
 
     /// Converts the value of `key`, if present.

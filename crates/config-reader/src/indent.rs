@@ -1,7 +1,8 @@
 //! Accepts lists, mappings and quoted strings whose further lines are indented too little.
 //!
 //! The YAML specification and our parser reject those, but the Go library of Prometheus and Gatus
-//! ignores indentation inside brackets and quotes, so many files rely on that.
+//! ignores indentation inside brackets and quotes, so many files rely on that. Our parser also
+//! rejects a tab after a key, which is valid.
 
 use saphyr_parser::Parser;
 
@@ -45,7 +46,14 @@ fn indented(text: &str) -> Option<String> {
             }
             continue;
         }
-        let (value, parent) = value_of(line, indent);
+        let spaced = line.replacen(":\t", ": ", 1);
+        let (value, parent) = value_of(&spaced, indent);
+        if let Some(colon) = line.find(":\t").filter(|at| *at < line.len() - value.len()) {
+            let tab = offset - line.len() + colon + 1;
+            out.push_str(&text[copied..tab]);
+            out.push(' ');
+            copied = tab + 1;
+        }
         let mut flow = Flow::default();
         match value.bytes().next() {
             Some(b'|' | b'>') => block = Some(parent.unwrap_or(indent.saturating_sub(1))),
@@ -155,6 +163,10 @@ mod tests {
             (
                 "\u{feff}\"k\": &a {\nt: ['a]',\nit's]}\n",
                 json!({ "k": { "t": list } }),
+            ),
+            (
+                "k:\ta\nl:\t\t'b:\tc'\ns: |\n  d:\te\n",
+                json!({ "k": "a", "l": "b:\tc", "s": "d:\te\n" }),
             ),
             ("k:\n  t: \"a\nb\"\n", json!({ "k": { "t": "a b" } })),
             (

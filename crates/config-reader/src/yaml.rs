@@ -11,7 +11,7 @@ use std::collections::{HashMap, HashSet};
 use base::hash64;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, StrInput};
+use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, StrInput, Tag};
 use serde_json::Value;
 
 use crate::error::Errors;
@@ -226,11 +226,11 @@ impl<'a> Reader<'a> {
         let (event, at) = self.next()?;
         let container = match &event {
             Event::MappingStart(anchor, tag) => {
-                reject_anchor_or_tag(*anchor, tag.is_some(), at, errors);
+                reject_anchor_or_tag(*anchor, is_custom(tag.as_deref()), at, errors);
                 Container::Map
             }
             Event::SequenceStart(anchor, tag) => {
-                reject_anchor_or_tag(*anchor, tag.is_some(), at, errors);
+                reject_anchor_or_tag(*anchor, is_custom(tag.as_deref()), at, errors);
                 Container::List
             }
             _ => {
@@ -281,15 +281,19 @@ impl<'a> Reader<'a> {
 
     /// Fails unless the input ends here.
     pub fn close(&mut self) -> Result<(), SyntaxError> {
+        let mut start = None;
         loop {
             let (event, at) = self.next()?;
             match event {
                 Event::StreamEnd => return Ok(()),
                 Event::DocumentEnd | Event::Nothing => {}
+                // Generated files often end with a separator.
+                Event::DocumentStart(_) => start = Some(at),
+                Event::Scalar(text, ScalarStyle::Plain, ..) if crate::decode::is_null(&text) => {}
                 _ => {
                     let message = "multiple YAML documents are not supported; remove the '---' or split \
                          the file";
-                    return Err(syntax_error(at, message));
+                    return Err(syntax_error(start.unwrap_or(at), message));
                 }
             }
         }
@@ -300,8 +304,9 @@ impl<'a> Reader<'a> {
         self.spend(depth, at)?;
         let (anchor, kind) = match event {
             Event::Scalar(text, style, anchor, tag) => {
-                let plain = style == ScalarStyle::Plain;
-                let refused = self.is_refused(anchor, tag.is_some(), at, errors);
+                let is_string = tag.as_ref().is_some_and(|it| it.suffix == "str");
+                let plain = style == ScalarStyle::Plain && !is_string;
+                let refused = self.is_refused(anchor, is_custom(tag.as_deref()), at, errors);
                 let text = match self.marks_binary && tag.is_some_and(|tag| tag.suffix == "binary")
                 {
                     true => format!("{BINARY_MARK}{text}").into(),
@@ -310,14 +315,14 @@ impl<'a> Reader<'a> {
                 (anchor, refuse_if(refused, Kind::Scalar { text, plain }))
             }
             Event::SequenceStart(anchor, tag) => {
-                let refused = self.is_refused(anchor, tag.is_some(), at, errors);
+                let refused = self.is_refused(anchor, is_custom(tag.as_deref()), at, errors);
                 (
                     anchor,
                     refuse_if(refused, Kind::List(self.items(depth, errors)?)),
                 )
             }
             Event::MappingStart(anchor, tag) => {
-                let refused = self.is_refused(anchor, tag.is_some(), at, errors);
+                let refused = self.is_refused(anchor, is_custom(tag.as_deref()), at, errors);
                 (
                     anchor,
                     refuse_if(refused, Kind::Map(self.pairs(depth, errors)?)),
@@ -581,6 +586,12 @@ fn refuse_if(refused: bool, kind: Kind<'_>) -> Kind<'_> {
     if refused { Kind::Refused } else { kind }
 }
 
+/// Whether a tag does more than name the type that a value has anyway.
+fn is_custom(tag: Option<&Tag>) -> bool {
+    let types = ["str", "int", "float", "bool", "seq", "map"];
+    tag.is_some_and(|it| !it.is_yaml_core_schema() || !types.contains(&&*it.suffix))
+}
+
 /// Reports an anchor or tag, and returns whether there was one.
 fn reject_anchor_or_tag(anchor: usize, tag: bool, at: Position, errors: &mut Errors) -> bool {
     if anchor > 0 {
@@ -588,7 +599,7 @@ fn reject_anchor_or_tag(anchor: usize, tag: bool, at: Position, errors: &mut Err
     }
     if tag {
         let message =
-            "YAML tags are not supported; remove the tag, or quote a value that starts with '!'";
+            "this YAML tag is not supported; remove it, or quote a value that starts with '!'";
         errors.push(at, message.to_owned());
     }
     anchor > 0 || tag
@@ -616,6 +627,10 @@ fn remove_duplicates(pairs: &mut Vec<(Key<'_>, Node<'_>)>, errors: &mut Errors) 
 
 /// The error for a duplicate key.
 pub fn duplicate_key(key: &str, first: Position) -> String {
+    let remedy = match key {
+        "<<" => "list both in one, as in <<: [*a, *b]",
+        _ => "remove one",
+    };
     let key = quote(key);
-    format!("duplicate key {key} (first defined at {first}); remove one")
+    format!("duplicate key {key} (first defined at {first}); {remedy}")
 }

@@ -247,6 +247,9 @@ impl<'a> Builder<'a> {
             return result;
         }
         let node = reader.node(errors)?;
+        if name == "defaults" && config_reader::is_empty(&node) {
+            return Ok(());
+        }
         if matches!(name, "defaults" | "discover") {
             self.written = self.written.wrapping_add(node.hash());
         }

@@ -266,7 +266,9 @@ fn find_defaults<'a>(
     }
     while !reader.ends()? {
         match reader.key(errors)? {
-            Some(key) if key.text == "defaults" => return reader.node(errors).map(Some),
+            Some(key) if key.text == "defaults" => {
+                return Ok(Some(reader.node(errors)?).filter(|it| !config_reader::is_empty(it)));
+            }
             Some(key) if key.text == "targets" => reader.skip()?,
             // Other sections may define anchors that the defaults use.
             Some(_) | None => drop(reader.node(errors)?),

@@ -64,6 +64,19 @@ impl Discovery {
         self.template.defaults.zones()
     }
 
+    /// The names in `depends_on`, apart from those with variables.
+    pub fn parents(&self) -> impl Iterator<Item = &str> {
+        let keys = self.template.keys.iter().filter(|it| it.0 == "depends_on");
+        let items = keys.flat_map(|(_, node)| match &node.kind {
+            Kind::List(items) => items,
+            _ => std::slice::from_ref(node),
+        });
+        items.filter_map(|item| match &item.kind {
+            Kind::Scalar { text, .. } if !text.contains('$') => Some(&**text),
+            _ => None,
+        })
+    }
+
     /// Returns a new fetcher for the list.
     pub fn fetcher(&self) -> Fetcher {
         Fetcher::new(&self.source, self.refresh)

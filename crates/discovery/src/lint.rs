@@ -16,7 +16,10 @@ const USED: [&str; 3] = [HOSTNAME, "__scrape_interval__", "__scrape_timeout__"];
 pub(crate) fn warnings(source: &Source, template: &Template) -> Vec<&'static str> {
     let rules = Vec::from_iter(template.rules.iter().flat_map(Rule::parse));
     let may_exist = |label: &str, earlier: &[Rule]| {
-        source.may_set(label)
+        // A file could hold such a label, but the rule was much more likely copied.
+        let is_foreign =
+            label.starts_with("__meta_kubernetes_") && matches!(source, Source::File(_));
+        source.may_set(label) && !is_foreign
             || IMPLICIT.contains(&label)
             || template.initial.contains_key(label)
             || earlier.iter().any(|rule| rule.may_write(label))

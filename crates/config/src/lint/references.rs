@@ -50,10 +50,14 @@ pub(super) fn check(config: &Config, warn: &mut dyn FnMut(String)) {
     for window in &config.alerting.windows {
         known.matchers(&window.of, &format!("window '{}'", window.name), warn);
     }
-    for target in &config.targets {
+    let of_targets = config.targets.iter().flat_map(|target| {
         let parents = target.alerting.iter().flat_map(|it| &it.depends_on);
-        for parent in parents.filter(|parent| !known.may_be_target(parent)) {
-            let name = &target.name;
+        parents.map(|parent| (&target.name, &**parent))
+    });
+    let sources = config.discover.iter().flat_map(|it| it.iter());
+    let of_sources = sources.flat_map(|it| it.parents().map(|parent| (&it.name, parent)));
+    for (name, parent) in of_targets.chain(of_sources) {
+        if !known.may_be_target(parent) {
             warn(format!(
                 "'{name}' depends on '{parent}', which is not a target in this config"
             ));
@@ -194,11 +198,25 @@ impl<'a> Known<'a> {
     }
 
     fn status_page(&self, warn: &mut dyn FnMut(String)) {
+        let groups = self.config.status_page.iter().flat_map(|it| &it.groups);
+        let listed = groups.flat_map(|(group, all)| all.iter().map(move |it| (&**it, group)));
+        let listed = BTreeMap::from_iter(listed);
         let mut public = BTreeSet::new();
         for target in &self.config.targets {
             let label = |name: &str| target.labels.iter().find(|(key, _)| **key == *name);
             match (label(LABEL), label(GROUP_LABEL)) {
-                (Some((_, value)), _) => public.extend(public_name(&target.name, value)),
+                (Some((_, value)), group) => {
+                    let name = public_name(&target.name, value);
+                    if let (Some(name), Some((_, group))) = (&name, group)
+                        && listed.get(&**name).is_some_and(|it| *it != group)
+                    {
+                        warn(format!(
+                            "'status_page.groups' overrides the label '{GROUP_LABEL}' of '{}'; remove one",
+                            target.name
+                        ));
+                    }
+                    public.extend(name);
+                }
                 (None, Some(_)) => warn(format!(
                     "'{}' has the label '{GROUP_LABEL}', but is not public without the label '{LABEL}'",
                     target.name
@@ -215,12 +233,8 @@ impl<'a> Known<'a> {
                 "the label '{key}' does not publish a target; rename it to '{LABEL}'"
             ));
         }
-        let groups = self.config.status_page.iter().flat_map(|it| &it.groups);
-        for service in groups
-            .flat_map(|(_, services)| services)
-            .filter(|_| self.is_complete)
-        {
-            if !public.contains(&**service) {
+        for service in listed.into_keys().filter(|_| self.is_complete) {
+            if !public.contains(service) {
                 warn(format!(
                     "'status_page.groups' lists '{service}', but no target in this config has that \
                      public name; set the label '{LABEL}' of its targets"

@@ -24,7 +24,13 @@ const RULES: &[(&str, &str)] = &[
     ("method body", "{ http: { url: 'http://a', method: <GET~HEAD>, expect: { body: { matches: ok } } } }"),
     ("status", "{ http: { url: 'http://a', expect: { status: <200~204>, body: { not_matches: error } } } }"),
     ("matches", "{ http: { url: 'http://a', expect: { body: { matches: '<ok~.*>' } } } }"),
-    ("max_body", "{ http: { url: 'http://a', max_body: 1KiB, expect: { <body: { matches: a }~status: 200> } } }"),
+    ("max_body", "{ http: { url: 'http://a', max_body: 1KiB, method: <GET~HEAD> } }"),
+    ("auth", "{ http: { url: 'http://<~u:p@>a', auth: { bearer: { token: t } } } }"),
+    ("ip", "{ dns: { name: a.example, server: 10.0.0.1, ip: <ipv4~ipv6> } }"),
+    ("ip", "{ http: { url: 'http://<a~[::1]>:80/', ip: ipv4 } }"),
+    ("depends_on", "discover: [{ name: vms, file_sd: { files: a.yml }, probe: tcp, depends_on: [<a~b>] }]\ntargets: [{ name: a, tcp: 'a:1' }]"),
+    ("source_labels", "discover: [{ name: vms, file_sd: { files: a.yml }, probe: tcp, relabel_configs: [{ source_labels: [__meta_<~kubernetes_>pod_name], target_label: a }] }]"),
+    ("groups", "status_page: { groups: [{ name: g, services: a }] }\ntargets: [{ name: a, tcp: 'a:1', labels: { status_page: a, status_page_group: <g~h> } }]"),
     ("http2 url", "{ http: { url: '<https~http>://a', http2: true } }"),
     ("keep_alive", "{ http: { url: 'http://a', keep_alive: true, method: <GET~POST> } }"),
     ("resolver", "{ http: { url: 'http://<a~10.0.0.1>', resolver: 10.0.0.53 } }"),
@@ -42,6 +48,7 @@ const RULES: &[(&str, &str)] = &[
     ("command", "node: { exec: true }\ntargets: [{ name: a, exec: <'a | b'~[a, '|', b]> }]"),
     ("exec", "node: { exec: <true~false> }\ntargets: [{ name: a, exec: a }]"),
     ("confirm", "{ tcp: 'a:1', <fall~confirm>: 1 }"),
+    ("allow_targets", "api: { allow_targets: [10.0.0.0/8]<, token: 0123456789abcdef0123456789abcdef~> }"),
     ("weight", "node: { weight: <1~2> }"),
     ("interval grace", "{ push: { every: 1d, grace: 10m }, interval: <1m~24h> }"),
     ("each down_if", "{ tcp: 'a:1', from: { each: [<eu, us~eu>], down_if: any } }"),
@@ -88,20 +95,20 @@ const RULES: &[(&str, &str)] = &[
 #[rustfmt::skip]
 const EXEMPT: &[(&str, &str)] = &[
     ("It selects or contains other keys.",
-     "alerts api auth authorization basic basic_auth bearer cluster dialogue discord discover dns_sd expect \
+     "alerts api authorization basic basic_auth bearer cluster dialogue discord discover dns_sd expect \
       file_sd gotify http http_sd kubernetes_sd maintenance metrics namespaces node ntfy oauth2 pagerduty pushover \
       selectors slack status_page steps targets teams telegram tls_config tokens udp"),
     ("It is always sent or used to connect, so a wrong value makes a check, a list or a delivery fail.",
      "address advertise api_server bearer_token bearer_token_file ca_file cert_file chat client_id client_secret \
       client_secret_file close credentials credentials_file database endpoint_params field file files headers \
-      insecure_skip_verify ip key key_file listen min_version names own_namespace password password_file path proxy \
+      insecure_skip_verify key key_file listen min_version names own_namespace password password_file path proxy \
       proxy_url public_listen query scheme scopes send_hex server server_name service starttls to token token_file \
       token_url topic traceparent uplink user user_file username"),
     ("It is a condition that every result must satisfy. The parser rejects contradictions.",
      "absent any at_least at_most code equals exists expect_hex fail_on_warning greater header json less min_rows \
       not_equals not_matches present rows value"),
     ("It applies to every target, list or node that has it.",
-     "allow_targets every fall logo_file paused probe_modules refresh rise title"),
+     "every fall logo_file paused probe_modules refresh rise title"),
     ("Its effect depends on the entries of a list, which a config does not show.",
      "regex replacement separator"),
 ];

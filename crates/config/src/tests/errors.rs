@@ -168,8 +168,8 @@ fn the_shape_of_a_file_is_checked() {
             &["2:48: 'rise' must be"],
         ),
         (
-            "node: { name: !!str a }",
-            &["1:15: YAML tags are not supported"],
+            "node: { name: !vault a }",
+            &["1:15: this YAML tag is not supported"],
         ),
         (
             "colour: red",

@@ -465,3 +465,19 @@ fn dns_probe_is_a_name_or_a_mapping() {
     assert_eq!(&*whole.matches, ["^10 ".into()]);
     assert!(dns("{ name: old.example, expect: { absent: true } }").absent);
 }
+
+#[test]
+fn empty_collections_type_tags_and_a_final_separator_change_nothing() {
+    let targets = |text: &str| {
+        parse("a.yaml", text, &|_| None)
+            .map(|it| it.targets)
+            .unwrap()
+    };
+    assert_eq!(
+        targets(
+            "defaults:\ntargets: !!seq\n- name: !!str a\n  labels:\n  fall: !!int 2\n  \
+             http:\n    url: http://a\n    headers:\n    # A: b\n---\n"
+        ),
+        targets("targets: [{ name: a, fall: 2, http: 'http://a' }]")
+    );
+}

@@ -1,10 +1,10 @@
 //! Finds the settings of a target that contradict its probe or its limits.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use base::Duration;
 use health::{Definition, DownIf, Locations};
-use net::{Host, endpoint_of};
+use net::{Family, Host, endpoint_of};
 
 use crate::Probe;
 use crate::dialogue::Step;
@@ -51,9 +51,19 @@ pub(super) fn check(
             "a command that is a list runs without a shell; write it as one string in",
         ),
         Probe::Push(push) => lint.rule(
-            definition.interval > push.grace.max(Duration::from_hours(1)),
+            definition.interval > push.grace.max(Duration::from_mins(15)),
             "a late heartbeat is noticed only once per 'interval'; shorten it in",
         ),
+        _ => {}
+    }
+    match probe {
+        Probe::Tcp(it) => lint.family(it.family, &it.address),
+        Probe::Tls(it) => lint.family(it.0.family, &it.0.address),
+        Probe::Udp(it) => lint.family(it.family, &it.address),
+        Probe::Icmp(it) => lint.family(it.family, &it.address),
+        Probe::Grpc(it) => lint.family(it.family, &it.address),
+        Probe::Dns(it) => lint.family(it.family, it.server.as_deref().unwrap_or_default()),
+        Probe::WebSocket(it) => lint.family(it.handshake.family, &it.handshake.url),
         _ => {}
     }
     lint.thresholds(probe);
@@ -62,6 +72,12 @@ pub(super) fn check(
             if zones.len() == 1 && *rule != DownIf::default()),
         "'down_if' has no effect with one zone in 'each'; remove it from",
     );
+}
+
+/// The user, host and port of a URL or an address.
+fn authority(url: &str) -> &str {
+    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
+    rest.split(['/', '?', '#']).next().unwrap_or_default()
 }
 
 fn may_be_record(kind: &str, record: &str) -> bool {
@@ -86,6 +102,20 @@ impl Lint<'_> {
         if is_violated {
             (self.warn)(message);
         }
+    }
+
+    fn family(&mut self, family: Family, address: &str) {
+        let host = authority(address).rsplit('@').next().unwrap_or_default();
+        let ip = host.parse().map(|it: SocketAddr| it.ip());
+        let is_other = match ip.or_else(|_| host.trim_matches(['[', ']']).parse()) {
+            Ok(IpAddr::V4(_)) => matches!(family, Family::PreferV6 | Family::OnlyV6),
+            Ok(IpAddr::V6(_)) => matches!(family, Family::PreferV4 | Family::OnlyV4),
+            Err(_) => false,
+        };
+        self.rule(
+            is_other && self.has_address,
+            "'ip' has no effect on an address of the other family; remove it from",
+        );
     }
 
     fn dialogue(&mut self, steps: &[Step]) {
@@ -143,9 +173,19 @@ impl Lint<'_> {
             "an expected redirect is not followed; remove 'max_redirects' or 'expect.status' from",
         );
         self.rule(
-            !reads_body && http.max_body != Http::MAX_BODY,
-            "'max_body' has no effect without 'expect.body'; remove it from",
+            (http.stream || &*http.method == "HEAD") && http.max_body != Http::MAX_BODY,
+            "'max_body' has no effect with 'stream' or HEAD; remove it from",
         );
+        let sets_header = (http.headers.iter().chain(&http.header_files))
+            .any(|(name, _)| name.eq_ignore_ascii_case("authorization"));
+        self.rule(
+            (http.auth.is_some() || http.oauth2.is_some() || sets_header)
+                && authority(&http.url).contains('@'),
+            "the credentials in the URL are not sent beside others; remove one of them from",
+        );
+        if http.proxy.is_none() && http.oauth2.is_none() {
+            self.family(http.family, &http.url);
+        }
         self.rule(
             captures_body && http.stream,
             "'stream' has no effect in a step that captures from the body; remove it from",
