@@ -231,8 +231,10 @@ impl Response {
 
     /// Whether the end of a discarded body does not matter.
     pub(crate) fn is_stream(&self) -> bool {
-        // A status that fails the check explains more than a body that hangs.
-        self.is_endless || !matches!(self.options.body, Body::Skip(most) if self.status <= most)
+        // A redirect, or a status above all that pass, explains more than a body that hangs.
+        self.is_endless
+            || (300..400).contains(&self.status)
+            || !matches!(self.options.body, Body::Skip(most) if self.status <= most)
     }
 
     /// Whether the body is known to exceed 64 KiB.
