@@ -281,8 +281,13 @@ fn nodes_with_another_key_or_label_are_not_heard() {
     };
     friends[0].wait("friends find each other", || known(&friends[0]) == 2);
     friends[0].wait("strangers are counted", || {
-        friends[0].metric("roundsman_streams_dropped_total{reason=\"key\"}") > 0.0
-            && friends[0].metric("roundsman_streams_dropped_total{reason=\"label\"}") > 0.0
+        let dropped = |reason| {
+            friends[0].metric(&format!(
+                "roundsman_streams_dropped_total{{reason=\"{reason}\"}}"
+            ))
+        };
+        // Two random keys may have the same short id.
+        dropped("key") + dropped("seal") > 0.0 && dropped("label") > 0.0
     });
     assert_eq!(known(&friends[1]), 2);
     assert!(strangers.iter().all(|node| known(node) == 1));

@@ -99,7 +99,7 @@ fn everything_works_behind_nginx_whether_or_not_it_rewrites_the_path() {
                 let text = call("GET", &url).body_mut().read_to_string();
                 let explained: serde_json::Value =
                     serde_json::from_str(&text.expect("text")).expect("JSON");
-                names.extend(explained["target"].as_str().map(str::to_owned));
+                names.extend(explained["target"]["name"].as_str().map(str::to_owned));
             }
         }
         for name in ["/var", "shop/api", "shop/api/"] {

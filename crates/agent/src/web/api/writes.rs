@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base::Version;
-use config_reader::text::encode_segment;
+use config_reader::text::encode_target;
 use discovery::config::FOUND_BY;
 use health::{Answer, Definition, Row};
 use serde_json::{Value, json};
@@ -42,7 +42,7 @@ pub(super) async fn put(
     let definition = probes::target::parse_target(&name, &body, &|_| None)
         .map_err(|errors| Problem::invalid_body(&errors))?;
     let (status, version) = define(handle, definition, &caller.author(handle, "")).await?;
-    let place = format!("/v1/targets/{}", encode_segment(&name));
+    let place = format!("/v1/targets/{}", encode_target(&name));
     let body = Json(written(handle, &name, version));
     Ok((status, [(header::LOCATION, place)], body).into_response())
 }
