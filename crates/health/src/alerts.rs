@@ -71,6 +71,11 @@ use crate::uplink::Avoided;
 const CATCH_UP: Duration = Duration::from_secs(4);
 /// After a partition, it pauses this long so that both sides know each other's nodes and messages.
 const MERGE: Duration = Duration::from_secs(2);
+/// A node that has just started learns within this time what its peers have not delivered.
+const FIRST_SYNC: Duration = Duration::from_secs(5);
+/// Over a lossy link, another sender's record may arrive this long before its incident, or before
+/// its withdrawal after a failed attempt. No recovery is sent meanwhile.
+const RECORD_AHEAD_MAX: Duration = Duration::from_secs(45);
 /// The least time between two evaluations; it grows with the number of subjects.
 const EVALUATE_EVERY: Duration = Duration::from_millis(50);
 const EVALUATE_PER_SUBJECT: Duration = Duration::from_micros(40);
@@ -164,9 +169,8 @@ pub(crate) struct Alerts {
     subjects: BTreeMap<Arc<str>, Arc<Subject>>,
     /// When each flapping subject counts as stable. A wrong wall clock cannot bring this forward.
     stable_at: BTreeMap<Arc<str>, Time>,
-    /// When another node's delivery record arrives before its status, the record counts as open
-    /// until this time.
-    awaited: BTreeMap<Arc<str>, Time>,
+    /// No dead man's switch is called before this, because this node or a sink is catching up.
+    backlog_until: Time,
     silences: Silences,
     /// When this process received each silence.
     silences_received: BTreeMap<Arc<str>, Time>,
@@ -213,7 +217,7 @@ impl Alerts {
             quiet: Arc::new(quiet),
             subjects: BTreeMap::new(),
             stable_at: BTreeMap::new(),
-            awaited: BTreeMap::new(),
+            backlog_until: Time::ZERO,
             silences: Silences::new(patterns),
             silences_received: BTreeMap::new(),
             deliveries: BTreeMap::new(),
@@ -312,12 +316,15 @@ impl Alerts {
         match input {
             Input::Plan(plan) => self.plan(&plan, wall),
             Input::Members(members) => {
+                if self.members.is_none() {
+                    self.backlog_until = now + FIRST_SYNC;
+                }
                 self.members = Some(members);
                 self.order_senders(wall);
             }
             Input::Subject(id, subject) => self.subject(now, wall, id, subject),
             Input::Complete => self.is_complete = true,
-            Input::Stored(key, entries) => self.stored(now, key, &entries),
+            Input::Stored(key, entries) => self.stored((now, wall), key, &entries),
             Input::Safe(write) => self.safe(now, write),
             Input::Answered(id, answer) => self.answered(now, wall, id, &answer),
             Input::Avoid(servers) => self.avoid(servers),
@@ -339,8 +346,7 @@ impl Alerts {
     /// Ends flapping for subjects that have been stable long enough; no input would signal that.
     fn expire_flapping(&mut self, now: Time, wall: Wall) {
         self.stable_at.retain(|_, until| *until > now);
-        self.awaited.retain(|_, until| *until > now);
-        if let Some(until) = self.stable_at.values().chain(self.awaited.values()).min() {
+        if let Some(until) = self.stable_at.values().min() {
             self.wake(*until);
         }
         let mut next = None;
@@ -402,7 +408,7 @@ impl Alerts {
                 is_avoided: (delivery.sink.as_ref()).is_some_and(|sink| {
                     sink.error(&self.avoided).is_some()
                         || delivery.avoided_since.is_some()
-                        || delivery.settled_at > self.evaluated_at
+                        || delivery.settled_at.max(self.backlog_until) > self.evaluated_at
                 }),
             }
         });
@@ -540,6 +546,9 @@ impl Alerts {
             .is_some_and(|s| s.incident(Kind::Flapping).is_some());
         for delivery in self.deliveries.values_mut().filter(|d| d.sink.is_some()) {
             delivery.invalidate(&id);
+            if subject.as_ref().is_some_and(|it| !it.incidents.is_empty()) {
+                delivery.awaited.remove(&id);
+            }
             let records = delivery.records(&id);
             flaps |= records.iter().any(|record| record.kind == Kind::Flapping);
             let was_notified = records
@@ -569,7 +578,7 @@ impl Alerts {
         }
     }
 
-    fn stored(&mut self, now: Time, key: Key, entries: &[Vec<u8>]) {
+    fn stored(&mut self, (now, wall): (Time, Wall), key: Key, entries: &[Vec<u8>]) {
         let newest = entries.last();
         match key {
             Key::Delivery(sink, id) => {
@@ -577,14 +586,17 @@ impl Alerts {
                 let is_out = self.is_out(&id);
                 let delivery = self.deliveries.entry(sink).or_default();
                 delivery.invalidate(&id);
-                let is_new = |new: &DeliveryRecord| {
+                let is_new = |new: &&DeliveryRecord| {
                     let mut known = delivery.records.get(&id).into_iter().flatten();
                     !known.any(|it| (it.kind, it.began) == (new.kind, new.began))
                 };
-                if !is_out && record.iter().any(is_new) {
-                    self.awaited.insert(Arc::clone(&id), now + MERGE);
+                if !is_out && let Some(new) = record.iter().find(is_new) {
+                    let age = Duration::from_millis(wall.0.abs_diff(new.at.0));
+                    let wait = RECORD_AHEAD_MAX.saturating_sub(age).max(MERGE);
+                    delivery.awaited.insert(Arc::clone(&id), now + wait);
                 }
                 if record.is_empty() {
+                    delivery.awaited.remove(&id);
                     delivery.records.remove(&id);
                 } else {
                     delivery.records.insert(id, record);

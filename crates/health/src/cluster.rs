@@ -507,10 +507,13 @@ impl Cluster {
         self.outbox.entry(to).or_default().extend(bytes);
     }
 
-    /// Sends a target's streak counters to its standbys.
-    pub(crate) fn tell_standbys(&mut self, slot: Slot, streak: &Streak) {
-        let standbys = self.ownership.owners(slot).skip(1);
-        let living = standbys.filter_map(|member| self.living(&member.name));
+    /// Sends a target's streak counters to the other nodes among its owner and standbys.
+    pub(crate) fn send_streak(&mut self, slot: Slot, streak: &Streak) {
+        let others = self
+            .ownership
+            .owners(slot)
+            .filter(|it| it.name != self.name);
+        let living = others.filter_map(|member| self.living(&member.name));
         for id in living.collect::<Vec<_>>() {
             self.say(id, &Section::Streak(streak.clone()));
         }

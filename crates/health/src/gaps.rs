@@ -40,7 +40,7 @@ pub(crate) struct Cause {
     /// The same for all targets with this cause.
     pub(crate) reason: Arc<str>,
     pub(crate) detail: Option<Arc<str>>,
-    /// For how long the target had been failing or passed between nodes before this was known.
+    /// For how long the target is known to have had no result. It shortens the gap's wait.
     pub(crate) delay: Duration,
 }
 
@@ -91,6 +91,8 @@ struct Gap {
     reason: Arc<str>,
     /// When it becomes an incident; `None` once it is one.
     due: Option<Time>,
+    /// Since when its zone, whose absence began it, has a live node again.
+    returned: Option<Time>,
 }
 
 /// The gaps with one reason.
@@ -125,21 +127,21 @@ impl Gaps {
         definition: &Definition,
         cause: &Cause,
     ) -> Option<Wall> {
+        let grace = match definition.probe.is_push() {
+            true => GRACE_OF_JOBS,
+            false => GRACE + definition.timeout,
+        };
+        let full = definition.interval * (u32::from(definition.rule.fall) - 1) + grace;
         let gap = self.open.entry(slot).or_insert_with(|| {
-            let grace = match definition.probe.is_push() {
-                true => GRACE_OF_JOBS,
-                false => GRACE + definition.timeout,
-            };
-            let mut wait = definition.interval * (u32::from(definition.rule.fall) - 1) + grace;
+            let mut wait = full;
             let inherited = self.inherited.get(&cause.reason).map(|(it, _)| it);
             let inherited = inherited
                 .filter(|it| it.has_incident || after(it.since, wait + OVERDUE_MAX) > wall);
             let since = inherited.map_or(wall, |it| it.since.max(floor).min(wall));
             if since < wall {
                 let left = u64::try_from(after(since, wait).0.saturating_sub(wall.0));
-                wait = Duration::from_millis(left.unwrap_or(0));
+                wait = Duration::from_millis(left.unwrap_or(0)).max(GRACE_OF_RESUMED);
             }
-            let wait = wait.saturating_sub(cause.delay).max(GRACE_OF_RESUMED);
             self.timers.insert((now + wait, slot));
             let reason = Arc::clone(&cause.reason);
             let group = self.groups.entry(Arc::clone(&reason)).or_default();
@@ -158,9 +160,22 @@ impl Gaps {
                 joins_at,
                 reason,
                 due: Some(now + wait),
+                returned: None,
             }
         });
+        let sooner = now + full.saturating_sub(cause.delay).max(GRACE_OF_RESUMED);
+        if let Some(due) = gap.due.as_mut().filter(|due| sooner < **due) {
+            self.timers.remove(&(std::mem::replace(due, sooner), slot));
+            self.timers.insert((sooner, slot));
+        }
+        let has_returned = !cause.is_no_live_node() && *gap.reason == Reason::NoLiveNode.words();
+        gap.returned = has_returned.then(|| gap.returned.unwrap_or(now));
         gap.due.is_none().then_some(gap.since)
+    }
+
+    /// When the zone returned whose absence began this gap.
+    pub(crate) fn returned(&self, slot: Slot) -> Option<Time> {
+        self.open.get(&slot)?.returned
     }
 
     /// Reads the value that the previous process has stored.

@@ -42,6 +42,8 @@ pub(crate) enum Effect {
     Notified(Arc<str>),
     /// The warnings of this target, which may be gone, have changed.
     Warnings(Arc<str>),
+    /// A pending incident needs a check of this target.
+    CheckSoon(Slot),
     /// The servers with this hash responded to the previous process.
     ServersResponded(u64),
 }
@@ -63,6 +65,8 @@ pub(crate) struct Incidents {
     relocated: BTreeSet<Slot>,
     /// Targets whose incident waits for a result, at most until this time.
     pending: BTreeMap<Slot, Option<Time>>,
+    /// Those of them whose outage a check by this node has contradicted.
+    recovering: BTreeSet<Slot>,
     /// Targets with results over a lossy link, and when those end their incident.
     steady: BTreeMap<Slot, Time>,
     warnings: Warnings,
@@ -110,6 +114,7 @@ impl Incidents {
             gaps: Gaps::default(),
             relocated: BTreeSet::new(),
             pending: BTreeMap::new(),
+            recovering: BTreeSet::new(),
             steady: BTreeMap::new(),
             warnings: BTreeMap::new(),
             pending_writes: PendingWrites::default(),
@@ -148,6 +153,7 @@ impl Incidents {
     pub(crate) fn remove(&mut self, slot: Slot, name: &str) {
         self.gaps.close(slot);
         self.pending.remove(&slot);
+        self.recovering.remove(&slot);
         self.steady.remove(&slot);
         self.relocated.remove(&slot);
         if self.is_watching {

@@ -470,7 +470,11 @@ impl Node {
             let covered = self.shared.staging.owned(row.slot).carried.get();
             covered.is_some_and(|at| self.view().is_stale(row, Some(at.age(self.shared.now))))
         };
-        self.verdicts.yields().nodes(row.name()).next().is_some() && is_stale()
+        self.is_yielded(row) && is_stale()
+    }
+
+    pub(crate) fn is_yielded(&self, row: &Row) -> bool {
+        self.verdicts.yields().nodes(row.name()).next().is_some()
     }
 }
 

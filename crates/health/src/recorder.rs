@@ -144,9 +144,11 @@ impl Recorder {
             });
         }
         if is_owner && row.transition() > 0 && row.state() != State::Paused && !row.is_paused() {
+            // The last check of an owner that has yielded the target may have had no result.
+            let missed = row.pace().0 * u32::from(node.is_yielded(row));
             self.notes.push(Note::Resumed {
                 slot,
-                at,
+                at: Wall(at.0 - i64::try_from(missed.as_millis()).unwrap_or(0)),
                 since: row.since(),
                 is_excused: is_maintained(row) || row.awaits_first_heartbeat(),
             });

@@ -46,6 +46,7 @@ use scan::Scan;
 use schedule::Schedule;
 pub(crate) use schedule::{next_due, phase};
 use streaks::Streaks;
+pub(crate) use streaks::pass_on_streak;
 use watermarks::Hanging;
 pub(crate) use watermarks::recount;
 

@@ -232,6 +232,11 @@ impl Uplink {
         self.public().restored.filter(|_| !self.is_lost())
     }
 
+    /// Whether that path works again, but was lost at this time.
+    pub(crate) fn has_returned_since(&self, at: Time) -> bool {
+        self.restored().is_some_and(|restored| at < restored)
+    }
+
     /// The start of the test of `witness` that is in progress.
     pub(crate) fn testing_since(&self, witness: &Witness) -> Option<Time> {
         self.witnesses.running(witness)

@@ -85,6 +85,9 @@ pub(crate) struct Verdicts {
     late_since: BTreeMap<Arc<str>, Time>,
     /// The owners and intervals whose watermark is late.
     late_watermarks: BTreeSet<(NodeId, Duration)>,
+    /// When a watermark was last not expected, and when all were last reviewed.
+    excused_watermarks: BTreeMap<(NodeId, Duration), Time>,
+    watermarks_reviewed: Time,
     /// How far the targets were searched for those that older members cannot probe.
     older_cursor: usize,
     /// Statuses written by this node that are not on disk yet.
@@ -148,6 +151,7 @@ impl Verdicts {
     pub(crate) fn remove(&mut self, cx: &mut Context<'_>, slot: Slot) {
         self.disown(cx, slot);
         self.stop_checking(slot);
+        self.yields.end_relay(slot);
         self.ahead.remove(&slot);
         self.reasons.remove(&slot);
         self.confirmation_probes.forget(slot);

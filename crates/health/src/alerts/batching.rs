@@ -56,6 +56,21 @@ impl Alerts {
         {
             delivery.settled_at = now + BACKLOG;
         }
+        // Over a lossy link, the incident may take any time to arrive.
+        if delivery.avoided_since.is_none() {
+            delivery.awaited.retain(|_, until| *until > now);
+        }
+        if let Some(until) = delivery.awaited.values().filter(|it| **it > now).min() {
+            self.wake(*until);
+        }
+        let failure = delivery.failures.get(FAILING);
+        let has_backlog = failure.is_some_and(|it| after(it.at, DISCONNECTION_MIN) <= wall);
+        if std::mem::replace(&mut delivery.has_backlog, has_backlog) && failure.is_none() {
+            self.backlog_until = now + BACKLOG;
+        }
+        if self.backlog_until > now {
+            self.wake(self.backlog_until);
+        }
         if delivery.settled_at > now {
             self.wake(delivery.settled_at);
         }
@@ -80,6 +95,7 @@ impl Alerts {
             delivery.faults_since = None;
             (delivery.repeat_at, delivery.postponed) = (now, None);
             delivery.explained.clear();
+            delivery.left_open.clear();
             return;
         }
         if let Some(every) = sink.repeat {
@@ -108,7 +124,6 @@ impl Alerts {
             sink,
             subjects: &self.subjects,
             stable_at: &self.stable_at,
-            awaited: &self.awaited,
             silences: &mut self.silences,
             now,
             wall,
@@ -146,6 +161,9 @@ impl Alerts {
         for alert in due.alerts.iter_mut().filter(|alert| alert.is_first) {
             alert.record.group = delivery.retries.get(alert).map_or(0, |retry| retry.group);
         }
+        let left_open = delivery.left_open.iter();
+        let emptied = left_open.filter(|(group, _)| !delivery.groups.contains_key(group));
+        due.alerts.extend(emptied.map(|(_, alert)| alert.clone()));
         self.drop_needless_recoveries(sink, delivery, &mut due.alerts);
         if !due.is_incomplete && delivery.outdated.is_empty() {
             delivery.retries.retain(&due.alerts);
@@ -241,6 +259,7 @@ impl Alerts {
                     || !record.is_delivered && Defect::OnlyTheHeardHearTheEnd.is_in(self.defect));
             if is_needless {
                 delivery.take(id, record);
+                delivery.left_open.remove(&record.group);
                 self.write_records(sink, delivery, id);
             }
             !is_needless

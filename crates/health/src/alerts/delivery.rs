@@ -28,6 +28,8 @@ pub(super) struct Delivery {
     pub(super) order: Vec<Arc<str>>,
     /// The delivery records, by subject.
     pub(super) records: BTreeMap<Arc<str>, Vec<DeliveryRecord>>,
+    /// Subjects whose record has arrived before their incident, and until when that is awaited.
+    pub(super) awaited: BTreeMap<Arc<str>, Time>,
     pub(super) failures: Failures,
     pub(super) retries: Retries,
     /// The sink has requested a pause until this time.
@@ -41,6 +43,9 @@ pub(super) struct Delivery {
     pub(super) outdated: BTreeSet<Arc<str>>,
     /// Every recorded group, with the most severe kind of incident that is still open in it.
     pub(super) groups: BTreeMap<u64, Option<Kind>>,
+    /// The last recovery of each group that this node has left open. Both sides of a partition may do
+    /// that, so it is sent again if the group's other records disappear.
+    pub(super) left_open: BTreeMap<u64, Alert>,
     pub(super) attempts: Vec<Attempt>,
     /// Attempts that timed out but whose response may still arrive.
     pub(super) late: VecDeque<Attempt>,
@@ -55,6 +60,8 @@ pub(super) struct Delivery {
     pub(super) begins_since: Option<Time>,
     /// Since when the sink's servers have failed their tests.
     pub(super) avoided_since: Option<Time>,
+    /// It has been failing for all nodes for so long that one message may not deliver everything.
+    pub(super) has_backlog: bool,
     /// A dead man's switch that was unreachable is not called before this.
     pub(super) settled_at: Time,
     pub(super) ends_since: Option<Time>,

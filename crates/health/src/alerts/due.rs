@@ -33,7 +33,6 @@ pub(super) struct Evaluation<'a> {
     pub(super) sink: &'a Sink,
     pub(super) subjects: &'a BTreeMap<Arc<str>, Arc<Subject>>,
     pub(super) stable_at: &'a BTreeMap<Arc<str>, Time>,
-    pub(super) awaited: &'a BTreeMap<Arc<str>, Time>,
     pub(super) silences: &'a mut Silences,
     pub(super) now: Time,
     pub(super) wall: Wall,
@@ -315,7 +314,7 @@ impl Evaluation<'_> {
             self.due.record = Some(Arc::clone(id));
             for record in records {
                 let open: &mut Option<Kind> = groups.entry(record.group).or_default();
-                if !self.lasts(id, record) {
+                if !delivery.awaited.contains_key(id) && !self.lasts(id, record) {
                     let mut record = record.clone();
                     if !record.is_ending {
                         record.reached.clear();
@@ -338,9 +337,6 @@ impl Evaluation<'_> {
 
     /// Whether the incident of a record is still open.
     fn lasts(&self, id: &Arc<str>, record: &DeliveryRecord) -> bool {
-        if self.awaited.contains_key(id) {
-            return true;
-        }
         let Some(subject) = self.subjects.get(id) else {
             // A node that has just started does not know yet which nodes are missing.
             return is_node(id) || self.awaits_targets;

@@ -180,6 +180,13 @@ impl Alerts {
             }
             if *answer == Answer::Delivered && alert.act == Act::Ends {
                 has_changed |= self.resend_newer(delivery, alert);
+                let group = alert.record.group;
+                match delivery.groups.get(&group) {
+                    Some(Some(_)) if sink.is_keyed => {
+                        delivery.left_open.insert(group, alert.clone())
+                    }
+                    _ => delivery.left_open.remove(&group),
+                };
             } else if *answer == Answer::Delivered && sink.repeat.is_some() {
                 delivery
                     .repeated

@@ -106,7 +106,14 @@ impl Watermarks {
         self.take(now, watermark);
         let offered = self.offered.entry(key).or_default();
         let waits = self.newest.get(&key).is_some_and(|w| w.sent == 0);
-        if waits && now >= *offered + spacing {
+        if now
+            >= *offered
+                + if waits {
+                    spacing
+                } else {
+                    REPEAT_AFTER.max(spacing)
+                }
+        {
             self.offered.insert(key, now);
             self.enqueue(key);
         }
@@ -282,7 +289,7 @@ impl Watermarks {
             let Some(received) = self.newest.get_mut(&key) else {
                 continue;
             };
-            received.sent += 1;
+            received.sent = received.sent.saturating_add(1);
             received.queued = received.sent < times;
             if received.queued {
                 self.queue.push_back(key);
@@ -305,6 +312,9 @@ fn is_strict_subset(except: &[u64], before: &[u64]) -> bool {
 const SLACK: Duration = Duration::from_millis(400);
 /// A watermark older than this plus four intervals may be evicted.
 const EVICT_AFTER: Duration = Duration::from_mins(10);
+/// An unchanged watermark is sent again after this. It may not advance for an hour, and a node that
+/// has missed it would report its owner as overdue.
+const REPEAT_AFTER: Duration = Duration::from_secs(8);
 /// Up to this many pending watermarks are all evaluated on every packet.
 const FEW: usize = 32;
 /// See [`Watermarks::spacing`].

@@ -94,13 +94,14 @@ impl Record {
         }
     }
 
-    /// Notes the node that has received the heartbeat.
-    pub(crate) fn received_by(&mut self, node: u64, previous: Option<&Self>) {
+    /// Notes the node that has received the heartbeat. It cannot see those that missing members receive,
+    /// so its own count only while the cluster `is_whole`.
+    pub(crate) fn received_by(&mut self, node: u64, previous: Option<&Self>, is_whole: bool) {
         self.receiver = Some(node);
         self.receipts = match previous.and_then(|it| Some((it.receiver?, it.receipts))) {
             Some((before, count)) => count
                 .filter(|_| before == node)
-                .map(|it| it.saturating_add(1)),
+                .map(|it| it.saturating_add(is_whole.into())),
             None => Some(1),
         };
     }

@@ -5,9 +5,10 @@
 
 use std::sync::Arc;
 
-use base::{Duration, Slot, Wall};
+use base::{Duration, Slot, Time, Wall};
 
-use super::Incidents;
+use super::{Effect, Incidents};
+use crate::active_checks::Role;
 use crate::alerts::{self, Absences, Key, Subject};
 use crate::context::Context;
 use crate::defect::Defect;
@@ -49,6 +50,9 @@ impl Incidents {
             .iter()
             .filter(|(slot, _)| cx.targets.rows().get(**slot).is_some())
         {
+            if until.is_some_and(|until| needs_check(cx, slot, until - CONFIRM_MAX)) {
+                self.effects.push_back(Effect::CheckSoon(slot));
+            }
             if until.is_some_and(|until| until <= cx.now)
                 || verdicts.has_result(cx, slot, until.map(|it| it - CONFIRM_MAX))
             {
@@ -119,6 +123,7 @@ impl Incidents {
         let row = (!is_new || cause.is_some()).then(|| row.open());
         let waited = self.pending.remove(&slot).flatten();
         let steady_at = self.steady.remove(&slot);
+        let was_recovering = self.recovering.remove(&slot);
         // The end of a partition can end an outage, so only checks that follow its arrival confirm one.
         let is_outage = row.as_ref().is_some_and(|row| row.is_outage());
         let since = is_outage.then(|| waited.map_or(now, |until| until - CONFIRM_MAX));
@@ -160,11 +165,15 @@ impl Incidents {
                 && (waited.is_some()
                     || !self.core.has_outage(row.name())
                     || is_reconnected && cx.owns(slot));
-            let is_recovering =
-                cx.active[slot.index()].counters.successes > 0 && now < until + rise;
+            // A pass still counts after this node has handed the target over.
+            let active = &cx.active[slot.index()];
+            let has_passed =
+                active.counters.successes > 0 || was_recovering && active.role == Role::None;
+            let is_recovering = has_passed && now < until + rise;
             if is_confirmed || !is_late || until <= now && !is_recovering {
                 return Some(subject);
             }
+            self.recovering.extend(is_recovering.then_some(slot));
             self.pending.insert(slot, Some(until));
             return Some(subject.pending());
         }
@@ -174,13 +183,15 @@ impl Incidents {
             let since = since.min(self.core.outage_began(row.name()).unwrap_or(since));
             let zones = cx.zones_of(slot).filter(|_| cause.is_no_live_node());
             let zones = zones.map_or(&[][..], |zones| zones);
-            // The next check may end a gap that the uplink has caused.
+            // After the check in progress, the next may end a gap that an uplink or a zone has caused.
+            let wait = OLD + row.definition.timeout;
             let restored = verdicts
                 .uplink()
                 .restored()
-                .filter(|_| cause.is_no_uplink());
+                .filter(|_| cause.is_no_uplink())
+                .max(self.gaps.returned(slot));
             let subject = subject.unchecked((since, floor), cause, zones);
-            let Some(until) = restored.map(|at| at + OLD).filter(|it| *it > now) else {
+            let Some(until) = restored.map(|at| at + wait).filter(|it| *it > now) else {
                 return Some(subject);
             };
             self.pending.insert(slot, Some(until));
@@ -212,6 +223,17 @@ impl Incidents {
         let cause = cause.unwrap_or_else(Cause::no_result);
         Some(subject.unchecked((wall, floor), cause, &[]).pending())
     }
+}
+
+/// Whether an outage that has been pending since this time cannot wait for this node's schedule,
+/// because it has had no check yet or has begun to recover.
+fn needs_check(cx: &Context<'_>, slot: Slot, since: Time) -> bool {
+    let active = &cx.active[slot.index()];
+    active.role != Role::None
+        && cx.row(slot).is_outage()
+        && active.interval > CONFIRM_MAX / 2
+        && cx.now.since(active.last_start) >= CONFIRM_MAX / 4
+        && (active.last_start < since || active.counters.successes > 0)
 }
 
 /// The earliest start of a gap: the last transition that a result or a pause has caused.

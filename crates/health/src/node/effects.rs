@@ -85,6 +85,7 @@ impl Node {
         match effect {
             Effect::Output(output) => self.outputs.push_back(output),
             Effect::ServersResponded(servers) => self.uplink(uplink::Input::Inherited(servers)),
+            Effect::CheckSoon(slot) => self.scheduler.check_soon(&mut self.shared.active, slot),
             Effect::Notified(subject) => self.push_targets.notified(&subject),
             Effect::Warnings(target) => {
                 if let Some(entry) = self.shared.targets.get(&target) {

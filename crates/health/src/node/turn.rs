@@ -19,7 +19,7 @@ use crate::incidents::{Incidents, Presence};
 use crate::input::Output;
 use crate::origins;
 use crate::push_targets::PushTargets;
-use crate::scheduler::{Lapse, Scheduler, Start};
+use crate::scheduler::{self, Lapse, Scheduler, Start};
 use crate::verdicts::Verdicts;
 
 impl Node {
@@ -177,7 +177,7 @@ impl Node {
             Effect::Ask(from, request) => {
                 self.verdicts(|it, cx| it.vote_requested(cx, from, request))
             }
-            Effect::Streak(streak) => self.scheduler.receive_streak(cx.now, streak),
+            Effect::Streak(streak) => self.scheduler.receive_streak(cx, streak),
             Effect::Inquire(from, request) => {
                 self.outputs.extend(self.stats.serve(cx, from, &request))
             }
@@ -306,6 +306,7 @@ impl Node {
         self.mask(slot);
         let cx = &mut self.shared.context();
         self.log_limiter.owners_changed(cx, &self.verdicts, change);
+        scheduler::pass_on_streak(cx, slot);
         if let Some(lapse) = self.scheduler.lapse_after(cx, &self.verdicts, change) {
             self.update_role(slot, Some(lapse));
         }

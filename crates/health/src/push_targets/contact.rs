@@ -20,6 +20,8 @@ const LONG_STALL: Duration = Duration::from_secs(10);
 const CATCH_UP: Duration = Duration::from_secs(4);
 /// How long a missing member may be beyond a partition, and receive the heartbeats of any job.
 const PARTITION_MAX: Duration = Duration::from_mins(10);
+/// A member that has gone missing repeatedly may be behind a lossy link for this much longer.
+const UNSTEADY_FOR: Duration = Duration::from_secs(30);
 
 /// A member that is or recently was unreachable.
 #[derive(Debug)]
@@ -172,7 +174,12 @@ impl PushTargets {
         let missing = missing.map(|name| (name, false));
         let missing: BTreeMap<_, _> = left.map(|name| (name, true)).chain(missing).collect();
         self.missing.retain(|_, it| {
-            missing.contains_key(&it.name) || now.since(*it.returned.get_or_insert(now)) < REJOIN
+            let span = if it.has_relapsed && !it.has_left {
+                UNSTEADY_FOR
+            } else {
+                REJOIN
+            };
+            missing.contains_key(&it.name) || now.since(*it.returned.get_or_insert(now)) < span
         });
         for (name, has_left) in missing {
             let entry = self.missing.entry(key(name)).or_insert(Missing {

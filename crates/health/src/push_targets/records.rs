@@ -46,6 +46,7 @@ impl PushTargets {
         record.received_by(
             hash64(cx.cluster.name.as_bytes()),
             job.map(|job| &job.record),
+            cx.cluster.missing().next().is_none(),
         );
         if cx.row(slot).is_paused() || Defect::SuccessHidesFailure.is_in(cx.defect) {
             record.settle_failure();

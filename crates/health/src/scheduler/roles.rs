@@ -150,6 +150,9 @@ impl Scheduler {
     /// Drops the state that only a target's owner has.
     pub(crate) fn disown(&mut self, cx: &mut Context<'_>, slot: Slot) {
         self.leave_round(cx, cx.row(slot));
+        if !cx.is_alone && cx.cluster.ownership.owners(slot).next().is_some() {
+            self.delete_streak(cx.row(slot).name());
+        }
         self.effects.push_back(Effect::Disowned(slot));
     }
 

@@ -1,8 +1,9 @@
 //! Keeps streaks (counts of failures or successes short of a verdict) across takeovers and
 //! restarts.
 //!
-//! An owner sends them to its standbys; a standalone node writes the lasting ones to disk, and all
-//! of them at shutdown. An inherited streak never makes a verdict without at least one new check.
+//! An owner sends them to its standbys and its successor; one without standbys writes the lasting ones
+//! to disk, and all of them at shutdown. An inherited streak never makes a verdict without at least
+//! one new check.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -71,6 +72,26 @@ fn streak_of(target: Arc<str>, transition: u32, counters: Counters) -> Streak {
     }
 }
 
+/// The streak is capped, so that a verdict needs at least one check by this node.
+fn counters_of(streak: &Streak, state: State, rule: Rule) -> Counters {
+    let mut counters = Counters::new(state);
+    counters.failures = streak.failures.min(rule.fall - 1);
+    counters.successes = streak.successes.min(rule.rise - 1);
+    counters.window = streak.window;
+    counters
+}
+
+/// Sends the streak of a target that this node has owned until now to its new owner and standbys,
+/// which have lost it if they have restarted.
+pub(crate) fn pass_on_streak(cx: &mut Context<'_>, slot: Slot) {
+    let active = &cx.active[slot.index()];
+    if active.role == Role::Owner && !active.counters.is_at_rest() {
+        let row = cx.row(slot);
+        let streak = streak_of(row.title(), row.transition(), active.counters);
+        cx.cluster.send_streak(slot, &streak);
+    }
+}
+
 /// Whether a streak of this age is still valid; after that, later checks have outdated it.
 fn is_valid(row: &Row, age: Duration) -> bool {
     age < Duration::from_secs(60).max(row.pace().0 * 2)
@@ -103,9 +124,19 @@ impl Scheduler {
         cx.is_alone && streaks.saved.insert(Arc::clone(name))
     }
 
-    pub(crate) fn receive_streak(&mut self, now: Time, streak: Streak) {
-        let received = &mut self.streaks.received;
-        if streak.is_at_rest() {
+    pub(crate) fn receive_streak(&mut self, cx: &mut Context<'_>, streak: Streak) {
+        let (now, received) = (cx.now, &mut self.streaks.received);
+        let slot = cx.known(&streak.target).map(|entry| entry.slot);
+        if let Some(slot) = slot.filter(|it| cx.is_live(*it) && cx.owns(*it)) {
+            // The previous owner may learn of the change later than this node.
+            let is_current = streak.transition == cx.row(slot).transition();
+            let active = &mut cx.active[slot.index()];
+            let has_passed = active.passed.get().is_some();
+            if is_current && !has_passed && streak.failures > active.counters.failures {
+                active.counters = counters_of(&streak, active.counters.state, active.rule);
+                self.streak_changed(cx, slot);
+            }
+        } else if streak.is_at_rest() {
             received.remove(&streak.target);
         } else if received.len() < RECEIVED_MAX || received.contains_key(&streak.target) {
             received.insert(Arc::clone(&streak.target), (now, streak));
@@ -125,23 +156,18 @@ impl Scheduler {
         rule: Rule,
         role: Role,
     ) -> Counters {
-        let mut counters = Counters::new(row.state());
         let received = match role {
             // It needs the streak again if the suspicion is refuted and the owner fails later.
             Role::ActiveStandby => self.streaks.received.get(row.name()).cloned(),
             _ => self.streaks.received.remove(row.name()),
         };
         // A streak counts from one particular status and is void after a transition.
-        if let Some((at, streak)) = received
-            && is_valid(row, now.since(at))
-            && streak.transition == row.transition()
-        {
-            // It is capped, so that a verdict needs at least one check by this node.
-            counters.failures = streak.failures.min(rule.fall - 1);
-            counters.successes = streak.successes.min(rule.rise - 1);
-            counters.window = streak.window;
+        match received {
+            Some((at, it)) if is_valid(row, now.since(at)) && it.transition == row.transition() => {
+                counters_of(&it, row.state(), rule)
+            }
+            _ => Counters::new(row.state()),
         }
-        counters
     }
 
     /// Once a second: drops the expired streaks from a part of the table, if it is half full.
@@ -211,7 +237,7 @@ impl Scheduler {
             || self.is_stopping && (self.streaks.is_flushing() || !self.streaks.unsaved.is_empty())
     }
 
-    /// Begins to send the changed streaks to the standbys, or on a standalone node to the disk.
+    /// Begins to send the changed streaks to the standbys, or without those to the disk.
     pub(crate) fn flush_streaks(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         if self.is_stopping {
             for slot in std::mem::take(&mut self.streaks.unsaved) {
@@ -239,11 +265,12 @@ impl Scheduler {
                 continue;
             }
             let (row, counters) = (cx.row(slot), cx.active[slot.index()].counters);
-            if cx.is_alone {
+            if cx.is_alone || cx.cluster.ownership.owners(slot).nth(1).is_none() {
                 self.save_streak(cx, verdicts, row);
             } else {
+                self.delete_streak(row.name());
                 let streak = streak_of(row.title(), row.transition(), counters);
-                cx.cluster.tell_standbys(slot, &streak);
+                cx.cluster.send_streak(slot, &streak);
             }
         }
     }

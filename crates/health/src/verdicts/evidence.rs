@@ -107,8 +107,14 @@ impl Verdicts {
         // Single timeouts are common, so only the last two before a verdict cause a test.
         // After a sleep or a gap, the first one also confirms an old outage.
         // A target that another node has yielded must be passed on without delay.
-        let confirms = !active.has_result
-            && (counters.state == State::Down || self.yields.is_relayed(probed.slot));
+        let has_result = active.has_result;
+        let is_yielded = || {
+            self.yields
+                .nodes(cx.row(probed.slot).name())
+                .next()
+                .is_some()
+        };
+        let confirms = !has_result && (counters.state == State::Down || is_yielded());
         let decides = confirms || counters.step(rule, false) == Some(State::Down);
         if decides || counters.step(rule, false) == Some(State::Down) {
             self.suspect_uplink(cx);

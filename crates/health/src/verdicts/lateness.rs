@@ -7,6 +7,9 @@ use crate::cluster::Notice;
 use crate::context::Context;
 use crate::fleet::{Basis, is_stale};
 
+/// Reviews are a second apart unless the process is stalled.
+const SLEEP: Duration = Duration::from_secs(10);
+
 impl Verdicts {
     /// Owners with a late watermark.
     pub(crate) fn late_owners(&self) -> impl Iterator<Item = NodeId> {
@@ -25,6 +28,8 @@ impl Verdicts {
         let mut events = Vec::new();
         let mut late = std::mem::take(&mut self.late_watermarks);
         let watermarks = &cx.cluster.watermarks;
+        let excused = std::mem::take(&mut self.excused_watermarks);
+        let has_slept = now.since(std::mem::replace(&mut self.watermarks_reviewed, now)) > SLEEP;
         for (&(owner, interval, basis), held) in watermarks.held() {
             // Only the newer of an owner's two watermarks counts.
             let other = match basis {
@@ -40,6 +45,13 @@ impl Verdicts {
             let place = (owner, interval);
             let name = cx.cluster.name_of(owner);
             let (count, _) = cx.cluster.assignments.of(&name, interval);
+            // An owner needs an interval to check the targets that it has only now, or has slept through.
+            let excused = match count == 0 || has_slept && owner == cx.cluster.me {
+                true => Some(now),
+                false => excused.get(&place).copied(),
+            };
+            self.excused_watermarks
+                .extend(excused.map(|at| (place, at)));
             if count == 0 {
                 // The owner has no targets at this interval any more, so no watermark is expected.
                 continue;
@@ -56,6 +68,7 @@ impl Verdicts {
                 Some(uptime) if !is_out(&name) => age.min(uptime),
                 _ => age,
             };
+            let counted = excused.map_or(counted, |at| counted.min(now.since(at)));
             // The interval is the longest possible timeout, so late means that all are stale.
             let is_late = is_stale(Some(counted), (interval, interval), spacing);
             let was_late = late.remove(&place);

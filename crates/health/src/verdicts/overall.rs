@@ -319,6 +319,7 @@ impl Verdicts {
             (Some(State::Down), Some(reason)) => Some((State::Down, reason)),
             // Losing the zones that saw an outage does not end it.
             (Some(_), _) if status.is_outage() && !is_complete && lasts(down_if, zones) => None,
+            (Some(_), _) if self.lacks_cause(cx, slot, status, zones) => None,
             (Some(_), _) => Some((State::Up, Reason::None)),
             (None, _) => {
                 let is_up =
@@ -333,6 +334,22 @@ impl Verdicts {
                 is_refuted.then_some((State::Up, Reason::None))
             }
         }
+    }
+
+    /// Whether another node's verdict has arrived before the zone's status that caused it.
+    fn lacks_cause(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        status: &Status,
+        zones: &[ZoneState<'_>],
+    ) -> bool {
+        // That zone may have recovered just before the verdict.
+        let since = Wall(status.since.0 - 10_000);
+        status.state == State::Down
+            && cx.wall().0.abs_diff(status.since.0) < 45_000
+            && zones.iter().all(|zone| zone.state == State::Up)
+            && !self.has_turned(cx, slot, State::Up, since)
     }
 
     /// Whether the target has entered `state` in some zone since then.

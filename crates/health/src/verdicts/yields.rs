@@ -32,6 +32,8 @@ const CONTACT: Duration = Duration::from_millis(2_500);
 /// A node that takes over a yielded target yields it too within this time and the check's timeout,
 /// unless it gets a result.
 const PASS_ON_MAX: Duration = Duration::from_secs(20);
+/// A relay causes a gap once it has outlasted the time to a verdict by this much.
+const RELAY_MAX: Duration = Duration::from_secs(35);
 
 /// Why a node yields one of its targets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +55,7 @@ struct Relay {
     cause: Cause,
     /// Until when the current owner may yield it too.
     until: Time,
-    /// It has lasted for longer than one node needs.
+    /// At the latest yield, the target had been without a result for too long.
     is_long: bool,
 }
 
@@ -81,9 +83,9 @@ impl Yields {
         self.inconclusive.get(&slot).map(|(_, cause)| cause)
     }
 
-    /// Whether a target has just been yielded for lack of a result.
-    pub(super) fn is_relayed(&self, slot: Slot) -> bool {
-        self.relays.contains_key(&slot)
+    /// Returns whether the target was being relayed.
+    pub(super) fn end_relay(&mut self, slot: Slot) -> bool {
+        self.relays.remove(&slot).is_some()
     }
 
     /// Adds the duration of a target's relay to the cause of its gap. A long relay is a cause itself.
@@ -123,7 +125,7 @@ impl Yields {
         if let Some((since, _)) = inconclusive {
             self.retries.remove(&(since + RETRY_AFTER, slot));
         }
-        self.relays.remove(&slot).is_some() || inconclusive.is_some()
+        inconclusive.is_some()
     }
 
     /// Notes a standby's verdict, and returns whether it is not its first.
@@ -137,22 +139,25 @@ impl Yields {
     }
 }
 
-/// The value of a yield. Older releases write none and ignore it.
-fn encode(cause: &Cause) -> Vec<u8> {
+/// The value of a yield. Older releases write none and ignore it. Only a node that has had results
+/// writes the delay, because the yields of others do not show that the results have ceased.
+fn encode(cause: &Cause, had_results: bool) -> Vec<u8> {
     let mut w = Writer::new();
     w.bytes(cause.reason.as_bytes());
     w.bytes(cause.detail.as_deref().unwrap_or_default().as_bytes());
-    w.number(cause.delay.as_secs());
+    if had_results {
+        w.number(cause.delay.as_secs());
+    }
     w.finish()
 }
 
-fn decode(bytes: &[u8]) -> Option<Cause> {
+fn decode(bytes: &[u8]) -> Option<(Cause, Option<Duration>)> {
     let mut r = Reader::new(bytes);
     let reason = r.text().ok()?;
     let detail = r.text().ok().filter(|it| !it.is_empty());
-    let mut cause = Cause::new(reason, detail.map(Arc::from));
-    cause.delay = Duration::from_secs(r.number().unwrap_or(0).min(u32::MAX.into()));
-    Some(cause)
+    let delay = r.number().ok().and_then(|it| u32::try_from(it).ok());
+    let delay = delay.map(|it| Duration::from_secs(it.into()));
+    Some((Cause::new(reason, detail.map(Arc::from)), delay))
 }
 
 impl Verdicts {
@@ -186,19 +191,40 @@ impl Verdicts {
         }
         if let Some(entry) = cx.known(target) {
             let slot = entry.slot;
-            if is_new && let Some(cause) = cx.cluster.store.get(key).and_then(decode) {
-                let step = PASS_ON_MAX + cx.row(slot).pace().1;
-                let relay = self.yields.relays.entry(slot).or_insert(Relay {
-                    began: now,
-                    cause,
-                    until: now,
-                    is_long: false,
-                });
-                (relay.until, relay.is_long) = (now + step, now.since(relay.began) > step);
+            if !is_unable && self.yields.end_relay(slot) {
+                // The node has had a result.
                 self.effects.push_back(Effect::GapChanged(slot));
+            }
+            if is_new && let Some((cause, delay)) = cx.cluster.store.get(key).and_then(decode) {
+                self.extend_relay(cx, slot, cause, delay);
             }
             let input = ownership::Input::Unable(slot, Arc::clone(node), is_unable);
             cx.cluster.own_target(now, input);
+        }
+    }
+
+    fn extend_relay(
+        &mut self,
+        cx: &Context<'_>,
+        slot: Slot,
+        cause: Cause,
+        delay: Option<Duration>,
+    ) {
+        let (now, relays) = (cx.now, &mut self.yields.relays);
+        if let Some(delay) = delay {
+            relays.entry(slot).or_insert(Relay {
+                began: now,
+                cause: Cause { delay, ..cause },
+                until: now,
+                is_long: false,
+            });
+        }
+        if let Some(relay) = relays.get_mut(&slot) {
+            let definition = cx.row(slot).definition();
+            let verdict = definition.interval * u32::from(definition.rule.fall - 1);
+            relay.until = now + PASS_ON_MAX + definition.timeout;
+            relay.is_long = relay.cause.delay + now.since(relay.began) > verdict + RELAY_MAX;
+            self.effects.push_back(Effect::GapChanged(slot));
         }
     }
 
@@ -257,8 +283,19 @@ impl Verdicts {
             self.effects.push_back(Effect::CountersChanged(slot));
             cx.cluster.vote_rounds.drop(slot);
         }
+        // The uplink has returned during this check, so the next one will have a result.
+        let is_outdated = doubt == Doubt::NothingAnswers
+            && self
+                .uplink
+                .has_returned_since(cx.active[slot.index()].last_start);
+        if is_outdated && cx.active[slot.index()].interval > RETRY_AFTER {
+            self.yields.retry_at(now, slot);
+        }
         let known = self.yields.inconclusive.get(&slot);
         let since = known.map_or(now, |(since, _)| *since);
+        if let Some((_, first)) = known {
+            cause.delay = first.delay;
+        }
         if known.is_none() {
             self.effects.push_back(Effect::GapChanged(slot));
             if cx.active[slot.index()].interval > RETRY_AFTER * 2 {
@@ -271,7 +308,7 @@ impl Verdicts {
             doubt,
             Doubt::Unable | Doubt::NameServer | Doubt::NothingAnswers
         ) || now.since(since) >= RETRY_AFTER;
-        if is_lasting && now.since(cx.cluster.last_packet) < CONTACT {
+        if is_lasting && !is_outdated && now.since(cx.cluster.last_packet) < CONTACT {
             self.yield_target(cx, slot, Unable::CannotProbe);
         }
     }
@@ -313,13 +350,13 @@ impl Verdicts {
         let mut nodes = cx.cluster.ownership.owners(slot);
         let read = |node: &str| decode(cx.cluster.store.get(&unable_key(node, name))?);
         let stored = nodes.find_map(|node| read(&node.name));
-        stored.unwrap_or_else(|| Cause::of(Doubt::Unable, None))
+        stored.map_or_else(|| Cause::of(Doubt::Unable, None), |(cause, _)| cause)
     }
 
     /// A target has a result again.
     pub(super) fn end_gap(&mut self, cx: &mut Context<'_>, slot: Slot) {
         self.end_yield_if_able(cx, slot);
-        if self.yields.remove(slot) {
+        if self.yields.end_relay(slot) | self.yields.remove(slot) {
             self.effects.push_back(Effect::GapChanged(slot));
         }
     }
@@ -348,7 +385,12 @@ impl Verdicts {
         }
         let key = unable_key(&cx.cluster.name, &name);
         self.yields.yielded.insert(name, (now + YIELD, why));
-        let value = self.yields.cause(slot).map(encode).unwrap_or_default();
+        let had_results = cx.active[slot.index()].passed.get().is_some();
+        let value = self
+            .yields
+            .cause(slot)
+            .map(|it| encode(it, had_results))
+            .unwrap_or_default();
         cx.cluster.write(now, key, Some(value));
     }
 

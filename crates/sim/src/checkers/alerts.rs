@@ -193,7 +193,9 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                 };
                 let sends = (truth.reaches(node, sink) & &listed) - &rejected;
                 let mut due = vec![("an outage", missing(&sends))];
-                let partial = (sees(Verdict::Partial) & &sends).held(limit) - &covered;
+                // The manual adds an interval, in which the other zones may fail too.
+                let partial =
+                    (sees(Verdict::Partial) & &sends).held(limit + edition.interval) - &covered;
                 due.push(("a failing zone", partial - &of(PARTIAL)));
                 for (alertname, action) in WARNINGS.into_iter().filter(|_| edition.warn) {
                     let warned = truth.spans(action, target) & &sees(Verdict::Up) & &sends;

@@ -42,6 +42,130 @@ fn a_lost_uplink_is_notified_in_time_at_any_interval_and_with_any_number_of_node
 }
 
 #[test]
+fn the_return_of_an_uplink_during_a_check_causes_no_alert() {
+    for (nodes, until) in [(1, 380), (3, 380), (7, 270)] {
+        let run = holds(&format!(
+            "end 600s\nsite a\nnode a count={nodes} site=a\n\
+             target web count=20 interval=60s timeout=10s\nsink hook\n100s..{until}s offline a"
+        ));
+        assert_eq!(alerts(&run, "web"), [], "{nodes} nodes");
+    }
+    let run = holds(
+        "seed 1\nend 900s\nsite a\nnode a site=a zone=a\nnode b zone=b\n\
+         target web2 interval=60s timeout=10s from=a\nsink hook\n100s..700s offline a",
+    );
+    assert_eq!(alerts(&run, "web"), []);
+}
+
+#[test]
+fn a_target_that_passes_many_nodes_before_one_can_check_it_causes_no_alert() {
+    let run = holds(
+        "seed 1\nend 1400s\nsite a\nsite b\nnode a count=5 site=a\nnode b count=2 site=b\n\
+         target web count=12 interval=60s timeout=10s fall=1 by_name=true\nsink hook\n0s.. no-dns a",
+    );
+    assert_eq!(alerts(&run, "web"), []);
+}
+
+#[test]
+fn a_rolling_restart_does_not_postpone_an_outage() {
+    let first = |restarts: &str| {
+        let run = holds(&format!(
+            "end 500s\nnode a count=3\ntarget web count=6 interval=60s fall=5\nsink hook\n\
+             100s.. refuse web*\n{restarts}"
+        ));
+        Vec::from_iter((1..=6).map(|n| alerts(&run, &format!("web{n}"))[0].0))
+    };
+    for action in ["stop", "kill"] {
+        let restarts = format!("250s {action} a1\n270s {action} a2\n290s {action} a3");
+        for (with, without) in first(&restarts).into_iter().zip(first("")) {
+            assert!(with < without + 20, "{action}: {with}, {without}");
+        }
+    }
+}
+
+#[test]
+fn a_reconnection_causes_no_stale_alert_at_long_intervals() {
+    holds(
+        "end 450s\nnode n1\nnode n3\ntarget db1 interval=60s\nsink hook\n142.6s..409.9s stall n3",
+    );
+    holds(
+        "end 540s\nsite office\nnode n1\nnode n2 site=office\ntarget db count=8 interval=30s site=office\n\
+         sink pager\nsink mail private=true site=office\n178.83s..453.12s offline office",
+    );
+}
+
+#[test]
+fn an_outage_is_notified_in_time_if_its_zone_is_lost_before_the_verdict() {
+    holds(
+        "end 270s\nsite cloud\nnode n1 site=cloud zone=cloud\nnode n3\nsink pager team=pay\n\
+         target api2 from=cloud interval=30s team=pay\n107s.. drop api2\n179.1s..216.3s offline cloud",
+    );
+}
+
+#[test]
+fn a_group_is_closed_although_each_side_of_a_partition_has_ended_a_part_of_it() {
+    holds(
+        "seed 468\nend 480s\nsite cloud\nsite office delay=0.02s\nsite home delay=0.06s loss=5\n\
+         node n1 zone=cloud\nnode n2 site=office zone=office\nnode n3 site=home zone=home\n\
+         target web count=6 each=any interval=30s team=web\n\
+         target job count=2 cron=true every=20s fall=2 interval=1s site=cloud team=pay\n\
+         sink hook\nsink pager keyed=true team=pay\n\
+         71.758s..373.498s blackout cloud\n146.912s..407.788s partition n3",
+    );
+}
+
+#[test]
+fn a_restart_of_the_only_node_of_a_zone_does_not_postpone_an_outage() {
+    for action in ["stop", "kill"] {
+        let run = holds(&format!(
+            "end 400s\nnode a zone=a\nnode b zone=b\ntarget db1 from=a interval=60s fall=4\nsink hook\n\
+             100s.. refuse db1\n290s {action} a"
+        ));
+        assert!(
+            matches!(alerts(&run, "db")[..], [(..=335, true)]),
+            "{action}"
+        );
+    }
+}
+
+#[test]
+fn scenarios_with_long_intervals_that_have_failed_once_hold() {
+    for seed in [521, 629, 688, 756, 857, 1145] {
+        crate::script::has_no_new_failure(&sim::generators::slow(seed));
+    }
+}
+
+#[test]
+fn an_outage_that_a_node_learns_of_after_a_partition_is_not_held_back() {
+    let run = holds(
+        &[
+            "seed 1",
+            "end 1500s",
+            "site office",
+            "node n1 site=office",
+            "node n2",
+            "node n3",
+            "target db count=8 interval=300s fall=1 rise=2",
+            "sink mail private=true site=office",
+            "100s..700s partition n1",
+            "100s.. refuse db* by=n2,n3",
+            "690s.. refuse db*",
+        ]
+        .join("\n"),
+    );
+    let problems = alerts(&run, "db").into_iter().filter(|it| it.1);
+    assert!(matches!(problems.max(), Some((..=1_050, _))));
+}
+
+#[test]
+fn the_record_of_one_sink_does_not_delay_the_recovery_for_another() {
+    holds(
+        "end 90s\nnode n1\nnode n2\ntarget t1 interval=0.5s timeout=0.2s\ntarget t5\nsink hook\nsink pager\n\
+         48.302s..49.061s pause t5\n50.548s..55.372s refuse t1\n79s..84.408s refuse t1",
+    );
+}
+
+#[test]
 fn a_short_step_of_the_clock_skips_no_check() {
     let run = holds("end 105s\nnode n\ntarget web count=40 interval=60s\n70s.. ahead n delay=20s");
     for probes in &run.record.probes {

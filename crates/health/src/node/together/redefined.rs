@@ -167,9 +167,18 @@ fn votes_on_an_old_definition_do_not_count_for_the_new_one() {
         cluster.handle(owner, Input::Drain(Request(1)));
         // Delay the votes.
         cluster.probe_ms = 200;
-        while vote_rounds(&cluster, owner).is_empty() {
-            cluster.run_ms(5);
-        }
+        let requesting =
+            |cluster: &TestCluster| (0..3).find(|at| !vote_rounds(cluster, *at).is_empty());
+        let mut steps = 0..2_000;
+        let owner = loop {
+            match requesting(&cluster) {
+                Some(at) => break at,
+                None => steps
+                    .next()
+                    .map(|_| cluster.run_ms(5))
+                    .expect("a vote begins"),
+            }
+        };
         let changed = with(&cluster, "t1", change);
         load(&mut cluster, owner, changed);
         cluster.run_ms(1_000);
