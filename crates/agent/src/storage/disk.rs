@@ -1,7 +1,7 @@
 //! The store file: a crash-safe embedded database (redb) with a writer thread.
 //!
 //! The thread groups pending writes into one commit and reports when it is synced. Callers never
-//! wait. Under a sustained load, commits are 100 to 500 ms apart unless a client waits for one.
+//! wait. Under a sustained load, commits are 100 to 800 ms apart unless a client waits for one.
 //! Only the latest value of each key is queued, so the queue is bounded by the number of targets.
 //! If the disk fails, checks continue, API writes are refused, and the commit is retried every
 //! second. Start reading at [`Disk`]; `disk/file.rs` opens and verifies the file.

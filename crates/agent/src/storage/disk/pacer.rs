@@ -10,7 +10,7 @@ const BURST: Duration = Duration::from_secs(2);
 /// sequential API writes to a peer.
 const SMALL: Duration = Duration::from_millis(100);
 /// The cost of the largest commits. Those of a mass change share more pages, the rarer they are.
-const LARGE: Duration = Duration::from_millis(500);
+const LARGE: Duration = Duration::from_millis(800);
 const PER_RECORD: Duration = Duration::from_millis(4);
 /// A commit of this many records wastes little. It belongs to a load, which waits for each commit.
 const BULK_RECORDS: u32 = 2_000;
@@ -65,7 +65,7 @@ mod tests {
         for _ in 0..2 {
             assert_eq!(delays(&mut pacer, &mut now, 21, 3), [0; 21]);
             assert_eq!(delays(&mut pacer, &mut now, 50, 3), [100; 50]);
-            assert_eq!(delays(&mut pacer, &mut now, 50, 200)[1..], [500; 49]);
+            assert_eq!(delays(&mut pacer, &mut now, 50, 200)[1..], [800; 49]);
             assert_eq!(delays(&mut pacer, &mut now, 50, 4_000)[1..], [100; 49]);
             now += Duration::from_secs(3);
         }
