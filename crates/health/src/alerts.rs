@@ -44,7 +44,7 @@ use ownership::Member;
 
 pub(crate) use able::Able;
 pub(crate) use absences::Absences;
-use delivery::Delivery;
+use delivery::{Alert, Delivery};
 pub use dependencies::Graph;
 pub use faults::Fault;
 pub(crate) use faults::{Faults, node_of_fault};
@@ -109,6 +109,8 @@ pub(crate) enum Input {
     StoodStill,
     /// A node has returned, perhaps from the other side of a partition.
     Reconnected,
+    /// This node does not know yet what is due.
+    CatchingUp,
     /// The records come from a backup.
     Restored,
     /// The process is about to exit, so no further message may be started.
@@ -328,6 +330,7 @@ impl Alerts {
             Input::Safe(write) => self.safe(now, write),
             Input::Answered(id, answer) => self.answered(now, wall, id, &answer),
             Input::Avoid(servers) => self.avoid(servers),
+            Input::CatchingUp => self.backlog_until = self.backlog_until.max(now + FIRST_SYNC),
             Input::Restored => self.mark_restored(),
             Input::Stopping => {
                 self.is_stopping = true;
@@ -518,6 +521,13 @@ impl Alerts {
         sender::order(of, &able)
     }
 
+    /// The first candidates to send to each sink, which are in different zones if possible.
+    pub(crate) fn senders(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.deliveries
+            .values()
+            .flat_map(|it| it.order.iter().take(3))
+    }
+
     /// The names of all sinks in the config.
     pub(crate) fn sinks(&self) -> impl Iterator<Item = &str> {
         let known = self
@@ -601,6 +611,13 @@ impl Alerts {
                 } else {
                     delivery.records.insert(id, record);
                 }
+            }
+            Key::OpenGroup(sink, group) => {
+                let left_open = &mut self.deliveries.entry(sink).or_default().left_open;
+                match newest.and_then(|bytes| Alert::decode_recovery(bytes)) {
+                    Some(alert) => left_open.insert(group, alert),
+                    None => left_open.remove(&group),
+                };
             }
             Key::Failure(sink, node) => {
                 let failures = &mut self.deliveries.entry(sink).or_default().failures;

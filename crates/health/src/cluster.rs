@@ -91,6 +91,8 @@ pub(crate) struct Cluster {
     pub(crate) is_sole: bool,
     /// When the last packet arrived from a peer.
     pub(crate) last_packet: Time,
+    /// The nodes that send notifications, and those that would replace them.
+    pub(crate) senders: BTreeSet<Arc<str>>,
     pub(crate) membership: Membership,
     pub(crate) store: Store,
     pub(crate) ownership: Ownership,
@@ -205,6 +207,7 @@ impl Cluster {
             me,
             name: Arc::clone(&config.name),
             last_packet: Time::ZERO,
+            senders: BTreeSet::new(),
             is_sole,
             membership,
             store,
@@ -507,14 +510,13 @@ impl Cluster {
         self.outbox.entry(to).or_default().extend(bytes);
     }
 
-    /// Sends a target's streak counters to the other nodes among its owner and standbys.
-    pub(crate) fn send_streak(&mut self, slot: Slot, streak: &Streak) {
-        let others = self
-            .ownership
-            .owners(slot)
-            .filter(|it| it.name != self.name);
-        let living = others.filter_map(|member| self.living(&member.name));
-        for id in living.collect::<Vec<_>>() {
+    /// Sends a target's streak to the other nodes among its owner and standbys, and perhaps to the
+    /// senders of notifications.
+    pub(crate) fn send_streak(&mut self, slot: Slot, streak: &Streak, to_senders: bool) {
+        let standbys = self.ownership.owners(slot).map(|it| &it.name);
+        let others = standbys.chain(self.senders.iter().filter(|_| to_senders));
+        let others = others.filter(|name| **name != self.name);
+        for id in BTreeSet::from_iter(others.filter_map(|name| self.living(name))) {
             self.say(id, &Section::Streak(streak.clone()));
         }
     }
@@ -560,6 +562,11 @@ impl Cluster {
     /// Whether any member has this name, alive or dead.
     pub(crate) fn knows(&self, name: &str) -> bool {
         self.peers.knows(name)
+    }
+
+    /// Whether this process has received a packet from any peer.
+    pub(crate) fn has_had_contact(&self) -> bool {
+        self.last_packet > Time::ZERO
     }
 
     /// When the last packet arrived from any member with this name, alive or dead.

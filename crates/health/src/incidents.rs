@@ -32,6 +32,10 @@ use warnings::Thresholds;
 
 /// A gap this long between two inputs means that the process was stalled.
 const STALL: Duration = Duration::from_millis(2_500);
+/// A node that starts without its peers has its first results this long after its last early check.
+const FIRST_RESULTS: Duration = Duration::from_secs(10);
+/// The longest wait for its first verdicts. In a large fleet, some target is always failing.
+const FIRST_VERDICTS_MAX: Duration = Duration::from_mins(10);
 
 /// What the rest of the node must do.
 #[derive(Debug)]
@@ -77,6 +81,8 @@ pub(crate) struct Incidents {
     absences: Absences,
     /// The end of the latest stall, after which the members' states are outdated.
     woke_at: Option<Time>,
+    /// When this node was last waiting for its first verdicts; `None` once that is over.
+    checking_at: Option<Time>,
     /// Dead members that membership no longer remembers.
     dropped: BTreeSet<Arc<str>>,
     /// Members that have been out of reach lately, and until when that counts.
@@ -121,6 +127,7 @@ impl Incidents {
             unconfirmed: BTreeMap::new(),
             absences: Absences::default(),
             woke_at: None,
+            checking_at: Some(Time::ZERO),
             dropped: BTreeSet::new(),
             unsteady: BTreeMap::new(),
             passed_over: Vec::new(),
@@ -244,7 +251,11 @@ impl Incidents {
 
     pub(crate) fn handle(&mut self, cx: &mut Context<'_>, input: alerts::Input) {
         let wall = cx.wall();
+        let has_new_senders = matches!(input, alerts::Input::Plan(_) | alerts::Input::Members(_));
         self.core.handle(cx.now, wall, input);
+        if has_new_senders {
+            cx.cluster.senders = self.core.senders().cloned().collect();
+        }
     }
 
     /// Pauses sending if the process was stalled; `idle` is the time since the previous input.
@@ -253,6 +264,30 @@ impl Incidents {
             self.handle(cx, alerts::Input::StoodStill);
             self.woke_at = Some(cx.now);
             self.doubt_outages(cx, idle);
+        }
+    }
+
+    /// Once a second. A node that starts without its peers does not know which outages they have
+    /// seen, so the dead man's switch waits while `is_checking` holds.
+    pub(crate) fn await_first_verdicts(
+        &mut self,
+        cx: &mut Context<'_>,
+        is_checking: &dyn Fn(&Context<'_>) -> bool,
+    ) {
+        let Some(at) = self.checking_at else {
+            return;
+        };
+        let is_alone = cx.cluster.others() > 0 && !cx.cluster.has_had_contact();
+        let at = match !cx.cluster.is_ready() || is_checking(cx) {
+            true => cx.now,
+            false => at,
+        };
+        let waits = is_alone
+            && cx.now.since(at) < FIRST_RESULTS
+            && cx.now.since(cx.cluster.began()) < FIRST_VERDICTS_MAX;
+        self.checking_at = waits.then_some(at);
+        if waits {
+            self.handle(cx, alerts::Input::CatchingUp);
         }
     }
 
@@ -405,6 +440,7 @@ impl Incidents {
             Key::Delivery(..)
             | Key::Heartbeat(_)
             | Key::Failure(..)
+            | Key::OpenGroup(..)
             | Key::Silence(_)
             | Key::Gaps(_) => {}
         }

@@ -280,6 +280,9 @@ impl Node {
             origins::request_retirement(&mut self.shared.context(), id);
         }
         self.delete_entries_of(name);
+        if !self.shared.cluster.knows(name) {
+            self.incidents(|it, cx| it.delete_faults_of(cx, name));
+        }
         let answer = if is_known {
             Answer::Accepted
         } else {

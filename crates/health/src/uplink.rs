@@ -232,6 +232,11 @@ impl Uplink {
         self.public().restored.filter(|_| !self.is_lost())
     }
 
+    /// From when on a check can prove something, if that path has been lost and works again.
+    pub(crate) fn steady_at(&self) -> Option<Time> {
+        Some(self.restored()? + STEADY)
+    }
+
     /// Whether that path works again, but was lost at this time.
     pub(crate) fn has_returned_since(&self, at: Time) -> bool {
         self.restored().is_some_and(|restored| at < restored)

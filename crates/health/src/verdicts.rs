@@ -23,7 +23,7 @@ mod yields;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use base::{Duration, NodeId, Slot, Time};
+use base::{Duration, NodeId, Slot, Ticket, Time};
 
 use crate::alerts::Warning;
 use crate::cluster::Notice;
@@ -55,6 +55,8 @@ pub(crate) enum Effect {
     ProbeDelayed,
     /// Check the target ahead of its schedule.
     CheckSoon(Slot),
+    /// The same for the targets that have begun to fail, so that a peer can take them over.
+    CheckFailing,
     /// The target's counters must be stored.
     CountersChanged(Slot),
     /// Its stored counters, if it has any, belong to a previous status.
@@ -77,12 +79,16 @@ pub(crate) struct Verdicts {
     uplink: Uplink,
     /// Timeouts and refusals that would make a verdict, and wait for a witness.
     unproven: BTreeMap<Slot, (Attempt, Probed)>,
+    /// Running checks whose timeout alone would make a verdict, and when they need a test.
+    decisive: VecDeque<(Time, Slot, Ticket)>,
     /// Peers count as alive, but none has sent a packet for a while.
     is_cut_off: bool,
     /// The peers whose watermarks are overdue, and when their targets were last examined.
     late: (Vec<Arc<str>>, Time),
     /// Since when each peer's watermarks have been overdue, however briefly.
     late_since: BTreeMap<Arc<str>, Time>,
+    /// The targets that their owners have reported as failing: when, and for how long by then.
+    failing_elsewhere: BTreeMap<Slot, (Time, Duration)>,
     /// The owners and intervals whose watermark is late.
     late_watermarks: BTreeSet<(NodeId, Duration)>,
     /// When a watermark was last not expected, and when all were last reviewed.
@@ -118,6 +124,7 @@ impl Verdicts {
     pub(crate) fn deadline(&self, now: Time) -> Option<Time> {
         let deadlines = [
             self.uplink.deadline(),
+            self.decisive.front().map(|it| it.0),
             self.confirmation_probes.deadline(),
             self.overalls.is_due().then_some(now),
         ];
@@ -136,9 +143,10 @@ impl Verdicts {
         self.yields.retry_at(at, slot);
     }
 
-    /// This node no longer owns a target.
-    pub(crate) fn disown(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        self.drop_vote_round(cx, slot);
+    /// This node no longer owns a target. A verdict in progress continues during the handover,
+    /// because a peer that keeps coming and going would otherwise interrupt every one.
+    pub(crate) fn disown(&mut self, slot: Slot) {
+        self.outvoted.remove(&slot);
         self.awaited.remove(&slot);
     }
 
@@ -149,11 +157,13 @@ impl Verdicts {
 
     /// A target is gone, and its slot will be reused.
     pub(crate) fn remove(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        self.disown(cx, slot);
+        self.drop_vote_round(cx, slot);
+        self.disown(slot);
         self.stop_checking(slot);
         self.yields.end_relay(slot);
         self.ahead.remove(&slot);
         self.reasons.remove(&slot);
+        self.failing_elsewhere.remove(&slot);
         self.confirmation_probes.forget(slot);
     }
 

@@ -57,7 +57,7 @@ impl Alerts {
             delivery.settled_at = now + BACKLOG;
         }
         // Over a lossy link, the incident may take any time to arrive.
-        if delivery.avoided_since.is_none() {
+        if !sink.is_lossy(&self.avoided) {
             delivery.awaited.retain(|_, until| *until > now);
         }
         if let Some(until) = delivery.awaited.values().filter(|it| **it > now).min() {
@@ -95,7 +95,6 @@ impl Alerts {
             delivery.faults_since = None;
             (delivery.repeat_at, delivery.postponed) = (now, None);
             delivery.explained.clear();
-            delivery.left_open.clear();
             return;
         }
         if let Some(every) = sink.repeat {
@@ -259,7 +258,7 @@ impl Alerts {
                     || !record.is_delivered && Defect::OnlyTheHeardHearTheEnd.is_in(self.defect));
             if is_needless {
                 delivery.take(id, record);
-                delivery.left_open.remove(&record.group);
+                self.close_group(sink, delivery, record.group);
                 self.write_records(sink, delivery, id);
             }
             !is_needless

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use base::wire::{Reader, Writer};
 use base::{Time, Wall};
 
 use super::due::Due;
@@ -43,8 +44,8 @@ pub(super) struct Delivery {
     pub(super) outdated: BTreeSet<Arc<str>>,
     /// Every recorded group, with the most severe kind of incident that is still open in it.
     pub(super) groups: BTreeMap<u64, Option<Kind>>,
-    /// The last recovery of each group that this node has left open. Both sides of a partition may do
-    /// that, so it is sent again if the group's other records disappear.
+    /// The last recovery of each group that was left open. Both sides of a partition may leave it
+    /// open, so that recovery is sent again if the group's other records disappear.
     pub(super) left_open: BTreeMap<u64, Alert>,
     pub(super) attempts: Vec<Attempt>,
     /// Attempts that timed out but whose response may still arrive.
@@ -90,6 +91,25 @@ impl Alert {
         // A problem has no group between attempts that certainly failed.
         let group = if self.act == Act::Begins { 0 } else { group };
         (Arc::clone(&self.id), self.act, (kind, began, group))
+    }
+
+    pub(super) fn encode_recovery(&self) -> Vec<u8> {
+        let mut w = Writer::new();
+        w.bytes(self.id.as_bytes());
+        w.bytes(&DeliveryRecord::encode_all(std::slice::from_ref(
+            &self.record,
+        )));
+        w.finish()
+    }
+
+    pub(super) fn decode_recovery(bytes: &[u8]) -> Option<Self> {
+        let mut r = Reader::new(bytes);
+        Some(Self {
+            id: r.text().ok()?.into(),
+            act: Act::Ends,
+            record: DeliveryRecord::decode_all([r.bytes().ok()?]).pop()?,
+            is_first: false,
+        })
     }
 }
 

@@ -3,6 +3,7 @@
 //! | key after `n` | value |
 //! |---|---|
 //! | `t`, sink, 0, subject | the sink's delivery records for the subject |
+//! | `o`, sink, 0, group | the last recovery that left this group open |
 //! | `u`, sink, 0, node | this node could not reach the sink |
 //! | `s`, id | a silence or an acknowledgement |
 //! | `w`, target | the warnings that its owner found |
@@ -19,6 +20,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Key {
     Delivery(Arc<str>, Arc<str>),
+    OpenGroup(Arc<str>, u64),
     Failure(Arc<str>, Arc<str>),
     Silence(Arc<str>),
     Warnings(Arc<str>),
@@ -35,6 +37,7 @@ impl Key {
         let pair = |a: &str, b: &str| [a.as_bytes(), &[0], b.as_bytes()].concat();
         let (kind, rest) = match self {
             Self::Delivery(sink, subject) => (b't', pair(sink, subject)),
+            Self::OpenGroup(sink, group) => (b'o', pair(sink, &group.to_string())),
             Self::Failure(sink, node) => (b'u', pair(sink, node)),
             Self::Silence(id) => (b's', id.as_bytes().to_vec()),
             Self::Warnings(target) => (b'w', target.as_bytes().to_vec()),
@@ -52,12 +55,13 @@ impl Key {
     pub(crate) fn of(bytes: &[u8]) -> Option<Self> {
         let (kind, rest) = bytes.strip_prefix(b"n")?.split_first()?;
         let text = std::str::from_utf8(rest).ok()?;
-        let pair = || {
+        let pair = || -> Option<(Arc<str>, Arc<str>)> {
             let (a, b) = text.split_once('\0')?;
             Some((a.into(), b.into()))
         };
         match kind {
             b't' => pair().map(|(sink, subject)| Self::Delivery(sink, subject)),
+            b'o' => pair().and_then(|(sink, it)| Some(Self::OpenGroup(sink, it.parse().ok()?))),
             b'u' => pair().map(|(sink, node)| Self::Failure(sink, node)),
             b's' => Some(Self::Silence(text.into())),
             b'w' => Some(Self::Warnings(text.into())),
@@ -81,6 +85,7 @@ mod tests {
         let (a, b) = (|| Arc::from("a b"), || Arc::from("\u{1}ü"));
         let keys = [
             Key::Delivery(a(), b()),
+            Key::OpenGroup(a(), u64::MAX),
             Key::Failure(a(), b()),
             Key::Silence(a()),
             Key::Warnings(b()),

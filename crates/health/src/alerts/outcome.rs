@@ -180,13 +180,6 @@ impl Alerts {
             }
             if *answer == Answer::Delivered && alert.act == Act::Ends {
                 has_changed |= self.resend_newer(delivery, alert);
-                let group = alert.record.group;
-                match delivery.groups.get(&group) {
-                    Some(Some(_)) if sink.is_keyed => {
-                        delivery.left_open.insert(group, alert.clone())
-                    }
-                    _ => delivery.left_open.remove(&group),
-                };
             } else if *answer == Answer::Delivered && sink.repeat.is_some() {
                 delivery
                     .repeated
@@ -195,6 +188,26 @@ impl Alerts {
             if has_changed {
                 self.write_records(sink, delivery, &alert.id);
             }
+        }
+        // A message to a keyed sink is about one group.
+        if let Some(alert) = batch.alerts.last().filter(|it| it.act == Act::Ends)
+            && *answer == Answer::Delivered
+            && sink.is_keyed
+        {
+            let group = alert.record.group;
+            if delivery.groups.get(&group).is_some_and(Option::is_some) {
+                delivery.left_open.insert(group, alert.clone());
+                let key = Key::OpenGroup(Arc::clone(&sink.name), group);
+                self.write(key, Some(alert.encode_recovery()));
+            } else {
+                self.close_group(sink, delivery, group);
+            }
+        }
+    }
+
+    pub(super) fn close_group(&mut self, sink: &Sink, delivery: &mut Delivery, group: u64) {
+        if delivery.left_open.remove(&group).is_some() {
+            self.write(Key::OpenGroup(Arc::clone(&sink.name), group), None);
         }
     }
 

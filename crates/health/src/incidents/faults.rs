@@ -46,14 +46,19 @@ impl Incidents {
         }
         for name in orphans {
             self.delete_faults_of(cx, &name);
+            self.delete_gaps_of(cx, &name);
         }
     }
 
-    /// Ends the warnings of a node that is no longer a member, and deletes the starts of its gaps.
+    /// Ends the warnings of a node that is no longer a member.
     pub(crate) fn delete_faults_of(&mut self, cx: &mut Context<'_>, name: &str) {
         if self.faults.has_entry(name) {
             self.write_entry(cx, Key::Faults(name.into()), None);
         }
+    }
+
+    /// Deletes the starts of the gaps of a node that is no longer a member.
+    pub(crate) fn delete_gaps_of(&mut self, cx: &mut Context<'_>, name: &str) {
         let gaps = Key::Gaps(name.into());
         if cx.cluster.store.get(&gaps.to_bytes()).is_some() {
             self.write_entry(cx, gaps, None);

@@ -65,6 +65,7 @@ impl Node {
             }
             Effect::ProbeDelayed => self.scheduler.confirmation_delayed(),
             Effect::CheckSoon(slot) => self.scheduler.check_soon(&mut self.shared.active, slot),
+            Effect::CheckFailing => self.scheduler.check_failing(&mut self.shared.active),
             Effect::CountersReset(slot) => self.scheduler(|it, cx| it.streak_reset(cx, slot)),
             Effect::CountersChanged(slot) => self.scheduler(|it, cx| it.streak_changed(cx, slot)),
             Effect::RoleChanged(slot) => self.update_role(slot, None),
@@ -135,7 +136,7 @@ impl Node {
                 Effect::Write(write) => self.shared.staging.open.writes.push(write),
                 Effect::Owners(slot, owned) => self.shared.staging.own(slot, owned),
                 Effect::Acquired(slot) => self.acquired(slot),
-                Effect::Disowned(slot) => self.verdicts.disown(&mut self.shared.context(), slot),
+                Effect::Disowned(slot) => self.verdicts.disown(slot),
                 Effect::Stopped(slot) => {
                     self.verdicts
                         .drop_vote_round(&mut self.shared.context(), slot);

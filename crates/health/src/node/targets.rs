@@ -154,10 +154,9 @@ impl Node {
         }
         if role == Role::Owner {
             self.scheduler(|it, cx| it.disown(cx, slot));
-        } else if role == Role::HandingOver {
-            // A vote round may still be open for the old definition.
-            self.verdicts(|it, cx| it.drop_vote_round(cx, slot));
         }
+        // A vote round may still be open for the old definition.
+        self.verdicts(|it, cx| it.drop_vote_round(cx, slot));
         let bytes = targets::encode(&mut self.shared.cluster, &after);
         let row = self.pauses.apply(
             self.row(slot)

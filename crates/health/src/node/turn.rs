@@ -125,6 +125,11 @@ impl Node {
     /// The housekeeping that only a node with present or past peers needs.
     fn cluster_housekeeping(&mut self) {
         self.verdicts(Verdicts::decide_alone);
+        let is_checking = |cx: &Context<'_>| {
+            self.scheduler.tally().waiting > 0 || self.scheduler.is_any_failing(cx)
+        };
+        self.incidents
+            .await_first_verdicts(&mut self.shared.context(), &is_checking);
         // Must precede the watermarks, which make receivers wait for this write.
         self.origins
             .publish(&mut self.shared.context(), self.config.release);
@@ -177,7 +182,10 @@ impl Node {
             Effect::Ask(from, request) => {
                 self.verdicts(|it, cx| it.vote_requested(cx, from, request))
             }
-            Effect::Streak(streak) => self.scheduler.receive_streak(cx, streak),
+            Effect::Streak(streak) => {
+                self.verdicts.streak_received(cx, &streak);
+                self.scheduler.receive_streak(cx, streak);
+            }
             Effect::Inquire(from, request) => {
                 self.outputs.extend(self.stats.serve(cx, from, &request))
             }
@@ -268,11 +276,11 @@ impl Node {
         }
     }
 
-    /// Deletes the entries with which a forgotten node yielded targets or reported faults, unless
-    /// another member has its name.
+    /// Deletes the entries with which a forgotten node yielded targets or stored gaps, unless another
+    /// member has its name. Its faults stay for a while, because it may be back with a new identity.
     pub(super) fn delete_entries_of(&mut self, node: &str) {
         if !self.shared.cluster.knows(node) {
-            self.incidents(|it, cx| it.delete_faults_of(cx, node));
+            self.incidents(|it, cx| it.delete_gaps_of(cx, node));
             self.verdicts
                 .delete_yields_of(&mut self.shared.context(), node);
         }
@@ -353,7 +361,10 @@ impl Node {
 
     pub(super) fn start(&mut self, start: Start) {
         match start {
-            Start::Probe(check) => self.probe(check),
+            Start::Probe(check) => {
+                self.verdicts.check_started(&self.shared.context(), &check);
+                self.probe(check);
+            }
             Start::Overall(slot) => {
                 self.verdicts.check_overall(
                     &mut self.shared.context(),

@@ -115,9 +115,9 @@ impl Scheduler {
             rule: definition.rule,
             is_live: true,
             role,
-            // A target with a status waits for its due time. A standalone node checks early,
-            // because no peer covered its downtime.
-            was_checked: row.transition() > 0 && !cx.is_alone && !ignores_phase,
+            // A target with a status waits for its due time. A node that has found no peer checks
+            // early, because none may have covered its downtime.
+            was_checked: row.transition() > 0 && cx.cluster.has_had_contact() && !ignores_phase,
             ..ActiveCheck::default()
         };
         cx.active.activate(slot, active);
@@ -138,7 +138,8 @@ impl Scheduler {
         match cx.active[slot.index()].role {
             Role::None => return,
             Role::Owner => self.disown(cx, slot),
-            Role::HandingOver | Role::ActiveStandby => {}
+            Role::ActiveStandby => self.keep_streak(cx, slot),
+            Role::HandingOver => {}
         }
         self.unschedule(slot, &cx.row(slot).scheduled());
         self.stopped

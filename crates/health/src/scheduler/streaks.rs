@@ -88,7 +88,7 @@ pub(crate) fn pass_on_streak(cx: &mut Context<'_>, slot: Slot) {
     if active.role == Role::Owner && !active.counters.is_at_rest() {
         let row = cx.row(slot);
         let streak = streak_of(row.title(), row.transition(), active.counters);
-        cx.cluster.send_streak(slot, &streak);
+        cx.cluster.send_streak(slot, &streak, false);
     }
 }
 
@@ -125,7 +125,6 @@ impl Scheduler {
     }
 
     pub(crate) fn receive_streak(&mut self, cx: &mut Context<'_>, streak: Streak) {
-        let (now, received) = (cx.now, &mut self.streaks.received);
         let slot = cx.known(&streak.target).map(|entry| entry.slot);
         if let Some(slot) = slot.filter(|it| cx.is_live(*it) && cx.owns(*it)) {
             // The previous owner may learn of the change later than this node.
@@ -136,10 +135,8 @@ impl Scheduler {
                 active.counters = counters_of(&streak, active.counters.state, active.rule);
                 self.streak_changed(cx, slot);
             }
-        } else if streak.is_at_rest() {
-            received.remove(&streak.target);
-        } else if received.len() < RECEIVED_MAX || received.contains_key(&streak.target) {
-            received.insert(Arc::clone(&streak.target), (now, streak));
+        } else {
+            self.remember_streak(cx.now, streak);
         }
     }
 
@@ -170,6 +167,24 @@ impl Scheduler {
         }
     }
 
+    /// Keeps the failures that an active standby has counted, because it may be needed again soon.
+    pub(super) fn keep_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        let (row, active) = (cx.row(slot), &cx.active[slot.index()]);
+        if active.has_failed && active.counters.failures > 0 {
+            let streak = streak_of(row.title(), row.transition(), active.counters);
+            self.remember_streak(active.last_start, streak);
+        }
+    }
+
+    fn remember_streak(&mut self, at: Time, streak: Streak) {
+        let received = &mut self.streaks.received;
+        if streak.is_at_rest() {
+            received.remove(&streak.target);
+        } else if received.len() < RECEIVED_MAX || received.contains_key(&streak.target) {
+            received.insert(Arc::clone(&streak.target), (at, streak));
+        }
+    }
+
     /// Once a second: drops the expired streaks from a part of the table, if it is half full.
     pub(crate) fn expire_streaks(&mut self, cx: &mut Context<'_>) {
         let Streaks {
@@ -197,6 +212,15 @@ impl Scheduler {
             self.streaks.failing.insert(slot);
         } else {
             self.streaks.failing.remove(&slot);
+        }
+    }
+
+    /// Checks the targets that have begun to fail ahead of their schedule, unless that is frequent.
+    pub(crate) fn check_failing(&mut self, checks: &mut ActiveChecks) {
+        for slot in self.streaks.failing.clone() {
+            if checks[slot.index()].interval > SAVE_AFTER * 2 {
+                self.check_soon(checks, slot);
+            }
         }
     }
 
@@ -269,8 +293,12 @@ impl Scheduler {
                 self.save_streak(cx, verdicts, row);
             } else {
                 self.delete_streak(row.name());
+            }
+            if !cx.is_alone {
                 let streak = streak_of(row.title(), row.transition(), counters);
-                cx.cluster.send_streak(slot, &streak);
+                // All standbys are lost together with the target's zone.
+                let is_local = cx.zones_of(slot).is_some() && row.zone().is_none();
+                cx.cluster.send_streak(slot, &streak, is_local);
             }
         }
     }

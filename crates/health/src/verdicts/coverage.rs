@@ -6,6 +6,7 @@ use base::{Duration, Slot, Time, Wall};
 
 use super::{Effect, Verdicts};
 use crate::active_checks::Role;
+use crate::cluster::Streak;
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::gaps::Cause;
@@ -74,8 +75,37 @@ impl Verdicts {
         }
     }
 
+    /// Notes another owner's count of failures. They count towards the wait of a gap that follows.
+    pub(crate) fn streak_received(&mut self, cx: &Context<'_>, streak: &Streak) {
+        let Some(slot) = cx.known(&streak.target).map(|it| it.slot) else {
+            return;
+        };
+        let row = cx.row(slot);
+        match streak.failures.checked_sub(1) {
+            Some(intervals)
+                if row.state() == State::Up && row.transition() == streak.transition =>
+            {
+                let lasted = row.pace().0 * u32::from(intervals);
+                self.failing_elsewhere.insert(slot, (cx.now, lasted))
+            }
+            _ => self.failing_elsewhere.remove(&slot),
+        };
+    }
+
     /// Why no node that this one knows of can check a target.
     pub(crate) fn gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
+        let mut cause = self.missing_results(cx, slot)?;
+        if let Some(&(at, lasted)) = self.failing_elsewhere.get(&slot)
+            // The report of a later pass may have been lost.
+            && cx.now.since(at) < cx.row(slot).pace().0 + CUT_OFF * 2
+            && !cx.owns(slot)
+        {
+            cause.delay = cause.delay.max(lasted + cx.now.since(at));
+        }
+        Some(cause)
+    }
+
+    fn missing_results(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
         let row = cx.row(slot);
         if row.is_paused() || Defect::LostZoneIsSilent.is_in(cx.defect) {
             return None;

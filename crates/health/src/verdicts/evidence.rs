@@ -7,7 +7,7 @@ use crate::active_checks::Role;
 use crate::cluster::Notice;
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::input::{Output, Probed};
+use crate::input::{Check, Output, Probed};
 use crate::outcome::{Doubt, Finding, Reason};
 use crate::status::State;
 use crate::uplink::{self, Attempt, Connection, Host, Location, Proof, Responses, Scope, Witness};
@@ -16,6 +16,8 @@ use crate::verdict;
 /// A failure waits this long for an uplink test only if the process was stalled. The target is then
 /// checked again.
 const UNPROVEN_MAX: Duration = Duration::from_secs(10);
+/// With `fall: 1`, the uplink is tested once a check has run this long.
+const SLOW_CHECK: Duration = Duration::from_secs(1);
 const NO_ROUTE: &str = "the node has no route to private addresses outside its subnet";
 
 fn has_expired(now: Time, (attempt, probed): &(Attempt, Probed)) -> bool {
@@ -27,6 +29,32 @@ fn host_of(probed: &Probed) -> Option<Host> {
 }
 
 impl Verdicts {
+    /// Notes a regular check. With `fall: 1` no earlier failure causes a test of the uplink, and one
+    /// after the timeout would miss a loss that has ended by then.
+    pub(crate) fn check_started(&mut self, cx: &Context<'_>, check: &Check) {
+        let active = &cx.active[check.slot.index()];
+        if active.rule.fall == 1
+            && active.counters.state != State::Down
+            && cx.row(check.slot).pace().1 > SLOW_CHECK * 2
+        {
+            let due = cx.now + SLOW_CHECK;
+            self.decisive.push_back((due, check.slot, check.ticket));
+        }
+    }
+
+    fn test_for_slow_checks(&mut self, cx: &mut Context<'_>) {
+        while let Some(&(due, slot, ticket)) = self.decisive.front() {
+            let active = &cx.active[slot.index()];
+            if active.in_flight && active.ticket == ticket {
+                if due > cx.now {
+                    return;
+                }
+                self.suspect_uplink(cx);
+            }
+            self.decisive.pop_front();
+        }
+    }
+
     /// Counts the result of a regular check, or holds it until the uplink has been tested.
     pub(crate) fn count(&mut self, cx: &mut Context<'_>, mut probed: Probed) {
         let (slot, mut judged) = (probed.slot, verdict::judge(&probed));
@@ -84,9 +112,14 @@ impl Verdicts {
         // After a failure other than a timeout, reusing the uplink test of the previous failure
         // saves a wait.
         let is_repeated = !is_timeout && counters.failures > 0;
+        let since = match is_timeout && rule.fall == 1 && probed.timeout > SLOW_CHECK * 2 {
+            // The uplink may have failed after the test during the check.
+            true => cx.now,
+            false => active.last_start - active.interval * u32::from(is_repeated),
+        };
         let attempt = Attempt {
             is_refusal: is_refusal && probed.address.is_some(),
-            since: active.last_start - active.interval * u32::from(is_repeated),
+            since,
             failing_since: active.last_start - active.interval * u32::from(counters.failures > 0),
             started: active.last_start,
             location,
@@ -223,6 +256,7 @@ impl Verdicts {
 
     /// Runs the uplink's timers and executes its outputs.
     pub(crate) fn turn_uplink(&mut self, cx: &mut Context<'_>) {
+        self.test_for_slow_checks(cx);
         if self.uplink.deadline().is_some_and(|due| due <= cx.now) {
             self.uplink.handle(cx.now, uplink::Input::Tick);
         }
@@ -243,6 +277,8 @@ impl Verdicts {
                         .extend(masked.map(|slot| Effect::GapChanged(*slot)));
                     if !is_lost {
                         self.uplink_returned(cx);
+                    } else if cx.cluster.living_in(None) > 1 {
+                        self.effects.push_back(Effect::CheckFailing);
                     }
                 }
                 uplink::Output::Avoid(servers) => self.effects.push_back(Effect::Avoid(servers)),

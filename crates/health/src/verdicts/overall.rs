@@ -319,7 +319,12 @@ impl Verdicts {
             (Some(State::Down), Some(reason)) => Some((State::Down, reason)),
             // Losing the zones that saw an outage does not end it.
             (Some(_), _) if status.is_outage() && !is_complete && lasts(down_if, zones) => None,
-            (Some(_), _) if self.lacks_cause(cx, slot, status, zones) => None,
+            (Some(_), _)
+                if status.state == State::Down
+                    && self.lacks_cause(cx, slot, status.since, zones) =>
+            {
+                None
+            }
             (Some(_), _) => Some((State::Up, Reason::None)),
             (None, _) => {
                 let is_up =
@@ -336,18 +341,14 @@ impl Verdicts {
         }
     }
 
-    /// Whether another node's verdict has arrived before the zone's status that caused it.
-    fn lacks_cause(
-        &self,
-        cx: &Context<'_>,
-        slot: Slot,
-        status: &Status,
-        zones: &[ZoneState<'_>],
-    ) -> bool {
+    /// Whether another node's verdict or warning from this time has arrived before the zone's
+    /// status that caused it.
+    fn lacks_cause(&self, cx: &Context<'_>, slot: Slot, at: Wall, zones: &[ZoneState<'_>]) -> bool {
         // That zone may have recovered just before the verdict.
-        let since = Wall(status.since.0 - 10_000);
-        status.state == State::Down
-            && cx.wall().0.abs_diff(status.since.0) < 45_000
+        let since = Wall(at.0 - 10_000);
+        let may_lag = cx.wall().0.abs_diff(at.0) < 45_000
+            || zones.iter().any(|zone| zone.data != Data::Fresh);
+        may_lag
             && zones.iter().all(|zone| zone.state == State::Up)
             && !self.has_turned(cx, slot, State::Up, since)
     }
@@ -395,7 +396,11 @@ impl Verdicts {
             zone.state == State::Down || zone.state != State::Up && zone.data != Data::Missing
         };
         // An outage does not end the warning: that would read like a recovery.
-        let is_open = |_: &Warning| state != State::Up || zones.iter().any(may_fail);
+        let is_open = |warning: &Warning| {
+            state != State::Up
+                || zones.iter().any(may_fail)
+                || self.lacks_cause(cx, slot, warning.incident().began, zones)
+        };
         let wall = cx.wall();
         let begins = is_partial && self.is_settled(cx, slot, rules, lasted);
         let partial = find(Kind::Partial).filter(is_open);

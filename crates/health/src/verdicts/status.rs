@@ -128,6 +128,7 @@ impl Verdicts {
     /// Notes a target's stored status, and returns whether a newer write of this node is under way.
     pub(crate) fn status_stored(&mut self, slot: Slot, entry: &StatusEntry) -> bool {
         self.awaited.remove(&slot);
+        self.failing_elsewhere.remove(&slot);
         self.amendments.track(slot, entry);
         let is_stored = |ahead: &Status| entry.status.transition >= ahead.transition;
         if self.ahead.get(&slot).is_some_and(is_stored) {

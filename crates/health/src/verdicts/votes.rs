@@ -21,6 +21,8 @@ use crate::verdict::Counters;
 
 /// How often a missing quorum is logged.
 const LOG_EVERY: Duration = Duration::from_secs(60);
+/// With a longer interval, missing votes are requested again when a round expires.
+const REPEAT_ABOVE: Duration = Duration::from_secs(10);
 /// An owner that is outvoted this many times in a row yields the target to the next node.
 const OUTVOTED_MAX: u8 = 3;
 
@@ -151,6 +153,11 @@ impl Verdicts {
             self.repeat_request(cx, &vote_round);
         }
         for (vote_round, ruling) in ruled {
+            // A vote may have been lost, and the next failure may be minutes away.
+            let interval = cx.active[vote_round.slot.index()].interval;
+            if ruling == Ruling::Unconfirmed && interval > REPEAT_ABOVE {
+                self.repeat_request(cx, &vote_round);
+            }
             self.end_vote_round(cx, &vote_round, ruling);
         }
     }

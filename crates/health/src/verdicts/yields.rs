@@ -278,9 +278,10 @@ impl Verdicts {
         cause.delay = active.interval * u32::from(failures);
         active.has_result = false;
         if doubt == Doubt::NothingAnswers && active.counters.failures > 0 {
-            // The uplink may have caused the failures before it was found to be lost.
+            // The uplink may have caused the failures before it was found to be lost. The standbys
+            // keep them, because the next owner's own check shows whether they were real.
             active.counters = Counters::new(active.counters.state);
-            self.effects.push_back(Effect::CountersChanged(slot));
+            self.effects.push_back(Effect::CountersReset(slot));
             cx.cluster.vote_rounds.drop(slot);
         }
         // The uplink has returned during this check, so the next one will have a result.
@@ -288,8 +289,12 @@ impl Verdicts {
             && self
                 .uplink
                 .has_returned_since(cx.active[slot.index()].last_start);
-        if is_outdated && cx.active[slot.index()].interval > RETRY_AFTER {
-            self.yields.retry_at(now, slot);
+        let active = &cx.active[slot.index()];
+        if let Some(at) = self.uplink.steady_at().filter(|at| active.last_start < *at)
+            && doubt == Doubt::NothingAnswers
+            && active.interval > RETRY_AFTER
+        {
+            self.yields.retry_at(at, slot);
         }
         let known = self.yields.inconclusive.get(&slot);
         let since = known.map_or(now, |(since, _)| *since);

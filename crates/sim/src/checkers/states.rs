@@ -233,7 +233,9 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         let outages: Spans = outages.collect();
         let verdict = verdict_time(truth.env.original(target));
         let outages = outages.iter().map(|it| (it.0 - verdict, it.1));
-        let checked = Spans::after(truth.passes(target), stale) | &outages.collect();
+        let probes = truth.record.probes[target].iter();
+        let results = probes.filter(|it| it.response != Response::Missing);
+        let checked = Spans::after(results.map(|it| it.at), stale) | &outages.collect();
         let unchecked = unchecked.min((checked | &excluded).complement().length(first.at, end));
         if unchecked > stale + SECOND * 10 + clock_error && !uptime.is_partial && !is_removed {
             let message =

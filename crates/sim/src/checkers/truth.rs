@@ -402,9 +402,9 @@ impl<'a> Truth<'a> {
         }
     }
 
-    /// Whether a node's uplink recovers before the node can test it after the first timeout of a
-    /// target with `fall: 1`. The test takes up to a second, and then no longer implicates the
-    /// uplink.
+    /// Whether a node's uplink recovers before the node can test it during the first lost check of
+    /// a target with `fall: 1`. The test starts after a second, or after a timeout of up to 2 s, and
+    /// within another second.
     fn is_blip(&self, target: usize, node: usize, at: Time) -> bool {
         if self.env.editions(target).all(|it| it.fall > 1) {
             return false;
@@ -417,7 +417,14 @@ impl<'a> Truth<'a> {
                 && (from..until).contains(&it.at)
         };
         let first = self.record.probes[target].iter().find(is_lost);
-        first.is_some_and(|it| it.at + Duration::from_millis(it.took_ms.into()) + SECOND > until)
+        let wait = |it: &Probe| {
+            if it.took_ms > 2_000 {
+                1_000
+            } else {
+                it.took_ms
+            }
+        };
+        first.is_some_and(|it| it.at + Duration::from_millis(wait(it).into()) + SECOND > until)
     }
 
     /// Whether the config lets a node check an edition of a target.

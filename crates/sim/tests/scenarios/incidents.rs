@@ -104,14 +104,45 @@ fn an_outage_is_notified_in_time_if_its_zone_is_lost_before_the_verdict() {
 
 #[test]
 fn a_group_is_closed_although_each_side_of_a_partition_has_ended_a_part_of_it() {
-    holds(
-        "seed 468\nend 480s\nsite cloud\nsite office delay=0.02s\nsite home delay=0.06s loss=5\n\
+    let text = "seed 468\nend 480s\nsite cloud\nsite office delay=0.02s\nsite home delay=0.06s loss=5\n\
          node n1 zone=cloud\nnode n2 site=office zone=office\nnode n3 site=home zone=home\n\
          target web count=6 each=any interval=30s team=web\n\
          target job count=2 cron=true every=20s fall=2 interval=1s site=cloud team=pay\n\
          sink hook\nsink pager keyed=true team=pay\n\
-         71.758s..373.498s blackout cloud\n146.912s..407.788s partition n3",
-    );
+         71.758s..373.498s blackout cloud\n146.912s..407.788s partition n3";
+    holds(text);
+    holds(&format!("{text}\n404s stop n*"));
+}
+
+#[test]
+fn an_uplink_that_returns_during_a_check_is_no_outage_with_fall_1() {
+    // Whatever the target's phase is, some of these end during its first lost check.
+    for until in (103..170).step_by(3) {
+        let run = holds(&format!(
+            "end 300s\nsite a\nnode a site=a\ntarget web interval=60s timeout=10s fall=1\n\
+             sink hook\n100s..{until}s offline a"
+        ));
+        let is_lost = |it: &&sim::Probe| it.response == sim::Response::Missing;
+        let lost = run.record.probes[0].iter().find(is_lost);
+        if lost.is_some_and(|it| it.at.0 / 1_000_000 + 3 < until) {
+            assert_eq!(alerts(&run, "web"), [], "until {until}s");
+        }
+    }
+}
+
+#[test]
+fn the_loss_of_its_zone_does_not_postpone_the_alert_about_a_failing_target() {
+    for (nodes, lost) in [(1, 130), (1, 179), (3, 179)] {
+        let run = holds(&format!(
+            "end 300s\nsite cloud\nnode far count={nodes} site=cloud zone=cloud\nnode n count=4\n\
+             target api2 from=cloud interval=30s team=pay\nsink pager team=pay\n\
+             107s.. drop api2\n{lost}s.. blackout cloud"
+        ));
+        assert!(
+            matches!(alerts(&run, "api")[..], [(..=220, true)]),
+            "{lost}s"
+        );
+    }
 }
 
 #[test]
