@@ -556,7 +556,10 @@ impl Alerts {
             .is_some_and(|s| s.incident(Kind::Flapping).is_some());
         for delivery in self.deliveries.values_mut().filter(|d| d.sink.is_some()) {
             delivery.invalidate(&id);
-            if subject.as_ref().is_some_and(|it| !it.incidents.is_empty()) {
+            let has_incident = |record: &DeliveryRecord| {
+                (subject.as_ref()).is_some_and(|it| it.incident(record.kind).is_some())
+            };
+            if delivery.records(&id).iter().all(has_incident) {
                 delivery.awaited.remove(&id);
             }
             let records = delivery.records(&id);
@@ -593,14 +596,18 @@ impl Alerts {
         match key {
             Key::Delivery(sink, id) => {
                 let record = DeliveryRecord::decode_all(entries.iter().map(Vec::as_slice));
-                let is_out = self.is_out(&id);
+                let (is_out, subject) = (self.is_out(&id), self.subjects.get(&id));
+                let is_ahead = |new: &&DeliveryRecord| match new.kind {
+                    Kind::Outage => !is_out,
+                    kind => subject.is_none_or(|it| it.incident(kind).is_none()),
+                };
                 let delivery = self.deliveries.entry(sink).or_default();
                 delivery.invalidate(&id);
                 let is_new = |new: &&DeliveryRecord| {
                     let mut known = delivery.records.get(&id).into_iter().flatten();
                     !known.any(|it| (it.kind, it.began) == (new.kind, new.began))
                 };
-                if !is_out && let Some(new) = record.iter().find(is_new) {
+                if let Some(new) = record.iter().filter(is_ahead).find(is_new) {
                     let age = Duration::from_millis(wall.0.abs_diff(new.at.0));
                     let wait = RECORD_AHEAD_MAX.saturating_sub(age).max(MERGE);
                     delivery.awaited.insert(Arc::clone(&id), now + wait);
