@@ -27,6 +27,7 @@ pub(crate) fn warnings(config: &Config, now: base::Wall) -> Vec<String> {
     dependencies(config, &mut warn);
     alerting(&config.alerting, now, &mut warn);
     node(config, &mut warn);
+    api(config, &mut warn);
     if count > LISTED_MAX {
         warnings.push(format!(
             "and {} more settings without effect",
@@ -69,6 +70,12 @@ fn dependencies(config: &Config, warn: &mut dyn FnMut(String)) {
     for (target, name) in pairs {
         let sinks = config.alerting.sinks.iter().map(|it| &it.sink);
         let mut sinks = sinks.filter(|sink| receives(sink, target)).peekable();
+        if parents[name].is_some_and(|it| it.paused) && !target.paused {
+            warn(format!(
+                "'{}' depends on '{name}', which is paused, so nothing is suppressed",
+                target.name
+            ));
+        }
         if let (Some(parent), Some(_)) = (parents[name], sinks.peek())
             // The alert of the parent's own dependency also suppresses.
             && parent.alerting.iter().all(|it| it.depends_on.is_empty())
@@ -134,6 +141,35 @@ fn node(config: &Config, warn: &mut dyn FnMut(String)) {
     }
     if cluster.listen.is_none() && cluster.join.is_empty() {
         standalone(config, warn);
+    }
+}
+
+fn api(config: &Config, warn: &mut dyn FnMut(String)) {
+    let api = &config.api;
+    let reader = api.readers.as_ref().and_then(|it| it.token.as_ref());
+    let mut writers = api.token.iter();
+    if writers.any(|it| Some(it) == reader) {
+        warn(
+            "the token of 'api.read' is also the admin token, so it allows writes; use two tokens"
+                .to_owned(),
+        );
+    }
+    let guard = net::guard::Guard::opening(Vec::new());
+    for range in &api.allow_targets {
+        let is_private = |address| match address {
+            std::net::IpAddr::V4(address) => address.is_private(),
+            std::net::IpAddr::V6(_) => false,
+        };
+        let ends = [range.network(), range.broadcast()];
+        if ends
+            .iter()
+            .all(|it| is_private(*it) && guard.denies(*it).is_none())
+            && range.prefix_len() >= 8
+        {
+            warn(format!(
+                "'api.allow_targets' restricts nothing, and {range} is allowed without it; remove it"
+            ));
+        }
     }
 }
 

@@ -56,6 +56,11 @@ pub(crate) fn warnings(source: &Source, template: &Template) -> Vec<&'static str
              'target_label' of",
         ),
         (
+            rules.iter().any(Rule::uses_missing_group),
+            "a relabeling rule refers to a group that its 'regex' does not have; check \
+             'replacement' of",
+        ),
+        (
             template.rules.iter().any(has_unused_key),
             "a relabeling rule has keys that its 'action' does not use; check 'relabel_configs' of",
         ),

@@ -93,6 +93,18 @@ impl Rule {
         }
     }
 
+    /// Whether the `replacement` refers to a group that is always empty, as `$1_a` does.
+    pub(crate) fn uses_missing_group(&self) -> bool {
+        let is_missing = |name: &str| match name.parse::<usize>() {
+            Ok(number) => number >= self.regex.captures_len(),
+            Err(_) => self.regex.capture_names().all(|it| it != Some(name)),
+        };
+        let replacement = self.replacement.replace("$$", "");
+        let mut references = replacement.split('$').skip(1).filter_map(reference);
+        matches!(self.action, Action::Replace | Action::LabelMap)
+            && references.any(|(name, _)| is_missing(name))
+    }
+
     /// The rule's `source_labels`.
     pub(crate) fn sources(&self) -> &[String] {
         &self.sources

@@ -13,7 +13,26 @@ const RULES: &[(&str, &str)] = &[
     ("latency timeout", "{ http: { url: 'http://a', expect: { latency: 5s } }, timeout: <6s~5s> }"),
     ("warn", "{ tcp: 'a:1', warn: { latency: <1s~3s> } }"),
     ("warn", "{ http: { url: 'http://a', expect: { latency: 1s } }, warn: { latency: <500ms~1s> } }"),
-    ("push", "{ push: 1h, <group: a~warn: { latency: 1s }> }"),
+    ("push", "{ push: { cron: '0 3 <29~30> 2 *' }, warn: { latency: 30m } }"),
+    ("code", "{ dns: { name: a.example, expect: { code: <NOERROR~NXDOMAIN>, records: 10.0.0.1 } } }"),
+    ("records", "{ dns: { name: a.example, type: MX, expect: { records: '<10 ~>mx.a.example' } } }"),
+    ("command", "node: { exec: true }\ntargets: [{ name: a, exec: [a, <-d~-h>, '|', b] }]"),
+    ("token", "{ http: { url: 'http://a', auth: { bearer: { token: '<~Bearer >abc' } } } }"),
+    ("password", "{ http: { url: 'http://a', auth: { basic: { username: u, password<_file~>: /run/secrets/a } } } }"),
+    ("headers", "{ http: { url: 'http://a', headers: { X-Key: '<$5~$API_KEY>' } } }"),
+    ("header", "{ http_steps: [{ name: a, url: 'http://a', expect: { status: <302~200> }, capture: { v: { header: Location } } }] }"),
+    ("follow_redirects", "{ http: { url: 'http://a', follow_redirects: false, expect: { <status: 301, ~>headers: { Location: a } } } }"),
+    ("not_matches", "{ http: { url: 'http://a', expect: { body: { matches: ok, not_matches: <error~ok> } } } }"),
+    ("json greater less", "{ http: { url: 'http://a', expect: { body: { json: [{ path: $.n, greater: <9~10> }, { path: $.n, less: 10 }] } } } }"),
+    ("query value", "{ postgres: { url: 'postgres://u@a', <query: SELECT a, ~>expect: { value: false } } }"),
+    ("starttls", "{ tls: { address: 'a:<587~465>', starttls: smtp } }"),
+    ("starttls", "{ tls: 'a:<465~587>' }"),
+    ("each", "{ tcp: 'a:1', from: { each: <all~[all]> } }"),
+    ("paused", "targets: [{ name: a, tcp: 'a:1', paused: <false~true> }, { name: b, tcp: 'a:1', depends_on: a }]"),
+    ("regex replacement", "discover: [{ name: vms, file_sd: { files: a.yml }, probe: tcp, relabel_configs: [{ source_labels: [a], regex: '(.*):.*', target_label: b, replacement: '<$1~$2>' }] }]"),
+    ("replacement", "discover: [{ name: vms, file_sd: { files: a.yml }, probe: tcp, relabel_configs: [{ source_labels: [a], target_label: b, replacement: '$1<-~_>a' }] }]"),
+    ("read token", "api: { token: 0123456789abcdef0123456789abcdef, read: { token: 0123456789abcdef0123456789abcde<0~f> } }"),
+    ("allow_targets", "api: { allow_targets: [<127~10>.0.0.0/8], token: 0123456789abcdef0123456789abcdef }"),
     ("push", "{ push: 1h, <group: a~timeout: 5s> }"),
     ("cert_valid_for tcp", "{ tcp: { address: 'a:1', tls: <true~false> }, warn: { cert_valid_for: 9d } }"),
     ("cert_valid_for tls", "{ tls: { address: a, cert_valid_for: <7d~30d> }, warn: { cert_valid_for: 9d } }"),
@@ -48,7 +67,7 @@ const RULES: &[(&str, &str)] = &[
     ("command", "node: { exec: true }\ntargets: [{ name: a, exec: <'a | b'~[a, '|', b]> }]"),
     ("exec", "node: { exec: <true~false> }\ntargets: [{ name: a, exec: a }]"),
     ("confirm", "{ tcp: 'a:1', <fall~confirm>: 1 }"),
-    ("allow_targets", "api: { allow_targets: [10.0.0.0/8]<, token: 0123456789abcdef0123456789abcdef~> }"),
+    ("allow_targets", "api: { allow_targets: [127.0.0.0/8]<, token: 0123456789abcdef0123456789abcdef~> }"),
     ("weight", "node: { weight: <1~2> }"),
     ("interval grace", "{ push: { every: 1d, grace: 10m }, interval: <1m~24h> }"),
     ("each down_if", "{ tcp: 'a:1', from: { each: [<eu, us~eu>], down_if: any } }"),
@@ -100,17 +119,16 @@ const EXEMPT: &[(&str, &str)] = &[
       selectors slack status_page steps targets teams telegram tls_config tokens udp"),
     ("It is always sent or used to connect, so a wrong value makes a check, a list or a delivery fail.",
      "address advertise api_server bearer_token bearer_token_file ca_file cert_file chat client_id client_secret \
-      client_secret_file close credentials credentials_file database endpoint_params field file files headers \
-      insecure_skip_verify key key_file listen min_version names own_namespace password password_file path proxy \
-      proxy_url public_listen query scheme scopes send_hex server server_name service starttls to token token_file \
+      client_secret_file close credentials credentials_file database endpoint_params field file files \
+      insecure_skip_verify key key_file listen min_version names own_namespace password_file path proxy \
+      proxy_url public_listen scheme scopes send_hex server server_name service to token_file \
       token_url topic traceparent uplink user user_file username"),
     ("It is a condition that every result must satisfy. The parser rejects contradictions.",
-     "absent any at_least at_most code equals exists expect_hex fail_on_warning greater header json less min_rows \
-      not_equals not_matches present rows value"),
+     "absent any at_least at_most equals exists expect_hex fail_on_warning min_rows not_equals present rows"),
     ("It applies to every target, list or node that has it.",
-     "every fall logo_file paused probe_modules refresh rise title"),
+     "every fall logo_file probe_modules refresh rise title"),
     ("Its effect depends on the entries of a list, which a config does not show.",
-     "regex replacement separator"),
+     "separator"),
 ];
 
 /// The errors or warnings for one side of a rule.

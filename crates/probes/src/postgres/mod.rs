@@ -58,6 +58,16 @@ impl Postgres {
 }
 
 impl Postgres {
+    /// Whether there is no `query`, and `expect` rejects the result of the default one.
+    pub(crate) fn contradicts_default_query(&self) -> bool {
+        let expect = &self.expect;
+        &*self.query == DEFAULT_QUERY
+            && ((expect.value.as_deref()).is_some_and(|it| it != "1" && !it.contains('$'))
+                || (expect.matches.as_deref())
+                    .is_some_and(|it| !it.contains(['1', '.', '\\', '[', '$']))
+                || expect.rows.or(expect.min_rows).is_some_and(|it| it != 1))
+    }
+
     /// Whether the probe may see a certificate, and the validity that it requires.
     pub(crate) fn certificate(&self) -> (bool, Option<Duration>) {
         let is_plain =

@@ -1,15 +1,26 @@
 //! Finds the settings of a target that contradict its probe or its limits.
 
+use std::cmp::Ordering;
 use std::net::{IpAddr, SocketAddr};
 
-use base::Duration;
-use health::{Definition, DownIf, Locations};
+use base::{Duration, Wall};
+use config_reader::cron::runs_around;
+use health::{Definition, DownIf, Locations, SecretSource};
 use net::{Family, Host, endpoint_of};
 
 use crate::Probe;
 use crate::dialogue::Step;
+use crate::dns::Dns;
+use crate::http::auth::Auth;
 use crate::http::keep::is_repeatable;
-use crate::http::{BodyRule, Http};
+use crate::http::{BodyRule, Compare, HeaderCondition, Http};
+use crate::tcp::Tcp;
+
+const CONTRADICTION: &str = "no response can satisfy all conditions; change 'expect' of";
+/// The most conditions that are compared with each other.
+const COMPARED_MAX: usize = 64;
+/// A fixed time gives the same result on every node.
+const SOME_DAY: Wall = Wall(1_767_225_600_000);
 
 /// Calls `warn` with each message. The address of a discovery source's sample is not a real one, so
 /// `has_address` is false for it.
@@ -31,29 +42,38 @@ pub(super) fn check(
                     &step.http,
                     step.captures.iter().any(|it| it.header.is_none()),
                 );
+                let mut headers = step.captures.iter().flat_map(|it| &it.header);
+                lint.location(&step.http, headers.any(|it| is_location(it)));
             }
         }
         Probe::Icmp(icmp) => lint.rule(
             icmp.max_loss > 0 && u32::from(icmp.packets) * u32::from(icmp.max_loss) < 100,
             "'max_loss' is less than one packet; raise 'packets' of",
         ),
-        Probe::Tcp(tcp) => lint.dialogue(&tcp.dialogue),
-        Probe::Udp(udp) => lint.dialogue(&udp.dialogue),
-        Probe::Dns(dns) => lint.rule(
-            dns.records.iter().any(|it| !may_be_record(&dns.kind, it)),
-            "'expect.records' lists a record of another type than is queried; set 'type' of",
+        Probe::Tcp(tcp) => lint.tcp(tcp),
+        Probe::Tls(tls) => lint.tcp(&tls.0),
+        Probe::Postgres(postgres) => lint.rule(
+            postgres.contradicts_default_query(),
+            "the default query returns one row with the value 1; set 'query' of",
         ),
+        Probe::Udp(udp) => lint.dialogue(&udp.dialogue),
+        Probe::Dns(dns) => lint.dns(dns),
         Probe::Exec(exec) => lint.rule(
-            // An option may take such a value, and ssh passes it to a remote shell.
-            (exec.command.windows(2))
-                .any(|it| ["|", "&&", "||"].contains(&&*it[1]) && !it[0].starts_with('-'))
-                && !exec.command[0].ends_with("ssh"),
+            // ssh passes its arguments to a remote shell.
+            exec.command.windows(3).any(is_shell_syntax) && !exec.command[0].ends_with("ssh"),
             "a command that is a list runs without a shell; write it as one string in",
         ),
-        Probe::Push(push) => lint.rule(
-            definition.interval > push.grace.max(Duration::from_mins(15)),
-            "a late heartbeat is noticed only once per 'interval'; shorten it in",
-        ),
+        Probe::Push(push) => {
+            lint.rule(
+                definition.interval > push.grace.max(Duration::from_mins(15)),
+                "a late heartbeat is noticed only once per 'interval'; shorten it in",
+            );
+            lint.rule(
+                (push.schedule.as_ref()).is_some_and(|it| runs_around(it, SOME_DAY).is_none()),
+                "the schedule has no runs; change 'cron' of",
+            );
+            push.token.iter().for_each(|it| lint.secret(it));
+        }
         _ => {}
     }
     match probe {
@@ -68,6 +88,11 @@ pub(super) fn check(
     }
     lint.thresholds(probe);
     lint.rule(
+        matches!(&definition.from, Some(Locations::Each(Some(zones), _))
+            if zones.iter().any(|it| &**it == "all")),
+        "a list in 'each' names zones; for all zones, write 'each: all' in",
+    );
+    lint.rule(
         matches!(&definition.from, Some(Locations::Each(Some(zones), rule))
             if zones.len() == 1 && *rule != DownIf::default()),
         "'down_if' has no effect with one zone in 'each'; remove it from",
@@ -78,6 +103,49 @@ pub(super) fn check(
 fn authority(url: &str) -> &str {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     rest.split(['/', '?', '#']).next().unwrap_or_default()
+}
+
+/// An option may take such a value, but then no further command follows.
+fn is_shell_syntax(words: &[Box<str>]) -> bool {
+    ["|", "&&", "||", ">", "2>&1"].contains(&&*words[1])
+        && !["-d", "-F", "-s", "-t", "-e"].contains(&&*words[0])
+        && !words[0].starts_with("--")
+}
+
+const fn is_location(header: &str) -> bool {
+    header.eq_ignore_ascii_case("location")
+}
+
+/// Whether a text has a word such as `$TOKEN`, which a shell would expand.
+fn has_bare_variable(text: &str) -> bool {
+    let words = text.split([' ', '=', '&', '/', '"']);
+    words.filter_map(|it| it.strip_prefix('$')).any(|name| {
+        name.len() > 2
+            && name.starts_with(|it: char| it.is_ascii_uppercase())
+            && (name.bytes()).all(|it| matches!(it, b'A'..=b'Z' | b'0'..=b'9' | b'_'))
+    })
+}
+
+/// Whether no body can satisfy both rules.
+fn contradict(a: &BodyRule, b: &BodyRule) -> bool {
+    let (a, b) = match (a, b) {
+        (BodyRule::Matches(a), BodyRule::NotMatches(b)) => return a == b,
+        (BodyRule::Json(a), BodyRule::Json(b)) if a.path == b.path && !(a.any && b.any) => (a, b),
+        _ => return false,
+    };
+    let numbers = a.value.parse::<f64>().ok().zip(b.value.parse::<f64>().ok());
+    let order = numbers.and_then(|(a, b)| a.partial_cmp(&b));
+    match (a.compare, b.compare) {
+        (Compare::Absent, other) => other != Compare::Absent,
+        (Compare::Equals, Compare::NotEquals) => a.value == b.value,
+        (Compare::Equals, Compare::Equals) => order.map_or(a.value != b.value, Ordering::is_ne),
+        (Compare::AtLeast | Compare::Equals, Compare::AtMost | Compare::Equals) => {
+            order.is_some_and(Ordering::is_gt)
+        }
+        (Compare::Greater, Compare::Less | Compare::AtMost | Compare::Equals)
+        | (Compare::AtLeast | Compare::Equals, Compare::Less) => order.is_some_and(Ordering::is_ge),
+        _ => false,
+    }
 }
 
 fn may_be_record(kind: &str, record: &str) -> bool {
@@ -118,6 +186,85 @@ impl Lint<'_> {
         );
     }
 
+    fn dns(&mut self, dns: &Dns) {
+        self.rule(
+            dns.records.iter().any(|it| !may_be_record(&dns.kind, it)),
+            "'expect.records' lists a record of another type than is queried; set 'type' of",
+        );
+        let fields = match &*dns.kind {
+            "MX" => 2,
+            "CAA" => 3,
+            "SRV" => 4,
+            _ => 0,
+        };
+        self.rule(
+            (dns.records.iter()).any(|it| !it.contains('$') && it.split(' ').count() < fields),
+            "'expect.records' must list all fields of a record, such as '10 mail.example', in",
+        );
+        self.rule(
+            dns.code != 0 && !(dns.records.is_empty() && dns.matches.is_empty()),
+            "a response with the expected 'code' has no records to match; change 'expect' of",
+        );
+        self.rule(
+            dns.matches.iter().any(|it| dns.not_matches.contains(it)),
+            CONTRADICTION,
+        );
+    }
+
+    fn tcp(&mut self, tcp: &Tcp) {
+        self.dialogue(&tcp.dialogue);
+        let port = tcp.address.rsplit_once(':').map_or("", |(_, port)| port);
+        self.rule(
+            tcp.starttls.is_some() && ["465", "990", "993", "995"].contains(&port),
+            "this port starts with TLS; remove 'starttls' from",
+        );
+        self.rule(
+            tcp.tls.is_some()
+                && tcp.starttls.is_none()
+                && ["21", "25", "110", "143", "587"].contains(&port),
+            "this port starts without TLS; set 'starttls' of",
+        );
+    }
+
+    fn variables(&mut self, text: &str) {
+        self.rule(
+            has_bare_variable(text),
+            "'$NAME' is sent as it is; for a variable, write '${NAME}' in",
+        );
+    }
+
+    fn secret(&mut self, secret: &SecretSource) {
+        if let SecretSource::Text(text) = secret {
+            self.variables(text);
+            self.rule(
+                (["/run/", "/etc/", "/var/"].iter()).any(|it| text.starts_with(it)),
+                "a path is used as the secret itself; use 'password_file' or 'token_file' in",
+            );
+        }
+    }
+
+    /// Only a redirect or a 201 or 202 has a `Location`.
+    fn location(&mut self, http: &Http, needs_location: bool) {
+        let status = &http.expect.status;
+        let is_only_ok = !status.is_empty() && status.iter().all(|it| *it == (200, 200));
+        self.rule(
+            needs_location && (is_only_ok || status.is_empty() && http.redirects == 0),
+            "the expected status has no 'Location' header; set 'expect.status' to 3xx in",
+        );
+    }
+
+    fn credentials(&mut self, http: &Http) {
+        self.variables(&http.url);
+        http.headers.iter().for_each(|it| self.variables(&it.1));
+        if let Some(Auth::Basic(_, secret) | Auth::Bearer(secret)) = &http.auth {
+            self.secret(secret);
+        }
+        self.rule(
+            matches!(&http.auth, Some(Auth::Bearer(SecretSource::Text(it))) if it.starts_with("Bearer ")),
+            "'Bearer' is sent twice; remove it from the token of",
+        );
+    }
+
     fn dialogue(&mut self, steps: &[Step]) {
         self.rule(
             steps
@@ -141,6 +288,20 @@ impl Lint<'_> {
         let has_no_content = |range: &(u16, u16)| matches!(range, (204, 204) | (304, 304));
         let expects_no_content =
             !expect.status.is_empty() && expect.status.iter().all(has_no_content);
+        self.credentials(http);
+        let needs_location = expect.headers.iter().any(|it| {
+            is_location(&it.name)
+                && matches!(
+                    it.condition,
+                    HeaderCondition::Present | HeaderCondition::Matches(_)
+                )
+        });
+        self.location(http, needs_location);
+        let rules = &expect.body[..expect.body.len().min(COMPARED_MAX)];
+        self.rule(
+            rules.iter().any(|a| rules.iter().any(|b| contradict(a, b))),
+            CONTRADICTION,
+        );
         self.rule(
             expect.latency >= Some(self.definition.timeout),
             "the timeout ends the check before 'expect.latency' is reached; raise 'timeout' of",
@@ -224,14 +385,13 @@ impl Lint<'_> {
                 Probe::Http(http) => http.expect.latency,
                 _ => None,
             };
-            match probe {
-                Probe::Push(_) => self.rule(true, "a heartbeat has no latency; remove 'warn.latency' from"),
-                _ => self.rule(
-                    latency >= self.definition.timeout.min(limit.unwrap_or(Duration::MAX)),
-                    "the check fails before 'warn.latency' is reached; lower it below 'timeout' and \
-                     'expect.latency' in",
-                ),
-            }
+            self.rule(
+                // A job reports the duration of its run.
+                !matches!(probe, Probe::Push(_))
+                    && latency >= self.definition.timeout.min(limit.unwrap_or(Duration::MAX)),
+                "the check fails before 'warn.latency' is reached; lower it below 'timeout' and \
+                 'expect.latency' in",
+            );
         }
         if let Some(valid_for) = warn.cert_valid_for {
             let (uses_tls, required) = self.certificate(probe);
