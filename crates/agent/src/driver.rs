@@ -122,7 +122,8 @@ pub(crate) struct Driver {
     /// Set when the node has left the cluster or its name was refused.
     exit_reason: Option<ExitReason>,
     /// The targets that this node checks, by slot.
-    defined: HashMap<Slot, Defined>,
+    /// A hash map would stall the loop whenever it doubles.
+    defined: BTreeMap<Slot, Defined>,
     /// Checks that became due before their targets' files were read.
     held_checks: HashMap<Slot, Vec<health::Check>>,
     preparer: Preparer,
@@ -231,7 +232,7 @@ impl Driver {
             urgent: parts.urgent,
             responder: None,
             exit_reason: None,
-            defined: HashMap::new(),
+            defined: BTreeMap::new(),
             held_checks: HashMap::new(),
             preparer: Preparer::default(),
             is_leaving: false,

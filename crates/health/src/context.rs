@@ -131,3 +131,13 @@ impl<'a> Context<'a> {
         is_eligible && !row.is_paused() && !row.is_overall()
     }
 }
+
+/// Takes the next item from a queue, or else releases the memory that bulk work has left in it.
+pub(crate) fn pop<T>(queue: &mut std::collections::VecDeque<T>) -> Option<T> {
+    const KEPT: usize = 128;
+    let first = queue.pop_front();
+    if first.is_none() && queue.capacity() > KEPT {
+        queue.shrink_to(KEPT);
+    }
+    first
+}

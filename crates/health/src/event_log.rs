@@ -77,7 +77,7 @@ impl EventLog {
     }
 
     pub(crate) fn poll(&mut self) -> Option<Effect> {
-        self.effects.pop_front()
+        crate::context::pop(&mut self.effects)
     }
 
     pub(crate) const fn version(&self) -> Version {

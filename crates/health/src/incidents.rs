@@ -192,7 +192,7 @@ impl Incidents {
     }
 
     pub(crate) fn poll(&mut self) -> Option<Effect> {
-        self.effects.pop_front()
+        crate::context::pop(&mut self.effects)
     }
 
     pub(crate) fn deadline(&self) -> Option<Time> {

@@ -42,9 +42,6 @@ use crate::verdicts::Verdicts;
 use crate::view::View;
 pub use config::{Config, ConfigError, Tally};
 
-/// Capacity that the output queue keeps once it is drained.
-const OUTPUTS_KEPT: usize = 64;
-
 /// One node.
 #[derive(Debug)]
 pub struct Node {
@@ -311,12 +308,7 @@ impl Node {
                 staging.show(targets.rows(), &mut self.outputs);
             }
         }
-        let first = self.outputs.pop_front();
-        if first.is_none() && self.outputs.capacity() > OUTPUTS_KEPT {
-            // Release the memory that a bulk load left in the queue.
-            self.outputs.shrink_to(OUTPUTS_KEPT);
-        }
-        first
+        crate::context::pop(&mut self.outputs)
     }
 
     /// Closes the open batch, and passes its writes to the disk.

@@ -137,7 +137,7 @@ impl Scheduler {
     }
 
     pub(crate) fn poll(&mut self) -> Option<Effect> {
-        self.effects.pop_front()
+        crate::context::pop(&mut self.effects)
     }
 
     /// Continues the work that did not fit earlier turns. Other inputs must not do this, or a batch of
@@ -168,7 +168,8 @@ impl Scheduler {
         if self.is_stopping {
             return first;
         }
-        let due = self.schedule.deadline().map(|due| clock.time(due));
+        let due = self.schedule.deadline();
+        let due = due.map(|due| clock.time(due) + self.pace.grouping());
         earlier(first, earlier(due, self.pace.deadline()))
     }
 

@@ -118,7 +118,7 @@ pub(crate) struct Verdicts {
 
 impl Verdicts {
     pub(crate) fn poll(&mut self) -> Option<Effect> {
-        self.effects.pop_front()
+        crate::context::pop(&mut self.effects)
     }
 
     pub(crate) fn deadline(&self, now: Time) -> Option<Time> {

@@ -185,10 +185,10 @@ impl View {
         self.zone_checks[from..].iter().map(|&slot| self.at(slot))
     }
 
-    /// All targets, and then all per-zone checks.
+    /// All targets and per-zone checks, in the order of their slots.
     pub fn all_rows(&self) -> impl Iterator<Item = &Row> {
-        let slots = self.by_name.iter().chain(self.zone_checks.iter());
-        slots.map(|&slot| self.at(slot))
+        // The order of slots is roughly that of the rows in memory.
+        self.rows.iter().map(|(_, row)| row)
     }
 
     /// All targets by name, those after `after` only if given.

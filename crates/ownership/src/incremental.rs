@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use base::{Slot, Time};
 
+use crate::moves::Moves;
 use crate::score::{KeyHash, Scorer};
 use crate::{Member, Standing, Zones};
 
@@ -120,7 +121,7 @@ pub struct Ownership {
     /// The changes from inputs about one target.
     changed: VecDeque<(Slot, TopThree, TopThree, bool)>,
     /// Targets affected by membership changes, each with its last reported owners.
-    moved: BTreeMap<Slot, (TopThree, bool)>,
+    moved: Moves<(TopThree, bool)>,
     /// The current input is about members.
     is_moving: bool,
     /// The number of members in each zone.
@@ -643,13 +644,13 @@ impl Ownership {
             }
         }
         let slot = slot_at(index);
-        let reported = self.moved.remove(&slot).unwrap_or((before, was_fallback));
+        let reported = self.moved.remove(slot).unwrap_or((before, was_fallback));
         // Compare names, because a member that left and rejoined has a different index.
         let name = |at: u16| self.members.get(usize::from(at)).map(|it| &it.member.name);
         let is_undone = reported.1 == is_fallback && reported.0.map(name) == after.map(name);
         match self.is_moving {
             _ if is_undone => {}
-            true => drop(self.moved.insert(slot, reported)),
+            true => self.moved.insert(slot, reported),
             false => self
                 .changed
                 .push_back((slot, reported.0, after, is_fallback)),

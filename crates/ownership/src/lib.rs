@@ -8,6 +8,7 @@
 //! member was found.
 
 mod incremental;
+mod moves;
 mod order;
 mod score;
 #[cfg(test)]

@@ -15,6 +15,8 @@ pub struct Layout {
     targets: Vec<(u64, [u16; 3])>,
 }
 
+/// How far from its estimated position a name is searched first.
+const NEAR: usize = 32;
 const NO_NODE: u16 = u16::MAX;
 const ME: u16 = u16::MAX - 1;
 
@@ -43,6 +45,7 @@ impl Layout {
                 )
             })
             .collect();
+        targets.shrink_to_fit();
         targets.sort_unstable();
         Self {
             is_joined,
@@ -57,8 +60,20 @@ impl Layout {
     }
 
     fn replicas(&self, name: u64) -> [u16; 3] {
-        let at = self.targets.binary_search_by_key(&name, |(name, _)| *name);
-        at.map_or([NO_NODE; 3], |at| self.targets[at].1)
+        // Names are evenly distributed hashes, so a name's position can be estimated. A search of
+        // all would miss the processor's cache at most of its steps.
+        let (all, len) = (&self.targets, self.targets.len());
+        let guess = ((u128::from(name) * len as u128) >> 64) as usize;
+        let error = all
+            .get(guess)
+            .map_or(0, |it| i128::from(name) - i128::from(it.0));
+        let guess = guess.saturating_add_signed(((error * len as i128) >> 64) as isize);
+        let near = &all[guess.saturating_sub(NEAR).min(len)..(guess + NEAR).min(len)];
+        let find = |part: &[(u64, [u16; 3])]| {
+            let at = part.binary_search_by_key(&name, |(name, _)| *name).ok()?;
+            Some(part[at].1)
+        };
+        find(near).or_else(|| find(all)).unwrap_or([NO_NODE; 3])
     }
 
     /// Whether this node is a replica of the target.

@@ -12,6 +12,9 @@ use base::{Duration, Slot, Time};
 
 use crate::clock::micros;
 
+/// A busy node starts this many checks together, unless that delays one by more than the maximum.
+const GROUP: u64 = 64;
+const GROUPING_MAX: Duration = Duration::from_millis(30);
 /// A check that starts this late must queue, so that it cannot add to a burst.
 const ON_TIME: Duration = Duration::from_millis(10);
 
@@ -173,6 +176,15 @@ impl Pace {
     /// How many checks a second the schedule needs.
     pub(super) const fn per_second(&self) -> u64 {
         self.steady / 1_000_000
+    }
+
+    /// How long a due check may wait for others. Waking threads for a few checks costs as much as
+    /// the checks themselves, which adds up on a node with many.
+    pub(super) fn grouping(&self) -> Duration {
+        match self.per_second() {
+            ..GROUP => Duration::ZERO,
+            rate => GROUPING_MAX.min(Duration::from_micros(GROUP * 1_000_000 / rate)),
+        }
     }
 
     /// The concurrency limit, if checks wait because of it.

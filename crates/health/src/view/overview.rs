@@ -161,6 +161,21 @@ impl Overview {
         }
     }
 
+    /// Like [`Self::rows`], but in the order of slots, from `first` on. That is several times faster
+    /// for a reader of all targets, because it is roughly their order in memory.
+    pub fn rows_by_slot<'a>(
+        &'a self,
+        first: Slot,
+        wanted: &dyn Fn(Flags) -> bool,
+    ) -> impl Iterator<Item = (&'a Row, Flags)> + use<'a> {
+        let (wanted, total) = self.select(wanted);
+        let all = (first.0..).zip(self.flags.get(first.index()..).unwrap_or_default());
+        let matches = all.filter(move |(_, flags)| wanted[usize::from(flags.0)]);
+        matches
+            .take(total)
+            .map(|(slot, flags)| (self.view.at(Slot(slot)), *flags))
+    }
+
     fn select(&self, wanted: &dyn Fn(Flags) -> bool) -> (ByFlags<bool>, usize) {
         let (mut selected, mut total) = ([false; 256], 0);
         for (bits, &count) in (0..=u8::MAX).zip(&self.targets) {

@@ -124,8 +124,8 @@ impl<'a> Recency<'a> {
         // gap.
         let has_gap = |row: &Row| {
             row.state() == State::Up
-                && self.observer.is_inconclusive(row.slot)
                 && self.is_checked_here(row)
+                && self.observer.is_inconclusive(row.slot)
         };
         self.view
             .all_rows()
@@ -143,7 +143,7 @@ impl<'a> Recency<'a> {
                 .last_run()
                 .filter(|it| it.was_current && self.trusts_last_run)
         };
-        is_recent(self.own_result(row).map(|at| self.now.since(at))) && self.is_checked_here(row)
+        self.is_checked_here(row) && is_recent(self.own_result(row).map(|at| self.now.since(at)))
             || is_recent(view.vouched(row).map(|at| at.age(self.now)))
             // A status is written right after a check, or dates from the target's definition.
             || is_recent(Some(age(row.since())))

@@ -14,6 +14,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
+use base::Slot;
 use health::{Flags, Row};
 
 use super::App;
@@ -51,7 +52,9 @@ struct Exposition {
     families: &'static [Family],
     zone_families: &'static [ZoneFamily],
     uptimes: Uptimes,
-    /// The last target that was written of the first family.
+    /// Where the first family continues.
+    next: Slot,
+    /// The last per-zone check that was written of the first per-zone family.
     after: Option<Arc<str>>,
 }
 
@@ -67,6 +70,7 @@ impl Exposition {
             families,
             zone_families,
             uptimes,
+            next: Slot(0),
             after: None,
         }
     }
@@ -120,7 +124,7 @@ impl Iterator for Exposition {
         let Some((family, rest)) = self.families.split_first() else {
             return self.next_of_zones();
         };
-        if self.after.is_none() {
+        if self.next == Slot(0) {
             out.family(family.name, "gauge", family.help);
         }
         let exports_unowned = self.exports_unowned();
@@ -130,10 +134,7 @@ impl Iterator for Exposition {
                 && (may_occur || flags.is_overall())
         };
         // Rows are scattered in memory. Short loops let the processor load several at once.
-        let rows = self
-            .scrape
-            .overview
-            .rows(self.after.as_deref(), &is_exported);
+        let rows = self.scrape.overview.rows_by_slot(self.next, &is_exported);
         let rows: Vec<(&Row, Flags)> = rows.take(ROWS).collect();
         let targets = rows
             .into_iter()
@@ -142,8 +143,8 @@ impl Iterator for Exposition {
         for &target in &targets {
             (family.write)(&self.scrape, target, &mut out);
         }
-        self.after = targets.get(ROWS - 1).map(|(row, ..)| row.title());
-        if self.after.is_none() {
+        self.next = Slot(targets.get(ROWS - 1).map_or(0, |(row, ..)| row.slot.0 + 1));
+        if self.next == Slot(0) {
             self.families = rest;
         }
         Some(out.into_bytes())
