@@ -6,6 +6,7 @@
 
 mod alerts;
 mod auto_reload;
+mod by_slot;
 mod dispatcher;
 mod faults;
 mod heartbeats;
@@ -38,6 +39,7 @@ use transport::{Arrival, Transport};
 use crate::handle::running::RestartSettings;
 use crate::handle::{NodeHandle, NodeRequest};
 use crate::storage::disk::Disk;
+use by_slot::BySlot;
 use faults::Faults;
 use history::HistoryBuffer;
 use prepare::{Compiled, Defined, Encoded, Preparer};
@@ -122,8 +124,7 @@ pub(crate) struct Driver {
     /// Set when the node has left the cluster or its name was refused.
     exit_reason: Option<ExitReason>,
     /// The targets that this node checks, by slot.
-    /// A hash map would stall the loop whenever it doubles.
-    defined: BTreeMap<Slot, Defined>,
+    defined: BySlot<Defined>,
     /// Checks that became due before their targets' files were read.
     held_checks: HashMap<Slot, Vec<health::Check>>,
     preparer: Preparer,
@@ -232,7 +233,7 @@ impl Driver {
             urgent: parts.urgent,
             responder: None,
             exit_reason: None,
-            defined: BTreeMap::new(),
+            defined: BySlot::default(),
             held_checks: HashMap::new(),
             preparer: Preparer::default(),
             is_leaving: false,

@@ -119,7 +119,10 @@ pub(crate) fn report_skipped(path: &Path, files: &[(String, String)], warnings: 
             let message =
                 "subdirectories of a config directory are not read; move the YAML files out of";
             warnings.add(message, &name);
-        } else if is_config_name(&name)
+        } else if (is_config_name(&name)
+            || [".conf", ".cfg", ".config", ".toml"]
+                .iter()
+                .any(|it| name.ends_with(it)))
             && !name.ends_with(".yaml")
             && !name.ends_with(".yml")
             && !is_named(&name)

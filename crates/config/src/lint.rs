@@ -91,7 +91,10 @@ fn dependencies(config: &Config, warn: &mut dyn FnMut(String)) {
 
 pub(crate) fn next_windows(alerting: &Alerting, now: base::Wall) -> Vec<String> {
     let lines = alerting.windows.iter().filter_map(|window| {
-        let next = window.next(now, 3).into_iter();
+        let all = window.next(now, 4).into_iter();
+        let next = all
+            .filter(|(open, _)| open.as_millisecond() >= now.0)
+            .take(3);
         let starts: Vec<String> = next.map(|(open, _)| window.format_time(open)).collect();
         let (name, starts) = (&window.name, starts.join(", "));
         (!starts.is_empty()).then(|| format!("maintenance window '{name}' next starts at {starts}"))

@@ -58,7 +58,7 @@ pub(crate) fn warnings(source: &Source, template: &Template) -> Vec<&'static str
         (
             rules.iter().any(Rule::uses_missing_group),
             "a relabeling rule refers to a group that its 'regex' does not have; check \
-             'replacement' of",
+             'replacement' (by default $1) and 'action' of",
         ),
         (
             template.rules.iter().any(has_unused_key),

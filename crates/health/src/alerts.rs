@@ -545,7 +545,11 @@ impl Alerts {
             .values()
             .any(|delivery| delivery.records.contains_key(&id));
         let subject = match (subject, before) {
-            (Some(subject), _) => Some(subject),
+            (Some(mut subject), Some(before)) => {
+                Subject::continue_incident(&mut subject, before);
+                Some(subject)
+            }
+            (Some(subject), None) => Some(subject),
             (None, Some(before)) => Some(Arc::new(Subject::clone(before).gone(wall))),
             (None, None) => None,
         };

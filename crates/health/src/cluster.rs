@@ -564,11 +564,6 @@ impl Cluster {
         self.peers.knows(name)
     }
 
-    /// Whether this process has received a packet from any peer.
-    pub(crate) fn has_had_contact(&self) -> bool {
-        self.last_packet > Time::ZERO
-    }
-
     /// When the last packet arrived from any member with this name, alive or dead.
     pub(crate) fn heard(&self, name: &str) -> Option<Time> {
         self.peers.heard(name)

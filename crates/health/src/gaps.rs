@@ -234,6 +234,10 @@ impl Gaps {
         self.open.contains_key(&slot)
     }
 
+    pub(crate) fn is_incident(&self, slot: Slot) -> bool {
+        self.open.get(&slot).is_some_and(|gap| gap.due.is_none())
+    }
+
     pub(crate) fn close(&mut self, slot: Slot) {
         let Some(gap) = self.open.remove(&slot) else {
             return;

@@ -267,8 +267,8 @@ impl Incidents {
         }
     }
 
-    /// Once a second. A node that starts without its peers does not know which outages they have
-    /// seen, so the dead man's switch waits while `is_checking` holds.
+    /// Once a second. Nodes that start without some of their peers do not know which outages those
+    /// have seen, so the dead man's switch waits while `is_checking` holds.
     pub(crate) fn await_first_verdicts(
         &mut self,
         cx: &mut Context<'_>,
@@ -277,12 +277,11 @@ impl Incidents {
         let Some(at) = self.checking_at else {
             return;
         };
-        let is_alone = cx.cluster.others() > 0 && !cx.cluster.has_had_contact();
         let at = match !cx.cluster.is_ready() || is_checking(cx) {
             true => cx.now,
             false => at,
         };
-        let waits = is_alone
+        let waits = cx.cluster.lacks_cover()
             && cx.now.since(at) < FIRST_RESULTS
             && cx.now.since(cx.cluster.began()) < FIRST_VERDICTS_MAX;
         self.checking_at = waits.then_some(at);

@@ -51,7 +51,7 @@ impl Driver {
         let is_trusted = crate::handle::found_by(definition).is_some()
             && !discovery::config::is_restricted(definition);
         let source = if is_trusted { Source::File } else { source };
-        let known = self.defined.remove(&slot);
+        let known = self.defined.remove(slot);
         let is_same =
             |old: &Definition| old.name == definition.name && old.probe == definition.probe;
         if !known
@@ -84,7 +84,7 @@ impl Driver {
 
     /// Removes a target. Its held checks end as inconclusive.
     pub(super) fn undefine(&mut self, slot: Slot) {
-        let Some(known) = self.defined.remove(&slot) else {
+        let Some(known) = self.defined.remove(slot) else {
             return;
         };
         for check in self.held_checks.remove(&slot).unwrap_or_default() {
@@ -96,7 +96,7 @@ impl Driver {
     pub(super) fn probe(&mut self, check: Check) {
         let defined = self
             .defined
-            .get(&check.slot)
+            .get(check.slot)
             .expect("the node defines a slot before it checks it");
         let timeout = Duration::from_micros(defined.timeout);
         match &defined.compiled {
@@ -165,7 +165,7 @@ impl Driver {
 
     /// Compiles the target again, because a missing file may exist by now.
     fn try_again(&mut self, slot: Slot) {
-        let Some(mut defined) = self.defined.remove(&slot) else {
+        let Some(mut defined) = self.defined.remove(slot) else {
             return;
         };
         if defined.reads_files && !defined.is_reading {
@@ -218,7 +218,7 @@ impl Driver {
         // The target may have been removed or redefined in the meantime.
         let Some(defined) = self
             .defined
-            .get_mut(&slot)
+            .get_mut(slot)
             .filter(|defined| Arc::ptr_eq(&defined.encoded, encoded))
         else {
             return;
@@ -236,7 +236,7 @@ impl Driver {
     /// which may have changed.
     pub(super) fn refresh_outside(&mut self) {
         let mut defined = std::mem::take(&mut self.defined);
-        for (&slot, one) in &mut defined {
+        for (slot, one) in defined.iter_mut() {
             if one.reads_outside {
                 self.prepare(slot, one, &one.definition());
             }

@@ -165,9 +165,22 @@ impl<'a> Known<'a> {
         let is_for_nodes = names.flat_map(listed_values).any(|it| {
             is_alert_name(&it) && !it.starts_with("Target") && !it.starts_with("Certificate")
         });
+        let mut names = matchers
+            .iter()
+            .filter(|it| &*it.name == "alertname")
+            .flat_map(listed_values);
+        let is_only_for_nodes = is_for_nodes
+            && names.all(|it| !it.starts_with("Target") && !it.starts_with("Certificate"));
         for matcher in matchers {
             let label = &*matcher.name;
             let is_listed = listed_values(matcher).into_iter().any(|it| !it.is_empty());
+            let is_of_targets =
+                !matches!(label, "node" | "zone") && self.labels.contains_key(label);
+            if is_only_for_nodes && is_listed && is_of_targets {
+                warn(format!(
+                    "'match' of {subject} selects nothing, because alerts about nodes have no label '{label}'"
+                ));
+            }
             // Unlike a node's name, a zone is easily taken for a property of its targets.
             let is_zone = label == "zone" && self.is_about_nodes(label);
             if self.is_complete && is_listed && is_zone && !is_for_nodes {
@@ -232,6 +245,26 @@ impl<'a> Known<'a> {
             warn(format!(
                 "the label '{key}' does not publish a target; rename it to '{LABEL}'"
             ));
+        }
+        if let Some(page) = self
+            .config
+            .status_page
+            .as_ref()
+            .filter(|_| self.is_complete)
+        {
+            if public.is_empty() && listed.is_empty() {
+                warn(format!(
+                    "'status_page' shows no target in this config; give some the label '{LABEL}'"
+                ));
+            }
+            let labelled = self.labels.get(GROUP_LABEL);
+            for (group, services) in &page.groups {
+                if services.is_empty() && labelled.is_none_or(|it| !it.contains(&**group)) {
+                    warn(format!(
+                        "the group '{group}' of 'status_page' is empty; list its 'services'"
+                    ));
+                }
+            }
         }
         for service in listed.into_keys().filter(|_| self.is_complete) {
             if !public.contains(service) {

@@ -409,6 +409,15 @@ impl Cluster {
             .filter(|(name, _)| self.living(name).is_none())
     }
 
+    /// Whether members are missing, and no live one was running while this node was down. What the
+    /// missing ones have seen since then is unknown.
+    pub(crate) fn lacks_cover(&self) -> bool {
+        // An incarnation begins as the wall time of the start, in milliseconds.
+        let before = self.membership.me().incarnation.0.saturating_sub(10_000);
+        self.missing().next().is_some()
+            && self.living_members().all(|it| it.incarnation.0 >= before)
+    }
+
     /// Whether a member has this name, even one that is dead or has left.
     pub(crate) fn is_known(&self, name: &str) -> bool {
         self.membership.members().any(|it| *it.name == *name)

@@ -55,11 +55,20 @@ impl Incidents {
             }
             if until.is_some_and(|until| until <= cx.now)
                 || verdicts.has_result(cx, slot, until.map(|it| it - CONFIRM_MAX))
+                || self.awaits_verdict(cx, verdicts, slot)
             {
                 self.touched.push(slot);
             }
         }
         self.pending = pending;
+    }
+
+    /// Whether checks have resumed after a long gap, and fail. The gap's incident then lasts until
+    /// the verdict, because nothing would be due in between.
+    fn awaits_verdict(&self, cx: &Context<'_>, verdicts: &Verdicts, slot: Slot) -> bool {
+        self.gaps.is_incident(slot)
+            && cx.row(slot).state() == State::Up
+            && verdicts.is_failing(cx, slot)
     }
 
     /// Makes all outages pending after a long stall, in which they may have ended.
@@ -116,12 +125,17 @@ impl Incidents {
     ) -> Option<Subject> {
         let (now, wall) = (cx.now, cx.wall());
         let cause = verdicts.gap_cause(cx, slot);
+        let awaits_verdict = cause.is_none() && self.awaits_verdict(cx, verdicts, slot);
+        let cause = cause.or_else(|| awaits_verdict.then(Cause::no_result));
         let cause = cause.filter(|_| !Defect::GapsAreSilent.is_in(cx.defect));
         // A masked outage would count as unconfirmed, and be notified again when it is unmasked.
         let row = cx.masked(slot).unwrap_or_else(|| cx.row(slot));
         let is_new = row.transition() == 0 && !self.core.knows(row.name());
         let row = (!is_new || cause.is_some()).then(|| row.open());
         let waited = self.pending.remove(&slot).flatten();
+        if awaits_verdict {
+            self.pending.insert(slot, None);
+        }
         let steady_at = self.steady.remove(&slot);
         let was_recovering = self.recovering.remove(&slot);
         // The end of a partition can end an outage, so only checks that follow its arrival confirm one.

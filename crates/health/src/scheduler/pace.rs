@@ -7,14 +7,17 @@
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
+use std::ops::RangeInclusive;
 
 use base::{Duration, Slot, Time};
 
 use crate::clock::micros;
 
-/// A busy node starts this many checks together, unless that delays one by more than the maximum.
+/// A busy node starts this many checks together, unless that delays one too much. The limit grows
+/// with the intervals.
 const GROUP: u64 = 64;
-const GROUPING_MAX: Duration = Duration::from_millis(30);
+const GROUPING_MAX: RangeInclusive<Duration> =
+    Duration::from_millis(16)..=Duration::from_millis(50);
 /// A check that starts this late must queue, so that it cannot add to a burst.
 const ON_TIME: Duration = Duration::from_millis(10);
 
@@ -54,6 +57,8 @@ pub(super) struct Pace {
     is_crowded: bool,
     /// Millionths of a check per second that the schedule needs.
     steady: u64,
+    /// The number of scheduled targets.
+    targets: u64,
     bucket: i64,
     filled: Time,
 }
@@ -69,6 +74,7 @@ impl Pace {
             first: VecDeque::new(),
             is_crowded: false,
             steady: 0,
+            targets: 0,
             bucket: 0,
             filled: Time::ZERO,
         }
@@ -77,11 +83,13 @@ impl Pace {
     /// Adds a target to the steady rate.
     pub(super) fn add(&mut self, interval: Duration) {
         self.steady += per_second(interval);
+        self.targets += 1;
     }
 
     /// Removes a target from the steady rate.
     pub(super) fn remove(&mut self, interval: Duration) {
         self.steady -= per_second(interval);
+        self.targets -= 1;
     }
 
     /// Whether a check that is due now, this late, may start now.
@@ -183,7 +191,12 @@ impl Pace {
     pub(super) fn grouping(&self) -> Duration {
         match self.per_second() {
             ..GROUP => Duration::ZERO,
-            rate => GROUPING_MAX.min(Duration::from_micros(GROUP * 1_000_000 / rate)),
+            rate => {
+                // A five-hundredth of the mean interval.
+                let most = Duration::from_micros(self.targets * 2_000 / rate);
+                let most = most.clamp(*GROUPING_MAX.start(), *GROUPING_MAX.end());
+                most.min(Duration::from_micros(GROUP * 1_000_000 / rate))
+            }
         }
     }
 

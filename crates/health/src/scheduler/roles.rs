@@ -103,11 +103,18 @@ impl Scheduler {
     fn set_role(&mut self, cx: &mut Context<'_>, slot: Slot, role: Role, lapse: Option<Lapse>) {
         if cx.active[slot.index()].role != Role::None {
             cx.active[slot.index()].role = role;
+            // It may have got its previous role after the check that the owner has now given up on.
+            let missed = lapse.and_then(|it| it.missed(cx, slot, &cx.row(slot).scheduled()));
+            if missed.is_some() {
+                self.catch_up(cx.active, slot);
+            }
             return;
         }
         let row = cx.row(slot);
         let definition = row.scheduled();
         let ignores_phase = Defect::TakeoverWithoutPhase.is_in(cx.defect);
+        let is_starting = cx.now.since(cx.cluster.began()) < SILENT_MAX;
+        let is_uncovered = cx.is_alone || is_starting && cx.cluster.lacks_cover();
         let active = ActiveCheck {
             counters: self.inherit_streak(cx.now, row, definition.rule, role),
             last_start: self.stopped.remove(slot).unwrap_or_default(),
@@ -115,9 +122,9 @@ impl Scheduler {
             rule: definition.rule,
             is_live: true,
             role,
-            // A target with a status waits for its due time. A node that has found no peer checks
-            // early, because none may have covered its downtime.
-            was_checked: row.transition() > 0 && cx.cluster.has_had_contact() && !ignores_phase,
+            // A target with a status waits for its due time. It is checked early if no peer has covered
+            // this node's downtime.
+            was_checked: row.transition() > 0 && !is_uncovered && !ignores_phase,
             ..ActiveCheck::default()
         };
         cx.active.activate(slot, active);

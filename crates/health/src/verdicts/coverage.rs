@@ -95,14 +95,25 @@ impl Verdicts {
     /// Why no node that this one knows of can check a target.
     pub(crate) fn gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
         let mut cause = self.missing_results(cx, slot)?;
-        if let Some(&(at, lasted)) = self.failing_elsewhere.get(&slot)
-            // The report of a later pass may have been lost.
-            && cx.now.since(at) < cx.row(slot).pace().0 + CUT_OFF * 2
-            && !cx.owns(slot)
-        {
-            cause.delay = cause.delay.max(lasted + cx.now.since(at));
-        }
+        cause.delay = cause
+            .delay
+            .max(self.reported_failure(cx, slot).unwrap_or_default());
         Some(cause)
+    }
+
+    /// For how long a target has been failing according to the peer that owns it.
+    fn reported_failure(&self, cx: &Context<'_>, slot: Slot) -> Option<Duration> {
+        let &(at, lasted) = self.failing_elsewhere.get(&slot)?;
+        // The report of a later pass may have been lost.
+        let is_current = cx.now.since(at) < cx.row(slot).pace().0 + CUT_OFF * 2;
+        (is_current && !cx.owns(slot)).then(|| lasted + cx.now.since(at))
+    }
+
+    /// Whether the last check of a target has failed, as far as this node knows.
+    pub(crate) fn is_failing(&self, cx: &Context<'_>, slot: Slot) -> bool {
+        let active = &cx.active[slot.index()];
+        active.has_failed && active.counters.failures > 0
+            || self.reported_failure(cx, slot).is_some()
     }
 
     fn missing_results(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {

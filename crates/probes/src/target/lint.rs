@@ -87,6 +87,18 @@ pub(super) fn check(
         _ => {}
     }
     lint.thresholds(probe);
+    let keys = [
+        "paused",
+        "interval",
+        "timeout",
+        "fall",
+        "rise",
+        "depends_on",
+    ];
+    lint.rule(
+        (definition.labels.iter()).any(|(key, _)| keys.contains(&&**key)),
+        "a label has the name of a setting; check the indentation under 'labels' of",
+    );
     lint.rule(
         matches!(&definition.from, Some(Locations::Each(Some(zones), _))
             if zones.iter().any(|it| &**it == "all")),
@@ -124,6 +136,15 @@ fn has_bare_variable(text: &str) -> bool {
             && name.starts_with(|it: char| it.is_ascii_uppercase())
             && (name.bytes()).all(|it| matches!(it, b'A'..=b'Z' | b'0'..=b'9' | b'_'))
     })
+}
+
+/// Whether a regex, or one of its alternatives, is obviously found in any text.
+fn matches_all(regex: &str) -> bool {
+    let is_simple = !regex.contains(['(', '[', '\\']);
+    is_simple
+        && regex
+            .split('|')
+            .any(|it| ["", ".*", "^", "$"].contains(&it))
 }
 
 /// Whether no body can satisfy both rules.
@@ -226,6 +247,17 @@ impl Lint<'_> {
         );
     }
 
+    fn regex(&mut self, regex: &str) {
+        self.rule(
+            regex.contains('\u{8}'),
+            r"in double quotes, \b is a backspace; put the regex in single quotes in",
+        );
+        self.rule(
+            regex.starts_with('/') && ["/i", "/g", "/gi"].iter().any(|it| regex.ends_with(it)),
+            "a regex has no slashes around it; to ignore case, begin it with (?i) in",
+        );
+    }
+
     fn variables(&mut self, text: &str) {
         self.rule(
             has_bare_variable(text),
@@ -315,9 +347,20 @@ impl Lint<'_> {
             "the expected status has no body to match or capture; change 'expect' of",
         );
         self.rule(
-            (expect.body.iter())
-                .any(|it| matches!(it, BodyRule::Matches(it) if ["", ".*"].contains(&&**it))),
-            "every body matches an empty regex or '.*'; change 'expect.body.matches' of",
+            (expect.body.iter()).any(|it| matches!(it, BodyRule::Matches(it) if matches_all(it))),
+            "every body matches this regex; change 'expect.body.matches' of",
+        );
+        for rule in &expect.body {
+            if let BodyRule::Matches(regex) | BodyRule::NotMatches(regex) = rule {
+                self.regex(regex);
+            }
+        }
+        self.rule(
+            self.is_plain(&http.url)
+                && http.tls != net::Tls::default()
+                && http.redirects == Http::REDIRECTS,
+            "'tls' has no effect on an http:// URL; use https://, or set 'max_redirects' if it \
+             redirects there, in",
         );
         self.rule(
             (expect.body.iter()).any(|it| {

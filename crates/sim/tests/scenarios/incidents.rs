@@ -146,6 +146,15 @@ fn the_loss_of_its_zone_does_not_postpone_the_alert_about_a_failing_target() {
 }
 
 #[test]
+fn an_outage_that_follows_a_gap_does_not_restart_the_delay_of_a_sink() {
+    let run = holds(
+        "end 800s\nnode a zone=a\nnode b zone=b\ntarget db from=a interval=10s team=pay\n\
+         sink pager team=pay after=300s\n100s.. refuse db\n101s..350s kill a",
+    );
+    assert!(matches!(alerts(&run, "db")[..], [(..=420, true)]));
+}
+
+#[test]
 fn a_restart_of_the_only_node_of_a_zone_does_not_postpone_an_outage() {
     for action in ["stop", "kill"] {
         let run = holds(&format!(
