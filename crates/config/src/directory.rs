@@ -119,10 +119,7 @@ pub(crate) fn report_skipped(path: &Path, files: &[(String, String)], warnings: 
             let message =
                 "subdirectories of a config directory are not read; move the YAML files out of";
             warnings.add(message, &name);
-        } else if (is_config_name(&name)
-            || [".conf", ".cfg", ".config", ".toml"]
-                .iter()
-                .any(|it| name.ends_with(it)))
+        } else if (is_config_name(&name) || has_section(&name, &entry))
             && !name.ends_with(".yaml")
             && !name.ends_with(".yml")
             && !is_named(&name)
@@ -140,6 +137,19 @@ fn is_config_name(name: &str) -> bool {
     ["yaml", "yml"]
         .iter()
         .any(|it| it.eq_ignore_ascii_case(extension))
+}
+
+/// Whether a small file with another usual extension for config has one of our sections.
+fn has_section(name: &str, file: &Path) -> bool {
+    let is_small = |it: std::fs::Metadata| it.is_file() && it.len() < 1 << 20;
+    [".conf", ".cfg", ".config"]
+        .iter()
+        .any(|it| name.ends_with(it))
+        && file.metadata().is_ok_and(is_small)
+        && std::fs::read_to_string(file).is_ok_and(|text| {
+            let mut keys = text.lines().filter_map(|it| it.split_once(':'));
+            keys.any(|(key, _)| ["targets", "alerts", "maintenance", "discover"].contains(&key))
+        })
 }
 
 fn holds_config(folder: &Path, depth: u8) -> bool {

@@ -182,6 +182,8 @@ pub(crate) struct Alerts {
     /// A revision is not applied yet, so a missing subject may be a target that is about to appear.
     awaits_targets: bool,
     is_stopping: bool,
+    /// A peer keeps coming and going, so the results of its requests may take minutes to arrive.
+    pub(crate) has_lossy_peer: bool,
     /// Some target has `from`, so members of older releases must not send.
     pub(crate) needs_zones: bool,
     hold_until: Time,
@@ -227,6 +229,7 @@ impl Alerts {
             is_complete: false,
             awaits_targets: false,
             is_stopping: false,
+            has_lossy_peer: false,
             needs_zones: false,
             hold_until: Time::ZERO,
             is_dirty: false,
@@ -269,8 +272,12 @@ impl Alerts {
 
     /// Whether this process knows of an outage of the subject.
     pub(crate) fn has_outage(&self, id: &str) -> bool {
-        let subject = self.subjects.get(id);
-        subject.is_some_and(|subject| subject.incident(Kind::Outage).is_some())
+        self.known_outage(id).is_some()
+    }
+
+    /// The start of that outage.
+    pub(crate) fn known_outage(&self, id: &str) -> Option<Wall> {
+        Some(self.subjects.get(id)?.incident(Kind::Outage)?.began)
     }
 
     /// Whether a subject has a gap that this node's uplink has caused.
@@ -282,6 +289,12 @@ impl Alerts {
     pub(crate) fn is_out(&self, id: &str) -> bool {
         let mut records = self.deliveries.values().flat_map(|it| it.records(id));
         self.has_outage(id) || records.any(|record| record.kind == Kind::Outage)
+    }
+
+    /// Whether any sink is known to have received an alert about a subject.
+    pub(crate) fn is_delivered(&self, id: &str) -> bool {
+        let mut records = self.deliveries.values().flat_map(|it| it.records(id));
+        records.any(|record| record.is_delivered)
     }
 
     /// The start of the latest outage of a subject that a sink may have been notified of.
@@ -545,11 +558,7 @@ impl Alerts {
             .values()
             .any(|delivery| delivery.records.contains_key(&id));
         let subject = match (subject, before) {
-            (Some(mut subject), Some(before)) => {
-                Subject::continue_incident(&mut subject, before);
-                Some(subject)
-            }
-            (Some(subject), None) => Some(subject),
+            (Some(subject), _) => Some(subject),
             (None, Some(before)) => Some(Arc::new(Subject::clone(before).gone(wall))),
             (None, None) => None,
         };
@@ -600,10 +609,9 @@ impl Alerts {
         match key {
             Key::Delivery(sink, id) => {
                 let record = DeliveryRecord::decode_all(entries.iter().map(Vec::as_slice));
-                let (is_out, subject) = (self.is_out(&id), self.subjects.get(&id));
-                let is_ahead = |new: &&DeliveryRecord| match new.kind {
-                    Kind::Outage => !is_out,
-                    kind => subject.is_none_or(|it| it.incident(kind).is_none()),
+                let subject = self.subjects.get(&id);
+                let is_ahead = |new: &&DeliveryRecord| {
+                    subject.is_none_or(|it| it.incident(new.kind).is_none())
                 };
                 let delivery = self.deliveries.entry(sink).or_default();
                 delivery.invalidate(&id);

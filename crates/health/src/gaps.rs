@@ -234,8 +234,16 @@ impl Gaps {
         self.open.contains_key(&slot)
     }
 
-    pub(crate) fn is_incident(&self, slot: Slot) -> bool {
-        self.open.get(&slot).is_some_and(|gap| gap.due.is_none())
+    /// The start of a target's gap, if that has become an incident.
+    pub(crate) fn incident(&self, slot: Slot) -> Option<Wall> {
+        let gap = self.open.get(&slot)?;
+        gap.due.is_none().then_some(gap.since)
+    }
+
+    /// The targets whose gaps have become incidents.
+    pub(crate) fn incidents(&self) -> impl Iterator<Item = Slot> {
+        let all = self.open.iter();
+        all.filter_map(|(slot, gap)| gap.due.is_none().then_some(*slot))
     }
 
     pub(crate) fn close(&mut self, slot: Slot) {

@@ -34,8 +34,8 @@ use warnings::Thresholds;
 const STALL: Duration = Duration::from_millis(2_500);
 /// A node that starts without its peers has its first results this long after its last early check.
 const FIRST_RESULTS: Duration = Duration::from_secs(10);
-/// The longest wait for its first verdicts. In a large fleet, some target is always failing.
-const FIRST_VERDICTS_MAX: Duration = Duration::from_mins(10);
+/// The longest wait for the first verdicts after a start or a reconnection. In a large fleet, some target is always failing.
+const FIRST_VERDICTS_MAX: Duration = Duration::from_mins(5);
 
 /// What the rest of the node must do.
 #[derive(Debug)]
@@ -71,6 +71,8 @@ pub(crate) struct Incidents {
     pending: BTreeMap<Slot, Option<Time>>,
     /// Those of them whose outage a check by this node has contradicted.
     recovering: BTreeSet<Slot>,
+    /// Outages that a peer which has returned at this time is about to learn of.
+    rechecks: BTreeMap<Slot, Time>,
     /// Targets with results over a lossy link, and when those end their incident.
     steady: BTreeMap<Slot, Time>,
     warnings: Warnings,
@@ -121,6 +123,7 @@ impl Incidents {
             relocated: BTreeSet::new(),
             pending: BTreeMap::new(),
             recovering: BTreeSet::new(),
+            rechecks: BTreeMap::new(),
             steady: BTreeMap::new(),
             warnings: BTreeMap::new(),
             pending_writes: PendingWrites::default(),
@@ -161,6 +164,7 @@ impl Incidents {
         self.gaps.close(slot);
         self.pending.remove(&slot);
         self.recovering.remove(&slot);
+        self.rechecks.remove(&slot);
         self.steady.remove(&slot);
         self.relocated.remove(&slot);
         if self.is_watching {
@@ -268,12 +272,19 @@ impl Incidents {
     }
 
     /// Once a second. Nodes that start without some of their peers do not know which outages those
-    /// have seen, so the dead man's switch waits while `is_checking` holds.
+    /// have seen, so the dead man's switch waits while `is_checking` holds. It also waits for the
+    /// verdicts that follow a lost uplink.
     pub(crate) fn await_first_verdicts(
         &mut self,
         cx: &mut Context<'_>,
+        verdicts: &Verdicts,
         is_checking: &dyn Fn(&Context<'_>) -> bool,
     ) {
+        let is_recent = |at| cx.now.since(at) < FIRST_VERDICTS_MAX;
+        if verdicts.uplink().restored().is_some_and(is_recent) && self.awaits_verdict(cx, verdicts)
+        {
+            self.handle(cx, alerts::Input::CatchingUp);
+        }
         let Some(at) = self.checking_at else {
             return;
         };

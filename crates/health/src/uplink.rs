@@ -26,6 +26,8 @@ use witnesses::{Rank, Tests, Witnesses};
 
 /// A restored uplink must work for this long before a check starts, or the check proves nothing.
 const STEADY: Duration = Duration::from_secs(2);
+/// A test starts within this time of a request, so a later one that passes was not the first.
+const TEST_DELAY_MAX: Duration = Duration::from_millis(1_200);
 /// This many responses in a row while the witnesses are silent cannot be luck on a lossy link.
 const RESPONSES_MIN: i8 = 4;
 /// How long the witnesses must have been silent for that, and how long if a server has
@@ -52,6 +54,8 @@ pub(crate) enum Input {
     Inherited(u64),
     /// Something suggests that the uplink may be lost.
     Suspicion,
+    /// The same, and the checks in progress prove nothing unless a witness responds at once.
+    Doubt,
     /// A verdict waits for a test although no timeout has passed, so any delay would be noticed.
     Urgent,
     /// Peers have reached a target that timed out here.
@@ -136,6 +140,11 @@ struct Path {
     shows_resets: bool,
     /// When it was last seen to do so.
     resets_until: Time,
+    /// The first [`Input::Doubt`] that no prompt test has followed yet.
+    doubted: Option<Time>,
+    /// Until when it was last silent after one. Witnesses time out at different times, so a short
+    /// loss may never show in all of them at once.
+    silent_until: Time,
     hosts: Hosts,
 }
 
@@ -172,7 +181,10 @@ pub(crate) struct Uplink {
 
 impl Uplink {
     pub(crate) fn handle(&mut self, now: Time, input: Input) {
-        let has_changed = !matches!(input, Input::Suspicion | Input::Urgent | Input::Tick);
+        let has_changed = !matches!(
+            input,
+            Input::Suspicion | Input::Doubt | Input::Urgent | Input::Tick
+        );
         let has_new_witnesses =
             has_changed && !matches!(input, Input::Tested(..) | Input::Outvoted { .. });
         match input {
@@ -188,6 +200,12 @@ impl Uplink {
             }
             Input::Inherited(servers) => self.responded_servers = Some(servers),
             Input::Suspicion => self.witnesses.request(),
+            Input::Doubt => {
+                for path in &mut self.paths {
+                    path.doubted.get_or_insert(now);
+                }
+                self.witnesses.request();
+            }
             Input::Urgent => self.witnesses.request_urgently(),
             Input::Outvoted { is_routed } => {
                 self.outvoted = self.outvoted.saturating_add(1);
@@ -281,6 +299,12 @@ impl Uplink {
             }
             path.accepted = tests.clone().filter_map(Tests::accepted).max();
             path.proven = tests.filter_map(|tests| tests.proven).max();
+            if let Some(proven) = path.proven
+                && let Some(doubted) = path.doubted.take_if(|at| *at <= proven)
+                && proven.since(doubted) > TEST_DELAY_MAX
+            {
+                path.silent_until = proven;
+            }
         }
         let servers = self.configured.iter().chain(&self.sinks);
         let servers = servers.fold(0_u64, |sum, it| sum.wrapping_add(hash64(it.as_bytes())));
@@ -490,7 +514,10 @@ impl Path {
     fn prove(&self, (started, since): (Time, Time), is_independent: bool) -> Proof {
         if self.needed.is_none() || is_independent && self.silent_since.is_some() {
             Proof::Given
-        } else if self.is_lost || self.restored.is_some_and(|at| started < at + STEADY) {
+        } else if self.is_lost
+            || started < self.silent_until
+            || self.restored.is_some_and(|at| started < at + STEADY)
+        {
             Proof::Missing
         } else if self.proven >= Some(since) {
             Proof::Given

@@ -233,6 +233,8 @@ impl Writer {
             if !is_idle {
                 pacer.charge(now(), self.pending.len());
             }
+            // The last attempt must not wait for the pause after a failure.
+            self.failed_at.take_if(|_| is_closed);
             self.commit();
             self.serve_snapshots(readers);
             // Report even a failed commit, so that a failing disk cannot hide an outage from
@@ -405,6 +407,19 @@ mod tests {
         let elsewhere = tempfile::tempdir().unwrap();
         std::fs::copy(path, elsewhere.path().join("store.redb")).unwrap();
         read(elsewhere.path()).len()
+    }
+
+    #[test]
+    fn a_write_that_has_just_failed_is_tried_again_at_shutdown() {
+        let directory = tempfile::tempdir().unwrap();
+        let (store, _) = open(directory.path()).unwrap();
+        store.syncs.to_fail.store(1, Relaxed);
+        let (failed, wait) = std::sync::mpsc::channel();
+        let disk = Disk::start(store, move |_| failed.send(()).unwrap_or_default());
+        disk.write(Batch(1), vec![set("new", "x")]);
+        wait.recv().unwrap();
+        drop(disk);
+        assert_eq!(read(directory.path()).len(), 1);
     }
 
     /// Reopening the old file is not enough after a failed sync.

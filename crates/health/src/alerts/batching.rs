@@ -35,6 +35,8 @@ const RECOVERY_KEPT: Duration = Duration::from_mins(5);
 const ITEMS_MAX: usize = 10_000;
 /// The time in which the alerts from a disconnection are batched and sent, by whichever node.
 const BACKLOG: Duration = Duration::from_secs(30);
+/// How much longer the record of a request with an unknown result is awaited while a peer's link is lossy.
+const WITHDRAWAL_MAX: Duration = Duration::from_mins(5);
 /// A shorter failure leaves no backlog. On a lossy link it recurs, and must not stop the calls to a
 /// dead man's switch.
 const DISCONNECTION_MIN: Duration = Duration::from_secs(20);
@@ -58,10 +60,15 @@ impl Alerts {
         }
         // Over a lossy link, the incident may take any time to arrive.
         if !sink.is_lossy(&self.avoided) {
-            delivery.awaited.retain(|_, until| *until > now);
+            let records = &delivery.records;
+            delivery.awaited.retain(|id, until| {
+                let mut records = records.get(id).into_iter().flatten();
+                let may_be_withdrawn = self.has_lossy_peer && records.all(|it| it.times == 0);
+                *until + WITHDRAWAL_MAX * u32::from(may_be_withdrawn) > now
+            });
         }
-        if let Some(until) = delivery.awaited.values().filter(|it| **it > now).min() {
-            self.wake(*until);
+        if let Some(until) = delivery.awaited.values().min() {
+            self.wake((*until).max(now + POLL_EVERY * 4));
         }
         let failure = delivery.failures.get(FAILING);
         let has_backlog = failure.is_some_and(|it| after(it.at, DISCONNECTION_MIN) <= wall);

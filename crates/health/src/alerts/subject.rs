@@ -273,19 +273,16 @@ impl Subject {
     }
 
     /// Lets an outage continue the gap that preceded it, so that the `after` of sinks does not restart.
-    pub(super) fn continue_incident(this: &mut Arc<Self>, before: &Self) {
-        let outages = this
-            .incident(Kind::Outage)
-            .zip(before.incident(Kind::Outage));
-        let Some((new, old)) = outages.filter(|_| !this.is_node && !this.is_unchecked) else {
-            return;
-        };
-        let began = old.began;
-        if (new.floor..new.began).contains(&began) {
-            let incidents = Arc::make_mut(this).incidents.iter_mut();
-            let outages = incidents.filter(|it| it.kind == Kind::Outage);
-            outages.for_each(|outage| outage.began = began);
+    pub(crate) fn continuing(mut self, began: Option<Wall>) -> Self {
+        for outage in self
+            .incidents
+            .iter_mut()
+            .filter(|it| it.kind == Kind::Outage)
+        {
+            let began = began.filter(|it| (outage.floor..outage.began).contains(it));
+            outage.began = began.unwrap_or(outage.began);
         }
+        self
     }
 
     /// Whether a lost uplink keeps it from being checked.

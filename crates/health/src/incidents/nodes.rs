@@ -50,6 +50,7 @@ impl Incidents {
         let absent = self.absent(cx, verdicts, presence);
         if self.absences.has_returned(&absent) {
             self.handle(cx, alerts::Input::Reconnected);
+            self.recheck_outages(cx);
         }
         for (id, subject) in self
             .absences
@@ -96,6 +97,9 @@ impl Incidents {
         }
         self.unsteady
             .retain(|name, until| *until > cx.now && *name != cx.cluster.name);
+        let is_heard = |at| cx.now.since(at) < absences::GRACE;
+        let mut heard = self.unsteady.keys().filter_map(|it| cx.cluster.heard(it));
+        self.core.has_lossy_peer = heard.any(is_heard);
         let names = self
             .unsteady
             .keys()

@@ -55,20 +55,34 @@ impl Incidents {
             }
             if until.is_some_and(|until| until <= cx.now)
                 || verdicts.has_result(cx, slot, until.map(|it| it - CONFIRM_MAX))
-                || self.awaits_verdict(cx, verdicts, slot)
             {
                 self.touched.push(slot);
             }
         }
         self.pending = pending;
+        self.rechecks
+            .retain(|_, at| cx.now.since(*at) < CONFIRM_MAX);
+        let due = (self.rechecks.iter()).filter(|(slot, at)| needs_check(cx, **slot, **at));
+        self.effects
+            .extend(due.map(|(slot, _)| Effect::CheckSoon(*slot)));
     }
 
-    /// Whether checks have resumed after a long gap, and fail. The gap's incident then lasts until
-    /// the verdict, because nothing would be due in between.
-    fn awaits_verdict(&self, cx: &Context<'_>, verdicts: &Verdicts, slot: Slot) -> bool {
-        self.gaps.is_incident(slot)
-            && cx.row(slot).state() == State::Up
-            && verdicts.is_failing(cx, slot)
+    /// After a partition, the sender waits only [`CONFIRM_MAX`] for news of an outage that it has
+    /// just learnt of. The owner's next scheduled check may come later.
+    pub(super) fn recheck_outages(&mut self, cx: &Context<'_>) {
+        let owned = cx.active.iter().filter(|(_, it)| it.role == Role::Owner);
+        for (slot, _) in owned.filter(|(_, it)| it.counters.state == State::Down) {
+            if !self.core.is_delivered(split_zone(cx.row(slot).name()).0) {
+                self.rechecks.entry(slot).or_insert(cx.now);
+            }
+        }
+    }
+
+    /// Whether a target fails after a long gap that no sink knows of, and has no verdict yet.
+    pub(super) fn awaits_verdict(&self, cx: &Context<'_>, verdicts: &Verdicts) -> bool {
+        self.gaps.incidents().any(|slot| {
+            verdicts.is_failing(cx, slot) && !self.core.is_delivered(cx.row(slot).name())
+        })
     }
 
     /// Makes all outages pending after a long stall, in which they may have ended.
@@ -125,17 +139,13 @@ impl Incidents {
     ) -> Option<Subject> {
         let (now, wall) = (cx.now, cx.wall());
         let cause = verdicts.gap_cause(cx, slot);
-        let awaits_verdict = cause.is_none() && self.awaits_verdict(cx, verdicts, slot);
-        let cause = cause.or_else(|| awaits_verdict.then(Cause::no_result));
+        let gap_began = self.gaps.incident(slot);
         let cause = cause.filter(|_| !Defect::GapsAreSilent.is_in(cx.defect));
         // A masked outage would count as unconfirmed, and be notified again when it is unmasked.
         let row = cx.masked(slot).unwrap_or_else(|| cx.row(slot));
         let is_new = row.transition() == 0 && !self.core.knows(row.name());
         let row = (!is_new || cause.is_some()).then(|| row.open());
         let waited = self.pending.remove(&slot).flatten();
-        if awaits_verdict {
-            self.pending.insert(slot, None);
-        }
         let steady_at = self.steady.remove(&slot);
         let was_recovering = self.recovering.remove(&slot);
         // The end of a partition can end an outage, so only checks that follow its arrival confirm one.
@@ -184,6 +194,7 @@ impl Incidents {
             let has_passed =
                 active.counters.successes > 0 || was_recovering && active.role == Role::None;
             let is_recovering = has_passed && now < until + rise;
+            let subject = subject.continuing(gap_began.or(self.core.known_outage(row.name())));
             if is_confirmed || !is_late || until <= now && !is_recovering {
                 return Some(subject);
             }

@@ -36,6 +36,7 @@ impl Node {
             self.check_all_owned();
         }
         self.incidents(|it, cx| it.note_stall(cx, idle));
+        self.verdicts.note_stall(now, idle);
         self.push_targets(PushTargets::allow_for_restart);
         self.verdicts(Verdicts::turn_uplink);
         self.verdicts(Verdicts::decide_votes);
@@ -91,8 +92,13 @@ impl Node {
         }
         self.verdicts(Verdicts::retry);
         self.update_absences();
+        let cx = &mut self.shared.context();
+        self.incidents.review(cx, &self.verdicts);
+        let is_checking = |cx: &Context<'_>| {
+            self.scheduler.tally().waiting > 0 || self.scheduler.is_any_failing(cx)
+        };
         self.incidents
-            .review(&mut self.shared.context(), &self.verdicts);
+            .await_first_verdicts(cx, &self.verdicts, &is_checking);
         self.apply_effects();
         self.scheduler(Scheduler::except_hanging);
         self.origins.retire_earlier(&mut self.shared.context());
@@ -125,11 +131,6 @@ impl Node {
     /// The housekeeping that only a node with present or past peers needs.
     fn cluster_housekeeping(&mut self) {
         self.verdicts(Verdicts::decide_alone);
-        let is_checking = |cx: &Context<'_>| {
-            self.scheduler.tally().waiting > 0 || self.scheduler.is_any_failing(cx)
-        };
-        self.incidents
-            .await_first_verdicts(&mut self.shared.context(), &is_checking);
         // Must precede the watermarks, which make receivers wait for this write.
         self.origins
             .publish(&mut self.shared.context(), self.config.release);

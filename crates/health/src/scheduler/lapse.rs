@@ -77,7 +77,9 @@ impl Lapse {
         let last = NodeTime(next.0.checked_sub(micros(interval))?);
         let is_far = next.0 - now.0 > micros(SOON);
         // This node may have made that check as a standby, or before it handed the target over.
-        let is_made = active.last_start != Time::ZERO && active.last_start >= cx.clock.time(last);
+        // The wall clock may have been adjusted a little since then.
+        let is_made =
+            active.last_start != Time::ZERO && active.last_start + TRANSIT >= cx.clock.time(last);
         (is_far && last > self.from && last <= self.until && !is_made).then_some(last)
     }
 }

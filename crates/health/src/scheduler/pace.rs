@@ -95,7 +95,7 @@ impl Pace {
     /// Whether a check that is due now, this late, may start now.
     pub(super) fn has_room(&mut self, late: Duration) -> bool {
         self.is_crowded |= self.in_flight >= self.in_flight_max;
-        late <= ON_TIME && !self.is_crowded
+        (late <= ON_TIME || late <= ON_TIME + self.grouping()) && !self.is_crowded
     }
 
     /// Queues a check that was scheduled for `due`. Its target has needed one since `needed`.

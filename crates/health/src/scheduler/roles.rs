@@ -105,7 +105,7 @@ impl Scheduler {
             cx.active[slot.index()].role = role;
             // It may have got its previous role after the check that the owner has now given up on.
             let missed = lapse.and_then(|it| it.missed(cx, slot, &cx.row(slot).scheduled()));
-            if missed.is_some() {
+            if missed.is_some() && cx.active[slot.index()].interval > AWAY {
                 self.catch_up(cx.active, slot);
             }
             return;

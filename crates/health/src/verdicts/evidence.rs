@@ -18,6 +18,8 @@ use crate::verdict;
 const UNPROVEN_MAX: Duration = Duration::from_secs(10);
 /// With `fall: 1`, the uplink is tested once a check has run this long.
 const SLOW_CHECK: Duration = Duration::from_secs(1);
+/// A node gets an input every second, so a silence this long may have been a sleep.
+const SLEEP_MIN: Duration = Duration::from_secs(5);
 const NO_ROUTE: &str = "the node has no route to private addresses outside its subnet";
 
 fn has_expired(now: Time, (attempt, probed): &(Attempt, Probed)) -> bool {
@@ -35,10 +37,17 @@ impl Verdicts {
         let active = &cx.active[check.slot.index()];
         if active.rule.fall == 1
             && active.counters.state != State::Down
-            && cx.row(check.slot).pace().1 > SLOW_CHECK * 2
+            && cx.row(check.slot).pace().1 >= SLOW_CHECK * 2
         {
             let due = cx.now + SLOW_CHECK;
             self.decisive.push_back((due, check.slot, check.ticket));
+        }
+    }
+
+    /// The network of a machine that has been asleep may take a few seconds to return.
+    pub(crate) fn note_stall(&mut self, now: Time, idle: Duration) {
+        if idle > SLEEP_MIN {
+            self.uplink.handle(now, uplink::Input::Doubt);
         }
     }
 
@@ -49,7 +58,7 @@ impl Verdicts {
                 if due > cx.now {
                     return;
                 }
-                self.suspect_uplink(cx);
+                self.uplink.handle(cx.now, uplink::Input::Doubt);
             }
             self.decisive.pop_front();
         }
@@ -112,7 +121,7 @@ impl Verdicts {
         // After a failure other than a timeout, reusing the uplink test of the previous failure
         // saves a wait.
         let is_repeated = !is_timeout && counters.failures > 0;
-        let since = match is_timeout && rule.fall == 1 && probed.timeout > SLOW_CHECK * 2 {
+        let since = match is_timeout && rule.fall == 1 && probed.timeout >= SLOW_CHECK * 2 {
             // The uplink may have failed after the test during the check.
             true => cx.now,
             false => active.last_start - active.interval * u32::from(is_repeated),

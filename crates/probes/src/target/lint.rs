@@ -87,16 +87,15 @@ pub(super) fn check(
         _ => {}
     }
     lint.thresholds(probe);
-    let keys = [
-        "paused",
-        "interval",
-        "timeout",
-        "fall",
-        "rise",
-        "depends_on",
-    ];
+    let is_setting = |key: &str, value: &str| match key {
+        "paused" => value == "true",
+        "interval" | "timeout" | "fall" | "rise" => {
+            value.starts_with(|it: char| it.is_ascii_digit())
+        }
+        _ => key == "depends_on",
+    };
     lint.rule(
-        (definition.labels.iter()).any(|(key, _)| keys.contains(&&**key)),
+        (definition.labels.iter()).any(|(key, value)| is_setting(key, value)),
         "a label has the name of a setting; check the indentation under 'labels' of",
     );
     lint.rule(
@@ -119,7 +118,7 @@ fn authority(url: &str) -> &str {
 
 /// An option may take such a value, but then no further command follows.
 fn is_shell_syntax(words: &[Box<str>]) -> bool {
-    ["|", "&&", "||", ">", "2>&1"].contains(&&*words[1])
+    ["|", "&&", "||"].contains(&&*words[1])
         && !["-d", "-F", "-s", "-t", "-e"].contains(&&*words[0])
         && !words[0].starts_with("--")
 }
@@ -277,10 +276,10 @@ impl Lint<'_> {
 
     /// Only a redirect or a 201 or 202 has a `Location`.
     fn location(&mut self, http: &Http, needs_location: bool) {
-        let status = &http.expect.status;
+        let (status, is_read) = (&http.expect.status, matches!(&*http.method, "GET" | "HEAD"));
         let is_only_ok = !status.is_empty() && status.iter().all(|it| *it == (200, 200));
         self.rule(
-            needs_location && (is_only_ok || status.is_empty() && http.redirects == 0),
+            needs_location && (is_only_ok || status.is_empty() && http.redirects == 0 && is_read),
             "the expected status has no 'Location' header; set 'expect.status' to 3xx in",
         );
     }
@@ -359,8 +358,8 @@ impl Lint<'_> {
             self.is_plain(&http.url)
                 && http.tls != net::Tls::default()
                 && http.redirects == Http::REDIRECTS,
-            "'tls' has no effect on an http:// URL; use https://, or set 'max_redirects' if it \
-             redirects there, in",
+            "'tls' applies to an http:// URL only after a redirect; use https://, or set \
+             'max_redirects: 1' if the redirect is intended, in",
         );
         self.rule(
             (expect.body.iter()).any(|it| {

@@ -403,7 +403,7 @@ impl<'a> Truth<'a> {
     }
 
     /// Whether a node's uplink recovers before the node can test it during the first lost check of
-    /// a target with `fall: 1`. The test starts after a second, or after a timeout of up to 2 s, and
+    /// a target with `fall: 1`. The test starts after a second, or after a timeout below 2 s, and
     /// within another second.
     fn is_blip(&self, target: usize, node: usize, at: Time) -> bool {
         if self.env.editions(target).all(|it| it.fall > 1) {
@@ -418,7 +418,7 @@ impl<'a> Truth<'a> {
         };
         let first = self.record.probes[target].iter().find(is_lost);
         let wait = |it: &Probe| {
-            if it.took_ms > 2_000 {
+            if it.took_ms >= 2_000 {
                 1_000
             } else {
                 it.took_ms

@@ -155,6 +155,45 @@ fn an_outage_that_follows_a_gap_does_not_restart_the_delay_of_a_sink() {
 }
 
 #[test]
+fn an_outage_that_has_ended_in_a_disconnected_site_is_not_notified_when_that_returns() {
+    for (interval, healed) in [(20, 295), (30, 275), (60, 290), (60, 298)] {
+        let run = holds(&format!(
+            "end 500s\nsite office\nnode c count=2 zone=cloud\nnode o site=office zone=office\n\
+             target db count=4 from=office site=office private=true interval={interval}s\n\
+             sink hook\n30s..300s offline office\n40s..{healed}s error db*"
+        ));
+        assert_eq!(alerts(&run, "db"), [], "{interval}s, {healed}s");
+    }
+}
+
+#[test]
+fn a_network_that_returns_shortly_after_a_sleep_is_no_outage_with_fall_1() {
+    for until in (150..180).step_by(3) {
+        let run = holds(&format!(
+            "end 260s\nsite home\nnode vps zone=vps\nnode laptop site=home zone=home\n\
+             target web count=4 from=home interval=5s timeout=2s fall=1\nsink hook\n\
+             100s..{until}s stall laptop\n100s..{}s offline home",
+            until + 3
+        ));
+        let mut all = run.record.notifications.iter().flat_map(|it| &it.alerts);
+        assert!(
+            !all.any(|it| it.name.starts_with("web") && it.state == State::Down),
+            "{until}s"
+        );
+    }
+}
+
+#[test]
+fn one_failed_check_after_a_power_cut_is_not_notified() {
+    let run = holds(
+        "end 600s\nsite office\nnode c zone=cloud\nnode o site=office zone=office\n\
+         target web count=8 from=office interval=60s\nsink hook\nsink pager\nsink chat\n\
+         100s..400s blackout office\n399s..425s refuse web*",
+    );
+    assert_eq!(alerts(&run, "web"), []);
+}
+
+#[test]
 fn a_restart_of_the_only_node_of_a_zone_does_not_postpone_an_outage() {
     for action in ["stop", "kill"] {
         let run = holds(&format!(
