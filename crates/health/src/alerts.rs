@@ -280,6 +280,11 @@ impl Alerts {
         Some(self.subjects.get(id)?.incident(Kind::Outage)?.began)
     }
 
+    /// Whether that outage is a gap.
+    pub(crate) fn has_gap(&self, id: &str) -> bool {
+        self.subjects.get(id).is_some_and(|it| it.is_unchecked)
+    }
+
     /// Whether a subject has a gap that this node's uplink has caused.
     pub(crate) fn lacks_uplink(&self, id: &str) -> bool {
         self.subjects.get(id).is_some_and(|it| it.lacks_uplink())

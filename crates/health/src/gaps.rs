@@ -34,6 +34,11 @@ pub(crate) const NO_UPLINK: &str = "no uplink";
 /// is stored in place of a start time.
 pub(crate) const SERVERS_RESPONDED: &str = "servers responded";
 
+/// The key that records since when a zone has had no live node.
+pub(crate) fn zone_loss(zone: &str) -> Arc<str> {
+    format!("lost {zone}").into()
+}
+
 /// Why a target cannot be checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Cause {

@@ -12,7 +12,7 @@ mod warnings;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use base::{Duration, Slot, Time, Version};
+use base::{Duration, Slot, Time, Version, Wall};
 
 use crate::alerts::{
     self, Able, Absences, Alerts, DeliveryRecord, Faults, Key, LongPauses, Patterns, Plan, Warning,
@@ -21,7 +21,7 @@ use crate::alerts::{
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition::ProbeKinds;
-use crate::gaps::{Gaps, SERVERS_RESPONDED};
+use crate::gaps::{Gaps, SERVERS_RESPONDED, zone_loss};
 use crate::input::Output;
 use crate::pause::Pauses;
 use crate::pending::PendingWrites;
@@ -81,6 +81,10 @@ pub(crate) struct Incidents {
     /// Writes that are not yet on a second disk.
     unconfirmed: BTreeMap<Version, u64>,
     absences: Absences,
+    /// The zones that are or were just absent, by their keys: since when, and until when that is stored.
+    zone_losses: BTreeMap<Arc<str>, (Wall, Time)>,
+    /// When this node's zone was lost before its start, according to a peer.
+    zone_lost_at: Option<Wall>,
     /// The end of the latest stall, after which the members' states are outdated.
     woke_at: Option<Time>,
     /// When this node was last waiting for its first verdicts; `None` once that is over.
@@ -129,6 +133,8 @@ impl Incidents {
             pending_writes: PendingWrites::default(),
             unconfirmed: BTreeMap::new(),
             absences: Absences::default(),
+            zone_losses: BTreeMap::new(),
+            zone_lost_at: None,
             woke_at: None,
             checking_at: Some(Time::ZERO),
             dropped: BTreeSet::new(),
@@ -442,6 +448,12 @@ impl Incidents {
                 let responded = self.gaps.inherited(SERVERS_RESPONDED);
                 self.effects
                     .extend(responded.map(|it| Effect::ServersResponded(it.0.cast_unsigned())));
+            }
+            Key::Gaps(node) if !cx.is_booting && *node != cx.cluster.name => {
+                let mut gaps = Gaps::default();
+                gaps.restore(cx.now, live.last().map_or(&[], Vec::as_slice));
+                let key = zone_loss(&cx.cluster.membership.me().meta.zone);
+                self.zone_lost_at = gaps.inherited(&key).or(self.zone_lost_at);
             }
             // This node may be the next sender and then needs the target's current state.
             Key::Delivery(_, subject) if !self.core.is_out(subject) => {

@@ -13,7 +13,7 @@ use crate::alerts::{self, Absences, Key, Subject};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition::split_zone;
-use crate::gaps::{Cause, SERVERS_RESPONDED};
+use crate::gaps::{Cause, SERVERS_RESPONDED, zone_loss};
 use crate::outcome::{Doubt, Reason};
 use crate::pause::Pauses;
 use crate::row::OpenRow;
@@ -27,6 +27,8 @@ const CONFIRM_MAX: Duration = Duration::from_secs(20);
 /// Over a lossy link, a result may be luck, and the next gap would be notified again. Results must
 /// keep coming for this long and two intervals.
 const STEADY: Duration = Duration::from_secs(45);
+/// How long the start of a zone's absence stays stored after its end.
+const ZONE_LOSS_KEPT: Duration = Duration::from_secs(30);
 
 impl Incidents {
     /// Once a second.
@@ -38,10 +40,16 @@ impl Incidents {
         let absences = self.absences.starts().take_while(|_| is_minority);
         let servers = verdicts.uplink().responded_servers();
         let servers = servers.map(|hash| (SERVERS_RESPONDED.into(), Wall(hash.cast_signed())));
-        if let Some(value) = self
-            .gaps
-            .take_change(cx.now, absences.chain(servers).collect())
-        {
+        // The nodes of a zone read this when they return.
+        let zones =
+            (self.absences.starts()).filter(|(id, _)| alerts::node_as_zone(&id[1..]).is_some());
+        let zones =
+            zones.map(|(id, since)| (zone_loss(&id[2..]), (since, cx.now + ZONE_LOSS_KEPT)));
+        self.zone_losses.extend(zones);
+        self.zone_losses.retain(|_, (_, until)| *until > cx.now);
+        let zones = (self.zone_losses.iter()).map(|(key, (since, _))| (Arc::clone(key), *since));
+        let facts = absences.chain(servers).chain(zones).collect();
+        if let Some(value) = self.gaps.take_change(cx.now, facts) {
             let key = Key::Gaps(Arc::clone(&cx.cluster.name));
             self.write_entry(cx, key, Some(value).filter(|it| !it.is_empty()));
         }
@@ -188,13 +196,19 @@ impl Incidents {
             let is_late = alerts::after(began, OLD) < wall
                 && (waited.is_some()
                     || !self.core.has_outage(row.name())
+                    || self.core.has_gap(row.name())
                     || is_reconnected && cx.owns(slot));
             // A pass still counts after this node has handed the target over.
             let active = &cx.active[slot.index()];
             let has_passed =
                 active.counters.successes > 0 || was_recovering && active.role == Role::None;
             let is_recovering = has_passed && now < until + rise;
-            let subject = subject.continuing(gap_began.or(self.core.known_outage(row.name())));
+            let is_first_verdict = cx.zones_of(slot).is_some()
+                && cx.owns(slot)
+                && now.since(cx.cluster.began()) < row.definition.verdict_time() + CONFIRM_MAX;
+            let before = gap_began.or(self.core.known_outage(row.name()));
+            let subject =
+                subject.continuing(before.or(self.zone_lost_at.filter(|_| is_first_verdict)));
             if is_confirmed || !is_late || until <= now && !is_recovering {
                 return Some(subject);
             }

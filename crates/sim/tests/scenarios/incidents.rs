@@ -159,7 +159,7 @@ fn an_outage_that_has_ended_in_a_disconnected_site_is_not_notified_when_that_ret
     for (interval, healed) in [(20, 295), (30, 275), (60, 290), (60, 298)] {
         let run = holds(&format!(
             "end 500s\nsite office\nnode c count=2 zone=cloud\nnode o site=office zone=office\n\
-             target db count=4 from=office site=office private=true interval={interval}s\n\
+             target db count=4 from=office site=office interval={interval}s\n\
              sink hook\n30s..300s offline office\n40s..{healed}s error db*"
         ));
         assert_eq!(alerts(&run, "db"), [], "{interval}s, {healed}s");

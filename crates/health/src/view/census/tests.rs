@@ -347,7 +347,7 @@ fn in_a_cluster_only_changed_and_stale_rows_are_decoded_however_rarely_it_is_rea
         node.set_rows([numbered(n * 700, State::Down)]);
         let overview = node.update(&mut census);
         assert_eq!((overview.outages(), overview.stale), (n as usize, 1));
-        assert_eq!((census.decoded(), node.lookups.get()), (2, 1));
+        assert_eq!((census.decoded(), node.lookups.get()), (2, 0));
     }
 }
 
