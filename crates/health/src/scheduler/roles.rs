@@ -51,7 +51,12 @@ impl Scheduler {
         let mut lapse = Lapse::of(cx, &self.suspects, former);
         let (yields, row) = (verdicts.yields(), cx.row(slot));
         let has_yielded = |node: &Arc<str>| yields.has_yielded(node, row.name());
-        if former.is_some_and(has_yielded)
+        // Over a lossy link, an owner that took over a yielded target may vanish before its own yield.
+        let has_given_up = |node: &Arc<str>| {
+            has_yielded(node)
+                || cx.cluster.living(node).is_none() && yields.nodes(row.name()).next().is_some()
+        };
+        if former.is_some_and(has_given_up)
             && !has_yielded(&cx.cluster.name)
             && (row.pace().0 > AWAY || yields.nodes(row.name()).count() > 2)
         {
