@@ -118,11 +118,12 @@ impl Scheduler {
         let row = cx.row(slot);
         let definition = row.scheduled();
         let ignores_phase = Defect::TakeoverWithoutPhase.is_in(cx.defect);
-        let is_starting = cx.now.since(cx.cluster.began()) < SILENT_MAX;
+        let last_start = self.stopped.remove(slot);
+        let is_starting = last_start.is_none() && cx.now.since(cx.cluster.began()) < SILENT_MAX;
         let is_uncovered = cx.is_alone || is_starting && cx.cluster.lacks_cover();
         let active = ActiveCheck {
             counters: self.inherit_streak(cx.now, row, definition.rule, role),
-            last_start: self.stopped.remove(slot).unwrap_or_default(),
+            last_start: last_start.unwrap_or_default(),
             interval: definition.interval,
             rule: definition.rule,
             is_live: true,
