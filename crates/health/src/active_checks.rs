@@ -40,6 +40,8 @@ pub(crate) struct ActiveCheck {
     pub(crate) has_result: bool,
     /// A check has failed here since the target last passed while it was up.
     pub(crate) has_failed: bool,
+    /// Any check has passed since this node began to check the target.
+    pub(crate) has_passed: bool,
     pub(crate) responses: Responses,
     /// The last check went to a private address outside the node's subnet.
     pub(crate) is_routed: bool,

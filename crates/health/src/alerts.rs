@@ -296,10 +296,14 @@ impl Alerts {
         self.has_outage(id) || records.any(|record| record.kind == Kind::Outage)
     }
 
-    /// Whether any sink is known to have received an alert about a subject.
-    pub(crate) fn is_delivered(&self, id: &str) -> bool {
-        let mut records = self.deliveries.values().flat_map(|it| it.records(id));
-        records.any(|record| record.is_delivered)
+    /// For each configured sink, whether it is known to have received an outage of a subject.
+    pub(crate) fn has_outage_by_sink(&self, id: &str) -> impl Iterator<Item = bool> {
+        let is_outage = |it: &DeliveryRecord| it.is_delivered && it.kind == Kind::Outage;
+        let sinks = self
+            .deliveries
+            .values()
+            .filter(|it| it.sink.is_some() || it.is_elsewhere);
+        sinks.map(move |it| it.records(id).iter().any(is_outage))
     }
 
     /// The start of the latest outage of a subject that a sink may have been notified of.

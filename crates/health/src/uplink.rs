@@ -140,8 +140,8 @@ struct Path {
     shows_resets: bool,
     /// When it was last seen to do so.
     resets_until: Time,
-    /// The first [`Input::Doubt`] that no prompt test has followed yet.
-    doubted: Option<Time>,
+    /// The first [`Input::Doubt`] that no prompt test has followed yet, and whether any has failed.
+    doubted: Option<(Time, bool)>,
     /// Until when it was last silent after one. Witnesses time out at different times, so a short
     /// loss may never show in all of them at once.
     silent_until: Time,
@@ -202,7 +202,7 @@ impl Uplink {
             Input::Suspicion => self.witnesses.request(),
             Input::Doubt => {
                 for path in &mut self.paths {
-                    path.doubted.get_or_insert(now);
+                    path.doubted.get_or_insert((now, false));
                 }
                 self.witnesses.request();
             }
@@ -298,9 +298,12 @@ impl Uplink {
                 path.restored = Some(now);
             }
             path.accepted = tests.clone().filter_map(Tests::accepted).max();
+            if let Some((_, has_failed)) = &mut path.doubted {
+                *has_failed |= tests.clone().any(|it| it.last.is_some() && !it.is_prompt());
+            }
             path.proven = tests.filter_map(|tests| tests.proven).max();
             if let Some(proven) = path.proven
-                && let Some(doubted) = path.doubted.take_if(|at| *at <= proven)
+                && let Some((doubted, true)) = path.doubted.take_if(|it| it.0 <= proven)
                 && proven.since(doubted) > TEST_DELAY_MAX
             {
                 path.silent_until = proven;

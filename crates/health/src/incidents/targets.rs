@@ -80,7 +80,8 @@ impl Incidents {
     pub(super) fn recheck_outages(&mut self, cx: &Context<'_>) {
         let owned = cx.active.iter().filter(|(_, it)| it.role == Role::Owner);
         for (slot, _) in owned.filter(|(_, it)| it.counters.state == State::Down) {
-            if !self.core.is_delivered(split_zone(cx.row(slot).name()).0) {
+            let target = split_zone(cx.row(slot).name()).0;
+            if !self.core.has_outage_by_sink(target).all(|has| has) {
                 self.rechecks.entry(slot).or_insert(cx.now);
             }
         }
@@ -89,7 +90,8 @@ impl Incidents {
     /// Whether a target fails after a long gap that no sink knows of, and has no verdict yet.
     pub(super) fn awaits_verdict(&self, cx: &Context<'_>, verdicts: &Verdicts) -> bool {
         self.gaps.incidents().any(|slot| {
-            verdicts.is_failing(cx, slot) && !self.core.is_delivered(cx.row(slot).name())
+            let mut sinks = self.core.has_outage_by_sink(cx.row(slot).name());
+            verdicts.is_failing(cx, slot) && !sinks.any(|has| has)
         })
     }
 
@@ -203,8 +205,9 @@ impl Incidents {
             let has_passed =
                 active.counters.successes > 0 || was_recovering && active.role == Role::None;
             let is_recovering = has_passed && now < until + rise;
-            let is_first_verdict = cx.zones_of(slot).is_some()
+            let is_first_verdict = cx.zones_of(slot).is_some_and(|it| it.len() == 1)
                 && cx.owns(slot)
+                && !active.has_passed
                 && now.since(cx.cluster.began()) < row.definition.verdict_time() + CONFIRM_MAX;
             let before = gap_began.or(self.core.known_outage(row.name()));
             let subject =

@@ -45,6 +45,7 @@ impl Verdicts {
         };
         let active = &mut cx.active[slot.index()];
         if passed {
+            active.has_passed = true;
             active.passed.raise(Dated::of(active.last_start));
         }
         let before = active.counters;

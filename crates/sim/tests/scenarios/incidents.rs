@@ -160,9 +160,15 @@ fn an_outage_that_has_ended_in_a_disconnected_site_is_not_notified_when_that_ret
         let run = holds(&format!(
             "end 500s\nsite office\nnode c count=2 zone=cloud\nnode o site=office zone=office\n\
              target db count=4 from=office site=office interval={interval}s\n\
-             sink hook\n30s..300s offline office\n40s..{healed}s error db*"
+             sink hook\nsink mail private=true site=office\n\
+             30s..300s offline office\n40s..{healed}s error db*"
         ));
-        assert_eq!(alerts(&run, "db"), [], "{interval}s, {healed}s");
+        let hook = run.record.notifications.iter().filter(|it| it.sink == 0);
+        let mut alerts = hook.flat_map(|it| &it.alerts);
+        assert!(
+            !alerts.any(|it| it.name.starts_with("db")),
+            "{interval}s, {healed}s"
+        );
     }
 }
 
@@ -180,6 +186,19 @@ fn a_network_that_returns_shortly_after_a_sleep_is_no_outage_with_fall_1() {
             !all.any(|it| it.name.starts_with("web") && it.state == State::Down),
             "{until}s"
         );
+    }
+}
+
+#[test]
+fn the_past_loss_of_a_zone_does_not_shorten_the_delay_of_a_sink() {
+    let passed = ("a", "100s..115s kill a\n240s..600s refuse db*");
+    let covered = ("a,b", "100s..600s kill a\n601s..860s refuse db*");
+    for (zones, steps) in [passed, covered] {
+        let run = holds(&format!(
+            "end 1200s\nnode a zone=a\nnode b zone=b\nsink pager team=pay after=300s\n\
+             target db count=8 from={zones} interval=100s team=pay\n{steps}"
+        ));
+        assert_eq!(alerts(&run, "db"), [], "{steps}");
     }
 }
 
