@@ -222,6 +222,19 @@ mod tests {
     }
 
     #[test]
+    fn a_section_in_a_file_with_another_extension_causes_a_warning() {
+        let files = [
+            ("a.yaml", "targets: [{ name: a, tcp: 'a:1' }]"),
+            ("alerts.conf", "alerts: []"),
+            ("nginx.conf", "events {}"),
+        ];
+        assert_eq!(
+            folder(&files).unwrap().warnings(base::Wall(0)),
+            ["config files must end in .yaml or .yml, in lower case; rename: alerts.conf"]
+        );
+    }
+
+    #[test]
     fn defaults_apply_to_earlier_files_however_they_are_written() {
         let first = "discover: [{ name: web, file_sd: { files: [a.json] }, probe: tcp }]\n\
                      targets: [{ name: a, tcp: 'a:1' }]";

@@ -142,6 +142,14 @@ fn node(config: &Config, warn: &mut dyn FnMut(String)) {
     {
         warn("'cluster.forget_unlisted_after' has no effect without 'cluster.join'".to_owned());
     }
+    let api_port = config.api.listen.port();
+    let is_api =
+        |port| port == api_port && cluster.listen.as_ref().is_some_and(|it| it.port() != port);
+    if cluster.join.iter().any(|it| is_api(it.port())) {
+        warn(format!(
+            "'cluster.join' lists {api_port}, the port of the API; use the port of 'cluster.listen'"
+        ));
+    }
     if cluster.listen.is_none() && cluster.join.is_empty() {
         standalone(config, warn);
     }
@@ -211,6 +219,10 @@ fn standalone(config: &Config, warn: &mut dyn FnMut(String)) {
     report(
         "a standalone node runs no commands without 'node.exec: true', so it does not check",
         &|it| !node.exec && probes::kind_of(it.probe.tag()) == "exec",
+    );
+    report(
+        "'each' has no effect without 'cluster.listen' or --cluster-listen; remove it from",
+        &|it| matches!(it.from, Some(health::Locations::Each(None, _))),
     );
     // A file without a zone may be shared by nodes that get their cluster settings from flags.
     let zone = &node.zone;

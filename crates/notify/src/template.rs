@@ -55,6 +55,15 @@ impl Template {
         }
     }
 
+    /// Whether a field is written as `{title}`, which is sent as it is.
+    pub(crate) fn has_single_braces(&self) -> bool {
+        let text = self.source().replace("{{", "");
+        let fields = [
+            "title", "text", "state", "event", "name", "target", "reason",
+        ];
+        (fields.iter()).any(|field| text.contains(&format!("{{{field}}}")))
+    }
+
     /// Whether `state` or `event` is compared with a value that it never has.
     pub(crate) fn compares_in_vain(&self) -> bool {
         let text = self.source().replace("!=", "==");

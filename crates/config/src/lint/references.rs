@@ -237,11 +237,13 @@ impl<'a> Known<'a> {
                 (None, None) => {}
             }
         }
-        let is_misspelled = |key: &&String| {
+        let is_misspelled = |key: &&str| {
             let letters = key.replace(['-', '_', '.', ' '], "").to_ascii_lowercase();
-            letters == "statuspage" && !self.labels.contains_key(LABEL)
+            letters == "statuspage" && *key != LABEL
         };
-        for key in self.labels.keys().filter(is_misspelled) {
+        let keys = self.config.targets.iter().flat_map(|it| &it.labels);
+        let keys = BTreeSet::from_iter(keys.map(|(key, _)| &**key));
+        for key in keys.into_iter().filter(is_misspelled) {
             warn(format!(
                 "the label '{key}' does not publish a target; rename it to '{LABEL}'"
             ));

@@ -19,7 +19,9 @@ impl SinkKind for Webhook {
 
     fn parse(parser: &mut Parser<'_, '_>, node: Node<'_>) -> Option<Self> {
         parser.sink.is_keyed = true;
+        let mut has_body = false;
         let (endpoint, body) = Endpoint::parse(parser, node, None, |keys| {
+            has_body = keys.fields.has("body");
             Ok(keys.fields.take("body").map(template).unwrap_or_default())
         })?;
         // Render samples now, so that template errors appear before the first outage.
@@ -37,6 +39,12 @@ impl SinkKind for Webhook {
                 "'state' is down, unknown, warning or up, and 'event' is problem or recovery; \
                  correct the comparison in the template of",
             );
+        }
+        if body.has_single_braces() {
+            parser.warn("a field needs double braces, as in {{ title }}, in the template of");
+        }
+        if !has_body && endpoint.url.host_str() == Some("discord.com") {
+            parser.warn("Discord rejects the default body; replace 'webhook' with 'discord' in");
         }
         Some(Self(endpoint, body))
     }

@@ -247,6 +247,11 @@ impl Lint<'_> {
     }
 
     fn regex(&mut self, regex: &str) {
+        let inner = regex.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+        self.rule(
+            inner.is_some_and(|it| it.len() > 1 && it.bytes().all(|it| it.is_ascii_alphabetic())),
+            r"brackets match any one of their letters; to match them as text, write \[ and \] in",
+        );
         self.rule(
             regex.contains('\u{8}'),
             r"in double quotes, \b is a backspace; put the regex in single quotes in",
