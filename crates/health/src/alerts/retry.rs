@@ -169,8 +169,11 @@ impl Retries {
         // A rejected alert may mean that the URL is gone, unless other messages get through.
         // A rejected recovery usually means that the incident was closed by hand.
         retry.blames_sink = !is_message || !retry.is_suspect && first.act != Act::Ends;
+        // The next sender would begin with the whole message, so this one tries all pieces first.
+        let is_untried = |it: &Retry| it.is_suspect && it.failures == 0 && it.batch != retry.batch;
+        let continues = splits || self.alerts.values().any(is_untried);
         let (diagnosis, pause) = match is_message {
-            true if splits && self.streak <= BURST => (Diagnosis::Splitting, Duration::ZERO),
+            true if continues && self.streak <= BURST => (Diagnosis::Splitting, Duration::ZERO),
             true => (Diagnosis::Message, TEMPORARY.0),
             false => (Diagnosis::Sink, delay(TEMPORARY, retry.failures)),
         };

@@ -203,6 +203,11 @@ fn the_past_loss_of_a_zone_does_not_shorten_the_delay_of_a_sink() {
 }
 
 #[test]
+fn a_recovery_is_not_held_up_by_six_others_that_the_sink_rejects() {
+    crate::script::has_no_new_failure(&sim::generators::mixed(2977));
+}
+
+#[test]
 fn one_failed_check_after_a_power_cut_is_not_notified() {
     let run = holds(
         "end 600s\nsite office\nnode c zone=cloud\nnode o site=office zone=office\n\
