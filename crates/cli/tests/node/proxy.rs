@@ -199,9 +199,9 @@ fn the_health_check_needs_neither_a_token_nor_a_trusted_certificate() {
 
 #[test]
 fn a_config_warning_is_logged_and_shown_and_fails_strict_validation() {
-    let node = Node::start("targets: [{ name: a, push: 1h, warn: { latency: 1s } }]");
+    let node = Node::start("targets: [{ name: a, push: 1h, timeout: 5s }]");
     let (_, page) = node.try_get("/").expect("a page");
-    assert!(page.contains("has no latency") && node.log().contains("has no latency"));
+    assert!(page.contains("does not delay") && node.log().contains("does not delay"));
     let path = node.config();
     let status = |flags: &[&str]| {
         let arguments = [&["validate", path.to_str().expect("text")], flags].concat();

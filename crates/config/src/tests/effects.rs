@@ -32,7 +32,7 @@ const RULES: &[(&str, &str)] = &[
     ("records", "{ dns: { name: a.example, type: MX, expect: { records: '<10 ~>mx.a.example' } } }"),
     ("command", "node: { exec: true }\ntargets: [{ name: a, exec: [a, <-d~-h>, '|', b] }]"),
     ("token", "{ http: { url: 'http://a', auth: { bearer: { token: '<~Bearer >abc' } } } }"),
-    ("password", "{ http: { url: 'http://a', auth: { basic: { username: u, password<_file~>: /run/secrets/a } } } }"),
+    ("password", "{ http: { url: 'http://a', auth: { basic: { username: u, password: <a~/run/secrets/a> } } } }"),
     ("headers", "{ http: { url: 'http://a', headers: { X-Key: '<$5~$API_KEY>' } } }"),
     ("header", "{ http_steps: [{ name: a, url: 'http://a', expect: { status: <302~200> }, capture: { v: { header: Location } } }] }"),
     ("follow_redirects", "{ http: { url: 'http://a', follow_redirects: false, expect: { <status: 301, ~>headers: { Location: a } } } }"),
