@@ -32,33 +32,22 @@ fn main() {
         "\n{} targets, {} members",
         arguments.targets, arguments.members
     );
-    println!("what                                     ms       goal");
-    let mut best = [f64::INFINITY; 7];
+    println!("what                                     ms");
+    let mut best = [f64::INFINITY; 5];
     for _ in 0..arguments.rounds.max(1) {
         for (best, now) in best.iter_mut().zip(times(&arguments)) {
             *best = best.min(now);
         }
     }
-    let goals = [Some(1_000.0), None, Some(150.0), None, None, None, None];
     let what = [
         "first computed",
-        "  its changes read",
         "one member dies",
-        "  its changes read",
         "one member joins",
         "one member drains",
         "anchor: every order anew from its names",
     ];
-    for ((what, millis), goal) in what.iter().zip(best).zip(goals) {
-        println!("{what:<39}  {millis:>7.1}   {}", verdict(millis, goal));
-    }
-}
-
-fn verdict(figure: f64, goal: Option<f64>) -> String {
-    match goal {
-        None => String::new(),
-        Some(goal) if figure <= goal => format!("{goal} met"),
-        Some(goal) => format!("{goal} missed"),
+    for (what, millis) in what.iter().zip(best) {
+        println!("{what:<39}  {millis:>7.1}");
     }
 }
 
@@ -111,34 +100,32 @@ fn shares() {
     }
 }
 
-fn times(arguments: &Arguments) -> [f64; 7] {
+/// Handles an input, and takes all the changes that it causes.
+fn apply(ownership: &mut Ownership, input: Input) {
+    ownership.handle(Time::ZERO, input);
+    while ownership.poll().is_some() || ownership.has_moves() {}
+}
+
+fn times(arguments: &Arguments) -> [f64; 5] {
     let all = nodes(arguments.members);
     let names: Vec<String> = (0..arguments.targets)
         .map(|n| format!("target-{n}"))
         .collect();
     let mut ownership = Ownership::new();
-    let tell = |ownership: &mut Ownership, input| {
-        ownership.handle(Time::ZERO, input);
-        while ownership.poll().is_some() {}
-    };
-    for member in &all {
-        tell(&mut ownership, Input::Joined(member.clone()));
-    }
+    apply(&mut ownership, Input::AllJoined(all.clone()));
     let first = millis(|| {
         for (n, name) in (0..).zip(&names) {
-            ownership.handle(Time::ZERO, Input::Defined(Slot(n), KeyHash::of(name)));
+            apply(&mut ownership, Input::Defined(Slot(n), KeyHash::of(name)));
         }
     });
-    // Changes wait until they are read; reading them is counted by itself.
-    let first_read = millis(|| while ownership.poll().is_some() {});
-    let dies = millis(|| ownership.handle(Time::ZERO, Input::Left("node-3".into())));
-    let death_read = millis(|| while ownership.poll().is_some() {});
-    let joins = millis(|| ownership.handle(Time::ZERO, Input::Joined(Member::new("node-3"))));
-    while ownership.poll().is_some() {}
     let mut draining = Member::new("node-5");
     draining.standing = ownership::Standing::Draining;
-    let drains = millis(|| ownership.handle(Time::ZERO, Input::Joined(draining)));
-    while ownership.poll().is_some() {}
+    let [dies, joins, drains] = [
+        Input::Left("node-3".into()),
+        Input::Joined(Member::new("node-3")),
+        Input::Joined(draining),
+    ]
+    .map(|input| millis(|| apply(&mut ownership, input)));
     let mut firsts = 0_usize;
     let anew = millis(|| {
         for name in &names {
@@ -146,7 +133,7 @@ fn times(arguments: &Arguments) -> [f64; 7] {
         }
     });
     assert!(firsts > 0, "the orders were computed");
-    [first, first_read, dies, death_read, joins, drains, anew]
+    [first, dies, joins, drains, anew]
 }
 
 fn millis(work: impl FnOnce()) -> f64 {

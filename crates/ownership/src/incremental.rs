@@ -1,18 +1,17 @@
 //! Maintains the top three owners of many targets incrementally as members join and leave.
 //!
-//! A leave re-scores only the targets that had the member in their top three. A member that joins
-//! or changes is compared once per target with the third owner, and merged into the top three if it
-//! scores better. With zones, or members that cannot probe every target, such a target is re-scored
-//! from scratch. Start reading at [`Ownership::handle`].
+//! Start reading at [`Ownership::handle`]; `incremental/ranking.rs` updates the owners.
+
+mod ranking;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use base::{Slot, Time};
 
-use crate::moves::Moves;
 use crate::score::{KeyHash, Scorer};
 use crate::{Member, Standing, Zones};
+use ranking::Pass;
 
 /// How many owners are kept per target: the owner and its two standbys.
 pub const TOP: usize = 3;
@@ -80,28 +79,6 @@ struct Target {
     is_fallback: bool,
 }
 
-/// The best scores so far, best first.
-#[derive(Default)]
-struct Best<'a>([Option<(Standing, u64, &'a str, u16)>; TOP]);
-
-impl<'a> Best<'a> {
-    fn put(&mut self, one: (Standing, u64, &'a str, u16)) {
-        let mut next = Some(one);
-        for place in &mut self.0 {
-            if place.is_none() || next < *place {
-                std::mem::swap(place, &mut next);
-            }
-            if next.is_none() {
-                return;
-            }
-        }
-    }
-
-    fn three(&self) -> TopThree {
-        self.0.map(|place| place.map_or(NO_MEMBER, |place| place.3))
-    }
-}
-
 /// All members and the top three owners of every target. Uses 16 bytes per target.
 #[derive(Clone, Debug, Default)]
 pub struct Ownership {
@@ -121,8 +98,9 @@ pub struct Ownership {
     /// The changes from inputs about one target.
     changed: VecDeque<(Slot, TopThree, TopThree, bool)>,
     /// Targets affected by membership changes, each with its last reported owners.
-    moved: Moves<(TopThree, bool)>,
-    /// The current input is about members.
+    moved: BTreeMap<Slot, (TopThree, bool)>,
+    pass: Pass,
+    /// Targets are being ranked because members have changed.
     is_moving: bool,
     /// The number of members in each zone.
     zones: BTreeMap<Arc<str>, usize>,
@@ -143,10 +121,6 @@ impl Ownership {
 
     /// Processes an input. The time is unused; it is accepted to match the other state machines.
     pub fn handle(&mut self, _now: Time, input: Input) {
-        self.is_moving = matches!(
-            input,
-            Input::Joined(_) | Input::AllJoined(_) | Input::Left(_)
-        );
         match input {
             Input::Joined(member) => self.join(vec![member]),
             Input::AllJoined(members) => self.join(members),
@@ -158,10 +132,13 @@ impl Ownership {
         }
     }
 
-    /// Returns the next change; drain until `None`. Membership changes are coalesced into at most
-    /// one change per target; every other input yields at most one.
+    /// Returns the next change; drain until `None` while [`Self::has_moves`]. Membership changes are
+    /// coalesced into at most one change per target; every other input yields at most one.
     pub fn poll(&mut self) -> Option<Output> {
         self.poll_targets().or_else(|| {
+            if self.moved.is_empty() {
+                self.rank_slice();
+            }
             let (slot, (before, _)) = self.moved.pop_first()?;
             let target = self.targets[slot.index()];
             Some(self.change((slot, before, target.three, target.is_fallback)))
@@ -178,10 +155,11 @@ impl Ownership {
         Some(self.change(change))
     }
 
-    /// Whether changes caused by membership are waiting for [`Self::poll`].
+    /// Whether changes caused by membership may be waiting for [`Self::poll`]. Until they are
+    /// taken, some targets may have the owners of before, without those that have left.
     #[must_use]
     pub fn has_moves(&self) -> bool {
-        !self.moved.is_empty()
+        !self.moved.is_empty() || self.pass.is_running()
     }
 
     fn change(
@@ -271,7 +249,6 @@ impl Ownership {
     }
 
     fn join(&mut self, members: Vec<Member>) {
-        let (mut newcomers, mut worse) = (Vec::new(), Vec::new());
         for member in members {
             if self.is_unchanged(&member) {
                 continue;
@@ -281,36 +258,10 @@ impl Ownership {
                 self.refused += 1;
                 continue;
             };
-            newcomers.push(at);
-            if is_worse {
-                worse.push(at);
-            }
+            self.pass.add(at, is_worse);
+            self.pass.restart(self.targets.len());
         }
-        if newcomers.is_empty() {
-            return;
-        }
-        newcomers.sort_unstable();
-        newcomers.dedup();
-        let is_simple = self.zones.len() <= 1 && self.unable.is_empty();
-        for index in 0..self.targets.len() {
-            let target = self.targets[index];
-            if !target.is_live {
-                continue;
-            }
-            if target.is_fallback || self.restricted.contains_key(&slot_at(index)) {
-                self.score(index);
-                continue;
-            }
-            let has_worse = !worse.is_empty() && target.three.iter().any(|at| worse.contains(at));
-            if is_simple && !has_worse {
-                self.merge_newcomers(index, &newcomers);
-                continue;
-            }
-            let is_new = |at: &u16| newcomers.binary_search(at).is_ok();
-            if target.three.iter().any(is_new) || self.any_may_qualify(index, &newcomers) {
-                self.score(index);
-            }
-        }
+        self.rank_slice();
     }
 
     /// Whether an update may lower an existing member's rank. Always false for a new member.
@@ -348,9 +299,8 @@ impl Ownership {
             return Some(at);
         }
         // An undrained change may still refer to the index of a member that left.
-        let free = self
-            .departed
-            .pop_if(|_| self.changed.is_empty() && self.moved.is_empty());
+        let is_drained = self.changed.is_empty() && !self.has_moves();
+        let free = self.departed.pop_if(|_| is_drained);
         if free.is_none() && self.members.len() == MEMBERS_MAX {
             return None;
         }
@@ -385,12 +335,9 @@ impl Ownership {
         self.leave_zone(&zone);
         self.departed.push(at);
         self.unable.retain(|(_, member), ()| *member != at);
-        for index in 0..self.targets.len() {
-            let target = self.targets[index];
-            if target.is_live && target.three.contains(&at) {
-                self.score(index);
-            }
-        }
+        self.pass.remove(at);
+        self.pass.restart(self.targets.len());
+        self.rank_slice();
     }
 
     fn count_zone(&mut self, entered: Arc<str>, left: Arc<str>) {
@@ -476,160 +423,6 @@ impl Ownership {
         self.score(slot.index());
     }
 
-    /// Merges `newcomers` into a target's top three by score. Valid only if there is one zone,
-    /// every member can probe the target, and none of the three has dropped in rank.
-    fn merge_newcomers(&mut self, index: usize, newcomers: &[u16]) {
-        let Target { key, three, .. } = self.targets[index];
-        let mut best = Best::default();
-        let held = three.iter().filter(|&&at| at != NO_MEMBER);
-        if let Some(&last) = three.last().filter(|&&at| at != NO_MEMBER) {
-            // Fast path: a newcomer rarely beats the third owner, so compare with that one first.
-            let (standing, scorer) = self.scorers[usize::from(last)];
-            let standing = standing.expect("a member that left owns no target");
-            let max_cost = scorer.cost(key);
-            let qualifies = |at: &u16| {
-                let (theirs, scorer) = self.scorers[usize::from(*at)];
-                let theirs = theirs.expect("it has just joined");
-                theirs < standing
-                    || theirs == standing && scorer.cost_below(key, max_cost).is_some()
-            };
-            if !newcomers.iter().any(qualifies) {
-                return;
-            }
-        }
-        for &at in held.chain(newcomers.iter().filter(|at| !three.contains(at))) {
-            self.rank_member(key, at, &mut best);
-        }
-        self.set(index, best.three(), false);
-    }
-
-    /// Scores all members for a target and returns the top three.
-    fn rank_all(&self, key: KeyHash, is_able: impl Fn(u16) -> bool) -> TopThree {
-        let mut best = Best::default();
-        let mut last = None;
-        for (at, (standing, scorer)) in (0_u16..).zip(&self.scorers) {
-            // Fast path that rejects almost every member.
-            if let Some((worst, max_cost)) = last
-                && *standing == Some(worst)
-                && scorer.is_surely_above(key, max_cost)
-            {
-                continue;
-            }
-            if is_able(at) {
-                self.rank_member(key, at, &mut best);
-                last = best.0[TOP - 1].map(|(standing, cost, ..)| (standing, cost));
-            }
-        }
-        best.three()
-    }
-
-    /// Scores one member for a target and adds it to `best` if it ranks high enough.
-    fn rank_member<'a>(&'a self, key: KeyHash, at: u16, best: &mut Best<'a>) {
-        let (standing, scorer) = &self.scorers[usize::from(at)];
-        let Some(standing) = *standing else {
-            return;
-        };
-        let max_cost = match best.0[TOP - 1] {
-            None => u64::MAX,
-            Some((worst, ..)) if standing < worst => u64::MAX,
-            Some((worst, ..)) if standing > worst => return,
-            Some((_, cost, ..)) => cost,
-        };
-        if let Some(cost) = scorer.cost_below(key, max_cost) {
-            let name = &*self.members[usize::from(at)].member.name;
-            best.put((standing, cost, name, at));
-        }
-    }
-
-    /// Whether any of `newcomers` may enter a target's top three. May return false positives.
-    fn any_may_qualify(&self, index: usize, newcomers: &[u16]) -> bool {
-        let Target { key, three, .. } = self.targets[index];
-        let Some(third) = self.entry(three[TOP - 1]) else {
-            return true;
-        };
-        if third.member.standing == Standing::Draining {
-            return true;
-        }
-        let zones = three.map(|place| self.entry(place).map(|e| &e.member.zone));
-        let is_spread = zones[0] != zones[1] && zones[1] != zones[2] && zones[0] != zones[2];
-        let cost = |at: &u16| Some(self.scorers.get(usize::from(*at))?.1.cost(key));
-        let worst = three.iter().filter_map(cost).max();
-        // If the three do not have distinct zones, a better score from one of their zones can
-        // displace any of them, and a member of a new zone enters with any score.
-        let may_bring_a_zone = !is_spread && self.zones.len() > 1;
-        newcomers.iter().any(|&at| {
-            let (standing, scorer) = self.scorers[usize::from(at)];
-            if standing != Some(Standing::Usable) {
-                return false;
-            }
-            let zone = || Some(&self.members[usize::from(at)].member.zone);
-            (may_bring_a_zone && !zones.contains(&zone()))
-                || worst.is_none_or(|worst| scorer.cost_below(key, worst).is_some())
-        })
-    }
-
-    /// Computes a target's top three from scratch. Unable members count only if no other is
-    /// eligible.
-    fn score(&mut self, index: usize) {
-        let slot = slot_at(index);
-        let mut unable = self.unable.range((slot, 0)..=(slot, u16::MAX));
-        let is_any_unable = unable.next().is_some();
-        let able = self.best_three(index, is_any_unable);
-        if is_any_unable && able[0] == NO_MEMBER {
-            let unable = self.best_three(index, false);
-            self.set(index, unable, unable[0] != NO_MEMBER);
-        } else {
-            self.set(index, able, false);
-        }
-    }
-
-    fn best_three(&mut self, index: usize, skips_unable: bool) -> TopThree {
-        let key = self.targets[index].key;
-        let slot = slot_at(index);
-        let zones = self.restricted.get(&slot);
-        let is_able = |at: u16| {
-            self.members[usize::from(at)].member.is_eligible(zones)
-                && (!skips_unable || !self.unable.contains_key(&(slot, at)))
-        };
-        if self.zones.len() <= 1 {
-            return self.rank_all(key, is_able);
-        }
-        let mut scores = std::mem::take(&mut self.scratch);
-        scores.clear();
-        for (at, (standing, scorer)) in (0_u16..).zip(&self.scorers) {
-            if let Some(standing) = standing.filter(|_| is_able(at)) {
-                scores.push((standing, scorer.cost(key), at));
-            }
-        }
-        let mut three = [NO_MEMBER; TOP];
-        for place in 0..TOP {
-            three[place] = self.next(&scores, &three[..place]);
-        }
-        self.scratch = scores;
-        three
-    }
-
-    /// The next owner after `taken`. Prefers usable members, and among those an unrepresented zone.
-    fn next(&self, scores: &[(Standing, u64, u16)], taken: &[u16]) -> u16 {
-        let standing_of = |at: u16| self.entry(at).map(|e| e.member.standing);
-        let mut best: Option<(Standing, bool, u64, &str, u16)> = None;
-        for &(standing, cost, at) in scores {
-            if taken.contains(&at) {
-                continue;
-            }
-            let member = &self.entry(at).expect("it was just scored").member;
-            let is_zone_taken = taken.iter().any(|&t| {
-                standing_of(t) == Some(standing)
-                    && self.entry(t).is_some_and(|e| e.member.zone == member.zone)
-            });
-            let rank = (standing, is_zone_taken, cost, &*member.name, at);
-            if best.is_none_or(|best| rank < best) {
-                best = Some(rank);
-            }
-        }
-        best.map_or(NO_MEMBER, |best| best.4)
-    }
-
     fn set(&mut self, index: usize, after: TopThree, is_fallback: bool) {
         let target = &mut self.targets[index];
         let before = std::mem::replace(&mut target.three, after);
@@ -644,13 +437,13 @@ impl Ownership {
             }
         }
         let slot = slot_at(index);
-        let reported = self.moved.remove(slot).unwrap_or((before, was_fallback));
+        let reported = self.moved.remove(&slot).unwrap_or((before, was_fallback));
         // Compare names, because a member that left and rejoined has a different index.
         let name = |at: u16| self.members.get(usize::from(at)).map(|it| &it.member.name);
         let is_undone = reported.1 == is_fallback && reported.0.map(name) == after.map(name);
         match self.is_moving {
             _ if is_undone => {}
-            true => self.moved.insert(slot, reported),
+            true => drop(self.moved.insert(slot, reported)),
             false => self
                 .changed
                 .push_back((slot, reported.0, after, is_fallback)),

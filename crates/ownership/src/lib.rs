@@ -8,7 +8,6 @@
 //! member was found.
 
 mod incremental;
-mod moves;
 mod order;
 mod score;
 #[cfg(test)]

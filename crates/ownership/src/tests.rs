@@ -127,19 +127,22 @@ proptest! {
     /// and, with one zone, keeping a member whose rank dropped or admitting unable members.
     #[test]
     fn incremental_results_equal_a_full_recomputation(
-        steps in prop::collection::vec(step(), 1..60),
+        steps in prop::collection::vec((step(), any::<bool>()), 1..60),
         is_one_zone: bool,
     ) {
         let mut ownership = Ownership::new();
         let mut model = Model::default();
-        for mut step in steps {
+        for (mut step, drains) in steps {
             if is_one_zone {
                 use_one_zone(&mut step);
             }
             model.take(&step);
             ownership.handle(Time::ZERO, step);
-            while ownership.poll().is_some() {}
-            model.compare(&ownership)?;
+            // Otherwise the next step arrives in the middle of a pass.
+            if drains {
+                while next_change(&mut ownership).is_some() {}
+                model.compare(&ownership)?;
+            }
         }
     }
 
@@ -161,7 +164,7 @@ proptest! {
                 prop_assert_ne!((change.before, was_fallback), (change.after, change.is_fallback));
             }
         }
-        while let Some(Output::Changed(change)) = ownership.poll() {
+        while let Some(change) = next_change(&mut ownership) {
             reported.insert(change.slot, change.after);
         }
         for slot in (0..40).map(Slot) {
@@ -179,17 +182,41 @@ proptest! {
         }
         for member in &all {
             ownership.handle(Time::ZERO, Input::Joined(member.clone()));
-            while let Some(Output::Changed(change)) = ownership.poll() {
+            while let Some(change) = next_change(&mut ownership) {
                 prop_assert!(change.after.contains(&member.name), "{:?}", change);
             }
         }
         for member in &all {
             ownership.handle(Time::ZERO, Input::Left(Arc::clone(&member.name)));
-            while let Some(Output::Changed(change)) = ownership.poll() {
+            while let Some(change) = next_change(&mut ownership) {
                 prop_assert!(change.before.contains(&member.name), "{:?}", change);
             }
         }
     }
+}
+
+fn next_change(ownership: &mut Ownership) -> Option<crate::Change> {
+    loop {
+        match ownership.poll() {
+            Some(Output::Changed(change)) => return Some(change),
+            None if ownership.has_moves() => {}
+            None => return None,
+        }
+    }
+}
+
+#[test]
+fn one_call_ranks_a_limited_number_of_targets() {
+    let mut ownership = Ownership::new();
+    for n in 0..1_000 {
+        let key = KeyHash::of(&format!("t{n}"));
+        ownership.handle(Time::ZERO, Input::Defined(Slot(n), key));
+    }
+    ownership.handle(Time::ZERO, Input::Joined(Member::new("a")));
+    ownership.poll();
+    assert!(ownership.owned("a") <= 10, "{}", ownership.owned("a"));
+    while next_change(&mut ownership).is_some() {}
+    assert_eq!(ownership.owned("a"), 1_000);
 }
 
 fn step() -> impl Strategy<Value = Input> {
