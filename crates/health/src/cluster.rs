@@ -593,6 +593,11 @@ impl Cluster {
         self.is_ready
     }
 
+    /// Whether this node is handing its targets over, usually before it stops.
+    pub(crate) const fn is_draining(&self) -> bool {
+        self.is_draining
+    }
+
     /// How many other members count towards the quorum: alive, suspect and dead ones.
     pub(crate) fn others(&self) -> usize {
         self.quorum.others()

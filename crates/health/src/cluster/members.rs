@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use base::{Duration, NodeId, Time, Way};
+use base::{Duration, NodeId, Slot, Time, Way};
 use membership::{Member, Standing, State};
 
 use super::{Cluster, DIRECT_MAX, Effect, Notice, Section, state_name};
@@ -412,10 +412,20 @@ impl Cluster {
     /// Whether members are missing, and no live one was running while this node was down. What the
     /// missing ones have seen since then is unknown.
     pub(crate) fn lacks_cover(&self) -> bool {
+        self.missing().next().is_some() && !self.living_members().any(|it| self.is_senior(it))
+    }
+
+    /// Whether another node that can own a target was running while this node was down.
+    pub(crate) fn was_covered(&self, slot: Slot) -> bool {
+        let owners = self.ownership.owners(slot);
+        let mut members = owners.filter_map(|it| self.membership.member(self.living(&it.name)?));
+        members.any(|it| self.is_senior(it))
+    }
+
+    /// Whether a member has started well before this node.
+    fn is_senior(&self, member: &Member) -> bool {
         // An incarnation begins as the wall time of the start, in milliseconds.
-        let before = self.membership.me().incarnation.0.saturating_sub(10_000);
-        self.missing().next().is_some()
-            && self.living_members().all(|it| it.incarnation.0 >= before)
+        member.incarnation.0 + 10_000 < self.membership.me().incarnation.0
     }
 
     /// Whether a member has this name, even one that is dead or has left.

@@ -120,9 +120,9 @@ impl Scheduler {
         let ignores_phase = Defect::TakeoverWithoutPhase.is_in(cx.defect);
         let last_start = self.stopped.remove(slot);
         let is_starting = last_start.is_none() && cx.now.since(cx.cluster.began()) < SILENT_MAX;
-        let is_uncovered = cx.is_alone || is_starting && cx.cluster.lacks_cover();
+        let is_uncovered = cx.is_alone || is_starting && !cx.cluster.was_covered(slot);
         let active = ActiveCheck {
-            counters: self.inherit_streak(cx.now, row, definition.rule, role),
+            counters: self.inherit_streak(cx.now, row, role, is_uncovered),
             last_start: last_start.unwrap_or_default(),
             interval: definition.interval,
             rule: definition.rule,
@@ -134,6 +134,9 @@ impl Scheduler {
             ..ActiveCheck::default()
         };
         cx.active.activate(slot, active);
+        if role == Role::Owner {
+            self.continue_streak(cx, slot);
+        }
         let ticket = &mut cx.active[slot.index()].ticket;
         ticket.0 = ticket.0.wrapping_add(1);
         if ignores_phase {
@@ -164,7 +167,8 @@ impl Scheduler {
     /// Drops the state that only a target's owner has.
     pub(crate) fn disown(&mut self, cx: &mut Context<'_>, slot: Slot) {
         self.leave_round(cx, cx.row(slot));
-        if !cx.is_alone && cx.cluster.ownership.owners(slot).next().is_some() {
+        // The successor of a node that stops may be about to stop too.
+        if !cx.cluster.is_draining() && cx.cluster.ownership.owners(slot).next().is_some() {
             self.delete_streak(cx.row(slot).name());
         }
         self.effects.push_back(Effect::Disowned(slot));

@@ -1,9 +1,9 @@
 //! Keeps streaks (counts of failures or successes short of a verdict) across takeovers and
 //! restarts.
 //!
-//! An owner sends them to its standbys and its successor; one without standbys writes the lasting ones
-//! to disk, and all of them at shutdown. An inherited streak never makes a verdict without at least
-//! one new check.
+//! An owner sends them to its standbys and its successor. It also writes the lasting ones to disk, in
+//! case those nodes restart too. An inherited streak never makes a verdict without at least one new
+//! check.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
 
+use super::lapse::SILENT_MAX;
 use super::{Effect, Scheduler};
 use crate::active_checks::{ActiveCheck, ActiveChecks, Role};
 use crate::cluster::Streak;
@@ -27,7 +28,7 @@ use crate::verdicts::Verdicts;
 const RECEIVED_MAX: usize = 100_000;
 /// How long a changed streak may wait before it is sent or saved.
 const FLUSH_AFTER: Duration = Duration::from_secs(1);
-/// A standalone node saves a run of failures once its first and last check are this far apart.
+/// An owner saves a run of failures once its first and last check are this far apart.
 const SAVE_AFTER: Duration = Duration::from_secs(5);
 /// How long another owner's report of a failure is considered current.
 const CURRENT_FOR: Duration = Duration::from_secs(5);
@@ -35,8 +36,10 @@ const CURRENT_FOR: Duration = Duration::from_secs(5);
 /// The streaks that were received, are saved on disk, or wait to be flushed.
 #[derive(Debug, Default)]
 pub(super) struct Streaks {
-    /// Streaks received from owners or restored from disk, and when.
+    /// Streaks received from owners, and when.
     received: BTreeMap<Arc<str>, (Time, Streak)>,
+    /// Streaks from the disk, until this node gets a role for their targets.
+    restored: BTreeMap<Arc<str>, Streak>,
     /// The cursor of the expiry scan over `received`.
     tested: Arc<str>,
     /// Includes every target for which [`is_failing`] holds.
@@ -120,7 +123,7 @@ impl Scheduler {
             return false;
         }
         let streaks = &mut self.streaks;
-        streaks.received.insert(Arc::clone(name), (cx.now, streak));
+        streaks.restored.insert(Arc::clone(name), streak);
         cx.is_alone && streaks.saved.insert(Arc::clone(name))
     }
 
@@ -145,25 +148,37 @@ impl Scheduler {
         self.streaks.received.contains_key(name)
     }
 
-    /// The first counters of a target that is checked here from now on.
+    /// The first counters of a target that is checked here from now on. Those from the disk are
+    /// outdated unless the target `is_uncovered`: no other node has checked it during the restart.
     pub(super) fn inherit_streak(
         &mut self,
         now: Time,
         row: &Row,
-        rule: Rule,
         role: Role,
+        is_uncovered: bool,
     ) -> Counters {
         let received = match role {
             // It needs the streak again if the suspicion is refuted and the owner fails later.
             Role::ActiveStandby => self.streaks.received.get(row.name()).cloned(),
             _ => self.streaks.received.remove(row.name()),
         };
+        let received = received.filter(|(at, _)| is_valid(row, now.since(*at)));
+        let restored = self.streaks.restored.remove(row.name());
+        let streaks = [restored.filter(|_| is_uncovered), received.map(|it| it.1)];
         // A streak counts from one particular status and is void after a transition.
-        match received {
-            Some((at, it)) if is_valid(row, now.since(at)) && it.transition == row.transition() => {
-                counters_of(&it, row.state(), rule)
-            }
-            _ => Counters::new(row.state()),
+        let streaks = streaks.into_iter().flatten();
+        let current = streaks.filter(|it| it.transition == row.transition());
+        match current.max_by_key(|it| it.failures + it.successes) {
+            Some(it) => counters_of(&it, row.state(), row.scheduled().rule),
+            None => Counters::new(row.state()),
+        }
+    }
+
+    /// Saves the streak that a new owner has inherited, or deletes the one from an earlier time.
+    pub(super) fn continue_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        let is_saved = self.streaks.saved.contains(cx.row(slot).name());
+        if is_saved || !cx.active[slot.index()].counters.is_at_rest() {
+            self.streak_changed(cx, slot);
         }
     }
 
@@ -187,6 +202,9 @@ impl Scheduler {
 
     /// Once a second: drops the expired streaks from a part of the table, if it is half full.
     pub(crate) fn expire_streaks(&mut self, cx: &mut Context<'_>) {
+        if cx.cluster.is_ready() && cx.now.since(cx.cluster.began()) > SILENT_MAX {
+            self.streaks.restored.clear();
+        }
         let Streaks {
             received, tested, ..
         } = &mut self.streaks;
@@ -261,7 +279,7 @@ impl Scheduler {
             || self.is_stopping && (self.streaks.is_flushing() || !self.streaks.unsaved.is_empty())
     }
 
-    /// Begins to send the changed streaks to the standbys, or without those to the disk.
+    /// Begins to send the changed streaks to the standbys and the disk.
     pub(crate) fn flush_streaks(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         if self.is_stopping {
             for slot in std::mem::take(&mut self.streaks.unsaved) {
@@ -289,11 +307,7 @@ impl Scheduler {
                 continue;
             }
             let (row, counters) = (cx.row(slot), cx.active[slot.index()].counters);
-            if cx.is_alone || cx.cluster.ownership.owners(slot).nth(1).is_none() {
-                self.save_streak(cx, verdicts, row);
-            } else {
-                self.delete_streak(row.name());
-            }
+            self.save_streak(cx, verdicts, row);
             if !cx.is_alone {
                 let streak = streak_of(row.title(), row.transition(), counters);
                 // All standbys are lost together with the target's zone.
@@ -305,8 +319,8 @@ impl Scheduler {
 
     /// Whether a streak justifies a commit, which writes about 25 kB.
     ///
-    /// Isolated failures are common, and losing one in a crash delays nothing, because a standalone
-    /// node checks its targets early after a start.
+    /// Isolated failures are common, and losing one in a crash delays nothing, because the standbys
+    /// know it, or else the target is checked early after the start.
     fn is_worth_saving(&self, cx: &Context<'_>, active: &ActiveCheck) -> bool {
         let failing_for = active.interval * active.counters.failures.saturating_sub(1).into();
         // A node in a crash loop must still reach a verdict.

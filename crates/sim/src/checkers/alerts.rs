@@ -25,8 +25,21 @@ pub(super) const WARNINGS: [(&str, Action); 2] = [
 ];
 /// The alert deadline (T in [`Invariant`]) for nodes, zones and sinks.
 pub(super) const LIMIT: Duration = Duration::from_secs(70);
+/// The longest downtime of a node after which an outage's deadline does not begin anew.
+const RESTART_MAX: Duration = Duration::from_secs(10);
 
 impl Truth<'_> {
+    /// `spans` with the node's short restarts that it holds before and after.
+    fn across_restarts(&self, node: usize, spans: &Spans) -> Spans {
+        let (losses, boots) = (self.data_losses(), &self.record.nodes[node].boots);
+        let restarts = boots.windows(2).map(|it| (it[0].until, it[1].from));
+        let bridges = restarts
+            .filter(|it| it.1.since(it.0) <= RESTART_MAX && !losses.meets(it.0, it.1))
+            .map(|it| (it.0 - SECOND, it.1 + SECOND))
+            .filter(|it| spans.contains(it.0) && spans.contains(it.1));
+        bridges.collect::<Spans>() | spans
+    }
+
     /// When a node runs, and a sink would accept its request.
     pub(super) fn reaches(&self, node: usize, sink: usize) -> Spans {
         let faults = [Action::SinkDown, Action::SinkHang, Action::Throttle];
@@ -173,7 +186,7 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
             let of = |alertname| open(&incidents, sink, alertname, |it| it == name);
             // For a flapping target, only outages that last two minutes are notified.
             let flapping = of(FLAPPING);
-            let missing = |due: &Spans| {
+            let overdue = |due: &Spans| {
                 ((due.held(limit) - &flapping) | &due.held(limit + SECOND * 120))
                     - &covered
                     - &edits
@@ -189,10 +202,13 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                 let down = sees(Verdict::Down) | &can_pass.complement();
                 let seen = sees(Verdict::Down) - &truth.lost_support(node, target, edition);
                 let missing = |during: &Spans| {
-                    (missing(&(down.clone() & during)) - &zone) | &missing(&(seen.clone() & during))
+                    (overdue(&(down.clone() & during)) - &zone) | &overdue(&(seen.clone() & during))
                 };
                 let sends = (truth.reaches(node, sink) & &listed) - &rejected;
                 let mut due = vec![("an outage", missing(&sends))];
+                let lasting = truth.across_restarts(node, &(seen.clone() & &sends)) - &can_pass;
+                let lasting = overdue(&lasting.held(RESTART_MAX)) & &sends.held(SECOND * 30);
+                due.push(("an outage, and the node a short restart,", lasting - &zone));
                 // The manual adds an interval, in which the other zones may fail too.
                 let partial =
                     (sees(Verdict::Partial) & &sends).held(limit + edition.interval) - &covered;

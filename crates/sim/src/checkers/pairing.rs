@@ -262,7 +262,11 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
                 .map(|(_, it)| it.shows(target, |it| it.state != State::Paused))
                 .collect();
             let reported = truth.has_reported(target, truth.env.original(target));
-            ((truth.sees_pass(node, target) & &reported) - &truth.failing(target) - &warned)
+            // A gap goes on while the nodes lack the descriptors to check the target.
+            let is_gap = incident.alerts[0].1.state == State::Unchecked;
+            let unable = truth.during(|it| is_gap && it == Action::NoDescriptors);
+            let problem = truth.failing(target) | &warned | &unable;
+            ((truth.sees_pass(node, target) & &reported) - &problem)
                 | &(listed.complement() & &truth.whole)
         }
         None => {

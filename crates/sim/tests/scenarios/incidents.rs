@@ -84,6 +84,29 @@ fn a_rolling_restart_does_not_postpone_an_outage() {
 }
 
 #[test]
+fn a_restart_of_all_nodes_at_once_does_not_postpone_an_outage() {
+    for (nodes, action) in [(2, "stop"), (3, "stop"), (3, "kill"), (5, "kill")] {
+        let run = holds(&format!(
+            "end 1300s\nnode n count={nodes} zone=a\nnode far zone=far\nsink hook\n\
+             target web count=12 interval=300s from=a\n\
+             310s.. refuse web*\n750s..753s {action} n*"
+        ));
+        let alerts = alerts(&run, "web");
+        let is_timely = alerts.iter().all(|it| it.0 < 310 + 3 * 300 + 20);
+        assert!(alerts.len() == 12 && is_timely, "{action}: {alerts:?}");
+    }
+}
+
+#[test]
+fn a_saved_streak_is_ignored_if_a_peer_has_checked_the_target_since() {
+    let run = holds(
+        "end 500s\nnode n count=2\ntarget web count=12 interval=20s\nsink hook\n\
+         100s..140s refuse web*\n140s..170s kill n1\n170s..210s refuse web*",
+    );
+    assert_eq!(alerts(&run, "web"), []);
+}
+
+#[test]
 fn a_reconnection_causes_no_stale_alert_at_long_intervals() {
     holds(
         "end 450s\nnode n1\nnode n3\ntarget db1 interval=60s\nsink hook\n142.6s..409.9s stall n3",
