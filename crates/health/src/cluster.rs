@@ -588,6 +588,11 @@ impl Cluster {
         Some(self.name_of(other))
     }
 
+    /// The time since this node started or last stalled.
+    pub(crate) fn awake_for(&self) -> Duration {
+        self.now.since(self.began().max(self.stall_ended_at))
+    }
+
     /// Whether this node may own targets.
     pub(crate) const fn is_ready(&self) -> bool {
         self.is_ready

@@ -115,6 +115,28 @@ fn timer(all: &mut BTreeMap<Slot, Time>, slot: Slot, now: Time, condition: bool)
     Duration::ZERO
 }
 
+/// For how long a target has been down in some zone without an outage or a warning. Unlike the
+/// timers, this does not begin anew when an owner behind a lossy link is replaced.
+fn unreported_for(
+    cx: &Context<'_>,
+    slot: Slot,
+    checks: &[crate::Row],
+    warnings: &Warnings,
+) -> Duration {
+    let down = checks.iter().filter(|it| it.state() == State::Down);
+    let Some(since) = down.map(crate::Row::since).max() else {
+        return Duration::ZERO;
+    };
+    let row = cx.row(slot);
+    let mut stored = warnings.get(row.name()).into_iter().flat_map(|it| &**it);
+    if row.is_outage() || stored.any(|it| matches!(it, Warning::Partial(_))) {
+        return Duration::ZERO;
+    }
+    let millis = u64::try_from(cx.wall().0 - since.max(row.since()).0);
+    // After a start or a sleep, the data of the other zones is still on its way.
+    Duration::from_millis(millis.unwrap_or(0)).min(cx.cluster.awake_for())
+}
+
 impl Verdicts {
     /// Notes a slot's definition and per-zone checks, or that it has none any more.
     pub(crate) fn define_overall(
@@ -168,7 +190,9 @@ impl Verdicts {
         let (rules, written) = (overall.rules, cx.cluster.store.version());
         let checks = overall.checks.iter().map(|check| cx.row(*check).clone());
         let checks: Vec<_> = checks.collect();
-        let zones = checks.iter().map(|check| self.zone_state(cx, check, rules));
+        let waited = unreported_for(cx, slot, &checks, warnings);
+        let zones = checks.iter();
+        let zones = zones.map(|check| self.zone_state(cx, check, rules, waited));
         let zones: Vec<ZoneState<'_>> = zones.collect();
         let is_calm = zones.iter().all(|zone| zone.is_fresh(State::Up))
             && cx.row(slot).state() == State::Up
@@ -199,6 +223,7 @@ impl Verdicts {
         cx: &Context<'_>,
         check: &'a crate::Row,
         rules: Rules,
+        waited: Duration,
     ) -> ZoneState<'a> {
         let (now, wall) = (cx.now, cx.wall());
         let masked = cx.masked(check.slot);
@@ -219,7 +244,7 @@ impl Verdicts {
         };
         let data = match () {
             () if is_fresh || Defect::StaleZonesCount.is_in(cx.defect) => Data::Fresh,
-            () if stale_for < limit => Data::Awaited,
+            () if stale_for.max(waited) < limit => Data::Awaited,
             () => Data::Missing,
         };
         ZoneState {
