@@ -35,3 +35,38 @@ impl Warnings {
         })
     }
 }
+
+/// The warning for a text that has a placeholder of a shell, Nagios, Gatus or a template engine,
+/// where none of them is expanded.
+pub fn foreign_placeholder(text: &str) -> Option<&'static str> {
+    if !text.contains(['$', '[', '{']) {
+        return None;
+    }
+    let after = |mark: char| text.split(mark).skip(1);
+    let name_len = |rest: &str| {
+        let is_in_name = |it: char| matches!(it, 'A'..='Z' | '0'..='9' | '_');
+        let len = rest.find(|it| !is_in_name(it)).unwrap_or(rest.len());
+        (len > 2 && rest.starts_with(|it: char| it.is_ascii_uppercase())).then_some(len)
+    };
+    let is_word = |rest: &str| {
+        name_len(rest).is_some_and(|len| !rest[len..].starts_with(char::is_alphanumeric))
+    };
+    // A dollar sign inside a word is more likely a part of a password.
+    let mut before = text.split('$').zip(after('$'));
+    let is_gatus = |rest: &str| {
+        let prefixes = ["ENDPOINT_", "ALERT_", "RESULT_", "RANDOM_STRING_"];
+        prefixes.iter().any(|it| rest.starts_with(it)) && is_word(rest)
+    };
+    if before.any(|(left, rest)| !left.ends_with(char::is_alphanumeric) && is_word(rest)) {
+        Some("'$NAME' is sent as it is; for a variable, write '${NAME}' in")
+    } else if after('[').any(is_gatus) {
+        Some("a placeholder of Gatus, such as [ENDPOINT_NAME], is sent as it is in")
+    } else {
+        let is_template = text.split_once("{{").is_some_and(|it| it.1.contains("}}"));
+        is_template.then_some(TEMPLATE)
+    }
+}
+
+/// The warning for `{{ ... }}`.
+pub const TEMPLATE: &str =
+    "'{{ ... }}' is sent as it is, because only the values in a webhook's 'body' are templates, in";

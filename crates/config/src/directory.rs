@@ -139,12 +139,11 @@ fn is_config_name(name: &str) -> bool {
         .any(|it| it.eq_ignore_ascii_case(extension))
 }
 
-/// Whether a small file with another usual extension for config has one of our sections.
+/// Whether a small file with another usual extension for config, or with none, has one of our sections.
 fn has_section(name: &str, file: &Path) -> bool {
     let is_small = |it: std::fs::Metadata| it.is_file() && it.len() < 1 << 20;
-    [".conf", ".cfg", ".config"]
-        .iter()
-        .any(|it| name.ends_with(it))
+    let extension = name.rsplit_once('.').map_or("", |(_, it)| it);
+    ["", "conf", "cfg", "config"].contains(&extension)
         && file.metadata().is_ok_and(is_small)
         && std::fs::read_to_string(file).is_ok_and(|text| {
             let mut keys = text.lines().filter_map(|it| it.split_once(':'));

@@ -76,6 +76,16 @@ fn dependencies(config: &Config, warn: &mut dyn FnMut(String)) {
                 target.name
             ));
         }
+        let verdict_time = target.interval * u32::from(target.rule.fall);
+        if parents[name]
+            .is_some_and(|it| it.interval > verdict_time.max(base::Duration::from_mins(1)) * 2)
+        {
+            warn(format!(
+                "'{}' is notified long before '{name}', on which it depends, is checked again; \
+                 shorten the 'interval' of '{name}'",
+                target.name
+            ));
+        }
         if let (Some(parent), Some(_)) = (parents[name], sinks.peek())
             // The alert of the parent's own dependency also suppresses.
             && parent.alerting.iter().all(|it| it.depends_on.is_empty())
@@ -164,6 +174,20 @@ fn api(config: &Config, warn: &mut dyn FnMut(String)) {
             "the token of 'api.read' is also the admin token, so it allows writes; use two tokens"
                 .to_owned(),
         );
+    }
+    let is_wildcard = |url: &str| url.contains("//0.0.0.0") || url.contains("//[::]");
+    if api.url.as_deref().is_some_and(is_wildcard) {
+        warn(
+            "'api.url' is for links, and a wildcard address leads nowhere; use a host name"
+                .to_owned(),
+        );
+    }
+    let collides = |it: std::net::SocketAddr| {
+        let is_shared = it.ip().is_unspecified() || api.listen.ip().is_unspecified();
+        it.port() != 0 && it.port() == api.listen.port() && (is_shared || it == api.listen)
+    };
+    if api.public_listen.is_some_and(collides) {
+        warn("'api.public_listen' has the port of 'api.listen'; use another".to_owned());
     }
     let guard = net::guard::Guard::opening(Vec::new());
     for range in &api.allow_targets {

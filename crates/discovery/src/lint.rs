@@ -29,16 +29,31 @@ pub(crate) fn warnings(source: &Source, template: &Template) -> Vec<&'static str
         let mut labels = rule.sources().iter();
         labels.any(|it| it.starts_with("__meta_") && !may_exist(it, &rules[..index]))
     };
-    let writes_in_vain = |(index, rule): (usize, &Rule)| {
-        rule.target().is_some_and(|label| {
-            label.starts_with("__")
-                && !label.contains('$')
-                && !label.starts_with("__param_")
-                && !IMPLICIT.iter().chain(&USED).any(|it| *it == label)
-                && template.name_from.as_deref() != Some(label)
-                && !rules[index + 1..].iter().any(|later| later.reads(label))
-        })
+    let probes = || template.probe.iter().chain(template.probes.values());
+    // A source without probes takes them from annotations.
+    let has_urls = probes().next().is_none()
+        || probes().any(|it| ["http", "http_steps", "websocket"].contains(&&*it.kind.text));
+    let is_dropped = |label: &str, later: &[Rule]| {
+        let is_used = match label {
+            "__scheme__" | "__metrics_path__" => has_urls,
+            _ => IMPLICIT.iter().chain(&USED).any(|it| *it == label),
+        };
+        label.starts_with("__")
+            && !label.contains('$')
+            && !label.starts_with("__param_")
+            && !is_used
+            && template.name_from.as_deref() != Some(label)
+            && !later.iter().any(|later| later.reads(label))
     };
+    let writes_in_vain = |(index, rule): (usize, &Rule)| {
+        (rule.target()).is_some_and(|label| is_dropped(label, &rules[index + 1..]))
+    };
+    let is_removed = |label: &str| {
+        let mut last = rules.iter().rev();
+        let last = last.find(|it| it.removes(label) || it.may_write(label));
+        last.is_some_and(|it| it.removes(label))
+    };
+    let module = template.labels.iter().any(|(key, _)| key.text == MODULE);
     let selects_missing = |rule: &Rule| {
         let module = rule
             .writes(MODULE)
@@ -46,6 +61,18 @@ pub(crate) fn warnings(source: &Source, template: &Template) -> Vec<&'static str
         module.is_some_and(|it| !template.probes.is_empty() && !template.probes.contains_key(it))
     };
     let checks = [
+        (
+            template.initial.keys().any(|it| is_dropped(it, &rules)),
+            "a label that starts with '__' is used by neither the probe nor a rule; check 'labels' of",
+        ),
+        (
+            module && template.probes.is_empty(),
+            "the label 'module' selects no probe without 'probes'; set the check in 'probe' of",
+        ),
+        (
+            template.name_from.as_deref().is_some_and(is_removed),
+            "a relabeling rule removes the label in 'name_from' of",
+        ),
         (
             !template.initial.contains_key("__param_module") && rules.iter().any(selects_missing),
             "a relabeling rule sets 'module' to a name that is not a key of 'probes' of",

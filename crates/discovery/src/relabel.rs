@@ -105,6 +105,15 @@ impl Rule {
             && references.any(|(name, _)| is_missing(name))
     }
 
+    /// Whether the rule removes `label` from every target.
+    pub(crate) fn removes(&self, label: &str) -> bool {
+        match self.action {
+            Action::LabelDrop => self.regex.is_match(label),
+            Action::LabelKeep => !self.regex.is_match(label),
+            _ => false,
+        }
+    }
+
     /// The rule's `source_labels`.
     pub(crate) fn sources(&self) -> &[String] {
         &self.sources

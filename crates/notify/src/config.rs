@@ -85,7 +85,13 @@ fn sink(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<SinkConfig> {
         route,
         every: None,
     };
-    let channel = (kind.parse)(&mut parser, fields.take(kind.name)?);
+    let settings = fields.take(kind.name)?;
+    crate::lint::placeholders(&mut parser, &settings, false);
+    let channel = (kind.parse)(&mut parser, settings);
+    let wants = parser.sink.subscriptions;
+    if channel.as_ref().is_some_and(crate::Channel::keeps_open) && !wants.up {
+        parser.warn("incidents stay open without the recovery; add 'up' to 'states' of");
+    }
     if is_switch_filtered {
         parser.warn(
             "'states', 'match', 'after' and 'remind' have no effect on 'alive'; remove them from",

@@ -61,6 +61,14 @@ impl Parser<'_, '_> {
         {
             self.warn(UNUSED_TLS);
         }
+        let mut names = endpoint.headers.iter().map(|(name, _)| name);
+        if !endpoint.url.username().is_empty()
+            && names.any(|it| it.eq_ignore_ascii_case("authorization"))
+        {
+            self.warn(
+                "the credentials in the URL are not sent beside others; remove one of them from",
+            );
+        }
     }
 
     /// Reports a setting of the sink that has no effect.

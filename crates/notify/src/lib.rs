@@ -8,6 +8,7 @@ pub mod config;
 mod endpoint;
 mod kind;
 mod layout;
+mod lint;
 mod maintenance;
 mod markdown;
 pub mod patterns;

@@ -54,6 +54,10 @@ fn window(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<MaintenanceWindow
         }
         return None;
     };
+    if duration < Duration::from_secs(1) {
+        let message = "a maintenance window lasts less than a second; check the unit of 'for' in";
+        decoder.warnings.add(message, &name);
+    }
     Some(MaintenanceWindow {
         name,
         cron,

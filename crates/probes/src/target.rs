@@ -3,6 +3,8 @@
 mod alerting;
 pub mod defaults;
 mod lint;
+
+pub use lint::may_use_tls;
 mod locations;
 
 use std::sync::Arc;

@@ -35,9 +35,9 @@ pub(super) fn check(config: &Config, warn: &mut dyn FnMut(String)) {
                 name if OUTAGES.contains(&name) => wants.unknown,
                 _ => wants.warning,
             };
-            if let Some(key) = known.missing_key(&name) {
+            if let Some(key) = known.missing_key(&name, &sink.of) {
                 warn(format!(
-                    "'match' of {subject} lists {name}, but no target in this config has '{key}'"
+                    "'match' of {subject} lists {name}, but no target that it selects has '{key}'"
                 ));
             }
             if !is_wanted {
@@ -118,9 +118,10 @@ impl<'a> Known<'a> {
         }
     }
 
-    /// The key without which no target raises this alert, if all lack it.
-    fn missing_key(&self, alert: &str) -> Option<&'static str> {
-        let mut targets = self.config.targets.iter();
+    /// The key without which no target raises this alert, if all selected ones lack it.
+    fn missing_key(&self, alert: &str, matchers: &[Matcher]) -> Option<&'static str> {
+        let targets = self.config.targets.iter();
+        let mut targets = targets.filter(|target| matchers.iter().all(|it| covers(it, target)));
         let (key, is_present) = match alert {
             "TargetSlow" => (
                 "warn.latency",
@@ -130,6 +131,7 @@ impl<'a> Known<'a> {
                 "from.each",
                 targets.any(|it| matches!(it.from, Some(Locations::Each(..)))),
             ),
+            "CertificateEndsSoon" => ("tls", targets.any(|it| probes::target::may_use_tls(it))),
             _ => return None,
         };
         (self.is_complete && !is_present).then_some(key)
@@ -169,8 +171,11 @@ impl<'a> Known<'a> {
             .iter()
             .filter(|it| &*it.name == "alertname")
             .flat_map(listed_values);
+        let names_node =
+            |it: &Matcher| &*it.name == "node" && !listed_values(it).contains(&String::new());
         let is_only_for_nodes = is_for_nodes
-            && names.all(|it| !it.starts_with("Target") && !it.starts_with("Certificate"));
+            && names.all(|it| !it.starts_with("Target") && !it.starts_with("Certificate"))
+            || self.is_complete && self.is_about_nodes("node") && matchers.iter().any(names_node);
         for matcher in matchers {
             let label = &*matcher.name;
             let is_listed = listed_values(matcher).into_iter().any(|it| !it.is_empty());
@@ -196,8 +201,13 @@ impl<'a> Known<'a> {
                     is_for_nodes && matches!(label, "target" | "name" | "instance");
                 if !is_unknown_here && !self.may_match(label, &value) {
                     is_checkable = false;
+                    let hint = match label {
+                        "alertname" => "; no alert has that name",
+                        _ if value.contains(['!', '*', '~']) => "; values are not patterns",
+                        _ => "",
+                    };
                     warn(format!(
-                        "'match' of {subject} selects no target in this config with {label} '{value}'"
+                        "'match' of {subject} selects no target in this config with {label} '{value}'{hint}"
                     ));
                 }
             }
@@ -214,7 +224,7 @@ impl<'a> Known<'a> {
         let groups = self.config.status_page.iter().flat_map(|it| &it.groups);
         let listed = groups.flat_map(|(group, all)| all.iter().map(move |it| (&**it, group)));
         let listed = BTreeMap::from_iter(listed);
-        let mut public = BTreeSet::new();
+        let (mut public, mut labelled) = (BTreeSet::new(), BTreeMap::new());
         for target in &self.config.targets {
             let label = |name: &str| target.labels.iter().find(|(key, _)| **key == *name);
             match (label(LABEL), label(GROUP_LABEL)) {
@@ -226,6 +236,13 @@ impl<'a> Known<'a> {
                         warn(format!(
                             "'status_page.groups' overrides the label '{GROUP_LABEL}' of '{}'; remove one",
                             target.name
+                        ));
+                    }
+                    if let (Some(name), Some((_, group))) = (&name, group)
+                        && *labelled.entry(*name).or_insert(group) != group
+                    {
+                        warn(format!(
+                            "the targets of the public service '{name}' differ in '{GROUP_LABEL}'; use one group"
                         ));
                     }
                     public.extend(name);

@@ -121,6 +121,34 @@ const RULES: &[(&str, &str)] = &[
     ("per_target", "metrics: { labels: group, per_target: <true~false> }"),
     ("from zone", "node: { zone: eu }\ntargets: [{ name: a, tcp: 'a:1', from: <eu~us> }]"),
     ("forget_unlisted_after join", "cluster: { listen: '127.0.0.1:1', forget_unlisted_after: 1m, join: [<'a:1'~>] }"),
+    ("webhook", "alerts: [{ name: s, webhook: 'http://a/<~{{title}}>' }]"),
+    ("headers", "alerts: [{ name: s, webhook: { url: 'http://a', <body~headers>: { a: '{{ title }}' } } }]"),
+    ("body", "alerts: [{ name: s, webhook: { url: 'http://a', body: { '<a~{{ state }}>': b } } }]"),
+    ("body", "alerts: [{ name: s, webhook: { url: 'http://a', body: { a: '<[DOWN]~[ENDPOINT_NAME]>' } } }]"),
+    ("exec", "alerts: [{ name: s, exec: [<sh, -c~echo>, $ROUNDSMAN_TITLE] }]"),
+    ("exec", "alerts: [{ name: s, exec: [echo, '<a$BCD~$HOSTNAME$> is down'] }]"),
+    ("command", "node: { exec: true }\ntargets: [{ name: a, exec: 'check -H <$HOST~$HOSTADDRESS$>' }]"),
+    ("url", "{ http: 'http://a/<b~{{ b }}>' }"),
+    ("headers", "alerts: [{ name: s, webhook: { url: 'http://u:p@a', headers: { <X-Key~Authorization>: b } } }]"),
+    ("alertmanager", "alerts: [{ name: s, alertmanager: 'http://a/api/v<2~1>/alerts' }]"),
+    ("states", "alerts: [{ name: s, pagerduty: abc, states: [down<, up~>] }]"),
+    ("for", "maintenance: [{ name: w, cron: '0 3 * * *', for: 30<m~ms> }]"),
+    ("match", "maintenance: [{ name: w, cron: '0 3 * * *', for: 1h, match: { team: a<~, node: n1> } }]\ntargets: [{ name: a, tcp: 'a:1', labels: { team: a } }]"),
+    ("match", "alerts: [{ name: s, slack: 'http://a', match: { target: <a~b>, alertname: CertificateEndsSoon } }, { name: t, slack: 'http://a' }]\ntargets: [{ name: a, tls: a }, { name: b, tcp: 'a:1' }]"),
+    ("labels", "targets: [{ name: a, tcp: 'a:1', labels: { status_page: a, status_page_group: g } }, { name: b, tcp: 'a:1', labels: { status_page: a, status_page_group: <g~h> } }]"),
+    ("depends_on", "targets: [{ name: a, tcp: 'a:1', interval: <1m~10m> }, { name: b, tcp: 'a:1', depends_on: a }]"),
+    ("url", "api: { url: 'http://<a.example~0.0.0.0>:7717' }"),
+    ("public_listen", "api: { listen: '0.0.0.0:7717', public_listen: '127.0.0.1:<8080~7717>' }"),
+    ("from", "{ tcp: 'a:1', from: [<eu~all>] }"),
+    ("resolver proxy", "{ http: { url: 'http://a', resolver: 10.0.0.53<~, proxy: 'http://p:1'> } }"),
+    ("code", "{ dns: { name: a.example, expect: { code: <NOERROR~NXDOMAIN>, not_matches: '^10' } } }"),
+    ("any", "{ http: { url: 'http://a', expect: { body: { json: { path: '$.a<[*]~>', equals: ok, any: true } } } } }"),
+    ("status", "{ http: { url: 'http://a', expect: { <status: 301, ~>headers: { Location: a } } } }"),
+    ("cert_valid_for", "{ tls: a, warn: { cert_valid_for: <30d~1m> } }"),
+    ("labels", "discover: [{ name: vms, file_sd: { files: a.yml }, probe: <http~tcp>, labels: { __scheme__: https } }]"),
+    ("labels", "discover: [{ name: vms, file_sd: { files: a.yml }, probe: tcp, labels: { __scrape_interval<~l>__: 30s } }]"),
+    ("labels", "discover: [{ name: vms, file_sd: { files: a.yml }, probe: tcp, labels: { <team~module>: http_2xx } }]"),
+    ("name_from", "discover: [{ name: vms, file_sd: { files: a.yml }, probe: tcp, name_from: pod, relabel_configs: [{ action: labeldrop, regex: <team~pod> }] }]"),
     ("role read", "api: { tokens: [{ name: a, token: '0123456789abcdefghij', role: <admin~read> }] }"),
 ];
 
@@ -134,11 +162,11 @@ const EXEMPT: &[(&str, &str)] = &[
     ("It is always sent or used to connect, so a wrong value makes a check, a list or a delivery fail.",
      "address advertise api_server bearer_token bearer_token_file ca_file cert_file chat client_id client_secret \
       client_secret_file close credentials credentials_file database endpoint_params field file files \
-      insecure_skip_verify key key_file listen min_version names own_namespace password_file path proxy \
-      proxy_url public_listen scheme scopes send_hex server server_name service to token_file \
+      insecure_skip_verify key key_file listen min_version names own_namespace password_file path \
+      proxy_url scheme scopes send_hex server server_name service to token_file \
       token_url topic traceparent uplink user user_file username"),
     ("It is a condition that every result must satisfy. The parser rejects contradictions.",
-     "absent any at_least at_most equals exists expect_hex fail_on_warning min_rows not_equals present rows"),
+     "absent at_least at_most equals exists expect_hex fail_on_warning min_rows not_equals present rows"),
     ("It applies to every target, list or node that has it.",
      "every fall logo_file probe_modules refresh rise"),
     ("Its effect depends on the entries of a list, which a config does not show.",

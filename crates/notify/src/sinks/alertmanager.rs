@@ -49,6 +49,10 @@ impl SinkKind for Alertmanager {
         }
         for instance in &mut instances {
             if !instance.url.path().trim_end_matches('/').ends_with(PATH) {
+                if instance.url.path().contains("/api/v") {
+                    parser
+                        .warn("/api/v2/alerts is appended to the URL; remove the API's path from");
+                }
                 instance.append_path(PATH);
             }
         }

@@ -363,7 +363,14 @@ fn module(
         );
         warnings.push((at, message));
     }
-    let mut section = |key| fields.take(key).filter(|node| !is_empty(node));
+    let mut section = |key| {
+        let node = fields.take(key).filter(|node| !is_empty(node))?;
+        if key != prober && PROBERS.contains(&&*prober) && !is_bare(&node) {
+            let message = format!("'{key}' has no effect with the prober {}", quote(&prober));
+            warnings.push((node.at, message));
+        }
+        Some(node)
+    };
     let (http, tcp, dns) = (section("http"), section("tcp"), section("dns"));
     let (icmp, grpc) = (section("icmp"), section("grpc"));
     let (unix, websocket) = (section("unix"), section("websocket"));

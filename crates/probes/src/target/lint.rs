@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use base::{Duration, Wall};
 use config_reader::cron::runs_around;
+use config_reader::warning::foreign_placeholder;
 use health::{Definition, DownIf, Locations, SecretSource};
 use net::{Family, Host, endpoint_of};
 
@@ -58,11 +59,18 @@ pub(super) fn check(
         ),
         Probe::Udp(udp) => lint.dialogue(&udp.dialogue),
         Probe::Dns(dns) => lint.dns(dns),
-        Probe::Exec(exec) => lint.rule(
-            // ssh passes its arguments to a remote shell.
-            exec.command.windows(3).any(is_shell_syntax) && !exec.command[0].ends_with("ssh"),
-            "a command that is a list runs without a shell; write it as one string in",
-        ),
+        Probe::Exec(exec) => {
+            lint.rule(
+                // ssh passes its arguments to a remote shell.
+                exec.command.windows(3).any(is_shell_syntax) && !exec.command[0].ends_with("ssh"),
+                "a command that is a list runs without a shell; write it as one string in",
+            );
+            let macros = ["$HOSTADDRESS$", "$HOSTNAME$", "$ARG1$", "$USER1$"];
+            lint.rule(
+                (exec.command.iter()).any(|word| macros.iter().any(|it| word.contains(it))),
+                "macros of Nagios, such as $HOSTADDRESS$, are not expanded; write their values in",
+            );
+        }
         Probe::Push(push) => {
             lint.rule(
                 definition.interval > push.grace.max(Duration::from_mins(15)),
@@ -98,16 +106,27 @@ pub(super) fn check(
         (definition.labels.iter()).any(|(key, value)| is_setting(key, value)),
         "a label has the name of a setting; check the indentation under 'labels' of",
     );
+    let zones = definition.from.as_ref().and_then(Locations::named);
     lint.rule(
-        matches!(&definition.from, Some(Locations::Each(Some(zones), _))
-            if zones.iter().any(|it| &**it == "all")),
-        "a list in 'each' names zones; for all zones, write 'each: all' in",
+        zones.is_some_and(|zones| zones.iter().any(|it| ["all", "any", "*"].contains(&&**it))),
+        "'from' lists names of zones; for all zones, write 'from: { each: all }', or for any of \
+         them remove 'from', in",
     );
     lint.rule(
         matches!(&definition.from, Some(Locations::Each(Some(zones), rule))
             if zones.len() == 1 && *rule != DownIf::default()),
         "'down_if' has no effect with one zone in 'each'; remove it from",
     );
+}
+
+/// Whether the checks of a target may see a certificate.
+pub fn may_use_tls(definition: &Definition) -> bool {
+    let lint = Lint {
+        definition,
+        has_address: true,
+        warn: &mut |_| {},
+    };
+    Probe::decode(&definition.probe).is_ok_and(|probe| lint.certificate(&probe).0)
 }
 
 /// The user, host and port of a URL or an address.
@@ -125,16 +144,6 @@ fn is_shell_syntax(words: &[Box<str>]) -> bool {
 
 const fn is_location(header: &str) -> bool {
     header.eq_ignore_ascii_case("location")
-}
-
-/// Whether a text has a word such as `$TOKEN`, which a shell would expand.
-fn has_bare_variable(text: &str) -> bool {
-    let words = text.split([' ', '=', '&', '/', '"']);
-    words.filter_map(|it| it.strip_prefix('$')).any(|name| {
-        name.len() > 2
-            && name.starts_with(|it: char| it.is_ascii_uppercase())
-            && (name.bytes()).all(|it| matches!(it, b'A'..=b'Z' | b'0'..=b'9' | b'_'))
-    })
 }
 
 /// Whether a regex, or one of its alternatives, is obviously found in any text.
@@ -222,7 +231,7 @@ impl Lint<'_> {
             "'expect.records' must list all fields of a record, such as '10 mail.example', in",
         );
         self.rule(
-            dns.code != 0 && !(dns.records.is_empty() && dns.matches.is_empty()),
+            dns.code != 0 && dns.records.len() + dns.matches.len() + dns.not_matches.len() > 0,
             "a response with the expected 'code' has no records to match; change 'expect' of",
         );
         self.rule(
@@ -263,10 +272,9 @@ impl Lint<'_> {
     }
 
     fn variables(&mut self, text: &str) {
-        self.rule(
-            has_bare_variable(text),
-            "'$NAME' is sent as it is; for a variable, write '${NAME}' in",
-        );
+        foreign_placeholder(text)
+            .into_iter()
+            .for_each(&mut *self.warn);
     }
 
     fn secret(&mut self, secret: &SecretSource) {
@@ -284,7 +292,7 @@ impl Lint<'_> {
         let (status, is_read) = (&http.expect.status, matches!(&*http.method, "GET" | "HEAD"));
         let is_only_ok = !status.is_empty() && status.iter().all(|it| *it == (200, 200));
         self.rule(
-            needs_location && (is_only_ok || status.is_empty() && http.redirects == 0 && is_read),
+            needs_location && (is_only_ok || status.is_empty() && is_read),
             "the expected status has no 'Location' header; set 'expect.status' to 3xx in",
         );
     }
@@ -354,6 +362,13 @@ impl Lint<'_> {
             (expect.body.iter()).any(|it| matches!(it, BodyRule::Matches(it) if matches_all(it))),
             "every body matches this regex; change 'expect.body.matches' of",
         );
+        self.rule(
+            (expect.body.iter()).any(|it| {
+                matches!(it, BodyRule::Json(it) if it.any
+                    && !it.path.contains(['*', '?', ':', ',']) && !it.path.contains(".."))
+            }),
+            "'any' has no effect on a path that selects one value; end it in [*] for a list, in",
+        );
         for rule in &expect.body {
             if let BodyRule::Matches(regex) | BodyRule::NotMatches(regex) = rule {
                 self.regex(regex);
@@ -364,7 +379,7 @@ impl Lint<'_> {
                 && http.tls != net::Tls::default()
                 && http.redirects == Http::REDIRECTS,
             "'tls' applies to an http:// URL only after a redirect; use https://, or set \
-             'max_redirects: 1' if the redirect is intended, in",
+             'max_redirects' below its default if the redirect is intended, in",
         );
         self.rule(
             (expect.body.iter()).any(|it| {
@@ -414,6 +429,11 @@ impl Lint<'_> {
                 && expect.cert_valid_for.is_none(),
             "'http2' has no effect without TLS; use https:// or remove it from",
         );
+        self.rule(
+            http.resolver.is_some()
+                && (http.proxy.as_ref()).is_some_and(|it| it.starts_with("http")),
+            "the proxy resolves the target's name; remove 'resolver' or 'proxy' from",
+        );
         if http.resolver.is_some() && http.oauth2.is_none() && http.proxy.is_none() {
             let endpoint = http.url.parse().ok().and_then(|url| endpoint_of(&url));
             self.rule(
@@ -436,8 +456,8 @@ impl Lint<'_> {
                 // A job reports the duration of its run.
                 !matches!(probe, Probe::Push(_))
                     && latency >= self.definition.timeout.min(limit.unwrap_or(Duration::MAX)),
-                "the check fails before 'warn.latency' is reached; lower it below 'timeout' and \
-                 'expect.latency' in",
+                "the check fails before 'warn.latency' is reached; lower it below 'timeout' \
+                 (2s by default) and any 'expect.latency' in",
             );
         }
         if let Some(valid_for) = warn.cert_valid_for {
@@ -445,7 +465,12 @@ impl Lint<'_> {
             self.rule(
                 // One of a source's probes may use TLS.
                 !uses_tls && self.has_address,
-                "'warn.cert_valid_for' has no effect without TLS; enable TLS or remove it from",
+                "'warn.cert_valid_for' has no effect on a probe that uses no TLS; remove it from",
+            );
+            self.rule(
+                !valid_for.is_zero() && valid_for < Duration::from_hours(1),
+                "'warn.cert_valid_for' is less than an hour ('m' means minutes); use days, as in \
+                 30d, in",
             );
             self.rule(
                 required >= Some(valid_for),

@@ -48,12 +48,17 @@ fn stream(
     mut fields: Fields<'_>,
     warnings: &mut Vec<Warning>,
 ) -> TcpModule {
+    let has_tls_config = fields.has("tls_config");
     let module = TcpModule {
         dialogue: dialogue(decoder, &mut fields, warnings),
         uses_tls: boolean(decoder, &mut fields, "tls").unwrap_or(false),
         tls: tls(decoder, &mut fields),
         ..TcpModule::default()
     };
+    if has_tls_config && !module.uses_tls && !module.dialogue.iter().any(|it| it.starts_tls) {
+        let message = "'tls_config' has no effect without 'tls: true' or 'starttls'";
+        warnings.push((fields.at, message.to_owned()));
+    }
     fields.finish(decoder, &[]);
     module
 }

@@ -1,0 +1,39 @@
+//! Finds the placeholders in a sink's settings that nothing expands.
+
+use config_reader::warning::{TEMPLATE, foreign_placeholder};
+use config_reader::yaml::{Kind, Node};
+
+use crate::kind::Parser;
+
+pub(crate) fn placeholders(parser: &mut Parser<'_, '_>, node: &Node<'_>, is_template: bool) {
+    match &node.kind {
+        Kind::Scalar { text, .. } => {
+            // `$$` is an escaped dollar sign.
+            let found = foreign_placeholder(&text.replace("$$", "_"));
+            if let Some(message) = found.filter(|it| !is_template || *it != TEMPLATE) {
+                parser.warn(message);
+            }
+        }
+        Kind::List(items) if items.iter().any(is_shell_option) => {}
+        Kind::List(items) => {
+            for item in items {
+                placeholders(parser, item, is_template);
+            }
+        }
+        Kind::Map(pairs) => {
+            for (key, value) in pairs {
+                if let Some(message) = foreign_placeholder(&key.text) {
+                    parser.warn(message);
+                }
+                placeholders(parser, value, is_template || key.text == "body");
+            }
+        }
+        Kind::Refused => {}
+    }
+}
+
+/// Whether an argument, such as `-c` or `-ec`, passes a script to a shell.
+fn is_shell_option(node: &Node<'_>) -> bool {
+    matches!(&node.kind, Kind::Scalar { text, .. }
+        if text.len() <= 4 && text.starts_with('-') && text.ends_with('c'))
+}
