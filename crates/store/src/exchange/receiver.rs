@@ -38,8 +38,8 @@ pub(super) struct Requests {
     /// About twice the time until the first part of an exchange arrives.
     timeout: Duration,
     running: Option<Running>,
-    /// The flush that holds the last large reset.
-    reset_in: Option<FlushId>,
+    /// The flush that holds the end of the last exchange of several parts.
+    completed_in: Option<FlushId>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -181,9 +181,10 @@ impl Requests {
 impl Store {
     /// Requests an exchange by sending this node's vector, unless one is in progress.
     pub(crate) fn request_exchange(&mut self, to: NodeId, answer: bool) {
-        // Until a reset is on disk, the claims are those from before it, and would cause another.
+        // Until a large exchange is on disk, the claims are those from before it, and would cause
+        // the same again.
         let unwritten = self.pending_flushes.front().map(|(flush, _)| *flush);
-        let is_writing = |it: &Peer| unwritten.is_some() && it.requests.reset_in >= unwritten;
+        let is_writing = |it: &Peer| unwritten.is_some() && it.requests.completed_in >= unwritten;
         if self.has_reset_beyond(to, 0) || self.peers.values().any(is_writing) {
             return;
         }
@@ -258,8 +259,8 @@ impl Store {
                 *last = running.live;
             }
             requests.finish(exchange);
-            if whole && number > LARGE_RESET {
-                requests.reset_in = Some(FlushId(self.flush + 1));
+            if number > 0 {
+                requests.completed_in = Some(FlushId(self.flush + 1));
             }
             entries.append(&mut running.buffered);
             self.merge_part(from, &entries, number > 0);

@@ -144,6 +144,20 @@ fn a_large_reset_comes_from_one_peer_only() {
 }
 
 #[test]
+fn a_backlog_is_not_fetched_again_while_it_waits_for_the_disk() {
+    let mut cluster = TestCluster::new(2, 1);
+    cluster.connect_all();
+    cluster.run(2 * SECOND);
+    cluster.disk(2).latency = Some(3 * SECOND);
+    for n in 0..1_000 {
+        cluster.put(1, &n.to_string(), &"x".repeat(1_000));
+    }
+    cluster.run(20 * SECOND);
+    assert!(cluster.are_equal());
+    assert!(cluster.sent(1) < 1_300_000, "{}", cluster.sent(1));
+}
+
+#[test]
 fn a_slow_link_has_at_most_three_seconds_of_data_queued() {
     for kbits in [100, 200, 400, 1_000] {
         let mut cluster = backlog(link(20, kbits), 4_000, 100, false);
