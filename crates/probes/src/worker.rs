@@ -31,6 +31,9 @@ const HEARTBEAT: Duration = Duration::from_millis(20);
 const TOLERANCE: Duration = Duration::from_millis(5);
 /// The most checks that start together, and the most outcomes in one batch.
 const BATCH: usize = 64;
+/// The most unconnected sockets that a worker keeps. At 10,000 checks a second, about 300 are due
+/// together.
+const RECYCLED_MAX: usize = 1_024;
 /// This many checks go to one worker, because waking another costs more CPU time than a check.
 const GROUP: usize = 16;
 /// The longest that an outcome waits for its batch. Every batch wakes the driver, which costs CPU.
@@ -188,7 +191,7 @@ struct Worker<S> {
 
 impl<S: Fn(Vec<Finished>) + 'static> Worker<S> {
     fn new(shared: Arc<Shared>, clock: Clock, idle_max: usize, sink: S) -> Rc<Self> {
-        let recycled = (idle_max / 8).min(2 * BATCH);
+        let recycled = (idle_max / 8).min(RECYCLED_MAX);
         net::recycle::keep_at_most(recycled);
         Rc::new(Self {
             shared,
