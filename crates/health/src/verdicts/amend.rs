@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::{NodeId, Slot, Wall};
+use base::{Duration, NodeId, Slot, Time, Wall};
 
 use super::Verdicts;
 use super::status::age_of;
@@ -14,11 +14,15 @@ use crate::cluster::{VoteReply, VoteRound};
 use crate::context::Context;
 use crate::fleet::Votes;
 use crate::outcome::Finding;
+use crate::status::State;
 use crate::status_entry::StatusEntry;
 
 /// The most decided rounds that accept late votes; the oldest is dropped first. A voter queues no
 /// more requests than this.
 const INCOMPLETE_MAX: usize = 10_000;
+/// The most late votes for `down` that are stored in a second. Each writes the status again, which
+/// would double the traffic of a mass outage.
+const AGREEING_MAX: u32 = 10;
 
 /// The statuses that may need an amendment. Slots are reused, so each entry is verified against the
 /// store before it is used.
@@ -31,9 +35,20 @@ pub(super) struct Amendments {
     /// Late votes that wait for their status to reach the disk, and with it the store.
     parked: BTreeMap<Slot, BTreeMap<NodeId, VoteReply>>,
     unparked: Vec<(NodeId, VoteReply)>,
+    /// The end of the current second, and the number of late failures stored in it.
+    agreeing: (Time, u32),
 }
 
 impl Amendments {
+    /// Counts a late vote that agrees with the verdict, and returns whether it is stored.
+    fn admit_agreeing(&mut self, now: Time) -> bool {
+        if now >= self.agreeing.0 {
+            self.agreeing = (now + Duration::from_secs(1), 0);
+        }
+        self.agreeing.1 += 1;
+        self.agreeing.1 <= AGREEING_MAX
+    }
+
     /// Records that a target's stored status has changed.
     pub(super) fn track(&mut self, slot: Slot, entry: &StatusEntry) {
         self.unparked
@@ -108,6 +123,9 @@ impl Verdicts {
         let voter = cx.cluster.name_of(from);
         let mut missing = votes.votes.iter_mut().filter(|vote| vote.passed.is_none());
         missing.find(|vote| vote.node == voter)?.passed = Some(passed);
+        if !passed && entry.status.state == State::Down && !self.amendments.admit_agreeing(cx.now) {
+            return None;
+        }
         self.write_entry(cx, slot, entry.status, Some(votes));
         Some(())
     }

@@ -23,6 +23,9 @@ use crate::verdict::Counters;
 const LOG_EVERY: Duration = Duration::from_secs(60);
 /// With a longer interval, missing votes are requested again when a round expires.
 const REPEAT_ABOVE: Duration = Duration::from_secs(10);
+/// How long the votes on a missed heartbeat are awaited. A silent voter may have received it, and
+/// within this time it either responds or counts as missing.
+const HEARTBEAT_WAIT: Duration = Duration::from_secs(9);
 /// An owner that is outvoted this many times in a row yields the target to the next node.
 const OUTVOTED_MAX: u8 = 3;
 
@@ -93,13 +96,17 @@ impl Verdicts {
             .0
             .saturating_sub(crate::clock::micros(definition.interval * intervals) + 1);
         let is_minority = members.len() * 2 <= cluster.quorum_in(electorate).members();
+        let wait = match reason == Reason::Missed && !voters.is_empty() {
+            true => HEARTBEAT_WAIT,
+            false => patience(definition.timeout),
+        };
         let vote_round = VoteRound {
             id: 0,
             slot,
             zones,
             since: Time(since),
             opened: now,
-            until: now + patience(definition.timeout),
+            until: now + wait,
             reason,
             detail,
             voters: voters.iter().map(|id| (*id, None)).collect(),

@@ -216,7 +216,15 @@ fn has_evidence(
     let is_down = incident.alerts[0].1.state == State::Down;
     let is_confirmed = is_down && original.each.is_none() && !original.is_job();
     let is_elsewhere = |it: &Probe| is_confirmed && is_elsewhere(truth, target, it);
-    let mut passes = probes.filter(|it| it.at >= since && is_evidence(it));
+    // A sender behind a congested link reports a gap that only it has. The check that it has not
+    // heard of is evidence.
+    let (first, problem) = incident.alerts[0];
+    let is_cut_off = problem.state == State::Unchecked
+        && (truth.env).is(Action::Congest, truth.env.nodes[first.node].1, opened);
+    let is_unheard = |it: &Probe| {
+        is_cut_off && usize::from(it.node) != first.node && it.at + original.interval >= request.at
+    };
+    let mut passes = probes.filter(|it| (it.at >= since || is_unheard(it)) && is_evidence(it));
     passes.any(|it| !is_elsewhere(it))
 }
 

@@ -44,6 +44,22 @@ fn half_of_all_targets_fail_at_once_and_all_go_down_and_recover() {
     }
 }
 
+#[test]
+fn late_votes_do_not_double_the_writes_of_a_mass_outage() {
+    let mut cluster = TestCluster::new(3, 1_200);
+    cluster.run(15);
+    let writes = |cluster: &TestCluster| -> u64 {
+        let versions = (0..3).map(|at| cluster.node(at).shared.cluster.store.version());
+        versions.map(|it| it.seq).sum()
+    };
+    let before = writes(&cluster);
+    fail(&mut cluster, 2, 3);
+    cluster.run(14);
+    assert_eq!(counts(&cluster, 0), (600, 600, 0));
+    let written = writes(&cluster) - before;
+    assert!(written < 750, "{written}");
+}
+
 /// If late votes were dropped, a target with a one-minute interval would wait another minute.
 #[test]
 fn votes_that_arrive_after_the_timeout_still_confirm_an_outage() {
