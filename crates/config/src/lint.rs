@@ -76,9 +76,11 @@ fn dependencies(config: &Config, warn: &mut dyn FnMut(String)) {
                 target.name
             ));
         }
-        let verdict_time = target.interval * u32::from(target.rule.fall);
-        if parents[name]
-            .is_some_and(|it| it.interval > verdict_time.max(base::Duration::from_mins(1)) * 2)
+        let after = sinks.clone().map(|it| it.after).min();
+        let notified = after.map(|it| it + target.interval * u32::from(target.rule.fall));
+        if let (Some(parent), Some(notified)) = (parents[name], notified)
+            && parent.interval > notified.max(base::Duration::from_mins(1)) * 2
+            && !target.paused
         {
             warn(format!(
                 "'{}' is notified long before '{name}', on which it depends, is checked again; \

@@ -139,7 +139,7 @@ impl EventLog {
         &mut self,
         cx: &Context<'_>,
         stored: Vec<Event>,
-        statuses: &BTreeMap<Arc<str>, (Status, Counters)>,
+        statuses: &BTreeMap<Arc<str>, (Status, Counters, Option<Wall>)>,
     ) -> Vec<Event> {
         if self.version.seq == 0 && !cx.cluster.is_sole {
             // Reserve the lower numbers for earlier events learned from peers.
@@ -148,7 +148,7 @@ impl EventLog {
         let of = |event: Event| (event.transition.seq, event);
         let mut past: BTreeMap<u64, Event> = stored.into_iter().map(of).collect();
         let mut complete_after = self.version.seq.saturating_sub(KEPT);
-        for (name, (status, _)) in statuses {
+        for (name, (status, ..)) in statuses {
             // A status keeps only its last transitions, so the log is incomplete before those.
             let lost = usize::try_from(status.transition).is_ok_and(|n| n > status.recent.len());
             if let Some(oldest) = status.recent.first().filter(|_| lost) {

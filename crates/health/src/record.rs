@@ -110,6 +110,19 @@ pub(crate) fn encode_status(status: &Status, counters: &Counters) -> Vec<u8> {
     w.finish()
 }
 
+/// Like [`encode_status`], with the time of the write.
+pub(crate) fn encode_streak(status: &Status, counters: &Counters, at: Wall) -> Vec<u8> {
+    let mut w = Writer::new();
+    w.raw(&encode_status(status, counters));
+    w.field(8, |w| w.signed(at.0));
+    w.finish()
+}
+
+/// Reads the time of [`encode_streak`], which older releases do not write.
+pub(crate) fn saved_at(bytes: &[u8]) -> Option<Wall> {
+    field_in(bytes, 8)?.signed().ok().map(Wall)
+}
+
 pub(crate) fn decode_status(bytes: &[u8]) -> Result<(Status, Counters), DecodeError> {
     let mut r = Reader::new(bytes);
     let (mut status, mut recent, mut counters) =

@@ -25,8 +25,8 @@ pub(crate) struct Saved {
     pub(crate) events: Vec<Event>,
     /// Whether all events are in the ring. An older release kept some only in the statuses.
     pub(crate) is_ring_whole: bool,
-    /// Saved counters. On an older release's disk these are also the only copy of the statuses.
-    pub(crate) statuses: BTreeMap<Arc<str>, (Status, Counters)>,
+    /// Saved counters, and when. On an older release's disk these are also the only copy of the statuses.
+    pub(crate) statuses: BTreeMap<Arc<str>, (Status, Counters, Option<Wall>)>,
     pub(crate) definitions: Vec<Arc<Definition>>,
     pub(crate) alerts: Vec<(Vec<u8>, Vec<u8>)>,
     pub(crate) unreadable: u64,
@@ -57,10 +57,11 @@ impl Saved {
                 (self.event_counter, self.is_ring_whole) = (Some(version), is_ring_whole);
             }
             Key::Event(_) => self.events.push(record::decode_event(&value).ok()?),
-            Key::Status(name) => drop(
-                self.statuses
-                    .insert(name, record::decode_status(&value).ok()?),
-            ),
+            Key::Status(name) => {
+                let (status, counters) = record::decode_status(&value).ok()?;
+                let saved = (status, counters, record::saved_at(&value));
+                self.statuses.insert(name, saved);
+            }
             Key::Definition(name) => {
                 let definition = definition::decode(&value).ok();
                 let valid = definition.filter(|it| config.is_valid(&name, it))?;
@@ -102,7 +103,7 @@ impl Saved {
         let stored = cluster
             .names_with_status()
             .filter_map(|name| cluster.held_status(&name).0);
-        let older = self.statuses.values().map(|(status, _)| status);
+        let older = self.statuses.values().map(|(status, ..)| status);
         let older = older.filter(|it| it.transition > 0).map(|it| it.since);
         stored.map(|it| it.status.since).chain(older).min()
     }

@@ -35,5 +35,6 @@ pub(crate) fn placeholders(parser: &mut Parser<'_, '_>, node: &Node<'_>, is_temp
 /// Whether an argument, such as `-c` or `-ec`, passes a script to a shell.
 fn is_shell_option(node: &Node<'_>) -> bool {
     matches!(&node.kind, Kind::Scalar { text, .. }
-        if text.len() <= 4 && text.starts_with('-') && text.ends_with('c'))
+        if text.len() <= 4 && text.starts_with('-') && text.ends_with('c')
+            || text.eq_ignore_ascii_case("-command"))
 }

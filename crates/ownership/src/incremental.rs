@@ -249,6 +249,7 @@ impl Ownership {
     }
 
     fn join(&mut self, members: Vec<Member>) {
+        let mut has_changed = false;
         for member in members {
             if self.is_unchanged(&member) {
                 continue;
@@ -259,9 +260,12 @@ impl Ownership {
                 continue;
             };
             self.pass.add(at, is_worse);
-            self.pass.restart(self.targets.len());
+            has_changed = true;
         }
-        self.rank_slice();
+        if has_changed {
+            self.pass.restart(self.targets.len());
+            self.rank_slice();
+        }
     }
 
     /// Whether an update may lower an existing member's rank. Always false for a new member.

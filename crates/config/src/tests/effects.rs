@@ -136,7 +136,7 @@ const RULES: &[(&str, &str)] = &[
     ("match", "maintenance: [{ name: w, cron: '0 3 * * *', for: 1h, match: { team: a<~, node: n1> } }]\ntargets: [{ name: a, tcp: 'a:1', labels: { team: a } }]"),
     ("match", "alerts: [{ name: s, slack: 'http://a', match: { target: <a~b>, alertname: CertificateEndsSoon } }, { name: t, slack: 'http://a' }]\ntargets: [{ name: a, tls: a }, { name: b, tcp: 'a:1' }]"),
     ("labels", "targets: [{ name: a, tcp: 'a:1', labels: { status_page: a, status_page_group: g } }, { name: b, tcp: 'a:1', labels: { status_page: a, status_page_group: <g~h> } }]"),
-    ("depends_on", "targets: [{ name: a, tcp: 'a:1', interval: <1m~10m> }, { name: b, tcp: 'a:1', depends_on: a }]"),
+    ("depends_on", "alerts: [{ name: s, slack: 'http://a' }]\ntargets: [{ name: a, tcp: 'a:1', interval: <1m~10m> }, { name: b, tcp: 'a:1', depends_on: a }]"),
     ("url", "api: { url: 'http://<a.example~0.0.0.0>:7717' }"),
     ("public_listen", "api: { listen: '0.0.0.0:7717', public_listen: '127.0.0.1:<8080~7717>' }"),
     ("from", "{ tcp: 'a:1', from: [<eu~all>] }"),

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use base::Wall;
+
 use super::Node;
 use crate::alerts;
 use crate::cluster::{Kind, definition_key, kind_of, status_key};
@@ -30,8 +32,8 @@ impl Node {
         self.shared.cluster = cluster;
         event.into_iter().for_each(|event| self.log(event));
         let events = self.events(|it, cx| it.restore(cx, &mut saved, is_first_boot));
-        for (name, (status, counters)) in saved.statuses {
-            self.restore_status(name, status, counters);
+        for (name, (status, counters, at)) in saved.statuses {
+            self.restore_status(name, status, (counters, at));
         }
         self.events(|it, cx| it.replay(cx, events));
         self.restore_store(saved.definitions);
@@ -45,7 +47,12 @@ impl Node {
     }
 
     /// Restores a target's counters, and migrates the status that an older release kept with them.
-    fn restore_status(&mut self, name: Arc<str>, status: Status, counters: Counters) {
+    fn restore_status(
+        &mut self,
+        name: Arc<str>,
+        status: Status,
+        counters: (Counters, Option<Wall>),
+    ) {
         if !self.scheduler(|it, cx| it.restore_streak(cx, &name, status.transition, counters)) {
             self.remove_record(Key::Status(Arc::clone(&name)));
         }

@@ -87,6 +87,7 @@ impl Scheduler {
             Role::Owner if first == me => {}
             _ if first == me => {
                 self.set_role(cx, slot, Role::Owner, lapse);
+                self.continue_streak(cx, slot);
                 self.join_round(cx, slot);
                 self.effects.push_back(Effect::Acquired(slot));
             }
@@ -134,9 +135,6 @@ impl Scheduler {
             ..ActiveCheck::default()
         };
         cx.active.activate(slot, active);
-        if role == Role::Owner {
-            self.continue_streak(cx, slot);
-        }
         let ticket = &mut cx.active[slot.index()].ticket;
         ticket.0 = ticket.0.wrapping_add(1);
         if ignores_phase {

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
-use base::{Duration, Slot, Time};
+use base::{Duration, Slot, Time, Wall};
 
 use super::lapse::SILENT_MAX;
 use super::{Effect, Scheduler};
@@ -38,8 +38,8 @@ const CURRENT_FOR: Duration = Duration::from_secs(5);
 pub(super) struct Streaks {
     /// Streaks received from owners, and when.
     received: BTreeMap<Arc<str>, (Time, Streak)>,
-    /// Streaks from the disk, until this node gets a role for their targets.
-    restored: BTreeMap<Arc<str>, Streak>,
+    /// Streaks from the disk with their ages, until this node gets a role for their targets.
+    restored: BTreeMap<Arc<str>, (Duration, Streak)>,
     /// The cursor of the expiry scan over `received`.
     tested: Arc<str>,
     /// Includes every target for which [`is_failing`] holds.
@@ -116,14 +116,17 @@ impl Scheduler {
         cx: &Context<'_>,
         name: &Arc<str>,
         transition: u32,
-        counters: Counters,
+        (counters, saved_at): (Counters, Option<Wall>),
     ) -> bool {
         let streak = streak_of(Arc::clone(name), transition, counters);
         if streak.is_at_rest() {
             return false;
         }
+        // No later check can have outdated the streak of a standalone node.
+        let saved_at = saved_at.filter(|_| !cx.is_alone);
+        let age = Duration::from_millis(saved_at.map_or(0, |at| cx.wall().0.abs_diff(at.0)));
         let streaks = &mut self.streaks;
-        streaks.restored.insert(Arc::clone(name), streak);
+        streaks.restored.insert(Arc::clone(name), (age, streak));
         cx.is_alone && streaks.saved.insert(Arc::clone(name))
     }
 
@@ -164,7 +167,8 @@ impl Scheduler {
         };
         let received = received.filter(|(at, _)| is_valid(row, now.since(*at)));
         let restored = self.streaks.restored.remove(row.name());
-        let streaks = [restored.filter(|_| is_uncovered), received.map(|it| it.1)];
+        let restored = restored.filter(|(age, _)| is_uncovered && is_valid(row, *age));
+        let streaks = [restored.map(|it| it.1), received.map(|it| it.1)];
         // A streak counts from one particular status and is void after a transition.
         let streaks = streaks.into_iter().flatten();
         let current = streaks.filter(|it| it.transition == row.transition());
@@ -343,7 +347,8 @@ impl Scheduler {
             // An outdated streak on disk could cause a false verdict after a crash.
             return self.delete_streak(row.name());
         }
-        let value = record::encode_status(&verdicts.newest_of(row, cx.cluster), &active.counters);
+        let status = verdicts.newest_of(row, cx.cluster);
+        let value = record::encode_streak(&status, &active.counters, cx.wall());
         let name = row.title();
         self.streaks.saved.insert(Arc::clone(&name));
         let write = Write::Set(Key::Status(name), value);

@@ -238,13 +238,11 @@ impl Verdicts {
         let is_recent = cx.is_alone || !cx.view().is_stale_remotely(check, now, || wall);
         let is_fresh = has_verdict && is_recent && self.gap_cause(cx, check.slot).is_none();
         let stale_for = timer(&mut self.overalls.stale, check.slot, now, !is_fresh);
-        let limit = match is_masked {
-            true => RESTART,
-            false => RESTART.max(interval * (u32::from(rules.checks) + 1) + timeout),
-        };
+        let verdict_time = RESTART.max(interval * (u32::from(rules.checks) + 1) + timeout);
+        let limit = if is_masked { RESTART } else { verdict_time };
         let data = match () {
             () if is_fresh || Defect::StaleZonesCount.is_in(cx.defect) => Data::Fresh,
-            () if stale_for.max(waited) < limit => Data::Awaited,
+            () if stale_for < limit && waited < verdict_time => Data::Awaited,
             () => Data::Missing,
         };
         ZoneState {

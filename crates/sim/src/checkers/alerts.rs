@@ -50,6 +50,17 @@ impl Truth<'_> {
         })
     }
 
+    /// When all running nodes that may check a target are short of descriptors.
+    pub(super) fn lacks_descriptors(&self, target: usize) -> Spans {
+        let has_some = self.when(None, |moment, at| {
+            let mut nodes = moment
+                .running()
+                .filter(|&it| self.may_check(target, it, at));
+            nodes.any(|it| !self.env.is(Action::NoDescriptors, it, at))
+        });
+        self.during(|it| it == Action::NoDescriptors) - &has_some
+    }
+
     /// When a sink has any fault.
     pub(super) fn sink_faults(&self, sink: usize) -> Spans {
         let effects = self.env.effects_on(Subject::Sink, sink);

@@ -47,9 +47,8 @@ pub fn check_independence(
         .unwrap_or(Duration::ZERO);
     let steps = env.effects.iter().flat_map(|it| [it.from, it.until]);
     let steady = Spans::after(steps.chain([Time::ZERO]), limit + after).complement();
-    // Which requests get through a congested link, or get a descriptor, is a matter of chance.
-    let is_random = |it| matches!(it, Action::Congest | Action::NoDescriptors);
-    let random = truths[0].during(is_random).recently(limit);
+    // Which requests get through a congested link is a matter of chance.
+    let congested = truths[0].during(|it| it == Action::Congest).recently(limit);
     let apart = truths[0].united.complement();
     let restarted = env
         .effects
@@ -109,7 +108,12 @@ pub fn check_independence(
         // A restart loses what a failing disk has refused, so those alerts stay open.
         let is_lost = |at: &Time| !truths[0].survives(*at) && truths[1].survives(*at);
         let lost = with.iter().map(|it| it.0 - SECOND).find(is_lost);
-        let differs = differs - &random - &lost.map(Spans::since).unwrap_or_default();
+        // Which checks get a scarce descriptor is a matter of chance too.
+        let scarce = target.map(|it| truths[0].lacks_descriptors(it).recently(limit));
+        let differs = differs
+            - &scarce.unwrap_or_default()
+            - &congested
+            - &lost.map(Spans::since).unwrap_or_default();
         // Which side of a partition a heartbeat or a `forget` goes to is a matter of chance too.
         let silenced = silenced.clone() & &without;
         let differs = match target.is_some_and(|it| env.original(it).is_job()) {

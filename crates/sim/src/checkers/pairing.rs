@@ -272,8 +272,8 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
             let reported = truth.has_reported(target, truth.env.original(target));
             // A gap goes on while the nodes lack the descriptors to check the target.
             let is_gap = incident.alerts[0].1.state == State::Unchecked;
-            let unable = truth.during(|it| is_gap && it == Action::NoDescriptors);
-            let problem = truth.failing(target) | &warned | &unable;
+            let unable = is_gap.then(|| truth.lacks_descriptors(target));
+            let problem = truth.failing(target) | &warned | &unable.unwrap_or_default();
             ((truth.sees_pass(node, target) & &reported) - &problem)
                 | &(listed.complement() & &truth.whole)
         }

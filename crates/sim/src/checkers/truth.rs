@@ -287,7 +287,7 @@ impl<'a> Truth<'a> {
         })
     }
 
-    fn may_check(&self, target: usize, node: usize, at: Time) -> bool {
+    pub(super) fn may_check(&self, target: usize, node: usize, at: Time) -> bool {
         let mut editions = self.env.editions(target);
         editions.any(|it| self.is_eligible(it, node, at))
     }

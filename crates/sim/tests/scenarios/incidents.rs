@@ -99,11 +99,31 @@ fn a_restart_of_all_nodes_at_once_does_not_postpone_an_outage() {
 
 #[test]
 fn a_saved_streak_is_ignored_if_a_peer_has_checked_the_target_since() {
-    let run = holds(
-        "end 500s\nnode n count=2\ntarget web count=12 interval=20s\nsink hook\n\
-         100s..140s refuse web*\n140s..170s kill n1\n170s..210s refuse web*",
-    );
-    assert_eq!(alerts(&run, "web"), []);
+    for steps in [
+        "140s..170s kill n1\n170s..210s refuse web*",
+        "140s..400s kill n1\n397s..400s stop n2\n400s..410s refuse web*",
+        "139s..150s drain n1\n397s..400s kill n*\n400s..410s refuse web*",
+    ] {
+        let run = holds(&format!(
+            "end 500s\nnode n count=2\ntarget web count=12 interval=20s\nsink hook\n\
+             100s..140s refuse web*\n{steps}"
+        ));
+        assert_eq!(alerts(&run, "web"), [], "{steps}");
+    }
+}
+
+#[test]
+fn a_restart_of_the_healthy_zone_does_not_turn_a_partial_outage_into_a_full_one() {
+    for at in [250, 270, 290] {
+        let run = holds(&format!(
+            "end 500s\nnode a count=2 zone=a\nnode b zone=b\nsink hook\n\
+             target web count=6 each=all interval=60s\n\
+             100s.. refuse web* by=a1,a2\n{at}s..{}s stop b",
+            at + 3
+        ));
+        let mut all = run.record.notifications.iter().flat_map(|it| &it.alerts);
+        assert!(all.all(|it| it.alertname != "TargetDown"), "{at}");
+    }
 }
 
 #[test]

@@ -38,7 +38,7 @@ pub(super) struct Requests {
     /// About twice the time until the first part of an exchange arrives.
     timeout: Duration,
     running: Option<Running>,
-    /// The flush that holds the end of the last exchange of several parts.
+    /// The flush that holds the end of the last large exchange.
     completed_in: Option<FlushId>,
 }
 
@@ -259,7 +259,7 @@ impl Store {
                 *last = running.live;
             }
             requests.finish(exchange);
-            if number > 0 {
+            if number >= CONFIRM_EVERY {
                 requests.completed_in = Some(FlushId(self.flush + 1));
             }
             entries.append(&mut running.buffered);
