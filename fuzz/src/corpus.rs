@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use base::{Duration, NodeId, Origin, Time, Wall, Way};
 use health::ProbeSpec;
-use health::{Config, Definition, Finding, Input, Key, Node, Output, Probed, Reason, Rule, Write};
+use health::{
+    CheckResult, Config, Definition, Input, Key, Node, Output, Probed, Reason, Rule, Write,
+};
 use transport::{Body, Frame, Header, Keyring, Packet, Seal};
 
 /// One valid encoding.
@@ -62,15 +64,15 @@ pub(crate) fn statuses() -> Vec<Piece> {
         while let Some(output) = node.poll() {
             match output {
                 Output::Probe(check) => {
-                    let finding = if now.0 % 80_000_000 < 40_000_000 {
-                        Finding::Passed
+                    let result = if now.0 % 80_000_000 < 40_000_000 {
+                        CheckResult::Passed
                     } else {
-                        Finding::Failed(Reason::Refused)
+                        CheckResult::Failed(Reason::Refused)
                     };
                     inputs.push(Input::Probed(Probed {
                         slot: check.slot,
                         ticket: check.ticket,
-                        finding,
+                        result,
                         late: Duration::ZERO,
                         timeout: Duration::from_secs(2),
                         local: true,

@@ -9,7 +9,8 @@ use std::sync::{Arc, LazyLock};
 
 use base::{Duration, NodeId, Origin, Time, Wall, Way};
 use health::{
-    Batch, ClusterConfig, Config, Definition, Finding, Input, Node, Output, Probed, Reason, Request,
+    Batch, CheckResult, ClusterConfig, Config, Definition, Input, Node, Output, Probed, Reason,
+    Request,
 };
 use world::{Effect, Link, World};
 
@@ -56,8 +57,8 @@ pub(crate) fn give(bytes: Vec<u8>, way: Way) -> (usize, usize) {
                     came.0 += 1;
                     match output {
                         Output::Send(_, _, bytes) => came.1 += bytes.len(),
-                        Output::Inquired(inquiry, _) => {
-                            inputs.push(Input::Tell(inquiry, Box::default()));
+                        Output::RecentResultsWanted(query, _) => {
+                            inputs.push(Input::RecentResults(query, Box::default()));
                         }
                         Output::Persist { batch, .. } => inputs.push(Input::Persisted(batch)),
                         _ => {}
@@ -153,10 +154,10 @@ fn answer(now: Time, output: &Output) -> Option<Input> {
         Output::Probe(check) => Some(Input::Probed(Probed {
             slot: check.slot,
             ticket: check.ticket,
-            finding: if fails {
-                Finding::Failed(Reason::Refused)
+            result: if fails {
+                CheckResult::Failed(Reason::Refused)
             } else {
-                Finding::Passed
+                CheckResult::Passed
             },
             late: Duration::ZERO,
             timeout: Duration::from_secs(1),
@@ -167,7 +168,7 @@ fn answer(now: Time, output: &Output) -> Option<Input> {
             cert_expiry: None,
             detail: None,
         })),
-        Output::Inquired(inquiry, _) => Some(Input::Tell(*inquiry, Box::default())),
+        Output::RecentResultsWanted(query, _) => Some(Input::RecentResults(*query, Box::default())),
         _ => None,
     }
 }
@@ -184,7 +185,7 @@ impl Meeting {
             // Both ask for every target: one of the two questions goes to the other.
             for (nth, at) in (MET.0..END.0).step_by(500_000).enumerate() {
                 let name = format!("t{}", nth % 6).into();
-                world.call_at(Time(at), host, Input::Inquire(Request(at), name));
+                world.call_at(Time(at), host, Input::StatsRequest(Request(at), name));
             }
             world.start(
                 host,

@@ -11,7 +11,9 @@ use std::time::Instant;
 use anyhow::{Result, bail};
 use base::{Duration, Time, Wall};
 use clap::Parser;
-use health::{Check, Config, Definition, Finding, Input, Node, Output, ProbeSpec, Probed, Rule};
+use health::{
+    Check, CheckResult, Config, Definition, Input, Node, Output, ProbeSpec, Probed, Rule,
+};
 
 /// Outcomes per second of the pure core.
 #[derive(Debug, Parser)]
@@ -42,7 +44,7 @@ fn main() -> Result<()> {
             let mut harness = Harness::new(targets)?;
             // Two intervals: every target has been seen up, every array has its size.
             harness.run(u64::from(targets) * 2)?;
-            let skipped = harness.node.tally().skipped;
+            let skipped = harness.node.totals().skipped;
             let begin = Instant::now();
             outcomes = harness.run(arguments.outcomes.max(u64::from(targets)))?;
             let nanos = begin.elapsed().as_nanos() as f64;
@@ -136,9 +138,9 @@ impl Harness {
     /// What was measured must have been the ordinary way: no beat skipped since `skipped`.
     fn check(&self, skipped: u64) -> Result<()> {
         let counts = self.node.view().counts();
-        let tally = self.node.tally();
-        if counts.down + counts.unknown > 0 || tally.skipped > skipped {
-            bail!("not every target is up and checked at every beat: {counts:?}, {tally:?}");
+        let totals = self.node.totals();
+        if counts.down + counts.unknown > 0 || totals.skipped > skipped {
+            bail!("not every target is up and checked at every beat: {counts:?}, {totals:?}");
         }
         Ok(())
     }
@@ -148,7 +150,7 @@ fn passed(check: Check) -> Probed {
     Probed {
         slot: check.slot,
         ticket: check.ticket,
-        finding: Finding::Passed,
+        result: CheckResult::Passed,
         late: Duration::ZERO,
         timeout: Duration::from_secs(2),
         local: false,

@@ -81,10 +81,10 @@ fn is_owner(handle: &NodeHandle, list: &str) -> bool {
         return false;
     }
     let view = handle.view.load();
-    let Some(fleet) = view.fleet() else {
+    let Some(cluster_view) = view.cluster_view() else {
         return true;
     };
-    let members = fleet.members.iter();
+    let members = cluster_view.members.iter();
     // Any node can delete the targets of a list that was removed.
     let item = handle.applied.get(DISCOVER, list);
     let can_read = |name| item.as_ref().is_none_or(|item| item.nodes.contains(name));
@@ -104,7 +104,7 @@ fn is_owner(handle: &NodeHandle, list: &str) -> bool {
     let first = order(&format!("discover/{list}"), &members)
         .into_iter()
         .next();
-    fleet.is_ready && first.is_some_and(|first| first.name == fleet.me)
+    cluster_view.is_ready && first.is_some_and(|first| first.name == cluster_view.me)
 }
 
 /// Fetches one list and writes its targets until the config changes.

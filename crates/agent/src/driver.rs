@@ -30,7 +30,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
 use base::{Duration, Slot, Time};
 use config_reader::secret::SecretFiles;
 use health::packet::Responder;
-use health::{Batch, Cause, Definition, Dropped, File, Finding, Input, Node, Probed, Request};
+use health::{Batch, Cause, CheckResult, Definition, Dropped, File, Input, Node, Probed, Request};
 use net::guard::Guard;
 use net::subnets::Subnets;
 use probes::{Finished, Job, Shared, Workers};
@@ -275,7 +275,7 @@ impl Driver {
         driver.apply_node_settings();
         driver.update_wall_clock();
         driver.feed(Input::Restored(records));
-        let unreadable = driver.node.tally().unreadable;
+        let unreadable = driver.node.totals().unreadable;
         driver.handle.meters.store_unreadable.set(unreadable);
         if unreadable > 0 {
             tracing::warn!(
@@ -413,7 +413,7 @@ impl Driver {
                 self.feed(Input::Moved(address));
             }
             Message::Leave => self.drain_and_leave(),
-            Message::Reload => self.reload(Cause::Asked),
+            Message::Reload => self.reload(Cause::Requested),
             Message::FilesChanged => self.reload(Cause::Changed),
             Message::Reloaded(outcome, files) => self.reloaded(outcome, files),
             Message::Prepared(slot, encoded, compiled, files) => {
@@ -481,7 +481,7 @@ impl Driver {
             let input = Input::Probed(Probed {
                 slot: finished.check.slot,
                 ticket: finished.check.ticket,
-                finding: finished.outcome.finding,
+                result: finished.outcome.result,
                 late: finished.late,
                 timeout: finished.timeout,
                 local: finished.local,
@@ -491,7 +491,8 @@ impl Driver {
                 cert_expiry: finished.outcome.cert_expiry,
                 // A status that is up keeps no detail, unless its job has yet to report.
                 detail: finished.outcome.detail.clone().filter(|it| {
-                    finished.outcome.finding != Finding::Passed || **it == *health::FIRST_HEARTBEAT
+                    finished.outcome.result != CheckResult::Passed
+                        || **it == *health::FIRST_HEARTBEAT
                 }),
             });
             // The node gets only the finding; `judged` needs the timings too.

@@ -25,10 +25,10 @@ use config::{Config, Metrics, ReadCredentials, Token};
 use config_reader::error::ConfigError;
 use config_reader::secret::Secret;
 use health::alerting::{self, AlertStatus, Kind, Patterns, Silence, Subject, Warning};
-use health::announcement::Change;
 use health::history::{LastRun, Slice};
+use health::notice::Change;
 use health::{
-    Account, Answer, Cause, Census, Definition, Diff, Heartbeat, Missing, Observer, Overview,
+    Answer, Cause, Census, Definition, Diff, Heartbeat, Missing, Observer, Overview, OwnerStats,
     Recency, Row, State, Status, View, split_zone,
 };
 use ipnet::IpNet;
@@ -189,13 +189,13 @@ pub enum NodeRequest {
     /// Remove a dead member permanently.
     Forget(Arc<str>, oneshot::Sender<Answer>),
     /// Fetch a target's details from its owner.
-    Account(Arc<str>, oneshot::Sender<AccountResult>),
+    OwnerStats(Arc<str>, oneshot::Sender<OwnerStatsResult>),
     /// Create, change or end a silence. Completes once another node has stored it too.
     Silence(Box<Silence>, oneshot::Sender<Answer>),
     /// Heartbeats wait in this inbox.
     Heartbeats(Arc<Inbox>),
     /// Post or delete an incident notice. Completes once another node has stored the change too.
-    Announce(Change, oneshot::Sender<Answer>),
+    ChangeNotice(Change, oneshot::Sender<Answer>),
     /// Send a test notification. The result is `None` if the sink does not exist.
     Test(Arc<str>, oneshot::Sender<Option<alerting::Answer>>),
     /// Take a snapshot of the store that includes all earlier writes.
@@ -207,7 +207,7 @@ pub enum NodeRequest {
 }
 
 /// A target's details from its owner, or the reason why they are unavailable.
-pub type AccountResult = Result<Box<Account>, Missing>;
+pub type OwnerStatsResult = Result<Box<OwnerStats>, Missing>;
 
 /// The sending end of the driver's queue.
 pub trait RequestQueue: Send + Sync + std::fmt::Debug {
@@ -335,8 +335,9 @@ impl NodeHandle {
 
     /// Fetches a target's details from its owner. Takes at most half a second unless this node's
     /// own queue is stalled.
-    pub async fn account(&self, name: &str) -> Response<AccountResult> {
-        self.call(|tx| NodeRequest::Account(name.into(), tx)).await
+    pub async fn owner_stats(&self, name: &str) -> Response<OwnerStatsResult> {
+        self.call(|tx| NodeRequest::OwnerStats(name.into(), tx))
+            .await
     }
 
     /// Submits a heartbeat at once, even if the future is dropped. The future completes when
@@ -425,7 +426,7 @@ impl NodeHandle {
     pub async fn reload(&self, is_forced: bool) -> Response<Result<Diff, Vec<ConfigError>>> {
         let cause = match is_forced {
             true => Cause::Forced,
-            false => Cause::Asked,
+            false => Cause::Requested,
         };
         self.call_within(RELOAD_TIMEOUT, |tx| NodeRequest::Reload(cause, tx))
             .await
@@ -562,7 +563,7 @@ impl Observer for NodeHandle {
 
     fn is_inconclusive(&self, slot: Slot) -> bool {
         let last = self.statistics.last(slot);
-        last.is_some_and(|it| matches!(it.finding, health::Finding::Inconclusive(_)))
+        last.is_some_and(|it| matches!(it.result, health::CheckResult::Inconclusive(_)))
     }
 
     fn wall(&self) -> Wall {
@@ -570,6 +571,6 @@ impl Observer for NodeHandle {
     }
 
     fn last_run(&self) -> Option<LastRun> {
-        self.history.tally().last_run
+        self.history.totals().last_run
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use base::Wall;
-use health::{Definition, Finding, Locations, Outcome, Phase, Rule};
+use health::{CheckResult, Definition, Locations, Outcome, Phase, Rule};
 use net::guard::Trust;
 use probes::Probe;
 use probes::{Shared, prepare, probe_once};
@@ -43,7 +43,7 @@ pub(crate) fn check(check: &Check) -> Result<ExitCode, Failure> {
             result.lines().iter().for_each(out::print_line);
         }
     }
-    let passed = |result: &Checked| result.outcome.finding == Finding::Passed;
+    let passed = |result: &Checked| result.outcome.result == CheckResult::Passed;
     Ok(ExitCode::from(u8::from(!results.iter().all(passed))))
 }
 
@@ -163,10 +163,12 @@ struct Checked {
 impl Checked {
     /// The result's name and, unless the check passed, the reason.
     fn summary(&self) -> (&'static str, Option<String>) {
-        match self.outcome.finding {
-            Finding::Passed => ("passed", None),
-            Finding::Failed(reason) => ("failed", Some(reason.words())),
-            Finding::Inconclusive(doubt) => ("inconclusive", Some(doubt.words().to_owned())),
+        match self.outcome.result {
+            CheckResult::Passed => ("passed", None),
+            CheckResult::Failed(reason) => ("failed", Some(reason.description())),
+            CheckResult::Inconclusive(inconclusive) => {
+                ("inconclusive", Some(inconclusive.description().to_owned()))
+            }
         }
     }
 
@@ -211,9 +213,7 @@ impl Checked {
     }
 
     fn document(&self) -> Value {
-        let Outcome {
-            finding, phases, ..
-        } = &self.outcome;
+        let Outcome { result, phases, .. } = &self.outcome;
         let phases_ms: serde_json::Map<String, Value> = Phase::ALL
             .into_iter()
             .map(|phase| {
@@ -221,10 +221,12 @@ impl Checked {
                 (phase.name().to_owned(), json!(ms))
             })
             .collect();
-        let reason = match finding {
-            Finding::Passed => None,
-            Finding::Failed(reason) => Some(reason.code()),
-            Finding::Inconclusive(doubt) => Some(doubt.words().replace(' ', "_")),
+        let reason = match result {
+            CheckResult::Passed => None,
+            CheckResult::Failed(reason) => Some(reason.code()),
+            CheckResult::Inconclusive(inconclusive) => {
+                Some(inconclusive.description().replace(' ', "_"))
+            }
         };
         json!({
             "target": &*self.target,

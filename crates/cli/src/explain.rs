@@ -131,9 +131,9 @@ fn headline(name: &str, target: &Value) -> Vec<String> {
         error => error,
     };
     let mut lines = vec![line + &prefixed(": ", &why)];
-    let doubt = text(target, "doubt");
-    if !doubt.is_empty() {
-        lines.push(format!("the last check was inconclusive: {doubt}"));
+    let inconclusive = text(target, "doubt");
+    if !inconclusive.is_empty() {
+        lines.push(format!("the last check was inconclusive: {inconclusive}"));
     }
     if target["stale"] == Value::Bool(true) {
         lines.push("stale: the next check result is overdue".to_owned());

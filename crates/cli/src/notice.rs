@@ -2,7 +2,7 @@
 
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
-use health::announcement::Progress;
+use health::notice::Progress;
 use serde_json::json;
 
 use crate::client::{Client, segment};

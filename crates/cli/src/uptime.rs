@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use agent::storage::history::percent_in_words;
+use agent::storage::history::format_percent;
 use serde_json::{Value, json};
 
 use crate::arguments::Uptime;
@@ -98,7 +98,7 @@ fn line(item: &Value) -> [String; 8] {
             Some(zone) => format!("  {}", from_zone(zone)),
             None => text(item, "target"),
         },
-        percent.map_or_else(nothing, percent_in_words) + mark,
+        percent.map_or_else(nothing, format_percent) + mark,
         span(long(&item["down_ms"])),
         span(long(&item["up_ms"]) + long(&item["down_ms"])),
         time("p50"),

@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use base::{Duration, Wall};
-use health::Finding;
+use health::CheckResult;
 use humantime::format_rfc3339_millis;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
@@ -79,20 +79,22 @@ pub fn encode_target(name: &str) -> String {
 }
 
 /// `passed`, `failed` or `inconclusive`.
-pub const fn finding_name(finding: Finding) -> &'static str {
-    match finding {
-        Finding::Passed => "passed",
-        Finding::Failed(_) => "failed",
-        Finding::Inconclusive(_) => "inconclusive",
+pub const fn result_name(result: CheckResult) -> &'static str {
+    match result {
+        CheckResult::Passed => "passed",
+        CheckResult::Failed(_) => "failed",
+        CheckResult::Inconclusive(_) => "inconclusive",
     }
 }
 
 /// The reason code of a check that did not pass.
-pub fn finding_code(finding: Finding) -> Option<String> {
-    match finding {
-        Finding::Passed => None,
-        Finding::Failed(reason) => Some(reason.code()),
-        Finding::Inconclusive(doubt) => Some(doubt.words().replace(' ', "_")),
+pub fn result_code(result: CheckResult) -> Option<String> {
+    match result {
+        CheckResult::Passed => None,
+        CheckResult::Failed(reason) => Some(reason.code()),
+        CheckResult::Inconclusive(inconclusive) => {
+            Some(inconclusive.description().replace(' ', "_"))
+        }
     }
 }
 

@@ -9,9 +9,9 @@ use std::ops::{Index, IndexMut};
 use base::{Duration, Slot, Ticket, Time};
 
 use crate::cluster::Stamp;
+use crate::cluster_view::Carried;
 use crate::definition::Rule;
-use crate::fleet::Carried;
-use crate::rows::make_room;
+use crate::rows::grow_to;
 use crate::uplink::Responses;
 use crate::verdict::Counters;
 
@@ -98,7 +98,7 @@ pub(crate) struct ActiveChecks {
 impl ActiveChecks {
     /// Adds or replaces the entry of a target that is checked from now on.
     pub(crate) fn activate(&mut self, slot: Slot, active: ActiveCheck) {
-        make_room(&mut self.by_slot, slot);
+        grow_to(&mut self.by_slot, slot);
         if self.by_slot.len() <= slot.index() {
             self.by_slot.resize(slot.index() + 1, 0);
         }
@@ -112,7 +112,7 @@ impl ActiveChecks {
         }
         let position = self.free.pop().unwrap_or_else(|| {
             let position = u32::try_from(self.entries.len()).expect("fewer than slots");
-            make_room(&mut self.entries, Slot(position));
+            grow_to(&mut self.entries, Slot(position));
             self.entries.push(ActiveCheck::default());
             self.slots.push(slot);
             position

@@ -12,7 +12,7 @@ use base::{Slot, hash64};
 
 use crate::definition::{Definition, Source, is_zone_check};
 use crate::row::Row;
-use crate::rows::{Rows, make_room};
+use crate::rows::{Rows, grow_to};
 
 /// Maps names to slots and sources. It stores a definition only if the file shadows it.
 #[derive(Debug, Default)]
@@ -202,9 +202,9 @@ impl Catalogue {
         let slot = self.free.pop().unwrap_or_else(|| {
             let slot = u32::try_from(self.sources.len()).expect("fewer than four billion");
             let slot = Slot(slot);
-            make_room(&mut self.sources, slot);
+            grow_to(&mut self.sources, slot);
             self.sources.push(Sources::default());
-            make_room(&mut self.hashes, slot);
+            grow_to(&mut self.hashes, slot);
             self.hashes.push(0);
             slot
         });

@@ -24,7 +24,7 @@ pub(crate) struct NodeClock {
 
 impl NodeClock {
     /// Takes a wall clock reading, and returns whether the node clock jumped.
-    pub(crate) fn hear(&mut self, now: Time, wall: Wall) -> bool {
+    pub(crate) fn record(&mut self, now: Time, wall: Wall) -> bool {
         let before = self.last_reading.replace((now, wall));
         let target = wall.0.saturating_mul(1_000).saturating_sub(signed(now));
         let difference = target.saturating_sub(self.offset);
@@ -84,21 +84,21 @@ mod tests {
 
     fn started() -> NodeClock {
         let mut clock = NodeClock::default();
-        assert!(clock.hear(Time(0), Wall(1_000_000)));
+        assert!(clock.record(Time(0), Wall(1_000_000)));
         clock
     }
 
     #[test]
     fn a_small_difference_is_slewed_by_at_most_a_tenth() {
         let mut clock = started();
-        assert!(!clock.hear(Time(SECOND), Wall(1_001_500)));
+        assert!(!clock.record(Time(SECOND), Wall(1_001_500)));
         assert_eq!(
             clock.node(Time(SECOND)).0,
             1_001_100_000,
             "100 ms of the 500"
         );
         for second in 2..=10 {
-            assert!(!clock.hear(
+            assert!(!clock.record(
                 Time(second * SECOND),
                 Wall(1_000_500 + i64::try_from(second).unwrap() * 1_000)
             ));
@@ -109,16 +109,16 @@ mod tests {
     #[test]
     fn a_large_difference_steps_the_clock_and_is_reported() {
         let mut clock = started();
-        assert!(clock.hear(Time(SECOND), Wall(1_001_000 + 3_600_000)));
+        assert!(clock.record(Time(SECOND), Wall(1_001_000 + 3_600_000)));
         assert_eq!(clock.node(Time(SECOND)).0, (1_001_000 + 3_600_000) * 1_000);
-        assert!(clock.hear(Time(2 * SECOND), Wall(1_002_000)));
+        assert!(clock.record(Time(2 * SECOND), Wall(1_002_000)));
         assert_eq!(clock.wall(Time(3 * SECOND)), Wall(1_003_000));
     }
 
     #[test]
     fn millisecond_jitter_does_not_move_the_clock() {
         let mut clock = started();
-        clock.hear(Time(SECOND), Wall(1_001_001));
+        clock.record(Time(SECOND), Wall(1_001_001));
         assert_eq!(clock.node(Time(SECOND)).0, 1_001_000_000);
     }
 

@@ -40,8 +40,8 @@ use store::Store;
 pub(crate) use assignments::Assignments;
 pub use config::{ClusterConfig, ClusterError};
 pub(crate) use effect::Effect;
-pub use effect::{Dropped, Notice};
-pub(crate) use file_checksums::{Reading, Said};
+pub use effect::{Dropped, LogEvent};
+pub(crate) use file_checksums::{PartChecksums, Reading};
 pub(crate) use freshness::OwnWatermark;
 pub(crate) use keys::{
     Kind, NodeOrigins, chunk_key, definition_key, gone_key, kind_of, manifest_key, origins_key,
@@ -51,7 +51,8 @@ pub use packet::contents;
 #[cfg(test)]
 pub(crate) use packet::pack;
 pub(crate) use packet::{
-    Ask, EXCEPTIONS_MAX, Greeting, Inquire, Section, Streak, Tell, VoteReply, Watermark,
+    EXCEPTIONS_MAX, Greeting, Section, StatsRequest, StatsResponse, Streak, VoteReply, VoteRequest,
+    Watermark,
 };
 pub(crate) use peers::Known;
 pub use responder::{Responder, is_urgent};
@@ -59,15 +60,15 @@ pub use responder::{Responder, is_urgent};
 pub(crate) use revision::sum_of;
 pub(crate) use revision::{Manifest, RevisionTracker, Root};
 pub(crate) use rounds::{Rounds, Stamp};
-pub use votes::votes_in_words;
-pub(crate) use votes::{Quorum, Ruling, Stage, VoteRound, VoteRounds, patience};
+pub use votes::format_votes;
+pub(crate) use votes::{Decision, Quorum, Stage, VoteRound, VoteRounds, vote_timeout};
 use watermarks::Scan;
 pub(crate) use watermarks::Watermarks;
 pub use wire::{WIRE, WIRE_OLDEST};
 
+use crate::cluster_view::{Accusation, MemberView};
 use crate::defect::Defect;
 use crate::definition::Zones;
-use crate::fleet::{Accusation, Seat};
 use crate::slice::Slice;
 use first_sync::{FirstSync, Sources};
 use members::SEEK_EVERY;
@@ -344,8 +345,8 @@ impl Cluster {
             // A new node is at this address, and may run another release than the previous one.
             self.peer_versions.forget(from);
         }
-        self.quorum.hear(sender, now);
-        self.peers.hear(now, sender);
+        self.quorum.record(sender, now);
+        self.peers.record(now, sender);
         let member = self.membership.member(sender);
         let member = member.filter(|_| way == Way::Datagram);
         self.rewritten = member.map(|member| (from, member.address));
@@ -365,12 +366,12 @@ impl Cluster {
         }
         if self.peer_versions.refuse(self.now, from) {
             let ours = self.peer_versions.newest();
-            let notice = Notice::TooNew {
+            let log_event = LogEvent::TooNew {
                 from,
                 version,
                 ours,
             };
-            self.effects.push_back(Effect::Notice(notice));
+            self.effects.push_back(Effect::Log(log_event));
         }
     }
 
@@ -385,16 +386,21 @@ impl Cluster {
                 let input = store::Input::Received(sender, way, bytes);
                 self.store.handle(now, input);
             }
-            Section::Ask(ask) => self.effects.push_back(Effect::Ask(sender, ask)),
-            Section::VoteReply(reply) => self.vote_rounds.record(now, sender, reply),
-            Section::Call => self.say(sender, &Section::Here),
-            // `received` has handled these already: any packet counts for the quorum.
-            Section::Here | Section::Greeting(_) => {}
-            Section::Streak(streak) => self.effects.push_back(Effect::Streak(streak)),
-            Section::Inquire(inquire) => {
-                self.effects.push_back(Effect::Inquire(sender, inquire));
+            Section::VoteRequest(request) => {
+                self.effects.push_back(Effect::VoteRequest(sender, request))
             }
-            Section::Tell(tell) => self.effects.push_back(Effect::Tell(sender, tell)),
+            Section::VoteReply(reply) => self.vote_rounds.record(now, sender, reply),
+            Section::Ping => self.send_section(sender, &Section::Pong),
+            // `received` has handled these already: any packet counts for the quorum.
+            Section::Pong | Section::Greeting(_) => {}
+            Section::Streak(streak) => self.effects.push_back(Effect::Streak(streak)),
+            Section::StatsRequest(stats_request) => {
+                self.effects
+                    .push_back(Effect::StatsRequest(sender, stats_request));
+            }
+            Section::StatsResponse(stats_response) => self
+                .effects
+                .push_back(Effect::StatsResponse(sender, stats_response)),
             Section::History(bytes) => self.effects.push_back(Effect::History(sender, bytes)),
             Section::Watermarks(watermarks) => {
                 // Time spent in the socket during a stall is part of a watermark's age.
@@ -405,7 +411,7 @@ impl Cluster {
                     .filter(|watermark| watermark.owner != self.me)
                 {
                     watermark.age += waited;
-                    self.watermarks.hear(now, watermark);
+                    self.watermarks.record(now, watermark);
                 }
                 self.accept_watermarks(Scan::New);
             }
@@ -469,14 +475,14 @@ impl Cluster {
     }
 
     /// Sends a section to a node, if its address is known.
-    pub(crate) fn say(&mut self, to: NodeId, section: &Section) {
+    pub(crate) fn send_section(&mut self, to: NodeId, section: &Section) {
         if let Some(address) = self.address_of(to) {
             self.put(address, Way::Datagram, section);
         }
     }
 
-    /// Like [`Self::say`], but uses a stream if the section does not fit a datagram.
-    pub(crate) fn say_at_length(&mut self, to: NodeId, section: &Section) {
+    /// Like [`Self::send_section`], but uses a stream if the section does not fit a datagram.
+    pub(crate) fn send_any_size(&mut self, to: NodeId, section: &Section) {
         if let Some(address) = self.address_of(to) {
             let is_long = section.encode().len() > PAYLOAD_MAX;
             let way = if is_long { Way::Stream } else { Way::Datagram };
@@ -517,7 +523,7 @@ impl Cluster {
         let others = standbys.chain(self.senders.iter().filter(|_| to_senders));
         let others = others.filter(|name| **name != self.name);
         for id in BTreeSet::from_iter(others.filter_map(|name| self.living(name))) {
-            self.say(id, &Section::Streak(streak.clone()));
+            self.send_section(id, &Section::Streak(streak.clone()));
         }
     }
 
@@ -565,8 +571,8 @@ impl Cluster {
     }
 
     /// When the last packet arrived from any member with this name, alive or dead.
-    pub(crate) fn heard(&self, name: &str) -> Option<Time> {
-        self.peers.heard(name)
+    pub(crate) fn last_packet_at(&self, name: &str) -> Option<Time> {
+        self.peers.last_packet_at(name)
     }
 
     /// When this process had its first tick.
@@ -671,8 +677,8 @@ impl Cluster {
     }
 
     /// All known members, sorted by name.
-    pub(crate) fn seats(&self, sections: &[(&str, &Manifest)]) -> Vec<Seat> {
-        let members = self.membership.members().map(|m| Seat {
+    pub(crate) fn member_views(&self, sections: &[(&str, &Manifest)]) -> Vec<MemberView> {
+        let members = self.membership.members().map(|m| MemberView {
             id: m.id,
             name: Arc::clone(&m.name),
             address: m.address,
@@ -690,7 +696,7 @@ impl Cluster {
             release: self.release_of(m.id),
             file: self.is_file_in_effect(m.id, sections),
         });
-        let remembered = self.peers.remembered().map(|other| Seat {
+        let remembered = self.peers.remembered().map(|other| MemberView {
             id: NodeId(0),
             name: Arc::clone(&other.name),
             address: other.address,
@@ -704,9 +710,9 @@ impl Cluster {
             release: "".into(),
             file: None,
         });
-        let mut seats: Vec<Seat> = members.chain(remembered).collect();
-        seats.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
-        seats
+        let mut member_views: Vec<MemberView> = members.chain(remembered).collect();
+        member_views.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
+        member_views
     }
 
     /// Retires an origin that is no longer written to; its entries move to a live origin.
@@ -762,7 +768,7 @@ impl Cluster {
                 self.effects.push_back(Effect::Confirmed(version));
             }
             store::Output::Renamed(_, why) => {
-                self.effects.push_back(Effect::Notice(Notice::Renamed(why)));
+                self.effects.push_back(Effect::Log(LogEvent::Renamed(why)));
             }
         }
     }

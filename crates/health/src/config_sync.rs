@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Version};
 
-use crate::cluster::{Manifest, Notice};
+use crate::cluster::{LogEvent, Manifest};
 use crate::commits::Reply;
 use crate::context::Context;
 use crate::definition::{Definition, ProbeKinds, Source};
@@ -43,7 +43,7 @@ pub(crate) enum Effect {
     /// Pass this to the agent.
     Output(Output),
     /// Log this.
-    Event(Notice),
+    Event(LogEvent),
     /// Set or remove the definition that this source has for the name.
     Define(Arc<str>, Source, Option<Arc<Definition>>),
     /// The stored definition of this name is invalid in this release.

@@ -235,7 +235,7 @@ impl EventLog {
             origin: self.version.origin,
             seq: first - 1,
         };
-        let restored = Output::Past(complete_after, past);
+        let restored = Output::RestoredEvents(complete_after, past);
         self.effects.push_back(Effect::Output(restored));
         for event in lost {
             self.emit_event(event);

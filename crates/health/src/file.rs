@@ -1,8 +1,8 @@
-//! What a config file says of the whole cluster: its parts, each compared by itself.
+//! The cluster-wide settings of a config file, in parts that are compared separately.
 //!
-//! `defaults` and `targets` are one part, every other section that concerns all nodes is one more,
-//! by its name. What a part says stays as it was written, variables unexpanded, so that two nodes
-//! with one file agree whatever their environment. Does not know YAML, or which file counts.
+//! `defaults` and `targets` form one part, and each other cluster-wide section is another. Variables
+//! are not expanded, so that two nodes with the same file agree whatever their environment. Does
+//! not parse YAML or decide which node's file takes effect.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,14 +14,14 @@ use crate::definition::{self, Definition};
 use crate::scheduler::phase;
 use crate::section::Item;
 
-/// The name of the part that `defaults` and `targets` are.
+/// The name of the part that consists of `defaults` and `targets`.
 pub(crate) const TARGETS: &str = "targets";
 
 /// A config file, as it was read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct File {
-    /// What to check; `None` if there is no `targets`: then the file says nothing of it, while an
-    /// empty list takes every target away.
+    /// `None` if the file has no `targets` key, which leaves the cluster's targets as they are. An
+    /// empty list removes them all.
     pub targets: Option<Targets>,
     /// Other sections that concern all nodes, by name.
     pub sections: BTreeMap<Arc<str>, Vec<Item>>,
@@ -29,7 +29,7 @@ pub struct File {
     pub cause: Cause,
 }
 
-/// The part of a file that says what to check, encoded and indexed.
+/// The targets of a file, encoded and indexed.
 ///
 /// It consists of a few large allocations, so the event loop can clone and drop it in constant time.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -147,20 +147,20 @@ pub(crate) fn decode_entry(entry: &[u8]) -> Arc<Definition> {
 /// Why a file was read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Cause {
-    /// The process starts, or somebody wants changes to take effect.
+    /// The process has started, or an operator has requested a reload.
     #[default]
-    Asked,
-    /// Somebody wants this file to take effect, changed or not.
+    Requested,
+    /// An operator has requested that this file take effect even if it is unchanged.
     Forced,
-    /// The file changed on disk. Like [`Self::Asked`], unless this node's previous file was not in
+    /// The file changed on disk. Like [`Self::Requested`], unless this node's previous file was not in
     /// effect: the node may then be receiving versions that the cluster has already replaced.
     Changed,
-    /// The node wanted to see it again: [`crate::Output::ReadFile`].
+    /// The node has requested it with [`crate::Output::ReadFile`].
     Wanted,
 }
 
 impl From<Vec<Arc<Definition>>> for File {
-    /// A file with these targets alone, written as they are defined.
+    /// A file that contains only these targets.
     fn from(definitions: Vec<Arc<Definition>>) -> Self {
         let mut targets = Targets::new(&definitions, 0);
         targets.written = targets.sum().wrapping_add(1);

@@ -13,7 +13,7 @@ use base::{Duration, Slot, Time, Wall};
 
 use crate::alerts::after;
 use crate::definition::Definition;
-use crate::outcome::{Doubt, Reason};
+use crate::outcome::{InconclusiveReason, Reason};
 
 /// Long enough for a restart, and for the alert about a lost zone to come first.
 const GRACE: Duration = Duration::from_secs(25);
@@ -51,11 +51,11 @@ pub(crate) struct Cause {
 
 impl Cause {
     /// The cause of an inconclusive check.
-    pub(crate) fn of(doubt: Doubt, detail: Option<Arc<str>>) -> Self {
-        let reason = match (doubt, &detail) {
-            (Doubt::NothingAnswers, None) => NO_UPLINK,
-            (Doubt::NothingAnswers, Some(_)) => "node unreachable",
-            _ => doubt.words(),
+    pub(crate) fn of(inconclusive: InconclusiveReason, detail: Option<Arc<str>>) -> Self {
+        let reason = match (inconclusive, &detail) {
+            (InconclusiveReason::NothingAnswers, None) => NO_UPLINK,
+            (InconclusiveReason::NothingAnswers, Some(_)) => "node unreachable",
+            _ => inconclusive.description(),
         };
         let detail = detail.map(|text| String::from_iter(text.chars().take(DETAIL_MAX)).into());
         Self::new(reason, detail)
@@ -71,12 +71,12 @@ impl Cause {
 
     /// None of the target's zones has a live node.
     pub(crate) fn no_live_node(detail: Option<Arc<str>>) -> Self {
-        Self::new(&Reason::NoLiveNode.words(), detail)
+        Self::new(&Reason::NoLiveNode.description(), detail)
     }
 
     /// The target can be checked again, but has no result yet.
     pub(crate) fn no_result() -> Self {
-        Self::new(&Reason::Unchecked.words(), None)
+        Self::new(&Reason::Unchecked.description(), None)
     }
 
     pub(crate) fn is_no_uplink(&self) -> bool {
@@ -84,7 +84,7 @@ impl Cause {
     }
 
     pub(crate) fn is_no_live_node(&self) -> bool {
-        *self.reason == Reason::NoLiveNode.words()
+        *self.reason == Reason::NoLiveNode.description()
     }
 }
 
@@ -173,7 +173,8 @@ impl Gaps {
             self.timers.remove(&(std::mem::replace(due, sooner), slot));
             self.timers.insert((sooner, slot));
         }
-        let has_returned = !cause.is_no_live_node() && *gap.reason == Reason::NoLiveNode.words();
+        let has_returned =
+            !cause.is_no_live_node() && *gap.reason == Reason::NoLiveNode.description();
         gap.returned = has_returned.then(|| gap.returned.unwrap_or(now));
         gap.due.is_none().then_some(gap.since)
     }

@@ -40,7 +40,7 @@ pub use message::{Message, Record, Slice};
 pub use migrate::Format;
 pub use outages::{mark_partial, reconcile};
 pub use pager::{Broken, Export, Pages};
-pub use query::{Past, Question};
+pub use query::{Question, TargetHistory};
 pub use record::Note;
 pub use replicas::Replicas;
 pub use replication::STALLED;
@@ -66,9 +66,9 @@ pub enum Input {
     /// Events of this node's targets, in order.
     Notes(Vec<Note>),
     /// A message from the peer with this name.
-    Heard(Arc<str>, Vec<u8>),
+    Received(Arc<str>, Vec<u8>),
     /// A local read.
-    Ask(Question),
+    Request(Question),
     /// The current members and replicas.
     Layout(Layout),
     /// The node is running. It reports this every second, and whether all its targets that are up
@@ -88,12 +88,12 @@ pub enum Output {
     /// Send a message to the peer with this name. It may be lost.
     Send(Arc<str>, Vec<u8>),
     /// The result of a query, in the order of its targets, and the peers that did not respond.
-    Told(u64, Vec<Past>, Vec<Arc<str>>),
+    Response(u64, Vec<TargetHistory>, Vec<Arc<str>>),
 }
 
 /// The state of a node's history, for metrics, readiness and shutdown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct HistoryTotals {
     /// Targets in the file.
     pub targets: usize,
     /// Failed reads and writes.
@@ -260,8 +260,8 @@ impl History {
         }
         match input {
             Input::Notes(notes) => notes.into_iter().for_each(|note| self.note(note)),
-            Input::Heard(peer, bytes) => self.receive(&peer, &bytes),
-            Input::Ask(question) => self.start_query(question),
+            Input::Received(peer, bytes) => self.receive(&peer, &bytes),
+            Input::Request(question) => self.start_query(question),
             Input::Layout(layout) => self.set_layout(layout),
             // After a crash, the next process must find the gaps that are not stored yet.
             Input::Running(_) if self.has_unstored_absence() => self.keep_first_absence(),
@@ -307,9 +307,9 @@ impl History {
 
     /// The current state.
     #[must_use]
-    pub fn tally(&self) -> Tally {
+    pub fn totals(&self) -> HistoryTotals {
         let pager = &self.cell_store.pager;
-        Tally {
+        HistoryTotals {
             targets: self.cell_store.locations.len()
                 - usize::from(self.cell_store.find(last_run::NAME).is_some()),
             failures: pager.failures + pager.refused,
@@ -339,9 +339,9 @@ impl History {
         let now = self.now;
         if now >= self.checkpoint_at {
             // All nodes use the full minute, so that a standby writes their cells together.
-            let past = (self.wall.0 - NOTES_LAG).rem_euclid(CHECKPOINT_EVERY.as_millis() as i64);
+            let periods = (self.wall.0 - NOTES_LAG).rem_euclid(CHECKPOINT_EVERY.as_millis() as i64);
             self.checkpoint_at =
-                now + (CHECKPOINT_EVERY - Duration::from_millis(past.unsigned_abs()));
+                now + (CHECKPOINT_EVERY - Duration::from_millis(periods.unsigned_abs()));
             self.checkpoint_unless_waiting(Wall(self.wall.0 - NOTES_LAG));
         }
         self.store_gaps(false);

@@ -273,7 +273,7 @@ impl Incidents {
         if idle > STALL && self.is_watching {
             self.handle(cx, alerts::Input::StoodStill);
             self.woke_at = Some(cx.now);
-            self.doubt_outages(cx, idle);
+            self.make_outages_pending(cx, idle);
         }
     }
 

@@ -14,15 +14,15 @@ use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Ticket, Time, Version, Wall, Way};
 
-use crate::account::{Account, Findings, Missing};
 use crate::alerts::{self, AlertStatus, Fault, Message, Plan, Silence, Warning};
-use crate::cluster::Notice;
+use crate::cluster::LogEvent;
 use crate::definition::Definition;
 use crate::definition::Source;
 use crate::file::File;
 use crate::heartbeat::Heartbeat;
 pub use crate::outcome::Probed;
-use crate::outcome::{Finding, Outcome};
+use crate::outcome::{CheckResult, Outcome};
+use crate::owner_stats::{Missing, OwnerStats, RecentResults};
 use crate::pause::{Pause, Selector};
 use crate::section::{Changes, Section};
 pub use crate::status::Event;
@@ -67,15 +67,15 @@ pub enum Input {
     Leave(Duration),
     /// An operator removes a dead member permanently.
     Forget(Request, Arc<str>),
-    /// Request the owner's statistics of this target: [`Output::Told`] follows within half a
+    /// Request the owner's statistics of this target: [`Output::StatsResponse`] follows within half a
     /// second.
-    Inquire(Request, Arc<str>),
-    /// The recent outcomes requested by [`Output::Inquired`]; sent at once.
-    Tell(Inquiry, Box<Findings>),
+    StatsRequest(Request, Arc<str>),
+    /// The recent outcomes requested by [`Output::RecentResultsWanted`]; sent at once.
+    RecentResults(StatsQuery, Box<RecentResults>),
     /// Send a history message to the node with this name.
     Post(Arc<str>, Vec<u8>),
     /// Post or delete an incident notice.
-    Announce(Request, crate::announcement::Change),
+    ChangeNotice(Request, crate::notice::Change),
     /// The alerting config; sent after the first load, and when it changes.
     Alerting(Arc<Plan>),
     /// The result of delivering the message with this number.
@@ -113,8 +113,8 @@ impl Input {
                 | Self::Resume(..)
                 | Self::Drain(..)
                 | Self::Forget(..)
-                | Self::Inquire(..)
-                | Self::Announce(..)
+                | Self::StatsRequest(..)
+                | Self::ChangeNotice(..)
                 | Self::Silence(..)
                 | Self::Heartbeat(..)
         )
@@ -128,9 +128,9 @@ pub enum Output {
     Probe(Check),
     /// The stored events, oldest first; complete after this version. Emitted
     /// once, in response to [`Input::Restored`].
-    Past(Version, Vec<Event>),
+    RestoredEvents(Version, Vec<Event>),
     /// How the latest outcome was counted.
-    Judged(Slot, Finding),
+    Judged(Slot, CheckResult),
     /// Prepare the probe of this slot's target.
     Define(Slot, Arc<Definition>, Source),
     /// Drop this slot's probe.
@@ -144,10 +144,10 @@ pub enum Output {
     },
     /// A request through the API is done, and on disk where it changed anything.
     Answer(Request, Answer),
-    /// Supply the recent outcomes of this slot's target with [`Input::Tell`].
-    Inquired(Inquiry, Slot),
+    /// Supply the recent outcomes of this slot's target with [`Input::RecentResults`].
+    RecentResultsWanted(StatsQuery, Slot),
     /// The owner's statistics of a target, or why they are unavailable.
-    Told(Request, Result<Box<Account>, Missing>),
+    StatsResponse(Request, Result<Box<OwnerStats>, Missing>),
     /// A history message arrived from the node with this name.
     Posted(Arc<str>, Vec<u8>),
     /// A load is in effect, and what it changed. Each [`Input::Load`] gets one, in order.
@@ -161,13 +161,13 @@ pub enum Output {
     /// A per-zone check changed its state. It belongs in the history, but not in the event log.
     ZoneEvent(Event),
     /// This node has evaluated the overall state of a target with `each`, in place of a check.
-    Overall(Slot, Finding),
+    Overall(Slot, CheckResult),
     /// Publish this view to readers.
     View(Arc<View>),
     /// Send this to another node. A stream that can't be opened is no error.
     Send(SocketAddr, Way, Vec<u8>),
     /// Log this.
-    Notice(Box<Notice>),
+    Log(Box<LogEvent>),
     /// Notify a sink, and return the result with [`Input::Alerted`].
     Alert(Box<Message>),
     /// Test the connection to this `HOST:PORT`, and always return [`Input::Connected`].
@@ -196,14 +196,14 @@ pub struct Request(pub u64);
 
 /// A request for a target's statistics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Inquiry {
+pub struct StatsQuery {
     pub(crate) slot: Slot,
-    pub(crate) asker: Asker,
+    pub(crate) requester: Requester,
 }
 
 /// The source of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Asker {
+pub(crate) enum Requester {
     /// A reader of this node.
     Here(Request),
     /// Another node, with its request number.
@@ -223,7 +223,7 @@ pub enum Answer {
     NotFound,
     /// The target comes from the config file, which wins: the API can neither change nor delete it.
     FromFile,
-    /// A limit on targets or announcements is reached.
+    /// A limit on targets or notices is reached.
     Full,
     /// The request was accepted.
     Accepted,

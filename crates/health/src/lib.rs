@@ -1,17 +1,16 @@
-//! One whole health-checking node, pure: what is checked, when, and what the outcomes add up to.
+//! A complete health-checking node as a pure state machine: schedule, verdicts, votes and alerts.
 //!
-//! Drive it with four verbs: [`Node::new`], [`Node::handle`], [`Node::poll`] until `None`, then
+//! To drive it, call [`Node::new`], [`Node::handle`] and [`Node::poll`] until `None`, then
 //! wait until [`Node::deadline`]. Start reading at [`Node::handle`].
-//! No sockets, clocks, threads or tasks: the agent and the simulator drive the very same code.
+//! It uses no sockets, clocks or threads, so the agent and the simulator run the same code.
 //! Does not know YAML, HTTP or how a probe is made.
 
-mod account;
 mod active_checks;
 mod alerts;
-pub mod announcement;
 mod catalogue;
 mod clock;
 mod cluster;
+mod cluster_view;
 mod commits;
 mod config_sync;
 mod context;
@@ -19,7 +18,6 @@ mod defect;
 pub mod definition;
 mod event_log;
 mod file;
-mod fleet;
 mod gaps;
 mod heartbeat;
 pub mod history;
@@ -28,10 +26,12 @@ mod input;
 mod lifecycle;
 mod log_limiter;
 mod node;
+pub mod notice;
 mod origins;
 mod orphans;
 mod outcome;
 mod overall;
+mod owner_stats;
 mod pause;
 mod pause_store;
 mod pending;
@@ -64,13 +64,13 @@ pub mod packet {
     pub use crate::cluster::{Responder, contents, is_urgent};
 }
 
-/// Who owns what, computed offline.
+/// The assignment of targets to nodes, for use without a running cluster.
 pub mod owners {
     pub use ownership::{Member, Standing, WEIGHT_MAX, order};
 }
 
-pub use account::{Account, Explanation, Findings, Missing, Past};
-/// Who is told of what.
+pub use owner_stats::{CheckRecord, Explanation, Missing, OwnerStats, RecentResults};
+/// The types of alerts, sinks and silences.
 pub mod alerting {
     pub use crate::alerts::{
         Act, AlertStatus, Answer, End, Failure, Fault, Graph, Incident, Item, Kind, Matcher,
@@ -79,8 +79,9 @@ pub mod alerting {
     };
 }
 pub use cluster::{
-    ClusterConfig, ClusterError, Dropped, Notice, WIRE, WIRE_OLDEST, votes_in_words,
+    ClusterConfig, ClusterError, Dropped, LogEvent, WIRE, WIRE_OLDEST, format_votes,
 };
+pub use cluster_view::{Accusation, ClusterView, Freshness, MemberView, Vote, Votes};
 pub use defect::{Defect, HAS_DEFECTS};
 pub use definition::{
     Alerting, Definition, DefinitionError, DownIf, Locations, ProbeKinds, ProbeSpec, Push, Rule,
@@ -89,13 +90,13 @@ pub use definition::{
     zone_check_name,
 };
 pub use file::{Cause, File, Targets};
-pub use fleet::{Accusation, Fleet, Freshness, Seat, Vote, Votes};
 pub use heartbeat::{Calendar, FIRST_HEARTBEAT, Heartbeat};
 pub use input::{
-    Answer, Batch, Check, Diff, Event, Input, Inquiry, Key, Output, Probed, Record, Request, Write,
+    Answer, Batch, Check, Diff, Event, Input, Key, Output, Probed, Record, Request, StatsQuery,
+    Write,
 };
-pub use node::{Config, ConfigError, Node, Tally};
-pub use outcome::{Doubt, Finding, Outcome, Phase, Phases, Reason, TlsFallback};
+pub use node::{Config, ConfigError, Node, Totals};
+pub use outcome::{CheckResult, InconclusiveReason, Outcome, Phase, Phases, Reason, TlsFallback};
 pub use pause::{Pause, Pauses, Selector};
 pub use reach::Reach;
 pub use record::count_on_under;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ownership::{Change, Standing};
 
-use crate::cluster::Notice;
+use crate::cluster::LogEvent;
 use crate::context::Context;
 use crate::verdicts::Verdicts;
 
@@ -65,11 +65,11 @@ impl LogLimiter {
     }
 
     /// Ends the second, and returns its summaries.
-    pub(crate) fn flush(&mut self) -> impl Iterator<Item = Notice> + use<> {
+    pub(crate) fn flush(&mut self) -> impl Iterator<Item = LogEvent> + use<> {
         let Self { events, moved } = std::mem::take(self);
         let moved = moved
             .into_iter()
-            .map(|((is_taken, other, why), (count, first))| Notice::Moved {
+            .map(|((is_taken, other, why), (count, first))| LogEvent::Moved {
                 is_taken,
                 other,
                 why,
@@ -77,6 +77,6 @@ impl LogLimiter {
                 first,
             });
         let count = events.saturating_sub(EVENTS_MAX);
-        moved.chain((count > 0).then_some(Notice::Untold { count }))
+        moved.chain((count > 0).then_some(LogEvent::Untold { count }))
     }
 }

@@ -16,10 +16,8 @@ use std::sync::Arc;
 
 use base::{Slot, Time};
 
-use crate::account::Explanation;
 use crate::active_checks::Role;
 use crate::alerts::{self, Key};
-use crate::announcement::Ledger;
 use crate::cluster::{Cluster, Dropped, Known, Responder, Section, status_key};
 use crate::commits::{Commits, Reply};
 use crate::config_sync::ConfigSync;
@@ -29,8 +27,10 @@ use crate::incidents::Incidents;
 use crate::input::{Answer, Input, Output, Probed, Request};
 use crate::lifecycle::Lifecycle;
 use crate::log_limiter::LogLimiter;
+use crate::notice::Ledger;
 use crate::origins::{self, Origins};
 use crate::orphans::Orphans;
+use crate::owner_stats::Explanation;
 use crate::pause_store::PauseStore;
 use crate::push_targets::PushTargets;
 use crate::row::Row;
@@ -40,7 +40,7 @@ use crate::stats_requests::{self, StatsRequests};
 use crate::uplink::{self, Witness};
 use crate::verdicts::Verdicts;
 use crate::view::View;
-pub use config::{Config, ConfigError, Tally};
+pub use config::{Config, ConfigError, Totals};
 
 /// One node.
 #[derive(Debug)]
@@ -54,7 +54,7 @@ pub struct Node {
     incidents: Box<Incidents>,
     push_targets: PushTargets,
     pauses: PauseStore,
-    announcements: Ledger,
+    notices: Ledger,
     events: EventLog,
     stats: StatsRequests,
     origins: Origins,
@@ -99,7 +99,7 @@ impl Node {
             incidents: Box::new(incidents),
             push_targets: PushTargets::new(config.calendar),
             pauses: PauseStore::default(),
-            announcements: Ledger::default(),
+            notices: Ledger::default(),
             events: EventLog::new(config.fresh_origin),
             stats: StatsRequests::default(),
             origins: Origins::default(),
@@ -142,7 +142,7 @@ impl Node {
         match input {
             Input::Restored(records) => self.restore(records),
             Input::WallClock(wall) => {
-                if self.shared.clock.hear(now, wall) {
+                if self.shared.clock.record(now, wall) {
                     self.scheduler.clock_jumped(now, &self.shared.clock);
                     self.push_targets.clock_jumped(&self.shared.context());
                 }
@@ -190,22 +190,22 @@ impl Node {
                 self.lifecycle.leave(cx, within);
                 self.alert(alerts::Input::Stopping);
             }
-            Input::Inquire(request, name) => {
+            Input::StatsRequest(request, name) => {
                 self.outputs.extend(self.stats.request(cx, request, name))
             }
-            Input::Tell(inquiry, findings) => {
-                let stats = (*findings, self.explain(inquiry.slot));
+            Input::RecentResults(query, results) => {
+                let stats = (*results, self.explain(query.slot));
                 let cx = &mut self.shared.context();
                 self.outputs
-                    .extend(stats_requests::complete(cx, &self.verdicts, inquiry, stats));
+                    .extend(stats_requests::complete(cx, &self.verdicts, query, stats));
             }
             Input::Post(to, bytes) => {
                 if let Some(peer) = cx.cluster.living(&to) {
-                    cx.cluster.say_at_length(peer, &Section::History(bytes));
+                    cx.cluster.send_any_size(peer, &Section::History(bytes));
                 }
             }
-            Input::Announce(request, change) => {
-                let reply = self.announcements.write(cx, change);
+            Input::ChangeNotice(request, change) => {
+                let reply = self.notices.write(cx, change);
                 self.reply(request, reply);
             }
             Input::Alerting(plan) => {
@@ -321,8 +321,8 @@ impl Node {
         if !open.writes.is_empty() {
             open.writes.extend(self.events.take_counter());
         }
-        open.announcements = self.announcements.take_changed();
-        open.fleet = cluster_view;
+        open.notices = self.notices.take_changed();
+        open.cluster_view = cluster_view;
         let version = self.shared.cluster.store.version().unwrap_or_default();
         if let Some(persist) = self.shared.staging.seal(version) {
             if let Output::Persist { batch, .. } = persist {
@@ -377,10 +377,10 @@ impl Node {
 
     /// Counters of the node's own work.
     #[must_use]
-    pub fn tally(&self) -> Tally {
-        Tally {
+    pub fn totals(&self) -> Totals {
+        Totals {
             unreadable: self.unreadable,
-            ..self.scheduler.tally()
+            ..self.scheduler.totals()
         }
     }
 

@@ -1,29 +1,28 @@
-//! What one probe yielded, and the closed list of reasons.
+//! The outcome of one probe, and the fixed list of reasons for a failure.
 //!
-//! A reason has a stable code (for programs) and stable words (for people); what differs from
-//! check to check (addresses, dates, what was expected) stands in the outcome's `detail`.
-//! Does not know how a probe is made.
+//! A reason has a stable code for programs and a stable description for people. Values that vary,
+//! such as addresses and dates, are in the outcome's `detail`.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use base::{Duration, Slot, Ticket, Wall};
 
-/// What one probe yielded.
+/// The result of one probe, with its timings and details.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
     /// Passed, failed or inconclusive.
-    pub finding: Finding,
-    /// How long each step took.
+    pub result: CheckResult,
+    /// The duration of each phase.
     pub phases: Phases,
-    /// What differs from check to check: "expected 200-299". When passed, what is worth knowing all
-    /// the same, such as an address that did not answer; mostly `None`.
+    /// Values that explain the result, such as "expected 200-299". After a pass it is usually `None`,
+    /// but may name an address that did not respond.
     pub detail: Option<Arc<str>>,
-    /// The address that was asked, once there was one.
+    /// The address that was probed, if the name was resolved.
     pub address: Option<IpAddr>,
-    /// The status of an HTTP answer.
+    /// The status code of an HTTP response.
     pub http_status: Option<u16>,
-    /// When the verified path of certificates ends; without verification, the server's own.
+    /// The earliest expiry in the verified chain; without verification, that of the server's certificate.
     pub cert_expiry: Option<Wall>,
     /// Set if a connection needed the OpenSSL fallback.
     pub tls_fallback: Option<Arc<TlsFallback>>,
@@ -39,11 +38,11 @@ pub struct TlsFallback {
 }
 
 impl Outcome {
-    /// An outcome with nothing but its finding.
+    /// An outcome without timings or details.
     #[must_use]
-    pub fn new(finding: Finding) -> Self {
+    pub fn new(result: CheckResult) -> Self {
         Self {
-            finding,
+            result,
             phases: Phases::default(),
             detail: None,
             address: None,
@@ -54,29 +53,29 @@ impl Outcome {
     }
 }
 
-/// The three ways in which a probe ends.
+/// Whether a check passed, failed or was inconclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Finding {
-    /// The target answered as expected.
+pub enum CheckResult {
+    /// The target responded as expected.
     Passed,
-    /// It did not.
+    /// The target did not respond as expected.
     Failed(Reason),
-    /// The checker could not tell: says more about the checker than about the target.
-    Inconclusive(Doubt),
+    /// A problem on the checking node prevented a result.
+    Inconclusive(InconclusiveReason),
 }
 
-/// A step of a probe, in blackbox_exporter's words.
+/// A phase of a probe, named as in blackbox_exporter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Phase {
-    /// Name to address.
+    /// Name resolution.
     Resolve,
     /// TCP handshake.
     Connect,
     /// TLS handshake.
     Tls,
-    /// Request sent, first byte of the answer awaited.
+    /// From sending the request until the first byte of the response.
     Processing,
-    /// The rest of the answer.
+    /// Reading the rest of the response.
     Transfer,
 }
 
@@ -105,7 +104,7 @@ impl Phase {
 
 /// How long each phase took, in microseconds; 0 for a phase that did not happen.
 ///
-/// Redirects add up. 32 bits hold 71 minutes; longer is cut.
+/// The phases of redirects are added up. A value saturates at 71 minutes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Phases(pub [u32; 5]);
 
@@ -123,17 +122,17 @@ impl Phases {
         Duration::from_micros(self.0[phase as usize] as u64)
     }
 
-    /// All phases together.
+    /// The sum of all phases.
     #[must_use]
     pub fn total(&self) -> Duration {
         Duration::from_micros(self.0.iter().map(|&p| u64::from(p)).sum())
     }
 }
 
-/// Why a probe failed. The list only grows; codes are stored and never change their meaning.
+/// Why a probe failed. Codes are stored, so none may be removed or change its meaning.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Reason {
-    /// No reason: the target passed, or nothing was found out yet.
+    /// The target passed, or has not been checked yet.
     #[default]
     None,
     /// The connection was refused.
@@ -142,35 +141,35 @@ pub enum Reason {
     Reset,
     /// No route, or a router said that the host can't be reached.
     Unreachable,
-    /// Nothing came in time, in this phase.
+    /// The probe timed out in this phase.
     Timeout(Phase),
     /// The name does not exist.
     NameNotFound,
-    /// The name servers tell of other names, but answer with an error for this one.
+    /// The name servers resolve other names, but return an error for this one.
     NameServer,
-    /// The connection was closed before the answer was complete.
+    /// The connection was closed before the response was complete.
     ClosedEarly,
-    /// The answer is not HTTP.
+    /// The response is not HTTP.
     NotHttp,
     /// The status is not among the expected ones.
     Status(u16),
     /// The body does not match (or matches what it must not).
     BodyMismatch,
-    /// The JSON in the body does not say what is expected.
+    /// The JSON body does not satisfy a condition.
     JsonMismatch,
     /// A header is missing or does not match.
     HeaderMismatch,
-    /// The body, or the head, is longer than the limit.
+    /// The body or the headers exceed the limit.
     TooLarge,
-    /// Redirected in a circle, or more often than allowed.
+    /// A redirect loop, or more redirects than allowed.
     RedirectLoop,
-    /// A redirect leads nowhere that can be asked.
+    /// A redirect has a missing or unsupported location.
     BadRedirect,
-    /// The certificate's time is over.
+    /// The certificate has expired.
     CertExpired,
-    /// The certificate's time has not come.
+    /// The certificate is not valid yet.
     CertNotYetValid,
-    /// The certificate ends sooner than the target demands.
+    /// The certificate expires within `cert_valid_for`.
     CertExpiresSoon,
     /// The certificate is for other names.
     CertWrongHost,
@@ -178,27 +177,27 @@ pub enum Reason {
     CertUntrusted,
     /// The server sent a certificate without the one that signed it.
     CertIncompleteChain,
-    /// Any other fault of a certificate.
+    /// Any other certificate error.
     CertInvalid,
-    /// The peer does not speak TLS, or no version or cipher is shared.
+    /// The server does not support TLS, or shares no version or cipher suite.
     TlsHandshake,
-    /// The address lies in a denied range.
+    /// The address is in a denied range.
     Denied,
-    /// The TCP dialogue went otherwise than expected.
+    /// A step of a `dialogue` received unexpected data.
     Unexpected,
-    /// The probe can't be made as it is defined: a secret, file or pattern can't be read here.
+    /// The probe cannot run on this node, because a secret, file or pattern is unreadable.
     Unable,
-    /// The owner sees it fail, and too few others could say the same.
+    /// The check fails on the owner, but too few other nodes have confirmed it.
     Unconfirmed,
-    /// The target was deleted or renamed while it was down; only events say so.
+    /// The target was deleted or renamed while it was down. Only events have this reason.
     Deleted,
-    /// No heartbeat came in time.
+    /// No heartbeat arrived in time.
     Missed,
-    /// The target told that it failed.
+    /// The job reported a failure.
     Reported,
-    /// A program ended with this status.
+    /// A plugin exited with this status.
     Exit(u8),
-    /// The health service says that it does not serve.
+    /// The gRPC health service returned `NOT_SERVING`.
     NotServing,
     /// No node of the target's zones is alive. Each node derives this; it is never stored.
     NoLiveNode,
@@ -251,13 +250,13 @@ impl Reason {
             | Self::LoginFailed
             | Self::QueryFailed
             | Self::Unchecked
-            | Self::NotServing => self.words().replace(' ', "_"),
+            | Self::NotServing => self.description().replace(' ', "_"),
         }
     }
 
-    /// The reason for people: "refused", "timeout in connect", "status 503".
+    /// The description for people: "refused", "timeout in connect", "status 503".
     #[must_use]
-    pub fn words(self) -> String {
+    pub fn description(self) -> String {
         match self {
             Self::Timeout(phase) => format!("timeout in {}", phase.name()),
             Self::Status(status) => format!("status {status}"),
@@ -308,8 +307,8 @@ impl Reason {
         }
     }
 
-    /// Whether this failure proves that nothing at all came back, as when the checker's own
-    /// uplink is cut.
+    /// Whether no packet came back at all, which also happens when the checking node has lost its
+    /// uplink.
     #[must_use]
     pub const fn is_silent(self) -> bool {
         matches!(
@@ -324,14 +323,13 @@ impl Reason {
         self.is_silent() || matches!(self, Self::Timeout(_))
     }
 
-    /// Whether it is another kind of failure: a timeout in another phase, or another status, is the
-    /// same kind.
+    /// Whether the two reasons differ by more than a timeout's phase or a status code.
     #[must_use]
     pub fn is_other_kind(self, than: Self) -> bool {
         self.to_stored() & 0xff != than.to_stored() & 0xff
     }
 
-    /// What a status or a packet stores: a number that keeps its meaning for ever.
+    /// The stable number that represents the reason on disk and in packets.
     #[must_use]
     pub fn to_stored(self) -> u32 {
         let (kind, argument) = match self {
@@ -426,10 +424,10 @@ impl Reason {
     }
 }
 
-/// Why an outcome says more about the checker than about the target.
+/// The problem on the checking node that made a check inconclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Doubt {
-    /// The checker's own loop was late while the probe waited.
+pub enum InconclusiveReason {
+    /// The node stalled during the probe.
     Late,
     /// No file descriptor was left.
     Descriptors,
@@ -439,14 +437,14 @@ pub enum Doubt {
     NothingAnswers,
     /// This node lacks what the probe needs: a secret, a file, an environment variable.
     Unable,
-    /// The name servers of this node don't answer.
+    /// The node's name servers do not respond.
     NameServer,
-    /// A heartbeat may have come while nobody listened: the next one will tell.
+    /// A heartbeat may have been sent while no node was listening, so the next one is awaited.
     Waiting,
 }
 
-impl Doubt {
-    /// All doubts.
+impl InconclusiveReason {
+    /// All reasons.
     pub const ALL: [Self; 7] = [
         Self::Late,
         Self::Descriptors,
@@ -457,9 +455,9 @@ impl Doubt {
         Self::Waiting,
     ];
 
-    /// The doubt for people.
+    /// The description for people.
     #[must_use]
-    pub const fn words(self) -> &'static str {
+    pub const fn description(self) -> &'static str {
         match self {
             Self::Late => "checker late",
             Self::Descriptors => "no file descriptor left",
@@ -472,20 +470,20 @@ impl Doubt {
     }
 }
 
-/// A probe that came back.
+/// A finished probe, as the agent reports it to the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Probed {
-    /// Which target.
+    /// The target.
     pub slot: Slot,
-    /// As given with the check.
+    /// The ticket of the check that started the probe.
     pub ticket: Ticket,
     /// What the probe found.
-    pub finding: Finding,
-    /// How long the checker's own loop stood still while the probe waited.
+    pub result: CheckResult,
+    /// How long the node stalled during the probe.
     pub late: Duration,
-    /// The time that the probe had.
+    /// The probe's timeout.
     pub timeout: Duration,
-    /// The target's address is on this machine: no uplink can be at fault.
+    /// The target's address is on this machine, so the uplink cannot cause a failure.
     pub local: bool,
     /// The address that was probed, if there was one.
     pub address: Option<IpAddr>,
@@ -495,7 +493,7 @@ pub struct Probed {
     pub latency: Option<Duration>,
     /// When the certificate expires, if the probe saw one.
     pub cert_expiry: Option<Wall>,
-    /// What differs from check to check.
+    /// Values that explain the result.
     pub detail: Option<Arc<str>>,
 }
 
@@ -522,11 +520,14 @@ mod tests {
     fn codes_are_single_words_and_words_are_for_people() {
         assert_eq!(Reason::Timeout(Phase::Connect).code(), "timeout_connect");
         assert_eq!(
-            Reason::Timeout(Phase::Connect).words(),
+            Reason::Timeout(Phase::Connect).description(),
             "timeout in connect"
         );
         assert_eq!(Reason::Status(503).code(), "status_503");
-        assert_eq!(Reason::CertWrongHost.words(), "certificate for wrong host");
+        assert_eq!(
+            Reason::CertWrongHost.description(),
+            "certificate for wrong host"
+        );
         for reason in every_reason() {
             assert!(!reason.code().contains(' '), "{reason:?}");
         }

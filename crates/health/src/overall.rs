@@ -107,8 +107,10 @@ pub(crate) fn describe(zones: &[ZoneState<'_>]) -> Option<Arc<str>> {
                 it.zone
             };
             match (title, it.trace_id) {
-                ("down", Some(id)) => format!("{zone} ({}; trace id {id:032x})", it.reason.words()),
-                ("down", None) => format!("{zone} ({})", it.reason.words()),
+                ("down", Some(id)) => {
+                    format!("{zone} ({}; trace id {id:032x})", it.reason.description())
+                }
+                ("down", None) => format!("{zone} ({})", it.reason.description()),
                 _ => zone.to_owned(),
             }
         });

@@ -33,7 +33,7 @@ impl View {
             // The token of a node that has not written anything yet.
             return Reach::Shown;
         }
-        let Some(fleet) = self.cluster() else {
+        let Some(cluster_view) = self.cluster() else {
             // A view built directly from rows, without cluster state.
             let own = self.version;
             return match own.origin == write.origin {
@@ -46,10 +46,14 @@ impl View {
             };
         };
         // In older releases, a standalone node numbered its writes with its event counter.
-        if fleet.own.origin == write.origin && write.seq <= fleet.own.seq {
+        if cluster_view.own.origin == write.origin && write.seq <= cluster_view.own.seq {
             return Reach::Shown;
         }
-        let origins = fleet.seen.seen.iter().chain(&fleet.seen.retired);
+        let origins = cluster_view
+            .seen
+            .seen
+            .iter()
+            .chain(&cluster_view.seen.retired);
         let mut of_origin = origins.filter(|(origin, _)| *origin == write.origin);
         match of_origin.next() {
             Some((_, seen)) if seen.has(write.seq) => Reach::Shown,
@@ -69,7 +73,7 @@ mod tests {
     use base::Origin;
 
     use super::*;
-    use crate::fleet::Fleet;
+    use crate::cluster_view::ClusterView;
 
     const ANN: Origin = Origin(1);
     const BOB: Origin = Origin(2);
@@ -87,9 +91,9 @@ mod tests {
             seen: vec![(ANN, anns)],
             retired: vec![(BOB, store::Seen::up_to(5))],
         };
-        View::empty().with_cluster(Arc::new(Fleet {
+        View::empty().with_cluster(Arc::new(ClusterView {
             seen: seen.into(),
-            ..Fleet::default()
+            ..ClusterView::default()
         }))
     }
 
@@ -117,11 +121,11 @@ mod tests {
 
     #[test]
     fn a_write_by_a_standalone_node_of_an_older_release_is_shown() {
-        let fleet = Fleet {
+        let cluster_view = ClusterView {
             own: write(BOB, 3),
-            ..Fleet::default()
+            ..ClusterView::default()
         };
-        let view = View::empty().with_cluster(Arc::new(fleet));
+        let view = View::empty().with_cluster(Arc::new(cluster_view));
         assert_eq!(view.reach(write(BOB, 3)), Reach::Shown);
         assert_eq!(view.reach(write(BOB, 4)), Reach::Unknown);
     }

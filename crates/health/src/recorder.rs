@@ -8,7 +8,7 @@ use std::sync::Arc;
 use base::{Duration, Slot, Wall};
 
 use crate::history::{Note, Seen, Terms, name_of};
-use crate::{Definition, Event, Finding, Node, Reason, Row, Seat, State};
+use crate::{CheckResult, Definition, Event, MemberView, Node, Reason, Row, State};
 
 const APDEX_THRESHOLD: Duration = Duration::from_millis(500);
 /// How late a result may be before the time since the previous one counts as unobserved.
@@ -20,7 +20,7 @@ pub struct Recorder {
     notes: Vec<Note>,
     is_urgent: bool,
     /// The members as last seen. Owners change together with them.
-    members: Arc<[Seat]>,
+    members: Arc<[MemberView]>,
     /// In a cluster: whether the history regards this node as a slot's owner, and how long a state
     /// that it inherits is valid.
     owned: BTreeMap<Slot, (bool, Duration)>,
@@ -79,7 +79,7 @@ impl Recorder {
         &mut self,
         node: &Node,
         slot: Slot,
-        (at, finding, took): (Wall, Finding, Duration),
+        (at, result, took): (Wall, CheckResult, Duration),
         is_maintained: impl Fn(&Row) -> bool,
     ) {
         if !node.owns(slot) {
@@ -101,8 +101,8 @@ impl Recorder {
         let seen = Seen {
             at,
             state: counted(row.state(), row.is_outage()),
-            passed: (finding == Finding::Passed).then_some(took),
-            counts: !matches!(finding, Finding::Inconclusive(_)) && !is_excused,
+            passed: (result == CheckResult::Passed).then_some(took),
+            counts: !matches!(result, CheckResult::Inconclusive(_)) && !is_excused,
             is_excused,
         };
         self.notes.push(Note::Seen(slot, seen));
@@ -111,7 +111,9 @@ impl Recorder {
     /// Moves recording together with ownership, without waiting for a check that may be hours away.
     pub fn follow_owners(&mut self, node: &Node, now: Wall, is_maintained: impl Fn(&Row) -> bool) {
         let view = node.view();
-        let members = view.fleet().map(|fleet| &fleet.members);
+        let members = view
+            .cluster_view()
+            .map(|cluster_view| &cluster_view.members);
         if let Some(members) = members.filter(|it| !Arc::ptr_eq(it, &self.members)) {
             (self.members, self.is_urgent) = (Arc::clone(members), true);
             let owned = self.owned.iter();

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Wall, hash64};
 
+use crate::cluster_view::Votes;
 use crate::definition::Source;
 use crate::definition::{self, Definition, Locations};
-use crate::fleet::Votes;
 use crate::heartbeat::FIRST_HEARTBEAT;
 use crate::outcome::Reason;
 use crate::record;
@@ -350,8 +350,8 @@ impl Row {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster_view::Vote;
     use crate::definition::{ProbeSpec, encode};
-    use crate::fleet::Vote;
     use crate::testing::definition;
 
     /// Definitions that differ in every field that a row reads without decoding.

@@ -28,7 +28,7 @@ pub(crate) const fn place(slot: Slot) -> (usize, usize) {
 
 /// Reserves capacity for a slot plus an eighth. Doubling would waste too much memory in vectors
 /// that have one element per target.
-pub(crate) fn make_room<T>(entries: &mut Vec<T>, slot: Slot) {
+pub(crate) fn grow_to<T>(entries: &mut Vec<T>, slot: Slot) {
     let needed = slot.index() + 1;
     if needed > entries.capacity() {
         let room = needed + (needed / 8).max(64);
@@ -44,20 +44,20 @@ impl Rows {
     }
 
     /// The number of slots in all chunks.
-    pub(crate) const fn room(&self) -> usize {
+    pub(crate) const fn capacity(&self) -> usize {
         self.chunks.len() * CHUNK
     }
 
     /// Sets or removes the row in a slot, and returns the previous one.
     pub(crate) fn set(&mut self, slot: Slot, row: Option<Row>) -> Option<Row> {
         let (chunk, at) = place(slot);
-        self.make_room(chunk);
+        self.grow_to(chunk);
         std::mem::replace(&mut Arc::make_mut(&mut self.chunks[chunk])[at], row)
     }
 
     /// Shares one chunk of `from`.
     pub(crate) fn take_chunk(&mut self, chunk: usize, from: &Self) {
-        self.make_room(chunk);
+        self.grow_to(chunk);
         self.chunks[chunk] = Arc::clone(&from.chunks[chunk]);
     }
 
@@ -66,7 +66,7 @@ impl Rows {
         self.chunks.get(chunk).map(Arc::as_ptr) == other.chunks.get(chunk).map(Arc::as_ptr)
     }
 
-    fn make_room(&mut self, chunk: usize) {
+    fn grow_to(&mut self, chunk: usize) {
         while self.chunks.len() <= chunk {
             self.chunks.push(Arc::new([const { None }; CHUNK]));
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use base::{Version, Wall};
 
-use crate::cluster::{Cluster, ClusterConfig, Known, Notice};
+use crate::cluster::{Cluster, ClusterConfig, Known, LogEvent};
 use crate::config_sync::ConfigSync;
 use crate::definition::{self, Definition};
 use crate::input::{Event, Key, Record};
@@ -72,7 +72,10 @@ impl Saved {
     }
 
     /// Builds the cluster, perhaps of one, and an event if the disk is a copy of another node's.
-    pub(crate) fn take_cluster(&mut self, mut config: ClusterConfig) -> (Cluster, Option<Notice>) {
+    pub(crate) fn take_cluster(
+        &mut self,
+        mut config: ClusterConfig,
+    ) -> (Cluster, Option<LogEvent>) {
         let mut known = self
             .members
             .take()
@@ -88,7 +91,7 @@ impl Saved {
         }
         let (known, copied) = known.at_home(&config.name, config.address, config.fresh_id);
         let cluster = Cluster::new(&config, known, std::mem::take(&mut self.store));
-        let copied = copied.map(|home| Notice::CopiedDisk {
+        let copied = copied.map(|home| LogEvent::CopiedDisk {
             name: home.name,
             address: home.address,
         });

@@ -24,13 +24,13 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
 
-use crate::Tally;
-use crate::account::Explanation;
+use crate::Totals;
 use crate::active_checks::{ActiveCheck, Role};
 use crate::clock::{NodeClock, NodeTime};
+use crate::cluster_view::Owned;
 use crate::context::Context;
-use crate::fleet::Owned;
 use crate::input::{Output, Write};
+use crate::owner_stats::Explanation;
 use crate::row::Row;
 use crate::slice::Slice;
 use crate::status::State;
@@ -103,7 +103,7 @@ pub(crate) struct Scheduler {
     /// Members under suspicion.
     suspects: BTreeSet<Arc<str>>,
     is_stopping: bool,
-    tally: Tally,
+    totals: Totals,
     effects: VecDeque<Effect>,
 }
 
@@ -131,7 +131,7 @@ impl Scheduler {
             drops,
             suspects: BTreeSet::new(),
             is_stopping: false,
-            tally: Tally::default(),
+            totals: Totals::default(),
             effects: VecDeque::new(),
         }
     }
@@ -198,11 +198,11 @@ impl Scheduler {
         self.is_stopping
     }
 
-    pub(crate) fn tally(&self) -> Tally {
-        Tally {
+    pub(crate) fn totals(&self) -> Totals {
+        Totals {
             in_flight: self.pace.in_flight,
             waiting: self.pace.waiting(),
-            ..self.tally
+            ..self.totals
         }
     }
 

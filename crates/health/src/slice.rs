@@ -21,9 +21,9 @@ impl Slice {
 
     /// Whether one more target may be handled, which is then counted.
     pub(crate) const fn take(&mut self) -> bool {
-        let has_room = self.left > 0;
+        let has_capacity = self.left > 0;
         self.left = self.left.saturating_sub(1);
-        has_room
+        has_capacity
     }
 
     /// Like [`Self::take`], for a target that is only read.

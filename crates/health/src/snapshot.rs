@@ -1,4 +1,4 @@
-//! The component that paces the views, and builds their [`Fleet`] snapshot a few times a second while
+//! The component that paces the views, and builds their [`ClusterView`] snapshot a few times a second while
 //! the cluster changes.
 
 use std::collections::BTreeMap;
@@ -7,10 +7,10 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Time, Version};
 
 use crate::cluster::Cluster;
+use crate::cluster_view::{AcceptedWatermark, Basis, ClusterView, MemberView};
 use crate::config_sync::ConfigSync;
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::fleet::{AcceptedWatermark, Basis, Fleet, Seat};
 use crate::rows::Rows;
 use crate::staging::Staging;
 
@@ -28,7 +28,7 @@ pub(crate) struct Snapshot {
     are_members_old: bool,
     /// The earliest time for the next snapshot.
     due: Time,
-    members: Arc<[Seat]>,
+    members: Arc<[MemberView]>,
     watermarks: BTreeMap<(u16, Duration, Basis), (NodeId, AcceptedWatermark)>,
     /// The store's change counter when it was last polled.
     growths: u64,
@@ -60,7 +60,7 @@ impl Snapshot {
     pub(crate) fn start_view(&mut self, now: Time, staging: &Staging, rows: &Rows) -> bool {
         let is_due = staging.is_ready() && (now >= self.view_at || staging.is_awaited());
         if is_due {
-            let rows = u32::try_from(rows.room()).unwrap_or(u32::MAX);
+            let rows = u32::try_from(rows.capacity()).unwrap_or(u32::MAX);
             self.view_at = now + self.view_every.max(VIEW_PER_ROW * rows);
         }
         is_due
@@ -94,7 +94,7 @@ impl Snapshot {
         let mut updates = Vec::new();
         if std::mem::take(&mut self.are_members_old) {
             self.members = cluster
-                .seats(&Vec::from_iter(config.section_manifests()))
+                .member_views(&Vec::from_iter(config.section_manifests()))
                 .into();
             self.watermarks.clear();
             let held = cluster.watermarks.held();
@@ -136,7 +136,7 @@ impl Snapshot {
         cx: &mut Context<'_>,
         config: &ConfigSync,
         own: Version,
-    ) -> Option<Arc<Fleet>> {
+    ) -> Option<Arc<ClusterView>> {
         let now = cx.now;
         // A superseded write changes no row, but a reader may be waiting for its version.
         let growths = cx.cluster.store.growths();
@@ -147,7 +147,7 @@ impl Snapshot {
         (self.is_old, self.due) = (false, now + EVERY);
         self.take_watermarks(cx.cluster, config);
         let accepted = self.watermarks.iter();
-        let fleet = Fleet {
+        let cluster_view = ClusterView {
             me: Arc::clone(&cx.cluster.name),
             is_alone: cx.is_alone,
             members: Arc::clone(&self.members),
@@ -161,6 +161,6 @@ impl Snapshot {
             version: cx.cluster.store.version().unwrap_or_default(),
             own,
         };
-        Some(Arc::new(fleet))
+        Some(Arc::new(cluster_view))
     }
 }

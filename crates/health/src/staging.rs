@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use base::{Slot, Version};
 
-use crate::announcement::Announcement;
-use crate::fleet::{Fleet, Owned};
+use crate::cluster_view::{ClusterView, Owned};
 use crate::input::{Answer, Batch, Diff, Event, Output, Request, Write};
+use crate::notice::Notice;
 use crate::pause::Pauses;
 use crate::row::Row;
 use crate::rows::{Rows, place};
@@ -29,8 +29,8 @@ pub(crate) struct Stage {
     pub(crate) loaded: Vec<Diff>,
     pub(crate) owners: Vec<(Slot, Owned)>,
     pub(crate) pauses: Option<Arc<Pauses>>,
-    pub(crate) fleet: Option<Arc<Fleet>>,
-    pub(crate) announcements: Option<Arc<[Announcement]>>,
+    pub(crate) cluster_view: Option<Arc<ClusterView>>,
+    pub(crate) notices: Option<Arc<[Notice]>>,
     pub(crate) writes: Vec<Write>,
 }
 
@@ -43,8 +43,8 @@ impl Stage {
             loaded,
             owners,
             pauses,
-            fleet,
-            announcements,
+            cluster_view,
+            notices,
             writes,
         } = self;
         changes.is_empty()
@@ -53,8 +53,8 @@ impl Stage {
             && loaded.is_empty()
             && owners.is_empty()
             && pauses.is_none()
-            && fleet.is_none()
-            && announcements.is_none()
+            && cluster_view.is_none()
+            && notices.is_none()
             && writes.is_empty()
     }
 
@@ -70,8 +70,8 @@ impl Stage {
         self.loaded.extend(later.loaded);
         self.owners.extend(later.owners);
         self.pauses = later.pauses.or(self.pauses.take());
-        self.fleet = later.fleet.or(self.fleet.take());
-        self.announcements = later.announcements.or(self.announcements.take());
+        self.cluster_view = later.cluster_view.or(self.cluster_view.take());
+        self.notices = later.notices.or(self.notices.take());
     }
 }
 
@@ -199,8 +199,8 @@ impl Staging {
         let has_changed = !ready.changes.is_empty()
             || !ready.owners.is_empty()
             || ready.pauses.is_some()
-            || ready.fleet.is_some()
-            || ready.announcements.is_some()
+            || ready.cluster_view.is_some()
+            || ready.notices.is_some()
             || self.view.version != self.ready_version;
         if has_changed {
             let complete = self.mark_shown(&ready.changes);
@@ -218,11 +218,11 @@ impl Staging {
                 }
             }
             let mut view = view.with_owners(ready.owners).with_pauses(ready.pauses);
-            if let Some(announcements) = ready.announcements {
-                view.announcements = announcements;
+            if let Some(notices) = ready.notices {
+                view.notices = notices;
             }
-            self.view = Arc::new(match ready.fleet {
-                Some(fleet) => view.with_cluster(fleet),
+            self.view = Arc::new(match ready.cluster_view {
+                Some(cluster_view) => view.with_cluster(cluster_view),
                 None => view,
             });
             outputs.push_back(Output::View(Arc::clone(&self.view)));

@@ -1,8 +1,8 @@
 //! The component that fetches a target's recent results and counters from its owner, for a reader on
 //! any node.
 //!
-//! Recent results live in the agent: the owner requests them with [`Output::Inquired`] and receives
-//! them as [`crate::Input::Tell`]. Requests to peers are bounded in number and retried for half a
+//! Recent results live in the agent: the owner requests them with [`Output::RecentResultsWanted`] and receives
+//! them as [`crate::Input::RecentResults`]. Requests to peers are bounded in number and retried for half a
 //! second. The owner keeps no state per request, and the statistics influence no decision.
 
 use std::collections::BTreeMap;
@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time};
 
-use crate::account::{Account, Explanation, Findings, Missing};
-use crate::cluster::{Cluster, Inquire, Section, Tell};
+use crate::cluster::{Cluster, Section, StatsRequest, StatsResponse};
 use crate::context::Context;
-use crate::input::{Asker, Inquiry, Output, Request};
+use crate::input::{Output, Request, Requester, StatsQuery};
+use crate::owner_stats::{Explanation, Missing, OwnerStats, RecentResults};
 use crate::verdicts::Verdicts;
 
 /// How long the owner has to respond.
@@ -46,7 +46,10 @@ struct Waiting {
 impl Waiting {
     fn send(&self, number: u64, cluster: &mut Cluster) {
         let target = Arc::clone(&self.target);
-        cluster.say(self.owner, &Section::Inquire(Inquire { number, target }));
+        cluster.send_section(
+            self.owner,
+            &Section::StatsRequest(StatsRequest { number, target }),
+        );
     }
 }
 
@@ -75,12 +78,15 @@ impl StatsRequests {
         let missing = match cx.known(&target).map(|entry| entry.slot) {
             None => Missing::NoTarget,
             Some(slot) if cx.owns(slot) => {
-                let asker = Asker::Here(request);
-                return Some(Output::Inquired(Inquiry { slot, asker }, slot));
+                let requester = Requester::Here(request);
+                return Some(Output::RecentResultsWanted(
+                    StatsQuery { slot, requester },
+                    slot,
+                ));
             }
             Some(slot) => self.forward(cx, request, slot, target).err()?,
         };
-        Some(Output::Told(request, Err(missing)))
+        Some(Output::StatsResponse(request, Err(missing)))
     }
 
     fn forward(
@@ -102,7 +108,7 @@ impl StatsRequests {
             return Err(Missing::Disowned(name));
         }
         if self.waiting.len() >= WAITING_MAX {
-            cluster.dropped.inquiries += 1;
+            cluster.dropped.stats_queries += 1;
             return Err(Missing::TooMany);
         }
         if self.last_number == 0 {
@@ -127,7 +133,8 @@ impl StatsRequests {
         let now = cx.now;
         let late = self.waiting.extract_if(.., |_, it| it.until <= now);
         let silent = |it: &Waiting| Missing::Silent(cx.cluster.name_of(it.owner));
-        let failed = Vec::from_iter(late.map(|(_, it)| Output::Told(it.request, Err(silent(&it)))));
+        let failed =
+            Vec::from_iter(late.map(|(_, it)| Output::StatsResponse(it.request, Err(silent(&it)))));
         for (number, waiting) in self.waiting.iter_mut().filter(|(_, it)| it.retry_at <= now) {
             waiting.retry_at = now + RETRY_AFTER;
             waiting.send(*number, cx.cluster);
@@ -140,14 +147,14 @@ impl StatsRequests {
         &mut self,
         cx: &mut Context<'_>,
         from: NodeId,
-        request: &Inquire,
+        request: &StatsRequest,
     ) -> Option<Output> {
         if cx.now.since(self.served.1) >= Duration::from_secs(1) {
             self.served = (0, cx.now);
         }
         self.served.0 += 1;
         if self.served.0 > SERVED_MAX {
-            cx.cluster.dropped.inquiries += 1;
+            cx.cluster.dropped.stats_queries += 1;
             return None;
         }
         let slot = cx.known(&request.target).map(|entry| entry.slot);
@@ -155,8 +162,11 @@ impl StatsRequests {
             respond(cx, from, request.number, None);
             return None;
         };
-        let asker = Asker::There(from, request.number);
-        Some(Output::Inquired(Inquiry { slot, asker }, slot))
+        let requester = Requester::There(from, request.number);
+        Some(Output::RecentResultsWanted(
+            StatsQuery { slot, requester },
+            slot,
+        ))
     }
 
     /// Handles a peer's response, which is empty if the peer does not own the target.
@@ -164,23 +174,23 @@ impl StatsRequests {
         &mut self,
         cx: &mut Context<'_>,
         from: NodeId,
-        response: &Tell,
+        response: &StatsResponse,
     ) -> Option<Output> {
         let waiting = self
             .waiting
             .get(&response.number)
             .filter(|it| it.owner == from);
         let stats = response
-            .account
+            .owner_stats
             .as_deref()
-            .map(|it| Account::decode(it, cx.now));
+            .map(|it| OwnerStats::decode(it, cx.now));
         let (Some(&Waiting { request, .. }), Ok(stats)) = (waiting, stats.transpose()) else {
-            cx.cluster.dropped.accounts += 1;
+            cx.cluster.dropped.all_stats += 1;
             return None;
         };
         self.waiting.remove(&response.number);
         let disowned = || Missing::Disowned(cx.cluster.name_of(from));
-        Some(Output::Told(
+        Some(Output::StatsResponse(
             request,
             stats.map(Box::new).ok_or_else(disowned),
         ))
@@ -192,33 +202,38 @@ impl StatsRequests {
 pub(crate) fn complete(
     cx: &mut Context<'_>,
     verdicts: &Verdicts,
-    inquiry: Inquiry,
-    (findings, explanation): (Findings, Option<Explanation>),
+    query: StatsQuery,
+    (results, explanation): (RecentResults, Option<Explanation>),
 ) -> Option<Output> {
-    let stats = explanation.map(|explanation| Account {
+    let stats = explanation.map(|explanation| OwnerStats {
         by: Arc::clone(&cx.cluster.name),
         explanation,
-        findings,
+        results,
         unable: verdicts
             .yields()
-            .nodes(cx.row(inquiry.slot).name())
+            .nodes(cx.row(query.slot).name())
             .cloned()
             .collect(),
     });
-    match inquiry.asker {
-        Asker::Here(request) => Some(Output::Told(
+    match query.requester {
+        Requester::Here(request) => Some(Output::StatsResponse(
             request,
             stats.map(Box::new).ok_or(Missing::NoTarget),
         )),
-        Asker::There(from, number) => {
+        Requester::There(from, number) => {
             respond(cx, from, number, stats);
             None
         }
     }
 }
 
-fn respond(cx: &mut Context<'_>, to: NodeId, number: u64, stats: Option<Account>) {
-    let account = stats.map(|it| it.encode(cx.now));
-    cx.cluster
-        .say_at_length(to, &Section::Tell(Tell { number, account }));
+fn respond(cx: &mut Context<'_>, to: NodeId, number: u64, stats: Option<OwnerStats>) {
+    let owner_stats = stats.map(|it| it.encode(cx.now));
+    cx.cluster.send_any_size(
+        to,
+        &Section::StatsResponse(StatsResponse {
+            number,
+            owner_stats,
+        }),
+    );
 }

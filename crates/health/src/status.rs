@@ -1,8 +1,7 @@
-//! What outcomes add up to: a state with its history, as everyone sees it.
+//! A target's state and its recent transitions, as all nodes show them.
 //!
-//! A status carries its transition number and the last eight transitions, so that a reader who
-//! looks rarely still learns of a short outage, and a restart keeps `since`.
-//! Does not know how a verdict is reached.
+//! A status has its transition number and the last eight transitions, so that a client that polls
+//! rarely still sees a short outage, and a restart keeps `since`.
 
 use std::sync::Arc;
 
@@ -13,22 +12,22 @@ use crate::outcome::Reason;
 /// The four states of a target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum State {
-    /// Nothing is known yet, or nobody could tell.
+    /// The target has no verdict yet, or its failure is unconfirmed.
     #[default]
     Unknown,
-    /// It answers.
+    /// Its checks pass.
     Up,
-    /// It does not.
+    /// Its checks fail.
     Down,
-    /// It is not asked.
+    /// It is not checked.
     Paused,
 }
 
 impl State {
-    /// All states, worst first: the order in which people want to read them.
+    /// All states in display order, worst first.
     pub const ALL: [Self; 4] = [Self::Down, Self::Unknown, Self::Up, Self::Paused];
 
-    /// The state's name in API, page and metrics.
+    /// The state's name in the API, the web UI and metrics.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -57,9 +56,9 @@ pub struct Transition {
     pub from: State,
     /// The state after.
     pub to: State,
-    /// Why; [`Reason::None`] when it came up or was paused.
+    /// The reason; [`Reason::None`] for a change to up or paused.
     pub reason: Reason,
-    /// The write that carried it: orders the transitions of all targets of one origin.
+    /// The sequence number of the write, which orders the transitions of all targets of one origin.
     pub seq: u64,
 }
 
@@ -68,7 +67,7 @@ pub struct Transition {
 pub struct Status {
     /// Up, down, unknown or paused.
     pub state: State,
-    /// Since when.
+    /// When it entered this state.
     pub since: Wall,
     /// The number of the last transition; 0 before the first.
     pub transition: u32,
@@ -81,13 +80,13 @@ pub struct Status {
 }
 
 impl Status {
-    /// Whether it fails, and not enough others could be asked whether they see the same.
+    /// Whether the target fails, but too few other nodes have confirmed that.
     #[must_use]
     pub fn is_unconfirmed(&self) -> bool {
         self.state == State::Unknown && self.reason == Reason::Unconfirmed
     }
 
-    /// Whether people are to take it for an outage: it is down, or unconfirmed.
+    /// Whether the target is down or unconfirmed.
     #[must_use]
     pub fn is_outage(&self) -> bool {
         self.state == State::Down || self.is_unconfirmed()
@@ -96,7 +95,7 @@ impl Status {
     /// How many transitions a status carries.
     pub const RECENT_MAX: usize = 8;
 
-    /// A target of which nothing is known yet.
+    /// The status of a target that has no verdict yet.
     #[must_use]
     pub fn new(since: Wall) -> Self {
         Self {
@@ -105,8 +104,8 @@ impl Status {
         }
     }
 
-    /// This status after a change to `to`, decided at `at` and carried by write `seq`. Who is still
-    /// down, for another reason, has been so since it went down.
+    /// This status after a change to `to`, decided at `at` and stored by write `seq`. If only the
+    /// reason of an outage changes, `since` stays.
     #[must_use]
     pub fn changed(
         &self,
@@ -151,11 +150,11 @@ impl Status {
 pub struct Event {
     /// The target's name.
     pub target: Arc<str>,
-    /// What happened.
+    /// The change.
     pub transition: Transition,
-    /// The detail of the outcome that did it.
+    /// The detail of the outcome that caused it.
     pub detail: Option<Arc<str>>,
-    /// The node that alone saw it fail, if no other was left to ask; see [`crate::Votes`].
+    /// The node that declared the outage without any other vote; see [`crate::Votes`].
     pub seen_only_by: Option<Arc<str>>,
 }
 

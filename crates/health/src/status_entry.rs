@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
 
-use crate::fleet::{Vote, Votes};
+use crate::cluster_view::{Vote, Votes};
 use crate::record;
 use crate::status::Status;
 

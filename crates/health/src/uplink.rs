@@ -3,7 +3,7 @@
 //! A timeout counts only if a *witness* beyond the uplink responds after the check has started.
 //! `uplink/witnesses.rs` ranks and tests the witnesses. A target that has kept responding while
 //! they were silent does not depend on the uplink, and needs none. Start reading at
-//! [`Uplink::judge`]; `docs/internals/evidence.md` has the reasons. Does not know statuses or votes.
+//! [`Uplink::evaluate`]; `docs/internals/evidence.md` has the reasons. Does not know statuses or votes.
 
 mod hosts;
 mod scope;
@@ -55,7 +55,7 @@ pub(crate) enum Input {
     /// Something suggests that the uplink may be lost.
     Suspicion,
     /// The same, and the checks in progress prove nothing unless a witness responds at once.
-    Doubt,
+    InconclusiveReason,
     /// A verdict waits for a test although no timeout has passed, so any delay would be noticed.
     Urgent,
     /// Peers have reached a target that timed out here.
@@ -140,7 +140,7 @@ struct Path {
     shows_resets: bool,
     /// When it was last seen to do so.
     resets_until: Time,
-    /// The first [`Input::Doubt`] that no prompt test has followed yet, and whether any has failed.
+    /// The first [`Input::InconclusiveReason`] that no prompt test has followed yet, and whether any has failed.
     doubted: Option<(Time, bool)>,
     /// Until when it was last silent after one. Witnesses time out at different times, so a short
     /// loss may never show in all of them at once.
@@ -183,7 +183,7 @@ impl Uplink {
     pub(crate) fn handle(&mut self, now: Time, input: Input) {
         let has_changed = !matches!(
             input,
-            Input::Suspicion | Input::Doubt | Input::Urgent | Input::Tick
+            Input::Suspicion | Input::InconclusiveReason | Input::Urgent | Input::Tick
         );
         let has_new_witnesses =
             has_changed && !matches!(input, Input::Tested(..) | Input::Outvoted { .. });
@@ -200,7 +200,7 @@ impl Uplink {
             }
             Input::Inherited(servers) => self.responded_servers = Some(servers),
             Input::Suspicion => self.witnesses.request(),
-            Input::Doubt => {
+            Input::InconclusiveReason => {
                 for path in &mut self.paths {
                     path.doubted.get_or_insert((now, false));
                 }
@@ -385,7 +385,7 @@ impl Uplink {
 
     /// Whether a refusal from there needs a witness, like a timeout. Some routers reset all
     /// connections while their uplink is down.
-    pub(crate) fn doubts_refusals(&self, location: Location) -> bool {
+    pub(crate) fn needs_test_for_refusal(&self, location: Location) -> bool {
         location == Location::Public && self.public().shows_resets
     }
 
@@ -447,7 +447,7 @@ impl Uplink {
 
     /// Whether a timeout counts. After [`Proof::Pending`], pass [`Input::Suspicion`] and judge it
     /// again at each [`Output::Progress`].
-    pub(crate) fn judge(
+    pub(crate) fn evaluate(
         &mut self,
         now: Time,
         attempt: &Attempt,
@@ -479,7 +479,7 @@ impl Uplink {
         let is_weak = path.needed.is_none()
             || is_public && !path.has_servers
             || is_independent && path.silent_since.is_some();
-        let hosts = is_weak.then(|| path.hosts.judge(now, attempt));
+        let hosts = is_weak.then(|| path.hosts.evaluate(now, attempt));
         match path.prove((attempt.started, attempt.since), is_independent) {
             _ if hosts == Some(Proof::Missing) => Proof::Missing,
             Proof::Given if hosts == Some(Proof::Pending) && !path.has_servers => Proof::Pending,
@@ -489,7 +489,7 @@ impl Uplink {
 
     /// Whether a heartbeat that was due at `due` could have arrived. The previous one arrived at
     /// `previous`, if that was since this process started.
-    pub(crate) fn judge_heartbeat(&self, due: Time, previous: Option<Time>) -> Proof {
+    pub(crate) fn evaluate_heartbeat(&self, due: Time, previous: Option<Time>) -> Proof {
         let path = self.public();
         let is_independent =
             previous.is_some() && (path.silence == 0 || previous > path.silent_since);

@@ -10,7 +10,7 @@
 //! Targets, time and storage are outside this module.
 
 use crate::definition::Rule;
-use crate::outcome::{Doubt, Finding, Probed};
+use crate::outcome::{CheckResult, InconclusiveReason, Probed};
 use crate::status::State;
 
 /// The state and the streak from which the next verdict is computed. They survive a restart.
@@ -97,10 +97,10 @@ fn window(window: u64, rule: Rule, passed: bool) -> u64 {
 ///
 /// A failure is inconclusive if the checker's event loop was stalled for more than half of the
 /// probe's timeout.
-pub(crate) fn judge(probed: &Probed) -> Finding {
-    match probed.finding {
-        Finding::Failed(_) if probed.late > probed.timeout / 2 => {
-            Finding::Inconclusive(Doubt::Late)
+pub(crate) fn evaluate(probed: &Probed) -> CheckResult {
+    match probed.result {
+        CheckResult::Failed(_) if probed.late > probed.timeout / 2 => {
+            CheckResult::Inconclusive(InconclusiveReason::Late)
         }
         other => other,
     }
@@ -214,11 +214,11 @@ mod tests {
         }
     }
 
-    fn probed(finding: Finding, late_ms: u64, local: bool) -> Probed {
+    fn probed(result: CheckResult, late_ms: u64, local: bool) -> Probed {
         Probed {
             slot: Slot(0),
             ticket: Ticket(0),
-            finding,
+            result,
             late: Duration::from_millis(late_ms),
             timeout: Duration::from_secs(1),
             local,
@@ -230,18 +230,18 @@ mod tests {
         }
     }
 
-    const SILENT: Finding = Finding::Failed(Reason::Timeout(Phase::Connect));
+    const SILENT: CheckResult = CheckResult::Failed(Reason::Timeout(Phase::Connect));
 
     #[test]
     fn a_stall_of_the_checker_makes_a_failure_inconclusive_but_not_a_pass() {
         assert_eq!(
-            judge(&probed(SILENT, 501, true)),
-            Finding::Inconclusive(Doubt::Late)
+            evaluate(&probed(SILENT, 501, true)),
+            CheckResult::Inconclusive(InconclusiveReason::Late)
         );
-        assert_eq!(judge(&probed(SILENT, 500, true)), SILENT);
+        assert_eq!(evaluate(&probed(SILENT, 500, true)), SILENT);
         assert_eq!(
-            judge(&probed(Finding::Passed, 30_000, true)),
-            Finding::Passed
+            evaluate(&probed(CheckResult::Passed, 30_000, true)),
+            CheckResult::Passed
         );
     }
 }

@@ -26,7 +26,7 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Slot, Ticket, Time};
 
 use crate::alerts::Warning;
-use crate::cluster::Notice;
+use crate::cluster::LogEvent;
 use crate::context::Context;
 use crate::input::{Check, Output, Probed};
 use crate::outcome::Reason;
@@ -46,9 +46,9 @@ pub(crate) enum Effect {
     /// Pass this to the agent.
     Output(Output),
     /// Log this, subject to the rate limit.
-    Event(Notice),
+    Event(LogEvent),
     /// Log this in any case.
-    RareEvent(Notice),
+    RareEvent(LogEvent),
     /// Start this confirmation probe.
     Probe(Check),
     /// A confirmation probe has waited too long for capacity.

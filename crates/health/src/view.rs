@@ -14,9 +14,9 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Version, Wall};
 
-use crate::announcement::Announcement;
+use crate::cluster_view::{self, ClusterView, Freshness, Owned};
 use crate::definition::{is_zone_check, split_zone};
-use crate::fleet::{self, Fleet, Freshness, Owned};
+use crate::notice::Notice;
 use crate::pause::Pauses;
 use crate::row::{OpenRow, Row};
 use crate::rows::{self, Rows, place};
@@ -101,7 +101,7 @@ pub struct View {
     pub version: Version,
     /// The status page notices: open ones first, and within each kind the most recently updated
     /// first.
-    pub announcements: Arc<[Announcement]>,
+    pub notices: Arc<[Notice]>,
     rows: Rows,
     by_name: Arc<[Slot]>,
     /// The per-zone checks by name. Lists and counts leave them out.
@@ -111,7 +111,7 @@ pub struct View {
     pauses: Arc<Pauses>,
     /// Owner and standbys by slot, in chunks.
     owners: Vec<Arc<[Owned; CHUNK]>>,
-    fleet: Option<Arc<Fleet>>,
+    cluster_view: Option<Arc<ClusterView>>,
     placement: Placement,
 }
 
@@ -121,7 +121,7 @@ impl View {
     pub fn empty() -> Self {
         Self {
             version: Version::default(),
-            announcements: Arc::new([]),
+            notices: Arc::new([]),
             rows: Rows::default(),
             by_name: Arc::new([]),
             zone_checks: Arc::new([]),
@@ -129,7 +129,7 @@ impl View {
             counts: Counts::default(),
             pauses: Arc::default(),
             owners: Vec::new(),
-            fleet: None,
+            cluster_view: None,
             placement: Placement::default(),
         }
     }
@@ -206,31 +206,33 @@ impl View {
 
     /// The cluster; `None` on a standalone node.
     #[must_use]
-    pub fn fleet(&self) -> Option<&Arc<Fleet>> {
-        self.cluster().filter(|fleet| !fleet.is_alone)
+    pub fn cluster_view(&self) -> Option<&Arc<ClusterView>> {
+        self.cluster().filter(|cluster_view| !cluster_view.is_alone)
     }
 
     /// The cluster, even of one node; `None` until the node has published it.
-    pub(crate) const fn cluster(&self) -> Option<&Arc<Fleet>> {
-        self.fleet.as_ref()
+    pub(crate) const fn cluster(&self) -> Option<&Arc<ClusterView>> {
+        self.cluster_view.as_ref()
     }
 
     /// A target's owner and its standbys, best first; empty on a standalone node.
     pub fn owners(&self, slot: Slot) -> impl Iterator<Item = &Arc<str>> {
-        let fleet = self.fleet();
+        let cluster_view = self.cluster_view();
         let three = self.owned(slot).three;
-        three.into_iter().filter_map(move |at| fleet?.name(at))
+        three
+            .into_iter()
+            .filter_map(move |at| cluster_view?.name(at))
     }
 
     /// How fresh a target's status is; `None` on a standalone node, which needs no watermarks.
     #[must_use]
     pub fn freshness(&self, row: &Row, now: Time) -> Option<Freshness> {
-        let fleet = self.fleet()?;
+        let cluster_view = self.cluster_view()?;
         let owned = self.owned(row.slot);
         let (interval, _) = row.pace();
-        let is_owned = fleet
+        let is_owned = cluster_view
             .name(owned.three[0])
-            .is_some_and(|name| fleet.lives(name));
+            .is_some_and(|name| cluster_view.is_alive(name));
         if row.state() == State::Paused {
             return Some(Freshness {
                 checked: None,
@@ -240,7 +242,7 @@ impl View {
         }
         // A target without a status has not been checked, even if its owner's watermark covers it.
         let is_known = row.transition() > 0;
-        let mut checked = fleet
+        let mut checked = cluster_view
             .checked(owned, row.name(), interval)
             .filter(|_| is_known);
         if row.is_overall() {
@@ -258,9 +260,9 @@ impl View {
     /// Whether a target last checked `age` ago (`None`: never) is stale. A paused one never is.
     #[must_use]
     pub fn is_stale(&self, row: &Row, age: Option<Duration>) -> bool {
-        let fleet = self.fleet();
-        let spacing = fleet.map_or(Duration::ZERO, |fleet| fleet.spacing);
-        row.state() != State::Paused && fleet::is_stale(age, row.pace(), spacing)
+        let cluster_view = self.cluster_view();
+        let spacing = cluster_view.map_or(Duration::ZERO, |cluster_view| cluster_view.spacing);
+        row.state() != State::Paused && cluster_view::is_stale(age, row.pace(), spacing)
     }
 
     /// Whether a target that another node checks is stale.
@@ -299,16 +301,16 @@ impl View {
     }
 
     /// This view with a new cluster state.
-    pub(crate) fn with_cluster(mut self, fleet: Arc<Fleet>) -> Self {
-        let has_same_members = self.fleet.as_ref().is_some_and(|old| {
-            Arc::ptr_eq(&old.members, &fleet.members)
-                && Arc::ptr_eq(&old.names, &fleet.names)
-                && (old.is_ready, old.is_alone) == (fleet.is_ready, fleet.is_alone)
+    pub(crate) fn with_cluster(mut self, cluster_view: Arc<ClusterView>) -> Self {
+        let has_same_members = self.cluster_view.as_ref().is_some_and(|old| {
+            Arc::ptr_eq(&old.members, &cluster_view.members)
+                && Arc::ptr_eq(&old.names, &cluster_view.names)
+                && (old.is_ready, old.is_alone) == (cluster_view.is_ready, cluster_view.is_alone)
         });
         if !has_same_members {
             self.placement = Placement::default();
         }
-        self.fleet = Some(fleet);
+        self.cluster_view = Some(cluster_view);
         self
     }
 
@@ -324,7 +326,7 @@ impl View {
             let owners = |view: &Self| view.owners.get(first / CHUNK).map(Arc::as_ptr);
             self.rows.shares(first / rows::CHUNK, &old.rows) && owners(self) == owners(old)
         };
-        let firsts = (0..self.rows.room().max(old.rows.room())).step_by(rows::CHUNK);
+        let firsts = (0..self.rows.capacity().max(old.rows.capacity())).step_by(rows::CHUNK);
         firsts
             .filter(move |first| !is_shared(*first))
             .flat_map(|first| first..first + rows::CHUNK)

@@ -233,7 +233,7 @@ pub async fn start_tls(
         .map_err(|_| format!("'{name}' is not a valid TLS server name"))?;
     let connector = TlsConnector::from(tls::client_config(&options, alpn)?);
     let stream = connector.connect(name, stream).await.map_err(|error| {
-        let explained = tls::error::tls_error(&error).map(|it| it.words());
+        let explained = tls::error::tls_error(&error).map(|it| it.description());
         format!("TLS: {}", explained.unwrap_or_else(|| error.to_string()))
     })?;
     let version = stream.get_ref().1.protocol_version();

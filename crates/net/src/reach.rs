@@ -13,7 +13,7 @@ use std::pin::Pin;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use health::{Doubt, Finding, Phase};
+use health::{CheckResult, InconclusiveReason, Phase};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -209,8 +209,8 @@ impl<'a> Tried<'a> {
     fn failed(&mut self, address: SocketAddr, error: &io::Error) -> Result<(), ProbeError> {
         let failure = ProbeError::io(error, Phase::Connect, Some(address));
         if matches!(
-            failure.finding,
-            Finding::Inconclusive(Doubt::Descriptors | Doubt::Ports)
+            failure.result,
+            CheckResult::Inconclusive(InconclusiveReason::Descriptors | InconclusiveReason::Ports)
         ) {
             return Err(failure);
         }
@@ -240,7 +240,7 @@ impl<'a> Tried<'a> {
 impl Drop for Tried<'_> {
     fn drop(&mut self) {
         for (_, failure) in &self.errors {
-            self.connector.trace.note(&failure.words());
+            self.connector.trace.note(&failure.description());
         }
         if !self.is_connected {
             self.connector.names().invalidate(self.name);

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use config_reader::secret::Redactor;
-use health::{Finding, Outcome};
+use health::{CheckResult, Outcome};
 
 /// The size limit of the error text. With a step name and a trace id, a detail stays within the
 /// 1 KiB that nodes send to each other.
@@ -32,7 +32,7 @@ impl Remarks {
             self.secrets.iter().for_each(|secret| secrets.add(secret));
             shortened(&secrets.redact(&shortened(detail))).replace(char::is_control, " ")
         });
-        if outcome.finding == Finding::Passed {
+        if outcome.result == CheckResult::Passed {
             outcome.detail = error.map(Arc::from);
             return;
         }

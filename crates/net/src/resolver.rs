@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
-use health::{Doubt, Finding, Reason};
+use health::{CheckResult, InconclusiveReason, Reason};
 
 use crate::{Family, ProbeError, lock};
 use cache::{Cache, Cached};
@@ -105,7 +105,7 @@ impl Resolver {
         let system = self.system();
         if !system.is_complete {
             return Err(ProbeError::local(
-                Doubt::NameServer,
+                InconclusiveReason::NameServer,
                 "cannot read hosts, resolv.conf or nsswitch.conf",
             ));
         }
@@ -249,9 +249,9 @@ fn probe_error(system: &SystemConfig, name: &str, failure: &LookupError) -> Prob
         false => "; resolv.conf lists no name server",
     };
     ProbeError {
-        finding: match failure.is_name_specific {
-            true => Finding::Failed(Reason::NameServer),
-            false => Finding::Inconclusive(Doubt::NameServer),
+        result: match failure.is_name_specific {
+            true => CheckResult::Failed(Reason::NameServer),
+            false => CheckResult::Inconclusive(InconclusiveReason::NameServer),
         },
         detail: Some(format!("{name}: {}{none}", failure.detail).into()),
     }

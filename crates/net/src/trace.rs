@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base::Wall;
-use health::{Doubt, Finding, Outcome, Phase, Phases, Reason, TlsFallback};
+use health::{CheckResult, InconclusiveReason, Outcome, Phase, Phases, Reason, TlsFallback};
 use rustix::io::Errno;
 
 use crate::remarks::Remarks;
@@ -19,7 +19,7 @@ use crate::remarks::Remarks;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProbeError {
     /// Whether the check failed or was inconclusive, and why.
-    pub finding: Finding,
+    pub result: CheckResult,
     /// The specifics, for people.
     pub detail: Option<Arc<str>>,
 }
@@ -28,39 +28,39 @@ impl ProbeError {
     /// A failure of the target.
     pub fn new(reason: Reason, detail: impl Into<Arc<str>>) -> Self {
         Self {
-            finding: Finding::Failed(reason),
+            result: CheckResult::Failed(reason),
             detail: Some(detail.into()),
         }
     }
 
     /// A problem on this node, which makes the check inconclusive.
-    pub fn local(doubt: Doubt, detail: impl Into<Arc<str>>) -> Self {
+    pub fn local(inconclusive: InconclusiveReason, detail: impl Into<Arc<str>>) -> Self {
         Self {
-            finding: Finding::Inconclusive(doubt),
+            result: CheckResult::Inconclusive(inconclusive),
             detail: Some(detail.into()),
         }
     }
 
     /// Classifies an operating system error as a failure of the target or a problem on this node.
     pub fn io(error: &io::Error, phase: Phase, address: Option<SocketAddr>) -> Self {
-        let finding = Errno::from_io_error(error).map_or_else(
+        let result = Errno::from_io_error(error).map_or_else(
             || match error.kind() {
-                io::ErrorKind::UnexpectedEof => Finding::Failed(Reason::ClosedEarly),
-                _ => Finding::Failed(Reason::Reset),
+                io::ErrorKind::UnexpectedEof => CheckResult::Failed(Reason::ClosedEarly),
+                _ => CheckResult::Failed(Reason::Reset),
             },
             |errno| classify(errno, phase),
         );
         let lacks_source = |to: &SocketAddr| to.is_ipv6() && !has_source_for(*to);
-        if finding == Finding::Inconclusive(Doubt::Ports)
+        if result == CheckResult::Inconclusive(InconclusiveReason::Ports)
             && let Some(to) = address.filter(lacks_source)
         {
             return Self {
-                finding: Finding::Inconclusive(Doubt::Unable),
+                result: CheckResult::Inconclusive(InconclusiveReason::Unable),
                 detail: Some(format!("{to}: this machine has no IPv6 source address").into()),
             };
         }
         // Avoids the repetition in "refused: connection refused".
-        let is_obvious = matches!(finding, Finding::Failed(Reason::Refused | Reason::Reset));
+        let is_obvious = matches!(result, CheckResult::Failed(Reason::Refused | Reason::Reset));
         let text = if is_obvious {
             None
         } else {
@@ -69,16 +69,18 @@ impl ProbeError {
         let parts = [address.map(|a| a.to_string()), text];
         let detail: Vec<String> = parts.into_iter().flatten().collect();
         Self {
-            finding,
+            result,
             detail: (!detail.is_empty()).then(|| detail.join(": ").into()),
         }
     }
 
     /// The reason and the detail, such as "refused: 10.0.0.9:80".
-    pub fn words(&self) -> String {
-        let reason = match self.finding {
-            Finding::Inconclusive(doubt) => doubt.words().to_owned(),
-            Finding::Passed | Finding::Failed(_) => self.reason().unwrap_or_default().words(),
+    pub fn description(&self) -> String {
+        let reason = match self.result {
+            CheckResult::Inconclusive(inconclusive) => inconclusive.description().to_owned(),
+            CheckResult::Passed | CheckResult::Failed(_) => {
+                self.reason().unwrap_or_default().description()
+            }
         };
         match &self.detail {
             Some(detail) => format!("{reason}: {detail}"),
@@ -88,31 +90,35 @@ impl ProbeError {
 
     /// The reason, unless the check was inconclusive.
     pub fn reason(&self) -> Option<Reason> {
-        match self.finding {
-            Finding::Failed(reason) => Some(reason),
-            Finding::Passed | Finding::Inconclusive(_) => None,
+        match self.result {
+            CheckResult::Failed(reason) => Some(reason),
+            CheckResult::Passed | CheckResult::Inconclusive(_) => None,
         }
     }
 }
 
-fn classify(errno: Errno, phase: Phase) -> Finding {
+fn classify(errno: Errno, phase: Phase) -> CheckResult {
     match errno {
-        Errno::CONNREFUSED => Finding::Failed(Reason::Refused),
+        Errno::CONNREFUSED => CheckResult::Failed(Reason::Refused),
         Errno::HOSTUNREACH
         | Errno::NETUNREACH
         | Errno::NETDOWN
         | Errno::HOSTDOWN
         | Errno::INVAL
         | Errno::ACCESS
-        | Errno::PERM => Finding::Failed(Reason::Unreachable),
-        Errno::TIMEDOUT => Finding::Failed(Reason::Timeout(phase)),
-        Errno::AFNOSUPPORT | Errno::PROTONOSUPPORT => Finding::Inconclusive(Doubt::Unable),
-        // epoll reports its limit on watches as ENOSPC.
-        Errno::MFILE | Errno::NFILE | Errno::NOSPC => Finding::Inconclusive(Doubt::Descriptors),
-        Errno::ADDRNOTAVAIL | Errno::ADDRINUSE | Errno::AGAIN | Errno::NOBUFS | Errno::NOMEM => {
-            Finding::Inconclusive(Doubt::Ports)
+        | Errno::PERM => CheckResult::Failed(Reason::Unreachable),
+        Errno::TIMEDOUT => CheckResult::Failed(Reason::Timeout(phase)),
+        Errno::AFNOSUPPORT | Errno::PROTONOSUPPORT => {
+            CheckResult::Inconclusive(InconclusiveReason::Unable)
         }
-        _ => Finding::Failed(Reason::Reset),
+        // epoll reports its limit on watches as ENOSPC.
+        Errno::MFILE | Errno::NFILE | Errno::NOSPC => {
+            CheckResult::Inconclusive(InconclusiveReason::Descriptors)
+        }
+        Errno::ADDRNOTAVAIL | Errno::ADDRINUSE | Errno::AGAIN | Errno::NOBUFS | Errno::NOMEM => {
+            CheckResult::Inconclusive(InconclusiveReason::Ports)
+        }
+        _ => CheckResult::Failed(Reason::Reset),
     }
 }
 
@@ -380,7 +386,7 @@ impl Trace {
             // The check was queued behind another check's lookup of the same name.
             (Phase::Resolve, _) => {
                 let detail = format!("no response from the name server within {timeout:?}");
-                return ProbeError::local(Doubt::NameServer, detail);
+                return ProbeError::local(InconclusiveReason::NameServer, detail);
             }
             (Phase::Connect, Some(at)) => format!("no response from {at} within {timeout:?}"),
             _ if self.unexpected.borrow().is_empty() => format!("after {timeout:?}"),
@@ -424,9 +430,9 @@ impl Trace {
     /// Builds the outcome of the check.
     pub fn outcome(&self, found: Result<(), ProbeError>) -> Outcome {
         self.settle();
-        let (finding, detail) = match found {
-            Ok(()) => (Finding::Passed, None),
-            Err(error) => (error.finding, error.detail),
+        let (result, detail) = match found {
+            Ok(()) => (CheckResult::Passed, None),
+            Err(error) => (error.result, error.detail),
         };
         let notes = self.notes.borrow();
         let detail = match detail {
@@ -435,7 +441,7 @@ impl Trace {
             None => Some(notes.as_str().into()),
         };
         Outcome {
-            finding,
+            result,
             phases: self.phases.get(),
             detail,
             address: self.address.get().map(|at| at.ip()),
@@ -452,12 +458,15 @@ mod tests {
 
     #[test]
     fn local_errors_are_inconclusive_and_network_errors_are_failures() {
-        let finding = |errno: Errno| {
+        let result = |errno: Errno| {
             let error = io::Error::from_raw_os_error(errno.raw_os_error());
-            ProbeError::io(&error, Phase::Connect, None).finding
+            ProbeError::io(&error, Phase::Connect, None).result
         };
         for errno in [Errno::NOSPC, Errno::MFILE, Errno::NFILE] {
-            assert_eq!(finding(errno), Finding::Inconclusive(Doubt::Descriptors));
+            assert_eq!(
+                result(errno),
+                CheckResult::Inconclusive(InconclusiveReason::Descriptors)
+            );
         }
         for errno in [
             Errno::ADDRINUSE,
@@ -465,7 +474,10 @@ mod tests {
             Errno::NOBUFS,
             Errno::NOMEM,
         ] {
-            assert_eq!(finding(errno), Finding::Inconclusive(Doubt::Ports));
+            assert_eq!(
+                result(errno),
+                CheckResult::Inconclusive(InconclusiveReason::Ports)
+            );
         }
         assert!(has_source_for(SocketAddr::from(([127, 0, 0, 1], 9))));
         for errno in [
@@ -474,15 +486,15 @@ mod tests {
             Errno::NETDOWN,
             Errno::PERM,
         ] {
-            assert_eq!(finding(errno), Finding::Failed(Reason::Unreachable));
+            assert_eq!(result(errno), CheckResult::Failed(Reason::Unreachable));
         }
         assert_eq!(
-            finding(Errno::CONNREFUSED),
-            Finding::Failed(Reason::Refused)
+            result(Errno::CONNREFUSED),
+            CheckResult::Failed(Reason::Refused)
         );
-        assert_eq!(finding(Errno::PIPE), Finding::Failed(Reason::Reset));
-        let timeout = Finding::Failed(Reason::Timeout(Phase::Connect));
-        assert_eq!(finding(Errno::TIMEDOUT), timeout);
+        assert_eq!(result(Errno::PIPE), CheckResult::Failed(Reason::Reset));
+        let timeout = CheckResult::Failed(Reason::Timeout(Phase::Connect));
+        assert_eq!(result(Errno::TIMEDOUT), timeout);
     }
 
     #[test]

@@ -316,7 +316,10 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
                 )
             }
             (End::Paused | End::Gone, _) => {
-                format!("{name} was {} and is no longer monitored", end.words())
+                format!(
+                    "{name} was {} and is no longer monitored",
+                    end.description()
+                )
             }
         };
     }
@@ -446,7 +449,7 @@ pub(crate) fn cause(items: &[Item]) -> Option<String> {
         }
         if !subject.reason.is_empty() && item.ended.is_none() {
             // The cause of a denial is the config, not the host.
-            let is_denied = *subject.reason == *Reason::Denied.words();
+            let is_denied = *subject.reason == *Reason::Denied.description();
             add(
                 if is_denied { 0 } else { 4 },
                 format!("fail with: {}", subject.reason),

@@ -141,7 +141,7 @@ struct Failure(String, bool);
 
 impl From<ProbeError> for Failure {
     fn from(error: ProbeError) -> Self {
-        Self(error.words(), error.is_renegotiation())
+        Self(error.description(), error.is_renegotiation())
     }
 }
 

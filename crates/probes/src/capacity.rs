@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use health::Doubt;
+use health::InconclusiveReason;
 use net::{ProbeError, lock};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
@@ -51,7 +51,7 @@ pub(crate) fn overrun() -> ProbeError {
     let detail = format!(
         "evaluating the response took more than {EVALUATION_MAX:?}; simplify the regex or JSONPath"
     );
-    ProbeError::local(Doubt::Unable, detail)
+    ProbeError::local(InconclusiveReason::Unable, detail)
 }
 
 fn mebibytes(bytes: usize) -> u32 {
@@ -70,7 +70,7 @@ impl Run<'_> {
         let permit = self.trace.untimed(wait).await.ok().and_then(Result::ok);
         permit.ok_or_else(|| {
             ProbeError::local(
-                Doubt::Late,
+                InconclusiveReason::Late,
                 format!("this node had no free {what} for {WAIT_MAX:?}"),
             )
         })
@@ -129,11 +129,17 @@ impl Run<'_> {
                 drop(permit);
             });
         spawned.map_err(|error| {
-            ProbeError::local(Doubt::Unable, format!("cannot start a thread: {error}"))
+            ProbeError::local(
+                InconclusiveReason::Unable,
+                format!("cannot start a thread: {error}"),
+            )
         })?;
         match self.trace.untimed(timeout(EVALUATION_MAX, result)).await {
             Ok(result) => result.map_err(|_| {
-                ProbeError::local(Doubt::Unable, "the evaluation panicked; please report this")
+                ProbeError::local(
+                    InconclusiveReason::Unable,
+                    "the evaluation panicked; please report this",
+                )
             }),
             Err(_) => {
                 overruns().push((probe, running));

@@ -15,7 +15,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use base::{Slot, Time};
-use health::{Check, Doubt, Finding, Outcome};
+use health::{Check, CheckResult, InconclusiveReason, Outcome};
 use net::clock::Clock;
 use net::trace::{ProbeError, Trace};
 use tokio::runtime::{Builder, LocalOptions};
@@ -284,7 +284,7 @@ impl<S: Fn(Vec<Finished>) + 'static> Worker<S> {
                     .is_some_and(|excess| excess <= pending.late())
                 {
                     return Err(ProbeError::local(
-                        Doubt::Late,
+                        InconclusiveReason::Late,
                         "this node stalled while it measured the latency",
                     ));
                 }
@@ -369,7 +369,7 @@ impl<S: Fn(Vec<Finished>) + 'static> Pending<'_, S> {
 impl<S: Fn(Vec<Finished>) + 'static> Drop for Pending<'_, S> {
     fn drop(&mut self) {
         if !self.is_finished && thread::panicking() {
-            let mut outcome = Outcome::new(Finding::Inconclusive(Doubt::Unable));
+            let mut outcome = Outcome::new(CheckResult::Inconclusive(InconclusiveReason::Unable));
             outcome.detail = Some("the probe panicked; please report this".into());
             self.finish(outcome);
         }

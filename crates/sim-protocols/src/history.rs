@@ -156,7 +156,7 @@ impl Run {
                 self.cluster.stop(owner);
                 self.cluster.files[owner].damage(&mut self.cluster.rng);
                 self.cluster.start(owner);
-                if self.cluster.node_at(owner).history.tally().damaged == 0 {
+                if self.cluster.node_at(owner).history.totals().damaged == 0 {
                     return Err((Invariant::FaultReported, "no damaged block".into()));
                 }
                 self.await_ready(owner)?;
@@ -182,13 +182,13 @@ impl Run {
         self.cluster.start(owner);
         (0..TARGETS).for_each(|target| self.cluster.check(target, State::Up));
         // The minute that a crash may cost never includes an outage that has ended.
-        let past = self.cluster.read(
+        let periods = self.cluster.read(
             owner,
             0,
             &self.cluster.replicas(0),
             &[(Ring::Minutes, began, Ring::Minutes.period_at(now))],
         );
-        match past.values().map(|cell| cell.down_ms).sum::<u32>() {
+        match periods.values().map(|cell| cell.down_ms).sum::<u32>() {
             5_000.. => Ok(()),
             shown => Err((
                 Invariant::OutageShown,
@@ -242,7 +242,7 @@ impl Run {
         }
         self.cluster.check(0, State::Up);
         self.cluster.pass(Duration::from_mins(6));
-        if self.cluster.node_at(owner).history.tally().failures == 0 {
+        if self.cluster.node_at(owner).history.totals().failures == 0 {
             return Err((Invariant::FaultReported, "no failed write".into()));
         }
         self.cluster.files.iter().for_each(File::free_space);
@@ -262,7 +262,7 @@ impl Run {
         let until = Wall(self.cluster.now().0 - 70_000);
         if !self
             .cluster
-            .wait(node, Duration::from_secs(9), |tally| tally.is_ready)
+            .wait(node, Duration::from_secs(9), |totals| totals.is_ready)
         {
             return Err((
                 Invariant::ReadyMeansCopied,
@@ -310,7 +310,7 @@ impl Run {
             let last = ring.period_at(self.cluster.now());
             (ring, last + 1 - ring.count(), last)
         });
-        let past = self.cluster.read(reader, target, peers, &slices);
+        let periods = self.cluster.read(reader, target, peers, &slices);
         for (ring, first, last) in slices {
             for period in (first..=last).filter(|period| ring.start(period + 1) <= limit) {
                 let (from, until) = (ring.start(period), ring.start(period + 1));
@@ -323,7 +323,7 @@ impl Run {
                 };
                 let misdated: u64 = self.misdated.iter().map(overlap).sum();
                 let excused: u64 = self.excused.iter().map(overlap).sum();
-                let cell = past.get(&(ring, period)).copied().unwrap_or_default();
+                let cell = periods.get(&(ring, period)).copied().unwrap_or_default();
                 let (seen, shown) = (cell.seen_ms(), u64::from(cell.down_ms));
                 let (missing, extra) = (excused + SLACK, misdated + SLACK);
                 let violated = if down > missing && shown == 0 {

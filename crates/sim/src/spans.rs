@@ -165,8 +165,8 @@ impl<T: PartialEq> Series<T> {
     /// The value at `at`.
     #[must_use]
     pub fn at(&self, at: Time) -> Option<&T> {
-        let past = &self.0[..self.0.partition_point(|it| it.0 <= at)];
-        past.last().map(|(_, value)| value)
+        let periods = &self.0[..self.0.partition_point(|it| it.0 <= at)];
+        periods.last().map(|(_, value)| value)
     }
 
     /// Every change, earliest first.

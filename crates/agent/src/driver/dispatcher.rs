@@ -275,7 +275,7 @@ impl Worker {
             let is_healthy = is_healthy && status.is_some_and(|status| !status.is_avoided);
             let is_mine = status.is_some_and(|status| {
                 let sender = status.sender.as_deref();
-                self.handle.view.load().fleet().is_none()
+                self.handle.view.load().cluster_view().is_none()
                     || sender == Some(&*self.handle.identity.name)
             });
             let last = calls.get_mut(&way.sink.name);

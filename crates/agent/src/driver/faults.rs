@@ -77,11 +77,11 @@ impl Driver {
 
     /// On a full disk the store file may still have room, while the history file cannot grow.
     fn history_error(&mut self) -> Option<String> {
-        let tally = self.handle.history.tally();
-        if tally.unwritten == 0 {
-            self.faults.history_failures = tally.failures;
+        let totals = self.handle.history.totals();
+        if totals.unwritten == 0 {
+            self.faults.history_failures = totals.failures;
         }
-        (tally.failures > self.faults.history_failures)
+        (totals.failures > self.faults.history_failures)
             .then(|| "cannot write the history file; new history is kept in memory".to_owned())
     }
 

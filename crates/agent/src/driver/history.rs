@@ -5,7 +5,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use base::{Duration, Slot, Time, Wall};
-use health::{Finding, Input, Recorder, Row, Seat};
+use health::{CheckResult, Input, MemberView, Recorder, Row};
 
 use super::{DRAIN, Driver};
 
@@ -47,12 +47,17 @@ impl Driver {
         let Some(since) = self.history.leaving_since else {
             return;
         };
-        let fleet = self.node.view().fleet();
-        let members = fleet.into_iter().flat_map(|fleet| fleet.members.iter());
-        let live = members.filter(|seat| matches!(seat.state, "alive" | "suspect"));
+        let cluster_view = self.node.view().cluster_view();
+        let members = cluster_view
+            .into_iter()
+            .flat_map(|cluster_view| cluster_view.members.iter());
+        let live = members.filter(|member_view| matches!(member_view.state, "alive" | "suspect"));
         // A draining node keeps only targets that no other node can take, as in a one-node zone.
-        let is_drained = |seat: &Seat| seat.name == self.handle.identity.name && seat.is_draining;
-        let is_final = live.clone().any(is_drained) || live.clone().all(|seat| seat.is_draining);
+        let is_drained = |member_view: &MemberView| {
+            member_view.name == self.handle.identity.name && member_view.is_draining
+        };
+        let is_final =
+            live.clone().any(is_drained) || live.clone().all(|member_view| member_view.is_draining);
         if is_final && !std::mem::replace(&mut self.history.has_left, true) {
             self.handle.history.leave();
         }
@@ -63,7 +68,7 @@ impl Driver {
             }
             tracing::warn!(
                 event = "history_handover_timeout",
-                backlog = self.handle.history.tally().backlog,
+                backlog = self.handle.history.totals().backlog,
                 "handing over the history timed out; keep this data directory until roundsman_history_backlog is 0 on the other nodes"
             );
         }
@@ -72,11 +77,17 @@ impl Driver {
         self.dispatcher.cancel_unsent();
     }
 
-    pub(super) fn record_check(&mut self, slot: Slot, at: Wall, finding: Finding, took: Duration) {
+    pub(super) fn record_check(
+        &mut self,
+        slot: Slot,
+        at: Wall,
+        result: CheckResult,
+        took: Duration,
+    ) {
         let (history, handle) = (&mut self.history, &self.handle);
         let is_maintained = |row: &Row| history.has_window && handle.is_maintained(row, at);
         let recorder = &mut history.recorder;
-        recorder.check(&self.node, slot, (at, finding, took), is_maintained);
+        recorder.check(&self.node, slot, (at, result, took), is_maintained);
     }
 
     /// Passes what was collected to the history thread.

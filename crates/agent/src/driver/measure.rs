@@ -11,12 +11,12 @@ use crate::telemetry::meters::IGNORED;
 impl Driver {
     pub(super) fn measure(&mut self) {
         self.count_dropped();
-        let tally = self.node.tally();
-        self.shortage.observe(self.handle.clock.now(), &tally);
+        let totals = self.node.totals();
+        self.shortage.observe(self.handle.clock.now(), &totals);
         let meters = &self.handle.meters;
-        meters.skipped.set(tally.skipped);
-        meters.queue_in_flight.set(u64::from(tally.in_flight));
-        meters.queue_waiting.set(tally.waiting as u64);
+        meters.skipped.set(totals.skipped);
+        meters.queue_in_flight.set(u64::from(totals.in_flight));
+        meters.queue_waiting.set(totals.waiting as u64);
         meters.queue_disk.set(self.last_batch.0 - self.synced.0);
         if let Some(transport) = &self.cluster {
             let backlog = transport.backlog();
@@ -54,8 +54,8 @@ impl Driver {
             dropped.watermarks,
             dropped.members,
             dropped.names,
-            dropped.inquiries,
-            dropped.accounts,
+            dropped.stats_queries,
+            dropped.all_stats,
             dropped.origins,
         ];
         let reasons = IGNORED.into_iter().zip(&self.handle.meters.ignored);

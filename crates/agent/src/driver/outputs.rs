@@ -3,17 +3,17 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use base::{Duration, Slot};
-use health::{Cause, Finding, Input, Output};
+use health::{Cause, CheckResult, Input, Output};
 
 use super::{Driver, ExitReason, Reply};
 use crate::handle::latency;
-use crate::telemetry::notices;
+use crate::telemetry::cluster_log;
 
 impl Driver {
     pub(super) fn execute(&mut self, output: Output) {
         match output {
             Output::Probe(check) => self.probe(check),
-            Output::Judged(slot, finding) => self.judged(slot, finding),
+            Output::Judged(slot, result) => self.judged(slot, result),
             Output::Persist { batch, writes } => {
                 self.last_batch = batch;
                 self.unconfirmed.push_back((batch, writes.len()));
@@ -29,8 +29,8 @@ impl Driver {
                 }
             }
             Output::View(view) => {
-                if let Some(fleet) = view.fleet().filter(|_| !self.is_leaving) {
-                    self.handle.ready.store(fleet.is_ready, Relaxed);
+                if let Some(cluster_view) = view.cluster_view().filter(|_| !self.is_leaving) {
+                    self.handle.ready.store(cluster_view.is_ready, Relaxed);
                 }
                 self.handle.view.store(view);
             }
@@ -40,7 +40,7 @@ impl Driver {
                     transport.sender().send(to, way, bytes);
                 }
             }
-            Output::Notice(notice) => notices::log(&notice),
+            Output::Log(log_event) => cluster_log::log(&log_event),
             Output::Alert(message) => self.alert(message),
             Output::Connect(server) => self.test_connection(server),
             Output::Heartbeat(check, outcome) => {
@@ -60,18 +60,18 @@ impl Driver {
                     .meters
                     .transitions_to(event.transition.to)
                     .add(1);
-                notices::transition(&event);
+                cluster_log::transition(&event);
                 self.history.recorder.transition(&event);
                 self.handle.events.push(event);
             }
             Output::ZoneEvent(event) => {
-                notices::transition(&event);
+                cluster_log::transition(&event);
                 self.history.recorder.transition(&event);
             }
-            Output::Overall(slot, finding) => {
-                self.record_check(slot, self.handle.clock.wall(), finding, Duration::ZERO);
+            Output::Overall(slot, result) => {
+                self.record_check(slot, self.handle.clock.wall(), result, Duration::ZERO);
             }
-            Output::Past(version, events) => {
+            Output::RestoredEvents(version, events) => {
                 self.handle
                     .events
                     .restore(version.origin, version.seq, events)
@@ -88,12 +88,12 @@ impl Driver {
                 self.workers.forget(slot);
             }
             Output::Answer(request, answer) => self.reply(request, answer),
-            Output::Inquired(inquiry, slot) => {
-                let findings = self.handle.statistics.findings(slot);
-                self.feed(Input::Tell(inquiry, Box::new(findings)));
+            Output::RecentResultsWanted(query, slot) => {
+                let results = self.handle.statistics.results(slot);
+                self.feed(Input::RecentResults(query, Box::new(results)));
             }
-            Output::Told(request, result) => {
-                if let Some(Reply::Account(reply)) = self.waiting.remove(&request) {
+            Output::StatsResponse(request, result) => {
+                if let Some(Reply::OwnerStats(reply)) = self.waiting.remove(&request) {
                     let _ = reply.send(result);
                 }
             }
@@ -111,8 +111,8 @@ impl Driver {
         }
     }
 
-    fn judged(&mut self, slot: Slot, finding: Finding) {
-        self.handle.meters.judged(finding);
+    fn judged(&mut self, slot: Slot, result: CheckResult) {
+        self.handle.meters.judged(result);
         let finished = self
             .current_result
             .as_ref()
@@ -123,8 +123,8 @@ impl Driver {
         let checked = at.min(finished.started + finished.timeout);
         self.handle
             .statistics
-            .record(slot, checked, wall, finding, outcome);
+            .record(slot, checked, wall, result, outcome);
         let took = outcome.phases.total();
-        self.record_check(slot, wall, finding, took);
+        self.record_check(slot, wall, result, took);
     }
 }

@@ -8,7 +8,7 @@ use std::sync::mpsc::{Sender, channel};
 
 use base::{Duration, Slot};
 use config_reader::secret::SecretFiles;
-use health::{Check, Definition, Doubt, Finding, Outcome, Source};
+use health::{Check, CheckResult, Definition, InconclusiveReason, Outcome, Source};
 use net::guard::Trust;
 use probes::{Finished, Job, Prepared, Shared};
 
@@ -119,7 +119,7 @@ impl Driver {
 
     /// Completes a check that cannot run as inconclusive.
     fn abandon(&mut self, check: Check, timeout: Duration, why: &Arc<str>) {
-        let mut outcome = Outcome::new(Finding::Inconclusive(Doubt::Unable));
+        let mut outcome = Outcome::new(CheckResult::Inconclusive(InconclusiveReason::Unable));
         outcome.detail = Some(Arc::clone(why));
         self.complete_locally(check, outcome, timeout);
     }

@@ -43,7 +43,7 @@ impl Driver {
         }
         self.cause = match (self.cause, cause) {
             (Some(Cause::Forced), _) | (_, Cause::Forced) => Some(Cause::Forced),
-            (Some(Cause::Asked), _) | (_, Cause::Asked) => Some(Cause::Asked),
+            (Some(Cause::Requested), _) | (_, Cause::Requested) => Some(Cause::Requested),
             (Some(Cause::Changed), _) | (_, Cause::Changed) => Some(Cause::Changed),
             (_, Cause::Wanted) => Some(Cause::Wanted),
         };

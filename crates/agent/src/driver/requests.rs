@@ -8,7 +8,7 @@ use health::{Answer, Definition, Input, Request};
 use tokio::sync::oneshot::Sender;
 
 use super::{Driver, Message};
-use crate::handle::{AccountResult, NodeRequest, RequestQueue, found_by};
+use crate::handle::{NodeRequest, OwnerStatsResult, RequestQueue, found_by};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Queue(pub(crate) SyncSender<Message>);
@@ -23,7 +23,7 @@ impl RequestQueue for Queue {
 pub(super) enum Reply {
     Put(Sender<Result<Answer, Vec<String>>>),
     Other(Sender<Answer>),
-    Account(Sender<AccountResult>),
+    OwnerStats(Sender<OwnerStatsResult>),
 }
 
 impl Driver {
@@ -57,16 +57,16 @@ impl Driver {
                     self.drain_and_leave();
                 }
             }
-            NodeRequest::Account(name, reply) => {
-                let request = self.wait_for(Reply::Account(reply));
-                self.feed(Input::Inquire(request, name));
+            NodeRequest::OwnerStats(name, reply) => {
+                let request = self.wait_for(Reply::OwnerStats(reply));
+                self.feed(Input::StatsRequest(request, name));
             }
             NodeRequest::Silence(silence, reply) => {
                 self.submit(reply, |id| Input::Silence(id, silence))
             }
             NodeRequest::Heartbeats(_) => self.take_heartbeats(),
-            NodeRequest::Announce(change, reply) => {
-                self.submit(reply, |id| Input::Announce(id, change))
+            NodeRequest::ChangeNotice(change, reply) => {
+                self.submit(reply, |id| Input::ChangeNotice(id, change))
             }
             NodeRequest::Test(sink, reply) => self.test_sink(&sink, reply),
             NodeRequest::Backup(reply) => self.disk.snapshot(reply),
@@ -89,7 +89,7 @@ impl Driver {
             }
             NodeRequest::Pause(..)
             | NodeRequest::Resume(..)
-            | NodeRequest::Announce(..)
+            | NodeRequest::ChangeNotice(..)
             | NodeRequest::Silence(..) => true,
             _ => false,
         }
@@ -133,7 +133,7 @@ impl Driver {
         match self.waiting.remove(&request) {
             Some(Reply::Put(reply)) => drop(reply.send(Ok(answer))),
             Some(Reply::Other(reply)) => drop(reply.send(answer)),
-            Some(Reply::Account(_)) | None => {}
+            Some(Reply::OwnerStats(_)) | None => {}
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Logs a warning when checks are skipped because of the file descriptor limit.
 
 use base::{Duration, Time};
-use health::Tally;
+use health::Totals;
 
 /// The minimum time between two warnings.
 const LOG_INTERVAL: Duration = Duration::from_secs(3_600);
@@ -31,22 +31,22 @@ impl Shortage {
     }
 
     /// Warns if checks were skipped since the last call while the node was at capacity.
-    pub(super) fn observe(&mut self, now: Time, tally: &Tally) {
-        if self.should_warn(now, tally) {
+    pub(super) fn observe(&mut self, now: Time, totals: &Totals) {
+        if self.should_warn(now, totals) {
             tracing::warn!(
                 event = "checks_skipped",
                 descriptors = self.capacity.descriptors,
                 in_flight = self.capacity.in_flight,
-                skipped = tally.skipped,
+                skipped = totals.skipped,
                 "checks are skipped because the file descriptor limit allows no more concurrent checks; raise the limit (ulimit -n), shorten timeouts or add a node (logged at most once an hour)"
             );
         }
     }
 
-    fn should_warn(&mut self, now: Time, tally: &Tally) -> bool {
-        let before = std::mem::replace(&mut self.skipped, tally.skipped);
-        let is_full = tally.in_flight >= self.capacity.in_flight && tally.waiting > 0;
-        let is_short = tally.skipped > before && is_full;
+    fn should_warn(&mut self, now: Time, totals: &Totals) -> bool {
+        let before = std::mem::replace(&mut self.skipped, totals.skipped);
+        let is_full = totals.in_flight >= self.capacity.in_flight && totals.waiting > 0;
+        let is_short = totals.skipped > before && is_full;
         if !is_short || now < self.silent_until {
             return false;
         }
@@ -59,12 +59,12 @@ impl Shortage {
 mod tests {
     use super::*;
 
-    fn tally(in_flight: u32, waiting: usize, skipped: u64) -> Tally {
-        Tally {
+    fn totals(in_flight: u32, waiting: usize, skipped: u64) -> Totals {
+        Totals {
             in_flight,
             waiting,
             skipped,
-            ..Tally::default()
+            ..Totals::default()
         }
     }
 
@@ -76,16 +76,16 @@ mod tests {
         });
         let second = |n: u64| Time(n * 1_000_000);
         let steps = [
-            (1, tally(4, 9, 0), false, "nothing is skipped"),
-            (2, tally(2, 0, 5), false, "skipped below capacity"),
-            (3, tally(4, 9, 6), true, "skipped at capacity"),
-            (4, tally(4, 9, 7), false, "already logged"),
-            (3_700, tally(4, 9, 7), false, "nothing more is skipped"),
-            (3_701, tally(4, 9, 8), true, "an hour later"),
+            (1, totals(4, 9, 0), false, "nothing is skipped"),
+            (2, totals(2, 0, 5), false, "skipped below capacity"),
+            (3, totals(4, 9, 6), true, "skipped at capacity"),
+            (4, totals(4, 9, 7), false, "already logged"),
+            (3_700, totals(4, 9, 7), false, "nothing more is skipped"),
+            (3_701, totals(4, 9, 8), true, "an hour later"),
         ];
-        for (at, tally, should_warn, what) in steps {
+        for (at, totals, should_warn, what) in steps {
             assert_eq!(
-                shortage.should_warn(second(at), &tally),
+                shortage.should_warn(second(at), &totals),
                 should_warn,
                 "{what}"
             );

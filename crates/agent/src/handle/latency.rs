@@ -119,7 +119,7 @@ pub(crate) fn cert_expiry(handle: &NodeHandle, row: &Row) -> Option<Wall> {
 
 /// Updates the latencies of `rows` from their owners, waiting for at most `timeout`.
 pub(crate) async fn refresh(handle: &NodeHandle, view: &View, rows: &[&Row], timeout: Duration) {
-    if view.fleet().is_none() {
+    if view.cluster_view().is_none() {
         return;
     }
     let mut probed = Vec::with_capacity(rows.len());

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use config::{Config, Outline, SharedSections};
 use health::section::Section;
-use health::{Definition, Locations, Seat, View, WIRE, split_zone};
+use health::{Definition, Locations, MemberView, View, WIRE, split_zone};
 use transport::Address;
 
 use super::Identity;
@@ -107,7 +107,7 @@ pub(crate) fn too_new<'d>(
     ))
 }
 
-pub(crate) fn unsupported(feature: &str, member: &Seat) -> String {
+pub(crate) fn unsupported(feature: &str, member: &MemberView) -> String {
     let (node, wire) = (&member.name, member.wire);
     let remedy = match member.state {
         "dead" => format!(", or run `roundsman forget {node}` if that node is gone for good"),
@@ -121,16 +121,19 @@ pub(crate) fn unsupported(feature: &str, member: &Seat) -> String {
 
 /// A dead member counts, because it may be behind a partition. Version 0 means that this node
 /// has only remembered it since a restart.
-pub(crate) fn oldest_member(view: &View) -> Option<&Seat> {
-    let fleet = view.fleet()?;
-    let counts = |seat: &&Seat| match seat.state {
-        "dead" => seat.wire > 0 && !fleet.lives(&seat.name),
+pub(crate) fn oldest_member(view: &View) -> Option<&MemberView> {
+    let cluster_view = view.cluster_view()?;
+    let counts = |member_view: &&MemberView| match member_view.state {
+        "dead" => member_view.wire > 0 && !cluster_view.is_alive(&member_view.name),
         state => state != "left",
     };
-    let older = fleet.members.iter().filter(|seat| seat.wire < WIRE);
+    let older = cluster_view
+        .members
+        .iter()
+        .filter(|member_view| member_view.wire < WIRE);
     older
         .filter(counts)
-        .min_by_key(|seat| (seat.wire, seat.state == "dead"))
+        .min_by_key(|member_view| (member_view.wire, member_view.state == "dead"))
 }
 
 #[cfg(test)]

@@ -63,7 +63,7 @@ impl Boot {
         let mine = own.map_or(address, |own| own.advertised);
         // Move the targets into the node, so that no second copy stays in memory.
         let count = self.config.targets.len();
-        let file = self.config.take_file(health::Cause::Asked);
+        let file = self.config.take_file(health::Cause::Requested);
         let driver = self.driver(file, (transport, urgent, own), opened)?;
         tracing::info!(event = "node_started",
             node = &*self.handle.identity.name,

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use base::{Duration, Time};
-use health::Fleet;
+use health::ClusterView;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use transport::{JoinCause, Sender};
@@ -37,12 +37,14 @@ pub(super) async fn watch(
     loop {
         tokio::time::sleep(UPDATE_EVERY).await;
         let view = handle.view.load_full();
-        let Some(fleet) = view.fleet() else { continue };
+        let Some(cluster_view) = view.cluster_view() else {
+            continue;
+        };
         while let Some(Ok((address, cause))) = diagnoses.try_join_next() {
             monitor.diagnosed(address, cause);
         }
         let now = handle.clock.now();
-        let joining = monitor.update(now, &entries.borrow(), &Members::of(fleet));
+        let joining = monitor.update(now, &entries.borrow(), &Members::of(cluster_view));
         for address in monitor.due(now) {
             let sender = sender.clone();
             diagnoses.spawn(async move { (address, sender.diagnose(address).await) });
@@ -63,12 +65,19 @@ struct Members {
 }
 
 impl Members {
-    fn of(fleet: &Fleet) -> Self {
-        let mut others = fleet.members.iter().filter(|seat| seat.name != fleet.me);
+    fn of(cluster_view: &ClusterView) -> Self {
+        let mut others = cluster_view
+            .members
+            .iter()
+            .filter(|member_view| member_view.name != cluster_view.me);
         Self {
-            has_peers: others.any(|seat| matches!(seat.state, "alive" | "suspect")),
-            addresses: fleet.members.iter().map(|seat| seat.address).collect(),
-            own: fleet.own_addresses.clone(),
+            has_peers: others.any(|member_view| matches!(member_view.state, "alive" | "suspect")),
+            addresses: cluster_view
+                .members
+                .iter()
+                .map(|member_view| member_view.address)
+                .collect(),
+            own: cluster_view.own_addresses.clone(),
         }
     }
 }

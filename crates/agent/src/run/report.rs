@@ -33,7 +33,9 @@ pub(super) async fn watch(handle: Arc<NodeHandle>) {
         let mut liveness = handle.liveness();
         if !is_ready && liveness == Liveness::Running && !handle.history.is_ready() {
             let (now, view) = (handle.clock.now(), handle.view.load());
-            let has_peers = view.fleet().map(|fleet| fleet.seen_of_known().0 > 1);
+            let has_peers = view
+                .cluster_view()
+                .map(|cluster_view| cluster_view.seen_of_known().0 > 1);
             if now.since(*running_since.get_or_insert(now)) < history_timeout(has_peers) {
                 liveness = Liveness::Loading(0, None);
             }
@@ -99,8 +101,8 @@ fn status(handle: &NodeHandle, liveness: Liveness) -> String {
     };
     let (down, unknown) = (counts.down, counts.unknown);
     let mut line = format!("{targets}, {down} down, {unknown} unknown");
-    if let Some(fleet) = view.fleet() {
-        let (seen, known) = fleet.seen_of_known();
+    if let Some(cluster_view) = view.cluster_view() {
+        let (seen, known) = cluster_view.seen_of_known();
         line += &format!("; {seen} of {known} nodes");
     }
     if handle.meters.reload_ok.get() == 0 {

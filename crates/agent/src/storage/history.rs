@@ -17,7 +17,9 @@ use std::sync::{Arc, OnceLock, Weak};
 use arc_swap::ArcSwap;
 use base::{Duration, Time, Wall};
 pub(crate) use health::history::name_of;
-use health::history::{Note, Past, Question, Replicas, Ring, STALLED, Slice, Tally};
+use health::history::{
+    HistoryTotals, Note, Question, Replicas, Ring, STALLED, Slice, TargetHistory,
+};
 use health::{Row, View};
 use net::clock::Clock;
 
@@ -26,7 +28,7 @@ use worker::Worker;
 
 pub use file::at_rest;
 pub(crate) use file::{FILE, MIGRATING};
-pub use uptime::percent_in_words;
+pub use uptime::format_percent;
 pub(crate) use uptime::{Uptime, cell_percent};
 
 /// How long a reader waits for one batch of targets; peers have 400 ms of that.
@@ -58,7 +60,7 @@ pub struct HistoryHandle {
 #[derive(Clone, Copy, Debug, Default)]
 struct Progress {
     at: Time,
-    tally: Tally,
+    totals: HistoryTotals,
     is_leaving: bool,
 }
 
@@ -66,7 +68,7 @@ struct Progress {
 #[derive(Clone, Debug, Default)]
 pub struct HistoryResponse {
     /// By target, in the order of the request.
-    pub pasts: Vec<Past>,
+    pub histories: Vec<TargetHistory>,
     /// Nodes that did not respond in time.
     pub silent: Vec<Arc<str>>,
 }
@@ -112,15 +114,15 @@ impl HistoryHandle {
         }
     }
 
-    pub(crate) fn tally(&self) -> Tally {
-        self.progress.load().tally
+    pub(crate) fn totals(&self) -> HistoryTotals {
+        self.progress.load().totals
     }
 
     /// Whether the history has arrived from peers, or waiting for it has timed out.
     pub(crate) fn is_ready(&self) -> bool {
         let progress = self.progress.load();
         let is_stalled = |inbox: &Arc<Inbox>| inbox.clock.now().since(progress.at) > 3 * STALLED;
-        progress.tally.is_ready || self.inbox.get().is_none_or(is_stalled)
+        progress.totals.is_ready || self.inbox.get().is_none_or(is_stalled)
     }
 
     /// Sends everything recorded so far to the replicas that remain.
@@ -131,7 +133,7 @@ impl HistoryHandle {
     /// Whether peers have acknowledged everything since [`Self::leave`].
     pub(crate) fn is_handed_over(&self) -> bool {
         let progress = self.progress.load();
-        progress.is_leaving && progress.tally.backlog == 0
+        progress.is_leaving && progress.totals.backlog == 0
     }
 
     /// Saves the period in progress and waits briefly for the disk.
@@ -177,16 +179,16 @@ impl HistoryHandle {
                     .query(question)
                     .await
                     .unwrap_or_else(|| HistoryResponse {
-                        pasts: Vec::new(),
+                        histories: Vec::new(),
                         silent: vec![Arc::clone(me)],
                     }),
             };
             all.silent.extend(batch.silent);
-            let mut pasts = batch.pasts.into_iter();
+            let mut histories = batch.histories.into_iter();
             for row in rows {
-                let mut past = pasts.next().unwrap_or_default();
-                replicas.complete((row, &mut past), &slices, (me, &all.silent), now);
-                all.pasts.push(past);
+                let mut periods = histories.next().unwrap_or_default();
+                replicas.complete((row, &mut periods), &slices, (me, &all.silent), now);
+                all.histories.push(periods);
             }
         }
         all

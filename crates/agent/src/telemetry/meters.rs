@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base::Duration;
-use health::{Finding, State};
+use health::{CheckResult, State};
 use transport::traffic::{Meter, Traffic};
 
 /// The reasons for ignoring a peer's message: a newer wire version, a malformed packet, this node's
@@ -101,11 +101,11 @@ pub const ALERTED: [&str; 6] = [
 
 impl Meters {
     /// Counts a check by its finding.
-    pub fn judged(&self, finding: Finding) {
-        match finding {
-            Finding::Passed => self.passed.add(1),
-            Finding::Failed(_) => self.failed.add(1),
-            Finding::Inconclusive(_) => self.inconclusive.add(1),
+    pub fn judged(&self, result: CheckResult) {
+        match result {
+            CheckResult::Passed => self.passed.add(1),
+            CheckResult::Failed(_) => self.failed.add(1),
+            CheckResult::Inconclusive(_) => self.inconclusive.add(1),
         }
     }
 
@@ -214,8 +214,8 @@ mod tests {
     #[test]
     fn every_finding_and_every_state_has_its_counter() {
         let meters = Meters::default();
-        meters.judged(Finding::Passed);
-        meters.judged(Finding::Inconclusive(health::Doubt::Late));
+        meters.judged(CheckResult::Passed);
+        meters.judged(CheckResult::Inconclusive(health::InconclusiveReason::Late));
         assert_eq!(
             (
                 meters.passed.get(),

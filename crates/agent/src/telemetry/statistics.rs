@@ -11,13 +11,16 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, AtomicU32, AtomicU64};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use base::{Duration, Slot, Time, Wall};
-use health::{Doubt, Finding, Findings, Outcome, Past, Phases, Reason, TlsFallback};
+use health::{
+    CheckRecord, CheckResult, InconclusiveReason, Outcome, Phases, Reason, RecentResults,
+    TlsFallback,
+};
 
 /// How many outcomes of each target are kept.
 pub const RECENT: usize = 24;
 const PAGE: usize = 256;
 /// A result is packed into a word with its time above these bits, which lasts until the year 2109.
-const FINDING_BITS: u32 = 22;
+const RESULT_BITS: u32 = 22;
 /// Stands for a pass, and is followed by the doubts. No stored reason has such a low byte.
 const PASSED: u32 = 240;
 
@@ -37,7 +40,7 @@ pub struct Reading {
     /// The time of the last conclusive result.
     pub checked_at: Option<Time>,
     /// The last result, even if inconclusive.
-    pub last: Option<Past>,
+    pub last: Option<CheckRecord>,
     /// Its phases.
     pub phases: Phases,
     /// The error detail; `None` if the check passed.
@@ -100,14 +103,14 @@ impl Statistics {
     /// Records a result that arrived at `at` (`wall` by the wall clock).
     ///
     /// Only the driver calls this. Slots that are not initialized are ignored.
-    pub fn record(&self, slot: Slot, at: Time, wall: Wall, finding: Finding, outcome: &Outcome) {
+    pub fn record(&self, slot: Slot, at: Time, wall: Wall, result: CheckResult, outcome: &Outcome) {
         if outcome.cert_expiry.is_some() && !self.has_cert_expiry() {
             self.has_cert_expiry.store(true, Relaxed);
         }
         if outcome.tls_fallback.is_some() {
             self.has_tls_fallback.store(true, Relaxed);
         }
-        self.with(slot, |entry| entry.record(at, wall, finding, outcome));
+        self.with(slot, |entry| entry.record(at, wall, result, outcome));
     }
 
     /// Whether any result has ever had a certificate.
@@ -130,13 +133,13 @@ impl Statistics {
 
     /// The statistics of `slot` in the form that is sent to other nodes.
     #[must_use]
-    pub fn findings(&self, slot: Slot) -> Findings {
+    pub fn results(&self, slot: Slot) -> RecentResults {
         let recent = self.recent(slot);
         if recent.is_empty() {
-            return Findings::default();
+            return RecentResults::default();
         }
         let reading = self.read(slot);
-        Findings {
+        RecentResults {
             recent,
             phases: reading.phases,
             detail: reading.detail,
@@ -163,7 +166,7 @@ impl Statistics {
 
     /// The last result of `slot`, even if inconclusive. Cheaper than [`Self::read`].
     #[must_use]
-    pub fn last(&self, slot: Slot) -> Option<Past> {
+    pub fn last(&self, slot: Slot) -> Option<CheckRecord> {
         self.with(slot, Entry::last)?
     }
 
@@ -187,33 +190,33 @@ impl Statistics {
 
     /// The last outcomes of `slot`, oldest first.
     #[must_use]
-    pub fn recent(&self, slot: Slot) -> Vec<Past> {
+    pub fn recent(&self, slot: Slot) -> Vec<CheckRecord> {
         self.with(slot, Entry::recent).unwrap_or_default()
     }
 }
 
-impl From<&Findings> for Reading {
+impl From<&RecentResults> for Reading {
     /// Converts another node's results, which have no time on this node's clock.
-    fn from(findings: &Findings) -> Self {
+    fn from(results: &RecentResults) -> Self {
         Self {
             checked_at: None,
-            last: findings.recent.last().copied(),
-            phases: findings.phases,
-            detail: findings.detail.clone(),
-            address: findings.address,
-            http_status: findings.http_status,
-            cert_expiry: findings.cert_expiry,
-            tls_fallback: findings.tls_fallback.clone(),
+            last: results.recent.last().copied(),
+            phases: results.phases,
+            detail: results.detail.clone(),
+            address: results.address,
+            http_status: results.http_status,
+            cert_expiry: results.cert_expiry,
+            tls_fallback: results.tls_fallback.clone(),
         }
     }
 }
 
 impl Entry {
-    fn record(&self, at: Time, wall: Wall, finding: Finding, outcome: &Outcome) {
-        if finding == Finding::Passed {
+    fn record(&self, at: Time, wall: Wall, result: CheckResult, outcome: &Outcome) {
+        if result == CheckResult::Passed {
             self.passed_at.store(at.0, Relaxed);
         }
-        if !matches!(finding, Finding::Inconclusive(_)) {
+        if !matches!(result, CheckResult::Inconclusive(_)) {
             self.checked_at.store(at.0, Relaxed);
         }
         for (place, micros) in self.phases.iter().zip(outcome.phases.0) {
@@ -237,7 +240,7 @@ impl Entry {
         }
         let written = usize::from(self.written.load(Relaxed));
         let micros = u32::try_from(outcome.phases.total().as_micros()).unwrap_or(u32::MAX);
-        self.recent[written % RECENT].store(pack(wall, finding), Relaxed);
+        self.recent[written % RECENT].store(pack(wall, result), Relaxed);
         self.latencies[written % RECENT].store(micros, Relaxed);
         let next = (written + 1).min(RECENT + (written + 1) % RECENT);
         let next = u16::try_from(next).expect("below twice a small constant");
@@ -266,8 +269,8 @@ impl Entry {
         }
     }
 
-    fn last(&self) -> Option<Past> {
-        self.past(self.written.load(Relaxed).checked_sub(1)?.into())
+    fn last(&self) -> Option<CheckRecord> {
+        self.result_at(self.written.load(Relaxed).checked_sub(1)?.into())
     }
 
     fn phases(&self) -> Phases {
@@ -279,18 +282,18 @@ impl Entry {
         (at != 0).then_some(Wall(at))
     }
 
-    fn recent(&self) -> Vec<Past> {
+    fn recent(&self) -> Vec<CheckRecord> {
         let written = usize::from(self.written.load(Relaxed));
         let first = written.saturating_sub(RECENT);
-        (first..written).filter_map(|n| self.past(n)).collect()
+        (first..written).filter_map(|n| self.result_at(n)).collect()
     }
 
-    fn past(&self, n: usize) -> Option<Past> {
-        let (at, finding) = unpack(self.recent[n % RECENT].load(Relaxed))?;
+    fn result_at(&self, n: usize) -> Option<CheckRecord> {
+        let (at, result) = unpack(self.recent[n % RECENT].load(Relaxed))?;
         let micros = self.latencies[n % RECENT].load(Relaxed);
-        Some(Past {
+        Some(CheckRecord {
             at,
-            finding,
+            result,
             latency: Duration::from_micros(micros.into()),
         })
     }
@@ -304,32 +307,34 @@ fn to_v6(address: IpAddr) -> Ipv6Addr {
 }
 
 /// A reason keeps 14 bits of its argument, which is enough for the codes of all protocols.
-fn pack(at: Wall, finding: Finding) -> u64 {
-    let code = match finding {
-        Finding::Passed => PASSED,
-        Finding::Failed(reason) => reason.to_stored() % (1 << FINDING_BITS),
-        Finding::Inconclusive(doubt) => PASSED + 1 + doubt as u32,
+fn pack(at: Wall, result: CheckResult) -> u64 {
+    let code = match result {
+        CheckResult::Passed => PASSED,
+        CheckResult::Failed(reason) => reason.to_stored() % (1 << RESULT_BITS),
+        CheckResult::Inconclusive(inconclusive) => PASSED + 1 + inconclusive as u32,
     };
-    at.0.max(0).cast_unsigned() << FINDING_BITS | u64::from(code)
+    at.0.max(0).cast_unsigned() << RESULT_BITS | u64::from(code)
 }
 
 /// `None` if nothing has been stored yet.
-fn unpack(word: u64) -> Option<(Wall, Finding)> {
-    let finding = match u32::try_from(word % (1 << FINDING_BITS)).expect("22 bits") {
+fn unpack(word: u64) -> Option<(Wall, CheckResult)> {
+    let result = match u32::try_from(word % (1 << RESULT_BITS)).expect("22 bits") {
         _ if word == 0 => return None,
-        PASSED => Finding::Passed,
-        code @ PASSED..256 => Finding::Inconclusive(*Doubt::ALL.get((code - PASSED - 1) as usize)?),
-        code => Finding::Failed(Reason::from_stored(code)),
+        PASSED => CheckResult::Passed,
+        code @ PASSED..256 => {
+            CheckResult::Inconclusive(*InconclusiveReason::ALL.get((code - PASSED - 1) as usize)?)
+        }
+        code => CheckResult::Failed(Reason::from_stored(code)),
     };
-    Some((Wall((word >> FINDING_BITS).cast_signed()), finding))
+    Some((Wall((word >> RESULT_BITS).cast_signed()), result))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn outcome(finding: Finding, micros: u32) -> Outcome {
-        let mut outcome = Outcome::new(finding);
+    fn outcome(result: CheckResult, micros: u32) -> Outcome {
+        let mut outcome = Outcome::new(result);
         outcome.phases = Phases([0, micros, 0, 0, 0]);
         outcome
     }
@@ -347,8 +352,9 @@ mod tests {
     fn a_forgotten_slot_has_no_statistics_and_records_none() {
         let statistics = Statistics::default();
         statistics.clear(Slot(600));
-        let passed = outcome(Finding::Passed, 7);
-        let record = || statistics.record(Slot(600), Time(1), Wall(1), Finding::Passed, &passed);
+        let passed = outcome(CheckResult::Passed, 7);
+        let record =
+            || statistics.record(Slot(600), Time(1), Wall(1), CheckResult::Passed, &passed);
         record();
         assert_eq!(statistics.recent(Slot(600)).len(), 1);
         statistics.forget(Slot(600));
@@ -364,26 +370,26 @@ mod tests {
         let statistics = Statistics::default();
         statistics.clear(Slot(300));
         for i in 1..=100_u64 {
-            let finding = if i % 2 == 0 {
-                Finding::Passed
+            let result = if i % 2 == 0 {
+                CheckResult::Passed
             } else {
-                Finding::Failed(Reason::Status(503))
+                CheckResult::Failed(Reason::Status(503))
             };
             let wall = Wall(i64::try_from(i).unwrap() * 1_000);
-            statistics.record(Slot(300), Time(i), wall, finding, &outcome(finding, 7));
+            statistics.record(Slot(300), Time(i), wall, result, &outcome(result, 7));
         }
         let recent = statistics.recent(Slot(300));
         assert_eq!(recent.len(), RECENT);
         assert_eq!(recent.first().map(|p| p.at), Some(Wall(77_000)));
         assert_eq!(
             recent.last(),
-            Some(&Past {
+            Some(&CheckRecord {
                 at: Wall(100_000),
-                finding: Finding::Passed,
+                result: CheckResult::Passed,
                 latency: Duration::from_micros(7)
             })
         );
-        assert_eq!(recent[0].finding, Finding::Failed(Reason::Status(503)));
+        assert_eq!(recent[0].result, CheckResult::Failed(Reason::Status(503)));
     }
 
     #[test]
@@ -394,14 +400,20 @@ mod tests {
             Slot(0),
             Time(5),
             Wall(0),
-            Finding::Passed,
-            &outcome(Finding::Passed, 1),
+            CheckResult::Passed,
+            &outcome(CheckResult::Passed, 1),
         );
-        let doubt = Finding::Inconclusive(Doubt::Ports);
-        statistics.record(Slot(0), Time(9), Wall(0), doubt, &outcome(doubt, 1));
+        let inconclusive = CheckResult::Inconclusive(InconclusiveReason::Ports);
+        statistics.record(
+            Slot(0),
+            Time(9),
+            Wall(0),
+            inconclusive,
+            &outcome(inconclusive, 1),
+        );
         let reading = statistics.read(Slot(0));
         assert_eq!(reading.checked_at, Some(Time(5)));
-        assert_eq!(reading.last.map(|p| p.finding), Some(doubt));
+        assert_eq!(reading.last.map(|p| p.result), Some(inconclusive));
     }
 
     #[test]
@@ -410,9 +422,9 @@ mod tests {
         statistics.clear(Slot(0));
         for text in ["127.0.0.1", "2001:db8::7", "::1"] {
             let address: IpAddr = text.parse().unwrap();
-            let mut outcome = outcome(Finding::Passed, 1);
+            let mut outcome = outcome(CheckResult::Passed, 1);
             outcome.address = Some(address);
-            statistics.record(Slot(0), Time(1), Wall(0), Finding::Passed, &outcome);
+            statistics.record(Slot(0), Time(1), Wall(0), CheckResult::Passed, &outcome);
             assert_eq!(statistics.read(Slot(0)).address, Some(address));
         }
     }
@@ -424,12 +436,12 @@ mod tests {
         let reasons = (1..64)
             .map(Reason::from_stored)
             .chain([Reason::Status(999)]);
-        let doubts = Doubt::ALL.map(Finding::Inconclusive);
-        for finding in reasons.map(Finding::Failed).chain(doubts) {
+        let doubts = InconclusiveReason::ALL.map(CheckResult::Inconclusive);
+        for result in reasons.map(CheckResult::Failed).chain(doubts) {
             let at = Wall(4_000_000_000_001);
-            statistics.record(Slot(0), Time(1), at, finding, &outcome(finding, 1));
+            statistics.record(Slot(0), Time(1), at, result, &outcome(result, 1));
             let last = statistics.last(Slot(0)).unwrap();
-            assert_eq!((last.at, last.finding), (at, finding));
+            assert_eq!((last.at, last.result), (at, result));
         }
         assert!(size_of::<Entry>() + 16 <= 384);
     }
@@ -438,9 +450,9 @@ mod tests {
     fn a_reused_slot_remembers_nothing() {
         let statistics = Statistics::default();
         statistics.clear(Slot(0));
-        let mut failed = outcome(Finding::Failed(Reason::Refused), 1);
+        let mut failed = outcome(CheckResult::Failed(Reason::Refused), 1);
         failed.detail = Some("127.0.0.1:9".into());
-        statistics.record(Slot(0), Time(1), Wall(0), failed.finding, &failed);
+        statistics.record(Slot(0), Time(1), Wall(0), failed.result, &failed);
         statistics.clear(Slot(0));
         assert_eq!(statistics.read(Slot(0)), Reading::default());
     }

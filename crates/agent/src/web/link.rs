@@ -1,7 +1,7 @@
 //! This node's link to a member, as the API, the metrics and the web UI show it.
 
 use base::Duration;
-use health::{Fleet, Seat};
+use health::{ClusterView, MemberView};
 use transport::Route;
 
 use crate::handle::NodeHandle;
@@ -16,17 +16,25 @@ pub(super) struct MemberLink {
 
 impl MemberLink {
     /// `None` for this node, for a member that is not live, and while no route is known.
-    pub(super) fn of(handle: &NodeHandle, fleet: &Fleet, seat: &Seat) -> Option<Self> {
-        let is_live = |seat: &Seat| matches!(seat.state, "alive" | "suspect");
-        if seat.name == fleet.me || !is_live(seat) {
+    pub(super) fn of(
+        handle: &NodeHandle,
+        cluster_view: &ClusterView,
+        member_view: &MemberView,
+    ) -> Option<Self> {
+        let is_live = |member_view: &MemberView| matches!(member_view.state, "alive" | "suspect");
+        if member_view.name == cluster_view.me || !is_live(member_view) {
             return None;
         }
-        let link = handle.meters.traffic.link(seat.address)?;
+        let link = handle.meters.traffic.link(member_view.address)?;
         let via = match link.route {
             Route::Relay(address) => {
-                let mut members = fleet.members.iter();
-                let relay = members.find(|seat| seat.address == address && is_live(seat));
-                Some(relay.map_or_else(|| address.to_string(), |seat| seat.name.to_string()))
+                let mut members = cluster_view.members.iter();
+                let relay = members
+                    .find(|member_view| member_view.address == address && is_live(member_view));
+                Some(relay.map_or_else(
+                    || address.to_string(),
+                    |member_view| member_view.name.to_string(),
+                ))
             }
             Route::Udp | Route::Tcp => None,
         };

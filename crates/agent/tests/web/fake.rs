@@ -8,16 +8,16 @@ use config_reader::error::ConfigError;
 use config_reader::secret::Secret;
 use health::ProbeSpec;
 use health::alerting::{AlertStatus, Silence};
-use health::announcement::{Change, Ledger};
+use health::notice::{Change, Ledger};
 use health::{
-    Account, Answer, Definition, Diff, Doubt, Event, Explanation, Finding, Missing, OpenRow,
-    Outcome, Phases, Reason, Row, Rule, Source, State, Status, View,
+    Answer, CheckResult, Definition, Diff, Event, Explanation, InconclusiveReason, Missing,
+    OpenRow, Outcome, OwnerStats, Phases, Reason, Row, Rule, Source, State, Status, View,
 };
 use net::clock::Clock;
 use probes::Probe;
 use probes::tcp::Tcp;
 use roundsman_agent::handle::{
-    AccountResult, Identity, NodeHandle, NodeRequest, RequestQueue, Settings,
+    Identity, NodeHandle, NodeRequest, OwnerStatsResult, RequestQueue, Settings,
 };
 
 pub(crate) const TOKEN: &str = "correct-horse";
@@ -194,35 +194,35 @@ pub(crate) fn check(handle: &NodeHandle, row: &OpenRow) {
     }
     for k in 0..24_u32 {
         let at = Time(handle.clock.now().0.max(30_000_000) - u64::from(24 - k) * 1_000);
-        let finding = match row.status.state {
-            State::Down if k > 18 => Finding::Failed(row.status.reason),
-            State::Unknown if k > 20 => Finding::Inconclusive(Doubt::Late),
+        let result = match row.status.state {
+            State::Down if k > 18 => CheckResult::Failed(row.status.reason),
+            State::Unknown if k > 20 => CheckResult::Inconclusive(InconclusiveReason::Late),
             _ if k == 7 && n.is_multiple_of(4) => {
-                Finding::Failed(Reason::Timeout(health::Phase::Processing))
+                CheckResult::Failed(Reason::Timeout(health::Phase::Processing))
             }
-            _ => Finding::Passed,
+            _ => CheckResult::Passed,
         };
         let wall = handle.clock.wall_at(at);
         handle
             .statistics
-            .record(row.slot, at, wall, finding, &outcome(finding, n, k, row));
+            .record(row.slot, at, wall, result, &outcome(result, n, k, row));
     }
 }
 
-fn outcome(finding: Finding, n: u32, k: u32, row: &OpenRow) -> Outcome {
+fn outcome(result: CheckResult, n: u32, k: u32, row: &OpenRow) -> Outcome {
     let slow = 1 + (n * 7 + k * 13) % 29;
-    let mut outcome = Outcome::new(finding);
-    outcome.phases = match finding {
-        Finding::Failed(Reason::Refused) => Phases([900, 310, 0, 0, 0]),
-        Finding::Failed(_) => Phases([900, 310, 0, 2_000_000, 0]),
+    let mut outcome = Outcome::new(result);
+    outcome.phases = match result {
+        CheckResult::Failed(Reason::Refused) => Phases([900, 310, 0, 0, 0]),
+        CheckResult::Failed(_) => Phases([900, 310, 0, 2_000_000, 0]),
         _ => Phases([700, 900 * slow, 2_100 * slow, 3_300 * slow, 120 * slow]),
     };
     outcome.address = Some(IpAddr::from([10, 0, 0, 7]));
-    if probes::kind_of(row.probe_tag()) == "http" && finding == Finding::Passed {
+    if probes::kind_of(row.probe_tag()) == "http" && result == CheckResult::Passed {
         outcome.http_status = Some(200);
         outcome.cert_expiry = Some(Wall(now().0 + i64::from(n % 90) * 86_400_000));
     }
-    if matches!(finding, Finding::Failed(_)) {
+    if matches!(result, CheckResult::Failed(_)) {
         outcome.detail = row.status.detail.clone();
     }
     outcome
@@ -302,11 +302,11 @@ impl Driver {
         handle.board.store(Arc::new(board));
     }
 
-    fn announce(&self, change: Change) -> Answer {
+    fn change_notice(&self, change: Change) -> Answer {
         let (handle, mut ledger) = (self.handle(), self.ledger.lock().expect("no panic"));
         let result = ledger.apply(Time::ZERO, now(), change);
         let mut view = View::clone(&handle.view.load());
-        view.announcements = ledger.list();
+        view.notices = ledger.list();
         handle.view.store(Arc::new(view));
         result.err().unwrap_or(Answer::Accepted)
     }
@@ -359,7 +359,7 @@ impl Driver {
         }
     }
 
-    fn account(&self, name: &str) -> AccountResult {
+    fn owner_stats(&self, name: &str) -> OwnerStatsResult {
         let handle = self.handle();
         let view = handle.view.load_full();
         let row = view.find(name).ok_or(Missing::NoTarget)?;
@@ -377,10 +377,10 @@ impl Driver {
             next_due: (row.state() != State::Paused)
                 .then(|| handle.clock.now() + Duration::from_millis(3_200)),
         };
-        Ok(Box::new(Account {
+        Ok(Box::new(OwnerStats {
             by: Arc::clone(&handle.identity.name),
             explanation,
-            findings: handle.statistics.findings(slot),
+            results: handle.statistics.results(slot),
             unable: Vec::new(),
         }))
     }
@@ -399,7 +399,7 @@ impl RequestQueue for Driver {
                 drop(reply.send(self.put(Arc::unwrap_or_clone(definition))))
             }
             NodeRequest::Delete(name, reply) => drop(reply.send(self.delete(&name))),
-            NodeRequest::Account(name, reply) => drop(reply.send(self.account(&name))),
+            NodeRequest::OwnerStats(name, reply) => drop(reply.send(self.owner_stats(&name))),
             NodeRequest::Silence(silence, reply) => {
                 self.silence(*silence);
                 let _ = reply.send(Answer::Accepted);
@@ -409,7 +409,9 @@ impl RequestQueue for Driver {
                     let _ = reply.send(Answer::Accepted);
                 }
             }
-            NodeRequest::Announce(change, reply) => drop(reply.send(self.announce(change))),
+            NodeRequest::ChangeNotice(change, reply) => {
+                let _ = reply.send(self.change_notice(change));
+            }
             NodeRequest::Test(_, reply) => drop(reply.send(None)),
             // There is no disk here.
             NodeRequest::Backup(reply) => drop(reply),

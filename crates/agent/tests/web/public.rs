@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::Slot;
-use health::{Definition, Finding, OpenRow, Outcome, State};
+use health::{CheckResult, Definition, OpenRow, Outcome, State};
 use roundsman_agent::handle::NodeHandle;
 use roundsman_agent::web;
 
@@ -30,11 +30,11 @@ pub(crate) fn handle<'a>(targets: impl IntoIterator<Item = (&'a str, State)>) ->
     });
     let handle = fake::handle(rows.collect());
     for row in handle.view.load().rows(None) {
-        let (finding, clock) = (Finding::Passed, handle.clock);
-        let outcome = Outcome::new(finding);
+        let (result, clock) = (CheckResult::Passed, handle.clock);
+        let outcome = Outcome::new(result);
         handle
             .statistics
-            .record(row.slot, clock.now(), clock.wall(), finding, &outcome);
+            .record(row.slot, clock.now(), clock.wall(), result, &outcome);
     }
     handle
 }

@@ -6,7 +6,7 @@ use axum::Router;
 use axum::http::{Method, StatusCode};
 use base::{Duration, Slot, Wall};
 use health::{
-    Definition, DownIf, Finding, Locations, OpenRow, Outcome, Phases, Reason, Source, State,
+    CheckResult, Definition, DownIf, Locations, OpenRow, Outcome, Phases, Reason, Source, State,
     Status, zone_check_name,
 };
 use roundsman_agent::handle::NodeHandle;
@@ -44,7 +44,7 @@ fn row(slot: u32, name: &str, from: Locations, status: (State, Reason, &str)) ->
 }
 
 fn record(handle: &NodeHandle, slot: u32, micros: u32) {
-    let mut outcome = Outcome::new(Finding::Passed);
+    let mut outcome = Outcome::new(CheckResult::Passed);
     (outcome.phases, outcome.cert_expiry) = (Phases([0, micros, 0, 0, 0]), Some(EXPIRY));
     let (now, wall) = (
         handle.clock.now() + Duration::from_micros(1),
@@ -52,7 +52,7 @@ fn record(handle: &NodeHandle, slot: u32, micros: u32) {
     );
     handle
         .statistics
-        .record(Slot(slot), now, wall, Finding::Passed, &outcome);
+        .record(Slot(slot), now, wall, CheckResult::Passed, &outcome);
 }
 
 /// `shop` is checked from this zone, from a stale zone and from one without a live node.

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use config::PartialConfig;
-use health::{Definition, Finding};
+use health::{CheckResult, Definition};
 use net::guard::Trust;
 use probes::{Probe, Shared, prepare, probe_once};
 use serde::Serialize;
@@ -118,18 +118,21 @@ async fn check(target: &Definition, shared: &Shared) -> (&'static str, String) {
         Some(zones) => format!("nodes check it from {}", zones.join(", ")),
         None => "nodes check it from every zone".to_owned(),
     });
-    match (outcome.finding, zones) {
-        (Finding::Passed, zones) => ("passed", zones.unwrap_or_default()),
-        (Finding::Failed(reason), None) => ("failed", reason.words() + &detail),
+    match (outcome.result, zones) {
+        (CheckResult::Passed, zones) => ("passed", zones.unwrap_or_default()),
+        (CheckResult::Failed(reason), None) => ("failed", reason.description() + &detail),
         // The target may be reachable only from its zones.
-        (Finding::Failed(reason), Some(zones)) => {
-            let reason = reason.words();
+        (CheckResult::Failed(reason), Some(zones)) => {
+            let reason = reason.description();
             (
                 "inconclusive",
                 format!("{reason}{detail} here, but {zones}"),
             )
         }
-        (Finding::Inconclusive(doubt), _) => ("inconclusive", doubt.words().to_owned() + &detail),
+        (CheckResult::Inconclusive(inconclusive), _) => (
+            "inconclusive",
+            inconclusive.description().to_owned() + &detail,
+        ),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use health::{Doubt, Reason};
+use health::{InconclusiveReason, Reason};
 use serde_json::Value;
 
 use super::{Stage, WAIT_FOR_NODE, assert_success, page, pages, root};
@@ -74,7 +74,7 @@ fn reasons_page_lists_exactly_the_reason_codes() {
         Reason::Timeout(_) => "timeout_PHASE".to_owned(),
         other => other.code().replace("_0", "_N"),
     });
-    let doubts = Doubt::ALL.map(|doubt| doubt.words().replace(' ', "_"));
+    let doubts = InconclusiveReason::ALL.map(|doubt| doubt.description().replace(' ', "_"));
     let codes: Vec<String> = failures.chain(doubts).collect();
     let path = "docs/reference/reasons.md";
     let text = page(path);

@@ -41,7 +41,7 @@ impl Able {
     }
 
     /// Whether it lists the same sinks and is far from expiring.
-    pub(crate) fn says(&self, wanted: &Self) -> bool {
+    pub(crate) fn is_current(&self, wanted: &Self) -> bool {
         let is_fresh = self.incarnation <= wanted.incarnation
             && wanted.incarnation - self.incarnation < INCARNATIONS_PER_BOOT / 2;
         is_fresh && self.sinks == wanted.sinks && self.knows_gaps
@@ -90,7 +90,7 @@ mod tests {
             incarnation,
             ..able.clone()
         };
-        assert!(able.says(&later(5_100)) && !able.says(&later(5_900)));
-        assert!(!able.says(&Able::new(5_000, std::iter::empty())));
+        assert!(able.is_current(&later(5_100)) && !able.is_current(&later(5_900)));
+        assert!(!able.is_current(&Able::new(5_000, std::iter::empty())));
     }
 }

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use super::subject::{Kind, Subject};
 use crate::definition::Definition;
 
-/// A condition on a label, as Alertmanager has them.
+/// A condition on a label, as in Alertmanager.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Matcher {
     /// The label's name.
     pub name: Box<str>,
-    /// What it must be.
+    /// The value or regular expression to compare with.
     pub value: Box<str>,
-    /// Whether that is a regular expression for the whole of it.
+    /// Whether `value` is a regular expression for the whole label value.
     pub is_regex: bool,
-    /// Whether it must be so, or must not.
+    /// `false` negates the condition.
     pub is_equal: bool,
 }
 
@@ -35,7 +35,7 @@ impl std::fmt::Debug for Patterns {
     }
 }
 
-/// All engines answer alike.
+/// All implementations are equivalent.
 impl PartialEq for Patterns {
     fn eq(&self, _: &Self) -> bool {
         true
@@ -43,7 +43,7 @@ impl PartialEq for Patterns {
 }
 impl Eq for Patterns {}
 
-/// A label's name as Prometheus and Alertmanager take it.
+/// Converts a label's name to the syntax of Prometheus and Alertmanager.
 #[must_use]
 pub fn label_name(name: &str) -> String {
     plain_name(name).collect()
@@ -84,7 +84,7 @@ const fn target_alert_name(kind: Kind) -> &'static str {
 }
 
 impl Matcher {
-    /// A label that equals this.
+    /// A matcher for an exact value.
     #[must_use]
     pub fn equal(name: &str, value: &str) -> Self {
         Self {

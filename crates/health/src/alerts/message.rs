@@ -9,11 +9,11 @@ use super::subject::{Kind, Subject};
 /// One message to one sink.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// Names it until it is answered.
+    /// Matches the message to its [`Answer`].
     pub id: u64,
-    /// To whom.
+    /// The name of the sink.
     pub sink: Arc<str>,
-    /// What it is.
+    /// The type of the message.
     pub act: Act,
     /// The alerts, oldest first. Never empty, and all of one [`Kind`].
     pub items: Vec<Item>,
@@ -21,12 +21,12 @@ pub struct Message {
     pub reached: Vec<u64>,
 }
 
-/// What a message tells.
+/// Whether a message reports problems or recoveries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Act {
-    /// Something is wrong, for the first time or still.
+    /// New problems, or reminders of open ones.
     Begins,
-    /// Something is well again.
+    /// Recoveries.
     Ends,
     /// All current incidents, for a sink that expires alerts unless they are repeated.
     Repeats,
@@ -35,26 +35,26 @@ pub enum Act {
 /// One incident of one subject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Item {
-    /// Of what.
+    /// The target or node.
     pub subject: Arc<Subject>,
-    /// What kind.
+    /// The kind of incident.
     pub kind: Kind,
-    /// Since when; of a certificate, until when it holds.
+    /// When the incident began; for a certificate, when it expires.
     pub began: Wall,
     /// How often this was sent before.
     pub times: u16,
     /// Identifies the message that first reported it.
     pub group: u64,
-    /// Nothing else of that message still lasts.
+    /// No other incident of that message is still open.
     pub closes_group: bool,
     /// When it ended, and how.
     pub ended: Option<(Wall, End)>,
-    /// What held this back until now.
+    /// The silence or maintenance window that has delayed it.
     pub held_by: Option<Arc<str>>,
 }
 
 impl Item {
-    /// The same for this incident in every message, whoever sends it.
+    /// An identifier that is the same in every message about this incident, from any node.
     #[must_use]
     pub fn key(&self) -> String {
         let of = match &*self.subject {
@@ -70,18 +70,18 @@ impl Item {
 /// How an incident ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// It is well again.
+    /// The subject has recovered.
     Well,
-    /// It is not asked any more.
+    /// The target was paused.
     Paused,
-    /// It is gone: deleted or renamed.
+    /// The target was deleted or renamed.
     Gone,
 }
 
 impl End {
-    /// In people's words.
+    /// The description for people.
     #[must_use]
-    pub const fn words(self) -> &'static str {
+    pub const fn description(self) -> &'static str {
         match self {
             Self::Well => "recovered",
             Self::Paused => "paused",
@@ -90,7 +90,7 @@ impl End {
     }
 }
 
-/// What a sink said.
+/// The result of a delivery attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// Delivered.
@@ -103,6 +103,6 @@ pub enum Answer {
     Refused(Arc<str>),
     /// Possibly delivered.
     Lost(Arc<str>),
-    /// Not delivered; the sink asks for a retry after this long.
+    /// Not delivered; the sink requests a retry after this time.
     Later(base::Duration, Arc<str>),
 }

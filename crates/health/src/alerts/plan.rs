@@ -1,7 +1,7 @@
-//! What the config says of alerts, as far as it decides which sink receives what, and when.
+//! The alert settings that decide which sink receives what, and when.
 //!
-//! Where a message goes and how it looks is the agent's. Times of maintenance windows come as
-//! moments: the agent knows calendars and time zones.
+//! The agent knows the addresses and formats of sinks. It also converts the schedules of maintenance
+//! windows to absolute times.
 
 use std::sync::Arc;
 
@@ -24,22 +24,22 @@ pub struct Plan {
     pub is_new: bool,
 }
 
-/// Somewhere that alerts go.
+/// A destination of notifications.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sink {
     /// Unique; 1 to [`Sink::NAME_MAX`] bytes, no control characters.
     pub name: Arc<str>,
     /// Which kinds of alerts it receives.
     pub subscriptions: Subscriptions,
-    /// Of which targets; empty means all.
+    /// The labels that an alert must have; empty for all alerts.
     pub of: Box<[Matcher]>,
     /// An outage is notified once it has lasted for so long. Default 0.
     pub after: Duration,
-    /// What still lasts is notified again after this. Default never.
+    /// The interval between reminders of an open incident. Default none.
     pub remind: Option<Duration>,
-    /// All that lasts is repeated so often, as Alertmanager wants it. Default never.
+    /// The interval at which all open incidents are sent again, as Alertmanager requires. Default none.
     pub repeat: Option<Duration>,
-    /// After this a message without an answer counts as lost.
+    /// The timeout of a request, after which its result is unknown.
     pub deadline: Duration,
     /// The receiver tracks incidents by group key, so all items of a message must share one.
     pub is_keyed: bool,
@@ -48,7 +48,7 @@ pub struct Sink {
 }
 
 impl Sink {
-    /// The longest name, in bytes: it stands in a key beside a target's.
+    /// The longest name in bytes. It must fit into a store key together with a target's name.
     pub const NAME_MAX: usize = 100;
 
     /// Why the sink cannot be reached, if none of its servers can.
@@ -83,9 +83,9 @@ impl Sink {
 pub struct Subscriptions {
     /// Targets that are down.
     pub down: bool,
-    /// Targets of which nobody can tell, and nodes that are gone.
+    /// Targets that cannot be checked or whose outage is unconfirmed, and missing nodes.
     pub unknown: bool,
-    /// The end of each of these.
+    /// Recoveries.
     pub up: bool,
     /// Everything else, such as expiring certificates, slow targets and faults of nodes.
     pub warning: bool,

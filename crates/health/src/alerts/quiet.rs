@@ -17,28 +17,28 @@ use super::warning::FLAPS_FOR;
 /// Suppresses the alerts of matching targets for a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Silence {
-    /// Names it; of a window, the window's name.
+    /// The ID, or the name of a maintenance window.
     pub id: Arc<str>,
-    /// Of which targets: all of these hold.
+    /// The matchers, which must all match.
     pub of: Box<[Matcher]>,
-    /// From when.
+    /// The start.
     pub from: Wall,
-    /// Until when.
+    /// The end.
     pub until: Wall,
-    /// Who wants it.
+    /// The author.
     pub by: Arc<str>,
-    /// Why.
+    /// The comment.
     pub why: Arc<str>,
-    /// What it is.
+    /// The type.
     pub kind: Quieting,
     /// When it was last changed.
     pub updated: Wall,
 }
 
-/// What holds alerts back.
+/// The type of a [`Silence`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Quieting {
-    /// Somebody asked for silence.
+    /// An operator has created a silence.
     Silence,
     /// An operator has acknowledged the outage that began at this time; it ends with that outage.
     Acknowledgement(Wall),
@@ -50,7 +50,7 @@ impl Silence {
     /// For this long after its end, changes during a silence could be mistaken for flapping.
     pub const AFFECTS_FLAPPING: Duration = FLAPS_FOR.saturating_mul(2);
 
-    /// What people call it: the window's name, or why somebody wanted silence.
+    /// The window's name, or the silence's comment.
     #[must_use]
     pub fn title(&self) -> &Arc<str> {
         let is_window = matches!(self.kind, Quieting::Window(_));
@@ -60,13 +60,13 @@ impl Silence {
         }
     }
 
-    /// Whether it holds now.
+    /// Whether it is in effect.
     #[must_use]
     pub fn is_active(&self, now: Wall) -> bool {
         self.from <= now && now < self.until
     }
 
-    /// Whether it holds back notifications of this incident now.
+    /// Whether it suppresses notifications of this incident now.
     #[must_use]
     pub fn covers(&self, subject: &Subject, kind: Kind, now: Wall, patterns: Patterns) -> bool {
         let is_its_outage = match self.kind {
@@ -82,7 +82,7 @@ impl Silence {
         self.is_active(now) && is_its_outage && of.all(|m| m.holds(subject, kind, patterns))
     }
 
-    /// As an entry of the store.
+    /// Encodes it for the store.
     #[must_use]
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
@@ -142,10 +142,10 @@ impl Silence {
     }
 }
 
-/// All that may hold alerts back.
+/// All silences, acknowledgements and maintenance windows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Quiet {
-    /// Silences and acknowledgements by their ids, the expired of the last days too.
+    /// Silences and acknowledgements by ID, including those that expired in the last few days.
     pub silences: BTreeMap<Arc<str>, Arc<Silence>>,
     /// The windows that are open or come next.
     pub windows: Vec<Arc<Silence>>,
@@ -161,7 +161,7 @@ impl Quiet {
             .max_by_key(|silence| silence.until)
     }
 
-    /// Whether anything holds back anything now.
+    /// Whether any of them is in effect.
     #[must_use]
     pub fn is_any_active(&self, now: Wall) -> bool {
         let mut all = self.silences.values().chain(&self.windows);

@@ -32,21 +32,21 @@ pub struct Subject {
     pub group: Option<Arc<str>>,
     /// Its labels.
     pub labels: Box<[(Arc<str>, Arc<str>)]>,
-    /// Whose outage explains this one's.
+    /// The targets whose outage suppresses this one's alerts.
     pub depends_on: Box<[Arc<str>]>,
-    /// Where its probe goes, unexpanded.
+    /// The address of its probe, with variables unexpanded.
     pub address: Arc<str>,
     /// Its state.
     pub state: State,
-    /// Since when.
+    /// When it entered that state.
     pub since: Wall,
-    /// Why, in people's words; empty when it is up.
+    /// The description of the failure; empty when it is up.
     pub reason: Arc<str>,
-    /// What differs from outage to outage.
+    /// Values that explain the failure.
     pub detail: Option<Arc<str>>,
-    /// How slow it is, and how slow it may be, while it is too slow.
+    /// Its latency and `warn.latency`, while it is too slow.
     pub slow: Option<(Duration, Duration)>,
-    /// What is wrong with it, the worst first.
+    /// Its open incidents, worst first.
     pub incidents: Box<[Incident]>,
     /// Targets that fail from the same cause are detected within this: an interval plus a probe.
     pub(crate) falls_in: Duration,
@@ -56,16 +56,16 @@ pub struct Subject {
     pub(crate) downs: Box<[Wall]>,
     /// When it stops flapping unless it changes again.
     pub(crate) look_at: Option<Wall>,
-    /// Nobody defines it any more.
+    /// Its definition was deleted.
     pub(crate) is_gone: bool,
 }
 
-/// Something that is wrong.
+/// An outage or a warning.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Incident {
-    /// What kind.
+    /// The kind.
     pub kind: Kind,
-    /// Since when; of a certificate, until when it holds.
+    /// When it began; for a certificate, when it expires.
     pub began: Wall,
     /// Severity. A rise is sent as a new message.
     pub level: u8,
@@ -85,16 +85,16 @@ impl Incident {
     }
 }
 
-/// Kinds of incident; their numbers are stored.
+/// The kinds of incidents. Their numbers are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
-    /// It does not answer, or nobody can tell.
+    /// A target is down or cannot be checked, or a node is missing.
     Outage = 1,
-    /// It changes its state again and again.
+    /// A target goes down repeatedly.
     Flapping = 2,
-    /// Its certificate ends soon.
+    /// A certificate expires soon.
     Certificate = 3,
-    /// It answers slower than it should.
+    /// A target's latency exceeds `warn.latency`.
     Slow = 4,
     /// It is down from some zones, but from too few to be down overall.
     Partial = 5,
@@ -113,7 +113,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// All of them.
+    /// All kinds.
     pub const ALL: [Self; 11] = [
         Self::Outage,
         Self::Flapping,
@@ -162,18 +162,18 @@ impl Kind {
 
 /// The level of an incident that is neither notified nor ended until there is evidence.
 pub(crate) const PENDING: u8 = 0;
-/// The level of an outage that nobody can confirm, and of one that is certain.
+/// The levels of an unconfirmed and of a confirmed outage.
 pub(crate) const UNCERTAIN: u8 = 1;
 pub(crate) const CERTAIN: u8 = 2;
 
 impl Subject {
-    /// A target as its row says it, without what only its owner knows.
+    /// The subject for a target's row, without the warnings that its owner has found.
     #[must_use]
     pub fn of_row(row: &OpenRow, now: Wall, probes: ProbeKinds) -> Self {
         Self::of(row, &[], now, probes)
     }
 
-    /// A target as its row says it.
+    /// The subject for a target's row and warnings.
     pub(crate) fn of(row: &OpenRow, warnings: &[Warning], now: Wall, probes: ProbeKinds) -> Self {
         let (definition, status) = (&row.definition, &row.status);
         let alerting = definition.alerting.as_deref();
@@ -203,7 +203,7 @@ impl Subject {
             since: status.since,
             reason: match status.reason {
                 Reason::None => "".into(),
-                reason => reason.words().into(),
+                reason => reason.description().into(),
             },
             detail: status.detail.clone(),
             slow: warnings.iter().find_map(|warning| match *warning {
@@ -256,7 +256,7 @@ impl Subject {
         Self {
             state: State::Down,
             since: began,
-            reason: reason.words().into(),
+            reason: reason.description().into(),
             incidents: [outage].into_iter().chain(self.incidents).collect(),
             ..self
         }
@@ -295,7 +295,7 @@ impl Subject {
         self.depends_on.iter().filter(|id| !is_node(id))
     }
 
-    /// A node that has an incident since then.
+    /// A node that has been missing since `since`.
     pub(crate) fn lost_node(name: &Arc<str>, since: Wall, why: &str) -> Self {
         let incident = Incident {
             kind: Kind::Outage,
@@ -328,7 +328,7 @@ impl Subject {
         }
     }
 
-    /// A node that answers again.
+    /// A node that has returned.
     pub(crate) fn returned_node(name: &Arc<str>, now: Wall) -> Self {
         Self {
             state: State::Up,
@@ -358,7 +358,7 @@ impl Subject {
         }
     }
 
-    /// Something of which only a record is left, under this id.
+    /// A deleted subject, of which only a delivery record with this ID is left.
     pub(crate) fn forgotten(id: &Arc<str>, now: Wall) -> Self {
         if let Some(node) = node_of_fault(id) {
             return Self::returned_node(&node.into(), now);
@@ -400,7 +400,7 @@ pub(crate) fn is_node(id: &str) -> bool {
     id.starts_with('\u{1}')
 }
 
-/// A moment so long after another.
+/// Adds a duration to a wall-clock time.
 pub(crate) fn after(at: Wall, span: Duration) -> Wall {
     Wall(at.0.saturating_add(i64::try_from(span.as_millis()).unwrap_or(i64::MAX)))
 }
@@ -474,7 +474,7 @@ mod tests {
         // The clock was set back between the two.
         let found = status(&[(up, 9_000, Reason::None), (down, 20, refused)]).unwrap();
         assert_eq!((found.began, found.floor), (Wall(9_000), Wall(9_000)));
-        // Never up: its life began with the outage, as one of several nodes dates it.
+        // Never up, so the outage began with the first status, which several nodes may have written.
         let found = status(&[(down, 9 + TOGETHER, refused)]).unwrap();
         assert_eq!((found.began, found.floor), (Wall(9 + TOGETHER), Wall(9)));
     }

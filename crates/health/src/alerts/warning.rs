@@ -15,20 +15,20 @@ use crate::status::{State, Transition};
 /// A warning that a target's owner has found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Warning {
-    /// Its certificate ends then; this many of [`STEPS`] have been passed.
+    /// The certificate's expiry, and how many of [`STEPS`] have passed.
     Certificate(Wall, u8),
-    /// It has been slower than it should be since then; how slow it was and may be.
+    /// The start of the slowness, the latency and `warn.latency`.
     Slow(Wall, Duration, Duration),
     /// Since then it has been down from some zones, but from too few to be down overall.
     Partial(Wall),
 }
 
-/// Days before a certificate's end at which people hear of it again.
+/// The days before a certificate's expiry at which the warning is repeated.
 pub const STEPS: [u64; 4] = [14, 7, 3, 1];
 
 /// How many times a target goes down within [`FLAPS_FOR`] before it is called flapping.
 pub(super) const FLAPS: usize = 3;
-/// It is calm when it has not changed for so long.
+/// Flapping ends after this long without a change of state.
 pub(crate) const FLAPS_FOR: Duration = Duration::from_mins(10);
 
 impl Warning {
@@ -114,7 +114,7 @@ impl Warning {
     }
 }
 
-/// When a target went down, if it flaps: it went down often, and changed a short time ago.
+/// The times at which a target went down, if it is flapping.
 pub(crate) fn flaps(recent: &[Transition], now: Wall) -> Option<Vec<Wall>> {
     let window = i64::try_from(FLAPS_FOR.as_millis()).expect("minutes");
     let last = recent.last()?;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Time, hash64};
 
-use crate::fleet::NOBODY;
+use crate::cluster_view::NOBODY;
 
 /// How many earlier checksums are kept per owner and interval.
 const HISTORY_MAX: usize = 16;

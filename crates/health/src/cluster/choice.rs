@@ -4,7 +4,7 @@
 //! restarts therefore takes effect with the last node, and one stray or outdated file changes
 //! nothing. `docs/guides/cluster.md` has a table of cases.
 
-use super::file_checksums::Said;
+use super::file_checksums::PartChecksums;
 use super::revision::Manifest;
 
 /// In a cluster younger than this, the most common file wins. In milliseconds, like all times here.
@@ -19,13 +19,13 @@ pub(crate) enum FileState {
     Unknown,
     /// The file has no such part.
     Missing,
-    Present(Said),
+    Present(PartChecksums),
 }
 
 /// A member that is dead or has left: the checksums of its file, and when it went away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Absent {
-    pub(crate) checksums: Said,
+    pub(crate) checksums: PartChecksums,
     pub(crate) since: u64,
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct ChoiceInput<'a> {
     pub(crate) manifest: &'a Manifest,
     pub(crate) living: &'a [FileState],
     /// The files of the live nodes whose file has been edited.
-    pub(crate) edits: &'a [Said],
+    pub(crate) edits: &'a [PartChecksums],
     pub(crate) absent: &'a [Absent],
     /// More than half of all members are alive, so this is not the minority side of a partition.
     pub(crate) is_majority: bool,
@@ -44,13 +44,13 @@ pub(crate) struct ChoiceInput<'a> {
 }
 
 /// The file that should replace the revision in effect, if any.
-pub(crate) fn choose(input: &ChoiceInput<'_>) -> Option<Said> {
+pub(crate) fn choose(input: &ChoiceInput<'_>) -> Option<PartChecksums> {
     let manifest = input.manifest;
     let to_checksums = |state: &FileState| match state {
         FileState::Present(checksums) => Some(*checksums),
         FileState::Unknown | FileState::Missing => None,
     };
-    let files: Vec<Said> = input.living.iter().filter_map(to_checksums).collect();
+    let files: Vec<PartChecksums> = input.living.iter().filter_map(to_checksums).collect();
     let most_common = most_common(&files)?;
     if manifest.revision == 0 {
         return Some(most_common);
@@ -67,8 +67,8 @@ pub(crate) fn choose(input: &ChoiceInput<'_>) -> Option<Said> {
         return None;
     }
     // Only files changed after this revision can replace it; older ones have already lost.
-    let is_newer = |file: &&Said| file.since > manifest.revision;
-    let supports = |file: &Said| is_newer(&file) && file.is_same(&most_common);
+    let is_newer = |file: &&PartChecksums| file.since > manifest.revision;
+    let supports = |file: &PartChecksums| is_newer(&file) && file.is_same(&most_common);
     // A node that joins looks like a new container of a rollout, until the last node is replaced.
     let is_rolled_out = files
         .iter()
@@ -85,8 +85,8 @@ pub(crate) fn choose(input: &ChoiceInput<'_>) -> Option<Said> {
 }
 
 /// The most common content; the newest breaks a tie.
-fn most_common(files: &[Said]) -> Option<Said> {
-    let votes = |one: &Said| files.iter().filter(|other| other.is_same(one)).count();
+fn most_common(files: &[PartChecksums]) -> Option<PartChecksums> {
+    let votes = |one: &PartChecksums| files.iter().filter(|other| other.is_same(one)).count();
     let ranked = files.iter().map(|one| (votes(one), one.since, one.written));
     let best = ranked.zip(files).max_by_key(|(rank, _)| *rank);
     best.map(|(_, file)| *file)
@@ -100,8 +100,8 @@ mod tests {
     const HOUR: u64 = 3_600_000;
     const MADE: u64 = 100 * HOUR;
 
-    fn file(content: u64, since: u64) -> Said {
-        Said {
+    fn file(content: u64, since: u64) -> PartChecksums {
+        PartChecksums {
             written: content,
             sum: content << 32,
             since,

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Version};
 use ownership::Change;
 
-use super::{Ask, Inquire, Streak, Tell};
-use crate::fleet::Vote;
-use crate::outcome::Finding;
+use super::{StatsRequest, StatsResponse, Streak, VoteRequest};
+use crate::cluster_view::Vote;
+use crate::outcome::CheckResult;
 
 /// Something that the node must act on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,13 +22,13 @@ pub(crate) enum Effect {
     /// This write is on two disks, or on the only one.
     Confirmed(Version),
     /// A peer requested a vote.
-    Ask(NodeId, Ask),
+    VoteRequest(NodeId, VoteRequest),
     /// This node, as a standby, received an owner's streak counters.
     Streak(Streak),
     /// A peer requested the owner statistics of a target.
-    Inquire(NodeId, Inquire),
+    StatsRequest(NodeId, StatsRequest),
     /// An owner responded to a request for its statistics.
-    Tell(NodeId, Tell),
+    StatsResponse(NodeId, StatsResponse),
     /// A peer sent a history message.
     History(NodeId, Vec<u8>),
     /// The first sync has begun or ended.
@@ -52,12 +52,12 @@ pub(crate) enum Effect {
     /// This node has finished leaving the cluster.
     Left,
     /// For the log.
-    Notice(Notice),
+    Log(LogEvent),
 }
 
 /// An event for the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Notice {
+pub enum LogEvent {
     /// A member reported that another one is unresponsive.
     Accused {
         /// The unresponsive member.
@@ -135,7 +135,7 @@ pub enum Notice {
         holders: Vec<Arc<str>>,
     },
     /// A target failed on its owner, which requested votes.
-    Asked {
+    VotesRequested {
         /// The target.
         target: Arc<str>,
         /// The round's number on this node.
@@ -144,7 +144,7 @@ pub enum Notice {
         of: Vec<Arc<str>>,
     },
     /// This node ran a confirmation probe and sent its vote.
-    Opinion {
+    VoteSent {
         /// The target.
         target: Arc<str>,
         /// The owner's number for the round.
@@ -152,21 +152,21 @@ pub enum Notice {
         /// The owner.
         to: Arc<str>,
         /// The result of the probe.
-        finding: Finding,
+        result: CheckResult,
     },
     /// A vote round was decided.
-    Ruled {
+    VotesDecided {
         /// The target.
         target: Arc<str>,
         /// The round's number on this node.
         vote_round: u64,
         /// Down, unconfirmed or outvoted.
-        ruling: &'static str,
+        decision: &'static str,
         /// Each voter's result.
         votes: Vec<Vote>,
     },
     /// Targets are failing, but too few members respond to confirm it.
-    Lacking {
+    QuorumMissing {
         /// The number of members.
         members: usize,
         /// The names of those that do not respond.
@@ -237,9 +237,9 @@ pub struct Dropped {
     pub watermarks: u64,
     /// Requests for owner statistics: local ones while too many were pending, and those from peers
     /// beyond the per-second limit.
-    pub inquiries: u64,
+    pub stats_queries: u64,
     /// Responses with owner statistics that match no pending request or cannot be decoded.
-    pub accounts: u64,
+    pub all_stats: u64,
     /// Members that were rejected, or forgotten early, because there are too many.
     pub members: u64,
     /// Members that were rejected because a live member has the same name.

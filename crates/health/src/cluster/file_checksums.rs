@@ -20,7 +20,7 @@ const SHARES_SECTIONS: &str = "sections";
 
 /// The checksums of one part of a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Said {
+pub(crate) struct PartChecksums {
     /// The hash of the text as written.
     pub(crate) written: u64,
     /// The checksum of the parsed content, which older releases compare.
@@ -30,7 +30,7 @@ pub(crate) struct Said {
     pub(crate) since: u64,
 }
 
-impl Said {
+impl PartChecksums {
     /// Whether the text or the parsed content is equal.
     pub(crate) const fn is_same(&self, other: &Self) -> bool {
         self.written == other.written || self.sum == other.sum
@@ -45,7 +45,7 @@ impl Said {
 /// The checksums of a node's config file, by the names of its parts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Reading {
-    pub(crate) parts: BTreeMap<Arc<str>, Said>,
+    pub(crate) parts: BTreeMap<Arc<str>, PartChecksums>,
     /// The node's release publishes and applies sections other than the targets.
     pub(crate) shares_sections: bool,
     /// Per part, the sums that it had before its last edits, newest first.
@@ -77,7 +77,7 @@ impl Reading {
             .map(|(name, checksums)| (&**name, *checksums));
         let marker = self
             .shares_sections
-            .then(|| (SHARES_SECTIONS, Said::default()));
+            .then(|| (SHARES_SECTIONS, PartChecksums::default()));
         for (name, checksums) in parts.chain(marker).take(PARTS_MAX) {
             w.field(1, |w| {
                 w.bytes(name.as_bytes());
@@ -115,7 +115,7 @@ impl Reading {
             let written = super::packet::fixed(&mut field)?;
             let sum = super::packet::fixed(&mut field)?;
             let since = field.number()?;
-            let checksums = Said {
+            let checksums = PartChecksums {
                 written,
                 sum,
                 since,
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn file_checksums_round_trip_and_unknown_fields_are_skipped() {
-        let checksums = |n: u64| Said {
+        let checksums = |n: u64| PartChecksums {
             written: n,
             sum: n << 40,
             since: 1_700_000_000_000 + n,

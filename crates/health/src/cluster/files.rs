@@ -7,7 +7,7 @@ use membership::{Member, State};
 
 use super::Cluster;
 use super::choice::{ABSENCE_GRACE, Absent, ChoiceInput, FileState, choose};
-use super::file_checksums::Said;
+use super::file_checksums::PartChecksums;
 use super::revision::Manifest;
 use crate::clock::micros;
 use crate::file::TARGETS;
@@ -21,12 +21,17 @@ const fn is_live(member: &Member) -> bool {
 
 impl Cluster {
     /// The version of a config part that should replace this revision, if any.
-    pub(crate) fn chosen(&self, part: &str, manifest: &Manifest, now: u64) -> Option<Said> {
+    pub(crate) fn chosen(
+        &self,
+        part: &str,
+        manifest: &Manifest,
+        now: u64,
+    ) -> Option<PartChecksums> {
         let members = || self.membership.members().filter(|member| is_live(member));
         let living: Vec<FileState> = members().map(|it| self.file_state(it.id, part)).collect();
         let files = members().filter_map(|member| self.readings.get(&member.id));
         let edited = files.filter(|file| !file.previous(part).is_empty());
-        let edits: Vec<Said> = edited
+        let edits: Vec<PartChecksums> = edited
             .filter_map(|it| it.parts.get(part).copied())
             .collect();
         choose(&ChoiceInput {
@@ -98,7 +103,7 @@ impl Cluster {
     }
 
     /// How many nodes precede this one, in name order, among those that may publish this part.
-    pub(crate) fn before_me(&self, part: &str, checksums: &Said) -> u32 {
+    pub(crate) fn before_me(&self, part: &str, checksums: &PartChecksums) -> u32 {
         let may_write = |member: &Member| match self.file_state(member.id, part) {
             FileState::Present(theirs) => theirs.is_same(checksums),
             FileState::Unknown => true,

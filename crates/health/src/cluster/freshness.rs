@@ -6,8 +6,8 @@ use base::{Duration, NodeId, Origin, Rng, Time, Version};
 
 use super::watermarks::Scan;
 use super::{Cluster, DIRECT_MAX, Effect, Watermark, packet};
+use crate::cluster_view::{Basis, Dated};
 use crate::defect::Defect;
-use crate::fleet::{Basis, Dated};
 
 /// In a large cluster, each node relays a watermark to `FAN_OUT` peers, `COPIES` times.
 const FAN_OUT: usize = 2;
@@ -81,7 +81,7 @@ impl Cluster {
         }
         for section in packet::watermarks_in_sections(outgoing) {
             for &to in &chosen {
-                self.say(to, &section);
+                self.send_section(to, &section);
             }
         }
     }
@@ -90,7 +90,7 @@ impl Cluster {
     /// when they advance, which an overdue one does not.
     pub(super) fn repeat_watermarks(&mut self, to: NodeId) {
         for section in packet::watermarks_in_sections(self.watermarks.of(self.now, self.me)) {
-            self.say(to, &section);
+            self.send_section(to, &section);
         }
     }
 

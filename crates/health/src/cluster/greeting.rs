@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 
 use base::{Duration, NodeId};
 
-use super::{Cluster, Greeting, Notice, Section};
+use super::{Cluster, Greeting, LogEvent, Section};
 use crate::cluster::Effect;
 
 /// A node that once had peers and is alone this long after boot accepts any cluster.
@@ -73,8 +73,8 @@ impl Cluster {
             return true;
         }
         if self.foreign_addresses.len() < FOREIGN_MAX && self.foreign_addresses.insert(from) {
-            let notice = Notice::Apart { at: from };
-            self.effects.push_back(Effect::Notice(notice));
+            let log_event = LogEvent::Apart { at: from };
+            self.effects.push_back(Effect::Log(log_event));
         }
         false
     }

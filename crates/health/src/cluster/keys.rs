@@ -71,8 +71,8 @@ pub(crate) fn chunk_key(sum: u64, index: u16) -> Vec<u8> {
     [&b"d"[..], &sum.to_be_bytes(), &index.to_be_bytes()].concat()
 }
 
-pub(crate) fn update_key(announcement: &str, update: u64) -> Vec<u8> {
-    [&b"i"[..], &update.to_be_bytes(), announcement.as_bytes()].concat()
+pub(crate) fn update_key(notice: &str, update: u64) -> Vec<u8> {
+    [&b"i"[..], &update.to_be_bytes(), notice.as_bytes()].concat()
 }
 
 pub(crate) fn reading_key(node: NodeId) -> Vec<u8> {

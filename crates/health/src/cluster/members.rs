@@ -9,9 +9,9 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Slot, Time, Way};
 use membership::{Member, Standing, State};
 
-use super::{Cluster, DIRECT_MAX, Effect, Notice, Section, state_name};
+use super::{Cluster, DIRECT_MAX, Effect, LogEvent, Section, state_name};
+use crate::cluster_view::Accusation;
 use crate::defect::Defect;
-use crate::fleet::Accusation;
 
 /// A joining node proceeds alone if no peer responds within this time.
 pub(super) const ALONE_AFTER: Duration = Duration::from_secs(5);
@@ -252,12 +252,12 @@ impl Cluster {
             Output::Accused { member, by, .. } => {
                 let (member, by) = (self.name_of(member), self.name_of(by));
                 self.remember_accusation(&member, &by);
-                let notice = Notice::Accused { member, by };
-                self.effects.push_back(Effect::Notice(notice));
+                let log_event = LogEvent::Accused { member, by };
+                self.effects.push_back(Effect::Log(log_event));
             }
             Output::MassLoss { lost, of } => {
-                let notice = Notice::MassLoss { lost, of };
-                self.effects.push_back(Effect::Notice(notice));
+                let log_event = LogEvent::MassLoss { lost, of };
+                self.effects.push_back(Effect::Log(log_event));
             }
         }
     }
@@ -312,12 +312,12 @@ impl Cluster {
         self.needs_recount = true;
         self.effects.push_back(Effect::Members);
         if change.state {
-            let notice = Notice::Member {
+            let log_event = LogEvent::Member {
                 member: Arc::clone(&member.name),
                 state: state_name(state),
                 incarnation: member.incarnation.0,
             };
-            self.effects.push_back(Effect::Notice(notice));
+            self.effects.push_back(Effect::Log(log_event));
         }
     }
 
@@ -435,8 +435,10 @@ impl Cluster {
     }
 
     /// When a member's last packet arrived, or else when this node started.
-    pub(crate) fn last_heard(&self, name: &str) -> Time {
-        self.peers.heard(name).unwrap_or_else(|| self.began())
+    pub(crate) fn last_packet_or_start(&self, name: &str) -> Time {
+        self.peers
+            .last_packet_at(name)
+            .unwrap_or_else(|| self.began())
     }
 
     /// Passes the current members to the quorum and the store.
@@ -485,7 +487,7 @@ impl Cluster {
             }
         }
         for id in silent {
-            self.say(id, &Section::Call);
+            self.send_section(id, &Section::Ping);
         }
     }
 }

@@ -12,8 +12,8 @@ use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, NodeId, Origin, Version};
 
 use super::wire::{GROUPED, WIRE_OLDEST, get_groups, put_groups};
-use crate::fleet::Basis;
-use crate::outcome::{Doubt, Finding, Reason};
+use crate::cluster_view::Basis;
+use crate::outcome::{CheckResult, InconclusiveReason, Reason};
 
 /// The maximum size of a datagram in bytes, before the transport seals it.
 pub(crate) const DATAGRAM_MAX: usize = 1_300;
@@ -36,21 +36,21 @@ pub(crate) enum Section {
     /// A message of the `store` crate.
     Store(Vec<u8>),
     /// A request to probe a target once and vote on it.
-    Ask(Ask),
+    VoteRequest(VoteRequest),
     /// The response to a vote request.
     VoteReply(VoteReply),
     /// A ping, to establish a quorum.
-    Call,
+    Ping,
     /// The response to a ping.
-    Here,
+    Pong,
     /// An owner's counters, for the standbys.
     Streak(Streak),
     /// Owners' watermarks, all with the same basis.
     Watermarks(Vec<Watermark>),
     /// A request for the owner statistics of a target.
-    Inquire(Inquire),
+    StatsRequest(StatsRequest),
     /// The response to a statistics request.
-    Tell(Tell),
+    StatsResponse(StatsResponse),
     /// The sender's cluster, sent to addresses without a known live member.
     Greeting(Greeting),
     /// An encoded [`crate::history::Message`].
@@ -70,22 +70,22 @@ pub(crate) struct Greeting {
 
 /// A request for the owner statistics of a target.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Inquire {
+pub(crate) struct StatsRequest {
     /// Echoed in the response.
     pub(crate) number: u64,
     pub(crate) target: Arc<str>,
 }
 
-/// A response with an encoded [`crate::Account`]; `None` if the sender does not own the target.
+/// A response with an encoded [`crate::OwnerStats`]; `None` if the sender does not own the target.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Tell {
+pub(crate) struct StatsResponse {
     pub(crate) number: u64,
-    pub(crate) account: Option<Vec<u8>>,
+    pub(crate) owner_stats: Option<Vec<u8>>,
 }
 
 /// A request for a vote.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Ask {
+pub(crate) struct VoteRequest {
     /// Echoed in the vote.
     pub(crate) vote_round: u64,
     pub(crate) target: Arc<str>,
@@ -97,7 +97,7 @@ pub(crate) struct Ask {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct VoteReply {
     pub(crate) vote_round: u64,
-    pub(crate) finding: Finding,
+    pub(crate) result: CheckResult,
     /// The voter's member count, itself included; 0 from older releases.
     pub(crate) members: u16,
 }
@@ -170,18 +170,18 @@ impl Section {
         match self {
             Self::Membership(bytes) => w.field_bytes(1, bytes),
             Self::Store(bytes) => w.field_bytes(2, bytes),
-            Self::Ask(ask) => w.field(3, |w| {
-                w.number(ask.vote_round);
-                w.raw(&ask.sum.to_le_bytes());
-                w.bytes(ask.target.as_bytes());
+            Self::VoteRequest(request) => w.field(3, |w| {
+                w.number(request.vote_round);
+                w.raw(&request.sum.to_le_bytes());
+                w.bytes(request.target.as_bytes());
             }),
             Self::VoteReply(reply) => w.field(4, |w| {
                 w.number(reply.vote_round);
-                put_finding(w, reply.finding);
+                put_result(w, reply.result);
                 w.number(u64::from(reply.members));
             }),
-            Self::Call => w.field_bytes(5, &[]),
-            Self::Here => w.field_bytes(6, &[]),
+            Self::Ping => w.field_bytes(5, &[]),
+            Self::Pong => w.field_bytes(6, &[]),
             Self::Streak(streak) => w.field(7, |w| {
                 w.bytes(streak.target.as_bytes());
                 w.number(u64::from(streak.transition));
@@ -197,14 +197,14 @@ impl Section {
                     .iter()
                     .for_each(|watermark| put_watermark(w, watermark))
             }),
-            Self::Inquire(inquire) => w.field(9, |w| {
-                w.raw(&inquire.number.to_le_bytes());
-                w.bytes(inquire.target.as_bytes());
+            Self::StatsRequest(stats_request) => w.field(9, |w| {
+                w.raw(&stats_request.number.to_le_bytes());
+                w.bytes(stats_request.target.as_bytes());
             }),
-            Self::Tell(tell) => w.field(10, |w| {
-                w.raw(&tell.number.to_le_bytes());
-                w.number(u64::from(tell.account.is_some()));
-                w.bytes(tell.account.as_deref().unwrap_or_default());
+            Self::StatsResponse(stats_response) => w.field(10, |w| {
+                w.raw(&stats_response.number.to_le_bytes());
+                w.number(u64::from(stats_response.owner_stats.is_some()));
+                w.bytes(stats_response.owner_stats.as_deref().unwrap_or_default());
             }),
             Self::Greeting(greeting) => w.field(11, |w| {
                 w.raw(&greeting.cluster.to_le_bytes());
@@ -286,7 +286,7 @@ fn section(tag: u64, mut r: Reader<'_>) -> Result<Option<Section>, PacketError> 
             let vote_round = r.number()?;
             let sum = fixed(&mut r)?;
             let target = r.text()?.into();
-            Section::Ask(Ask {
+            Section::VoteRequest(VoteRequest {
                 vote_round,
                 target,
                 sum,
@@ -294,14 +294,14 @@ fn section(tag: u64, mut r: Reader<'_>) -> Result<Option<Section>, PacketError> 
         }
         4 => Section::VoteReply(VoteReply {
             vote_round: r.number()?,
-            finding: get_finding(&mut r)?,
+            result: get_result(&mut r)?,
             members: match r.is_empty() {
                 true => 0,
                 false => r.small("members")?,
             },
         }),
-        5 => Section::Call,
-        6 => Section::Here,
+        5 => Section::Ping,
+        6 => Section::Pong,
         7 => Section::Streak(Streak {
             target: r.text()?.into(),
             transition: r.small("transition")?,
@@ -316,16 +316,19 @@ fn section(tag: u64, mut r: Reader<'_>) -> Result<Option<Section>, PacketError> 
             }
             Section::Watermarks(watermarks)
         }
-        9 => Section::Inquire(Inquire {
+        9 => Section::StatsRequest(StatsRequest {
             number: fixed(&mut r)?,
             target: r.text()?.into(),
         }),
         10 => {
             let number = fixed(&mut r)?;
             let is_mine = r.number()? == 1;
-            let account = r.bytes()?;
-            let account = is_mine.then(|| account.to_vec());
-            Section::Tell(Tell { number, account })
+            let owner_stats = r.bytes()?;
+            let owner_stats = is_mine.then(|| owner_stats.to_vec());
+            Section::StatsResponse(StatsResponse {
+                number,
+                owner_stats,
+            })
         }
         11 => Section::Greeting(Greeting {
             cluster: fixed(&mut r)?,
@@ -344,22 +347,22 @@ pub(super) fn fixed(r: &mut Reader<'_>) -> Result<u64, DecodeError> {
     Ok(u64::from_le_bytes(bytes))
 }
 
-fn put_finding(w: &mut Writer, finding: Finding) {
-    match finding {
-        Finding::Passed => w.number(0),
-        Finding::Failed(reason) => {
+fn put_result(w: &mut Writer, result: CheckResult) {
+    match result {
+        CheckResult::Passed => w.number(0),
+        CheckResult::Failed(reason) => {
             w.number(1);
             w.number(u64::from(reason.to_stored()));
         }
-        Finding::Inconclusive(_) => w.number(2),
+        CheckResult::Inconclusive(_) => w.number(2),
     }
 }
 
-fn get_finding(r: &mut Reader<'_>) -> Result<Finding, DecodeError> {
+fn get_result(r: &mut Reader<'_>) -> Result<CheckResult, DecodeError> {
     Ok(match r.number()? {
-        0 => Finding::Passed,
-        1 => Finding::Failed(Reason::from_stored(r.small("reason")?)),
-        _ => Finding::Inconclusive(Doubt::Unable),
+        0 => CheckResult::Passed,
+        1 => CheckResult::Failed(Reason::from_stored(r.small("reason")?)),
+        _ => CheckResult::Inconclusive(InconclusiveReason::Unable),
     })
 }
 
@@ -469,7 +472,7 @@ mod tests {
     fn section_sizes_add_up_to_the_packet_length_without_the_header() {
         let sections = [
             Section::Membership(vec![1; 200]),
-            Section::Call,
+            Section::Ping,
             Section::Store(vec![2; 5]),
             Section::Watermarks(vec![watermark(2)]),
         ];

@@ -286,7 +286,7 @@ impl Peers {
     }
 
     /// Records the time of a packet from a known member.
-    pub(super) fn hear(&mut self, now: Time, id: NodeId) {
+    pub(super) fn record(&mut self, now: Time, id: NodeId) {
         if self.states.contains_key(&id) {
             self.last_packet.insert(id, now);
         }
@@ -305,7 +305,7 @@ impl Peers {
     }
 
     /// When the last packet arrived from any known node id with this name.
-    pub(super) fn heard(&self, name: &str) -> Option<Time> {
+    pub(super) fn last_packet_at(&self, name: &str) -> Option<Time> {
         let ids = self.ids_by_name.get(name).into_iter().flatten();
         ids.filter_map(|id| self.last_packet.get(id).copied()).max()
     }
@@ -663,17 +663,17 @@ mod tests {
     #[test]
     fn the_last_packet_time_of_a_name_covers_all_its_node_ids() {
         let mut peers = Peers::new(Known::nobody(NodeId(1)));
-        peers.hear(Time(1), NodeId(7));
-        assert_eq!(peers.heard("a"), None, "not a known member");
+        peers.record(Time(1), NodeId(7));
+        assert_eq!(peers.last_packet_at("a"), None, "not a known member");
         peers.changed(Time(2), &member(7, State::Alive, 10));
-        peers.hear(Time(3), NodeId(7));
+        peers.record(Time(3), NodeId(7));
         peers.changed(Time(4), &member(7, State::Dead, 10));
         peers.changed(Time(4), &member(8, State::Alive, 20));
-        assert_eq!(peers.heard("a"), Some(Time(3)));
-        peers.hear(Time(5), NodeId(8));
-        assert_eq!(peers.heard("a"), Some(Time(5)));
+        assert_eq!(peers.last_packet_at("a"), Some(Time(3)));
+        peers.record(Time(5), NodeId(8));
+        assert_eq!(peers.last_packet_at("a"), Some(Time(5)));
         peers.gone(NodeId(8));
-        assert_eq!(peers.heard("a"), Some(Time(3)));
+        assert_eq!(peers.last_packet_at("a"), Some(Time(3)));
     }
 
     #[test]

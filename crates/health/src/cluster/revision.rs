@@ -318,7 +318,7 @@ impl RevisionTracker {
     }
 
     /// Records a manifest, unless the current one outranks it.
-    pub(crate) fn hear(&mut self, now: Time, manifest: Manifest) {
+    pub(crate) fn record(&mut self, now: Time, manifest: Manifest) {
         if !self.manifest.outranks(&manifest) {
             self.manifest = manifest;
             self.waiting_since = Some(now);
@@ -454,7 +454,7 @@ mod tests {
         let mut tracker = RevisionTracker::default();
         put_entry(&mut tracker, "a", "A1");
         put_entry(&mut tracker, "b", "B1");
-        tracker.hear(Time(0), manifest(1, &["A1", "B1"]));
+        tracker.record(Time(0), manifest(1, &["A1", "B1"]));
         assert!(tracker.take(Time(1), true).unwrap().complete);
         assert!(!tracker.is_in_effect());
         while tracker.next_entry().is_some() {}
@@ -469,7 +469,7 @@ mod tests {
         tracker.entry(Time(2), &"b".into(), None, None);
         assert_eq!(tracker.hash("a", hash("A1")), hash("A2"));
         assert_eq!(tracker.hash("b", None), None);
-        tracker.hear(Time(2), manifest(2, &["A2"]));
+        tracker.record(Time(2), manifest(2, &["A2"]));
         assert!(tracker.take(Time(2), true).unwrap().complete);
         tracker.settle("a", hash("A2"));
         tracker.settle("b", None);
@@ -481,14 +481,14 @@ mod tests {
         let mut tracker = RevisionTracker::default();
         put_entry(&mut tracker, "a", "A1");
         put_entry(&mut tracker, "b", "B1");
-        tracker.hear(Time(0), manifest(1, &["A1", "B1"]));
+        tracker.record(Time(0), manifest(1, &["A1", "B1"]));
         assert!(tracker.take(Time(1), true).is_some());
         put_entry(&mut tracker, "b", "B2");
         assert_eq!(
             (tracker.take(Time(2), true), tracker.next_entry()),
             (None, None)
         );
-        tracker.hear(Time(2), manifest(2, &["A1", "B2"]));
+        tracker.record(Time(2), manifest(2, &["A1", "B2"]));
         assert!(tracker.take(Time(3), true).is_some());
         let names: BTreeSet<Arc<str>> = std::iter::from_fn(|| tracker.next_entry()).collect();
         assert_eq!(names, ["a".into(), "b".into()].into());
@@ -498,7 +498,7 @@ mod tests {
     fn a_revision_takes_effect_only_when_all_its_entries_have_arrived() {
         let mut tracker = RevisionTracker::default();
         put_entry(&mut tracker, "a", "A1");
-        tracker.hear(Time(0), manifest(1, &["A1", "B1"]));
+        tracker.record(Time(0), manifest(1, &["A1", "B1"]));
         assert_eq!(tracker.take(Time(1), true), None);
         put_entry(&mut tracker, "b", "B1");
         let effective = tracker.take(Time(2), true).unwrap();
@@ -512,7 +512,7 @@ mod tests {
             None,
             "still revision 1, incomplete"
         );
-        tracker.hear(Time(5), manifest(2, &["A1"]));
+        tracker.record(Time(5), manifest(2, &["A1"]));
         assert!(tracker.take(Time(5), true).is_some());
         assert_eq!(
             [tracker.next_entry(), tracker.next_entry()],
@@ -524,7 +524,7 @@ mod tests {
     fn an_incomplete_revision_takes_effect_after_a_timeout_and_is_flagged() {
         let mut tracker = RevisionTracker::default();
         put_entry(&mut tracker, "a", "A1");
-        tracker.hear(Time(0), manifest(1, &["A1", "B1"]));
+        tracker.record(Time(0), manifest(1, &["A1", "B1"]));
         let due = tracker.deadline().unwrap();
         assert_eq!(tracker.take(Time(due.0 - 1), true), None);
         assert!(!tracker.take(due, true).unwrap().complete);
@@ -534,10 +534,10 @@ mod tests {
     fn revisions_with_equal_numbers_have_the_same_winner_in_any_arrival_order() {
         let (a, b) = (manifest(3, &["A"]), manifest(3, &["B"]));
         let (mut one, mut other) = (RevisionTracker::default(), RevisionTracker::default());
-        one.hear(Time(0), a.clone());
-        one.hear(Time(0), b.clone());
-        other.hear(Time(0), b);
-        other.hear(Time(0), a);
+        one.record(Time(0), a.clone());
+        one.record(Time(0), b.clone());
+        other.record(Time(0), b);
+        other.record(Time(0), a);
         assert_eq!(one.manifest(), other.manifest());
     }
 

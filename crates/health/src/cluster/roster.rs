@@ -10,7 +10,7 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Time};
 use membership::State;
 
-use super::{Cluster, Effect, Notice};
+use super::{Cluster, Effect, LogEvent};
 
 /// The members that the join list does not resolve to.
 #[derive(Debug, Default)]
@@ -134,7 +134,7 @@ impl Cluster {
         if !self.resolved.contains(&address) {
             self.join.retain(|other| *other != address);
         }
-        let notice = Notice::Unlisted { name, address };
-        self.effects.push_back(Effect::Notice(notice));
+        let log_event = LogEvent::Unlisted { name, address };
+        self.effects.push_back(Effect::Log(log_event));
     }
 }

@@ -16,16 +16,16 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Slot, Time};
 
 use super::packet::VoteReply;
+use crate::cluster_view::Vote;
 use crate::definition::Zones;
-use crate::fleet::Vote;
-use crate::outcome::{Finding, Reason};
+use crate::outcome::{CheckResult, Reason};
 
 /// The maximum number of open rounds. Beyond it, the target's next failure tries again.
 const VOTE_ROUNDS_MAX: usize = 100_000;
 
 /// The decision of a vote round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ruling {
+pub(crate) enum Decision {
     /// A majority saw a failure, and a quorum of members responded.
     Down,
     /// A majority saw the target pass.
@@ -36,7 +36,7 @@ pub(crate) enum Ruling {
     Alone,
 }
 
-impl Ruling {
+impl Decision {
     /// The name in logs.
     pub(crate) const fn name(self) -> &'static str {
         match self {
@@ -50,14 +50,14 @@ impl Ruling {
 
 /// Formats votes for a log line: `n1 failed, n2 passed, n3 did not respond`.
 #[must_use]
-pub fn votes_in_words(votes: &[Vote]) -> String {
+pub fn format_votes(votes: &[Vote]) -> String {
     let words = votes.iter().map(|vote| {
-        let finding = match vote.passed {
+        let result = match vote.passed {
             Some(true) => "passed",
             Some(false) => "failed",
             None => "did not respond",
         };
-        format!("{} {finding}", vote.node)
+        format!("{} {result}", vote.node)
     });
     words.collect::<Vec<_>>().join(", ")
 }
@@ -76,9 +76,9 @@ pub(crate) struct VoteRound {
     pub(crate) reason: Reason,
     pub(crate) detail: Option<Arc<str>>,
     /// Each voter, with its result and the time it arrived.
-    pub(crate) voters: BTreeMap<NodeId, Option<(Finding, Time)>>,
+    pub(crate) voters: BTreeMap<NodeId, Option<(CheckResult, Time)>>,
     /// The number of voters there should be, even if fewer are alive.
-    pub(crate) seats: usize,
+    pub(crate) voters_wanted: usize,
     /// The highest member count that a voter has reported.
     pub(crate) members: usize,
     /// Most members were dead when the voters were chosen. Their return must not complete the
@@ -91,7 +91,7 @@ pub(crate) struct VoteRound {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
     /// The requests were sent.
-    Asked,
+    Requested,
     /// The request was repeated to voters that had not responded.
     Reminded,
     /// The deadline has passed. Late votes still count, because in a mass outage confirmation
@@ -203,9 +203,9 @@ impl VoteRounds {
             return;
         };
         if let Some(vote) = vote_round.voters.get_mut(&from) {
-            vote.get_or_insert((reply.finding, now));
+            vote.get_or_insert((reply.result, now));
             // A voter that does not know the target reports the size of the whole cluster.
-            if vote_round.zones.is_none() || !matches!(reply.finding, Finding::Inconclusive(_)) {
+            if vote_round.zones.is_none() || !matches!(reply.result, CheckResult::Inconclusive(_)) {
                 vote_round.members = vote_round.members.max(usize::from(reply.members));
             }
             self.fresh.insert(reply.vote_round);
@@ -214,11 +214,11 @@ impl VoteRounds {
 
     /// Returns the rounds that can be decided now, oldest first. Decided ones are removed; expired
     /// ones are reported once and stay open.
-    pub(crate) fn rule(
+    pub(crate) fn decide(
         &mut self,
         now: Time,
         is_quorate: impl Fn(Option<&Zones>, Time, usize) -> bool,
-    ) -> Vec<(VoteRound, Ruling)> {
+    ) -> Vec<(VoteRound, Decision)> {
         if self.open.is_empty() {
             return Vec::new();
         }
@@ -230,24 +230,24 @@ impl VoteRounds {
             let is_met = |(since, _): &&(Time, u64)| is_quorate(zones.as_ref(), *since, 0);
             candidates.extend(rounds.iter().take_while(is_met).map(|(_, id)| *id));
         }
-        let mut ruled = Vec::new();
+        let mut decided = Vec::new();
         for id in candidates {
             let Some(vote_round) = self.open.get_mut(&id) else {
                 continue;
             };
-            match vote_round.ruling(now, &is_quorate) {
-                Some(Ruling::Unconfirmed) => {
+            match vote_round.decision(now, &is_quorate) {
+                Some(Decision::Unconfirmed) => {
                     self.due.remove(&(vote_round.due(), id));
                     self.since.remove(&(vote_round.since, id));
                     vote_round.stage = Stage::Overdue;
                     let vote_round = vote_round.clone();
                     self.stop_awaiting(&vote_round);
-                    ruled.push((vote_round, Ruling::Unconfirmed));
+                    decided.push((vote_round, Decision::Unconfirmed));
                 }
-                Some(ruling) => {
+                Some(decision) => {
                     let slot = vote_round.slot;
                     let vote_round = self.drop(slot).expect("the round is open");
-                    ruled.push((vote_round, ruling));
+                    decided.push((vote_round, decision));
                 }
                 // An overdue round needs a new vote, not just a regained quorum: its voters may
                 // have been partitioned together with this node.
@@ -258,7 +258,7 @@ impl VoteRounds {
                 None => {}
             }
         }
-        ruled
+        decided
     }
 
     /// All open rounds.
@@ -275,7 +275,7 @@ impl VoteRounds {
                 .open
                 .get_mut(&id)
                 .expect("a round with a timer is open");
-            if vote_round.stage == Stage::Asked {
+            if vote_round.stage == Stage::Requested {
                 vote_round.stage = Stage::Reminded;
                 self.due.remove(&(at, id));
                 self.due.insert((vote_round.due(), id));
@@ -301,16 +301,18 @@ impl VoteRound {
     /// that a tick at the deadline finds it due.
     const fn due(&self) -> Time {
         match self.stage {
-            Stage::Asked => Time(self.opened.0 + self.until.0.saturating_sub(self.opened.0) / 3),
+            Stage::Requested => {
+                Time(self.opened.0 + self.until.0.saturating_sub(self.opened.0) / 3)
+            }
             Stage::Reminded | Stage::Overdue => self.until,
         }
     }
 
     fn count(&self, passed: bool) -> usize {
-        let same = |vote: &&Option<(Finding, Time)>| match vote {
-            Some((Finding::Passed, _)) => passed,
-            Some((Finding::Failed(_), _)) => !passed,
-            Some((Finding::Inconclusive(_), _)) | None => false,
+        let same = |vote: &&Option<(CheckResult, Time)>| match vote {
+            Some((CheckResult::Passed, _)) => passed,
+            Some((CheckResult::Failed(_), _)) => !passed,
+            Some((CheckResult::Inconclusive(_), _)) | None => false,
         };
         self.voters.values().filter(same).count()
     }
@@ -327,22 +329,22 @@ impl VoteRound {
 
     fn has_enough_failures(&self) -> bool {
         // The owner counts as one more voter that saw a failure.
-        (self.count(false) + 1) * 2 > self.seats + 1
+        (self.count(false) + 1) * 2 > self.voters_wanted + 1
     }
 
-    fn ruling(
+    fn decision(
         &self,
         now: Time,
         is_quorate: &impl Fn(Option<&Zones>, Time, usize) -> bool,
-    ) -> Option<Ruling> {
+    ) -> Option<Decision> {
         let is_quorate =
             || !self.is_minority && is_quorate(self.zones.as_ref(), self.since, self.members);
         if self.has_enough_failures() && is_quorate() {
-            Some(Ruling::Down)
-        } else if self.count(true) * 2 > self.seats + 1 {
-            Some(Ruling::Outvoted)
+            Some(Decision::Down)
+        } else if self.count(true) * 2 > self.voters_wanted + 1 {
+            Some(Decision::Outvoted)
         } else if now >= self.until && self.stage != Stage::Overdue {
-            Some(Ruling::Unconfirmed)
+            Some(Decision::Unconfirmed)
         } else {
             None
         }
@@ -369,7 +371,7 @@ const QUORUM_MEMBERS_MAX: usize = 50;
 
 impl Quorum {
     /// Records a packet from a node.
-    pub(crate) fn hear(&mut self, from: NodeId, now: Time) {
+    pub(crate) fn record(&mut self, from: NodeId, now: Time) {
         if self.known.contains(&from) {
             self.last_packet.insert(from, now);
         }
@@ -433,7 +435,7 @@ impl Quorum {
 }
 
 /// How long a vote round waits for a target with this timeout.
-pub(crate) fn patience(timeout: Duration) -> Duration {
+pub(crate) fn vote_timeout(timeout: Duration) -> Duration {
     timeout + Duration::from_millis(1_000)
 }
 
@@ -441,9 +443,9 @@ pub(crate) fn patience(timeout: Duration) -> Duration {
 mod tests {
     use super::*;
 
-    const FAILED: Finding = Finding::Failed(Reason::Refused);
+    const FAILED: CheckResult = CheckResult::Failed(Reason::Refused);
 
-    fn vote_round(voters: &[u64], seats: usize) -> VoteRound {
+    fn vote_round(voters: &[u64], voters_wanted: usize) -> VoteRound {
         VoteRound {
             id: 0,
             slot: Slot(1),
@@ -454,16 +456,16 @@ mod tests {
             reason: Reason::Refused,
             detail: None,
             voters: voters.iter().map(|&id| (NodeId(id), None)).collect(),
-            seats,
+            voters_wanted,
             members: 0,
             is_minority: false,
-            stage: Stage::Asked,
+            stage: Stage::Requested,
         }
     }
 
-    fn rule(vote_rounds: &mut VoteRounds, now: u64, quorate: bool) -> Option<Ruling> {
-        let ruled = vote_rounds.rule(Time(now), |_, _, _| quorate);
-        ruled.first().map(|(_, ruling)| *ruling)
+    fn rule(vote_rounds: &mut VoteRounds, now: u64, quorate: bool) -> Option<Decision> {
+        let decided = vote_rounds.decide(Time(now), |_, _, _| quorate);
+        decided.first().map(|(_, decision)| *decision)
     }
 
     fn cast_vote(
@@ -471,11 +473,11 @@ mod tests {
         now: u64,
         from: u64,
         vote_round: u64,
-        finding: Finding,
+        result: CheckResult,
     ) {
         let reply = VoteReply {
             vote_round,
-            finding,
+            result,
             members: 3,
         };
         vote_rounds.record(Time(now), NodeId(from), reply);
@@ -488,7 +490,7 @@ mod tests {
         assert_eq!(rule(&mut vote_rounds, 10, true), None, "one of three");
         cast_vote(&mut vote_rounds, 5, 1, id, FAILED);
         assert_eq!(rule(&mut vote_rounds, 10, false), None, "no quorum");
-        assert_eq!(rule(&mut vote_rounds, 10, true), Some(Ruling::Down));
+        assert_eq!(rule(&mut vote_rounds, 10, true), Some(Decision::Down));
         assert!(vote_rounds.is_empty());
     }
 
@@ -496,19 +498,19 @@ mod tests {
     fn missing_and_inconclusive_votes_abstain_without_lowering_the_majority() {
         let mut vote_rounds = VoteRounds::default();
         let id = vote_rounds.open(vote_round(&[1, 2], 2)).unwrap();
-        let unable = Finding::Inconclusive(crate::outcome::Doubt::Unable);
+        let unable = CheckResult::Inconclusive(crate::outcome::InconclusiveReason::Unable);
         cast_vote(&mut vote_rounds, 5, 1, id, unable);
         assert_eq!(rule(&mut vote_rounds, 999, true), None);
         assert_eq!(
             rule(&mut vote_rounds, 1_000, true),
-            Some(Ruling::Unconfirmed)
+            Some(Decision::Unconfirmed)
         );
         // Two voters are expected, but none is available.
         vote_rounds.open(vote_round(&[], 2)).unwrap();
         assert_eq!(rule(&mut vote_rounds, 999, true), None);
         assert_eq!(
             rule(&mut vote_rounds, 1_000, true),
-            Some(Ruling::Unconfirmed)
+            Some(Decision::Unconfirmed)
         );
     }
 
@@ -530,7 +532,7 @@ mod tests {
         let id = vote_rounds.open(vote_round(&[1, 2], 2)).unwrap();
         assert_eq!(
             rule(&mut vote_rounds, 1_000, true),
-            Some(Ruling::Unconfirmed)
+            Some(Decision::Unconfirmed)
         );
         assert_eq!(
             rule(&mut vote_rounds, 1_001, true),
@@ -547,7 +549,7 @@ mod tests {
             "the quorum returned without a new vote"
         );
         cast_vote(&mut vote_rounds, 2_002, 2, id, FAILED);
-        assert_eq!(rule(&mut vote_rounds, 2_002, true), Some(Ruling::Down));
+        assert_eq!(rule(&mut vote_rounds, 2_002, true), Some(Decision::Down));
         assert!(vote_rounds.of(Slot(1)).is_none());
     }
 
@@ -564,7 +566,7 @@ mod tests {
         );
         assert_eq!(
             rule(&mut vote_rounds, 1_000, false),
-            Some(Ruling::Unconfirmed)
+            Some(Decision::Unconfirmed)
         );
         let mut reopened = vote_round(&[2, 3, 1, 4], 4);
         (reopened.since, reopened.opened, reopened.until) = (Time(950), Time(1_500), Time(2_500));
@@ -572,7 +574,7 @@ mod tests {
         let earlier = |id: u64| vote_rounds.of(Slot(1)).unwrap().voters[&NodeId(id)].is_some();
         assert_eq!([earlier(1), earlier(2), earlier(3)], [false, true, false]);
         cast_vote(&mut vote_rounds, 1_600, 4, id, FAILED);
-        assert_eq!(rule(&mut vote_rounds, 1_600, true), Some(Ruling::Down));
+        assert_eq!(rule(&mut vote_rounds, 1_600, true), Some(Decision::Down));
     }
 
     #[test]
@@ -585,22 +587,26 @@ mod tests {
             cast_vote(&mut vote_rounds, 5, 1, id, FAILED);
         }
         assert_eq!(rule(&mut vote_rounds, 6, false), None);
-        let ruled = vote_rounds.rule(Time(7), |_, since, _| since < Time(4));
-        assert_eq!(ruled.len(), 4);
-        assert!(ruled.iter().all(|(_, ruling)| *ruling == Ruling::Down));
-        assert_eq!(vote_rounds.rule(Time(8), |_, _, _| true).len(), 6);
+        let decided = vote_rounds.decide(Time(7), |_, since, _| since < Time(4));
+        assert_eq!(decided.len(), 4);
+        assert!(
+            decided
+                .iter()
+                .all(|(_, decision)| *decision == Decision::Down)
+        );
+        assert_eq!(vote_rounds.decide(Time(8), |_, _, _| true).len(), 6);
     }
 
     #[test]
     fn two_passing_votes_outvote_the_owner() {
         let mut vote_rounds = VoteRounds::default();
         let id = vote_rounds.open(vote_round(&[1, 2], 2)).unwrap();
-        cast_vote(&mut vote_rounds, 5, 1, id, Finding::Passed);
+        cast_vote(&mut vote_rounds, 5, 1, id, CheckResult::Passed);
         cast_vote(&mut vote_rounds, 5, 1, id, FAILED);
         cast_vote(&mut vote_rounds, 5, 9, id, FAILED);
         assert_eq!(rule(&mut vote_rounds, 10, true), None);
-        cast_vote(&mut vote_rounds, 5, 2, id, Finding::Passed);
-        assert_eq!(rule(&mut vote_rounds, 10, true), Some(Ruling::Outvoted));
+        cast_vote(&mut vote_rounds, 5, 2, id, CheckResult::Passed);
+        assert_eq!(rule(&mut vote_rounds, 10, true), Some(Decision::Outvoted));
     }
 
     #[test]
@@ -619,17 +625,17 @@ mod tests {
         let mut quorum = Quorum::default();
         quorum.count(NodeId(0), (0..5).map(NodeId), 0);
         assert_eq!(quorum.others(), 4);
-        quorum.hear(NodeId(1), Time(10));
+        quorum.record(NodeId(1), Time(10));
         assert!(!quorum.is_met(Time(5), 0));
-        quorum.hear(NodeId(2), Time(11));
+        quorum.record(NodeId(2), Time(11));
         assert!(quorum.is_met(Time(5), 0));
         assert!(
             !quorum.is_met(Time(10), 0),
             "a packet as old as the failure"
         );
         assert_eq!(quorum.silent(Time(10)).count(), 3);
-        quorum.hear(NodeId(77), Time(20));
-        quorum.hear(NodeId(1), Time(20));
+        quorum.record(NodeId(77), Time(20));
+        quorum.record(NodeId(1), Time(20));
         assert!(quorum.is_met(Time(10), 0));
     }
 
@@ -639,7 +645,7 @@ mod tests {
         assert!(quorum.is_met(Time(0), 0));
         quorum.count(NodeId(0), [NodeId(1)].into_iter(), 0);
         assert!(!quorum.is_met(Time(0), 0));
-        quorum.hear(NodeId(1), Time(1));
+        quorum.record(NodeId(1), Time(1));
         assert!(quorum.is_met(Time(0), 0));
     }
 
@@ -647,7 +653,7 @@ mod tests {
     fn the_quorum_counts_members_known_only_to_voters_and_silent_join_addresses() {
         let mut quorum = Quorum::default();
         quorum.count(NodeId(0), [NodeId(1)].into_iter(), 0);
-        quorum.hear(NodeId(1), Time(10));
+        quorum.record(NodeId(1), Time(10));
         assert!(quorum.is_met(Time(5), 3), "two of three");
         assert!(!quorum.is_met(Time(5), 4), "two of four");
         assert!(!quorum.is_met(Time(5), usize::MAX), "two of fifty");
@@ -658,9 +664,9 @@ mod tests {
         let mut vote_rounds = VoteRounds::default();
         let id = vote_rounds.open(vote_round(&[1], 1)).unwrap();
         cast_vote(&mut vote_rounds, 5, 1, id, FAILED);
-        let ruled = |members| move |_: Option<&Zones>, _, of| of <= members;
-        assert!(vote_rounds.rule(Time(6), ruled(2)).is_empty());
-        assert_eq!(vote_rounds.rule(Time(7), ruled(3)).len(), 1);
+        let decided = |members| move |_: Option<&Zones>, _, of| of <= members;
+        assert!(vote_rounds.decide(Time(6), decided(2)).is_empty());
+        assert_eq!(vote_rounds.decide(Time(7), decided(3)).len(), 1);
     }
 
     #[test]

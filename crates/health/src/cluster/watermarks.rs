@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use base::{Duration, NodeId, Origin, Time, Version};
 
 use super::packet::Watermark;
-use crate::fleet::{Basis, Dated};
+use crate::cluster_view::{Basis, Dated};
 
 /// The maximum number of watermarks kept; further ones are counted and dropped.
 const WATERMARKS_MAX: usize = 16_384;
@@ -120,7 +120,7 @@ impl Watermarks {
     }
 
     /// Records a watermark from a peer, and queues it for relaying if it is new.
-    pub(crate) fn hear(&mut self, now: Time, watermark: Watermark) {
+    pub(crate) fn record(&mut self, now: Time, watermark: Watermark) {
         let key = (watermark.owner, watermark.interval, watermark.basis);
         if self.take(now, watermark) {
             self.enqueue(key);
@@ -364,9 +364,9 @@ mod tests {
             ..watermark(1_000, 1, 0)
         };
         for interval in 1..=WATERMARKS_MAX {
-            watermarks.hear(now, of(interval));
+            watermarks.record(now, of(interval));
         }
-        watermarks.hear(now, of(WATERMARKS_MAX + 1));
+        watermarks.record(now, of(WATERMARKS_MAX + 1));
         assert_eq!(
             (watermarks.newest.len(), watermarks.dropped()),
             (WATERMARKS_MAX, 1)
@@ -374,7 +374,7 @@ mod tests {
         watermarks.settle(Scan::All, |_, _| true, epoch_of_sum);
         // The watermarks with intervals below ten seconds have expired by now.
         let later = now + EVICT_AFTER + Duration::from_secs(39);
-        watermarks.hear(later, of(WATERMARKS_MAX + 1));
+        watermarks.record(later, of(WATERMARKS_MAX + 1));
         assert_eq!(watermarks.newest.len(), WATERMARKS_MAX - 9_999 + 1);
         assert_eq!(watermarks.held().count(), WATERMARKS_MAX - 9_999);
         assert_eq!(watermarks.dropped(), 1);
@@ -406,15 +406,15 @@ mod tests {
     fn an_owners_origin_is_taken_from_its_newest_watermark_of_each_interval() {
         let mut watermarks = Watermarks::default();
         assert!(!watermarks.writes_as(OWNER, Origin(1)));
-        watermarks.hear(Time(5_000_000), watermark(1_000, 1, 9));
+        watermarks.record(Time(5_000_000), watermark(1_000, 1, 9));
         let mut other = watermark(1_000, 1, 9);
         (other.interval, other.version.origin) = (SECOND * 2, Origin(2));
-        watermarks.hear(Time(5_000_000), other);
+        watermarks.record(Time(5_000_000), other);
         assert!(watermarks.writes_as(OWNER, Origin(1)) && watermarks.writes_as(OWNER, Origin(2)));
         assert!(!watermarks.writes_as(NodeId(8), Origin(1)));
         let mut later = watermark(1_000, 1, 1);
         later.version.origin = Origin(2);
-        watermarks.hear(Time(7_000_000), later);
+        watermarks.record(Time(7_000_000), later);
         assert!(
             !watermarks.writes_as(OWNER, Origin(1)),
             "that origin was replaced"
@@ -424,7 +424,7 @@ mod tests {
     #[test]
     fn a_watermark_is_accepted_only_after_the_owners_writes_have_arrived() {
         let mut watermarks = Watermarks::default();
-        watermarks.hear(Time(5_000_000), watermark(1_000, 1, 9));
+        watermarks.record(Time(5_000_000), watermark(1_000, 1, 9));
         assert!(!watermarks.settle(Scan::All, |_, version| version.seq < 9, epoch_of_sum));
         assert_eq!(held(&watermarks), None);
         assert!(watermarks.settle(Scan::All, |_, version| version.seq <= 9, epoch_of_sum));
@@ -439,7 +439,7 @@ mod tests {
         for owner in 0..many {
             let owner = NodeId(owner);
             let watermark = watermark(1_000, 1, 9);
-            watermarks.hear(Time(5_000_000), Watermark { owner, ..watermark });
+            watermarks.record(Time(5_000_000), Watermark { owner, ..watermark });
         }
         let settle = |watermarks: &mut Watermarks, scan, is_seen| {
             let mut evaluated = 0;
@@ -452,7 +452,7 @@ mod tests {
         };
         assert_eq!(settle(&mut watermarks, Scan::New, false), (false, many));
         assert_eq!(settle(&mut watermarks, Scan::New, true), (false, 0));
-        watermarks.hear(Time(6_000_000), watermark(1_000, 1, 9));
+        watermarks.record(Time(6_000_000), watermark(1_000, 1, 9));
         assert_eq!(settle(&mut watermarks, Scan::New, true), (true, 1));
         assert_eq!(settle(&mut watermarks, Scan::All, true), (true, many - 1));
     }
@@ -460,9 +460,9 @@ mod tests {
     #[test]
     fn a_watermark_stays_pending_until_its_checksum_matches() {
         let mut watermarks = Watermarks::default();
-        watermarks.hear(Time(5_000_000), watermark(1_000, 1, 0));
+        watermarks.record(Time(5_000_000), watermark(1_000, 1, 0));
         assert!(watermarks.settle(Scan::All, |_, _| true, epoch_of_sum));
-        watermarks.hear(Time(6_000_000), watermark(1_000, 77, 0));
+        watermarks.record(Time(6_000_000), watermark(1_000, 77, 0));
         assert!(
             !watermarks.settle(Scan::All, |_, _| true, epoch_of_sum),
             "other targets"
@@ -475,7 +475,7 @@ mod tests {
     #[test]
     fn a_watermark_from_before_this_process_started_keeps_its_age() {
         let mut watermarks = Watermarks::default();
-        watermarks.hear(Time(500_000), watermark(1_000, 1, 0));
+        watermarks.record(Time(500_000), watermark(1_000, 1, 0));
         watermarks.settle(Scan::All, |_, _| true, epoch_of_sum);
         let age = watermarks
             .held()
@@ -487,12 +487,12 @@ mod tests {
     #[test]
     fn ages_add_up_across_relays_and_an_older_watermark_is_ignored() {
         let (mut a, mut b) = (Watermarks::default(), Watermarks::default());
-        a.hear(Time(10_000_000), watermark(300, 1, 0));
+        a.record(Time(10_000_000), watermark(300, 1, 0));
         let relayed = a.news(Time(10_500_000), 1, 9).remove(0);
         assert_eq!(relayed.age, Duration::from_millis(800));
         assert_eq!(a.news(Time(10_600_000), 1, 9), []);
-        b.hear(Time(77_000_000), relayed);
-        b.hear(Time(77_100_000), watermark(5_000, 1, 0));
+        b.record(Time(77_000_000), relayed);
+        b.record(Time(77_100_000), watermark(5_000, 1, 0));
         b.settle(Scan::All, |_, _| true, epoch_of_sum);
         assert_eq!(held(&b), Some((Time(76_200_000), 1)));
     }
@@ -505,7 +505,7 @@ mod tests {
                 owner: NodeId(owner),
                 ..watermark(0, 1, 0)
             };
-            watermarks.hear(Time(5_000_000), watermark);
+            watermarks.record(Time(5_000_000), watermark);
         }
         let mut sent = BTreeMap::new();
         let mut rounds = 0;
@@ -523,19 +523,19 @@ mod tests {
     #[test]
     fn a_relayed_copy_that_looks_slightly_younger_is_not_relayed_again() {
         let mut watermarks = Watermarks::default();
-        watermarks.hear(Time(5_000_000), watermark(1_000, 1, 0));
+        watermarks.record(Time(5_000_000), watermark(1_000, 1, 0));
         assert_eq!(watermarks.news(Time(5_000_000), 1, 9).len(), 1);
-        watermarks.hear(Time(6_050_000), watermark(2_000, 1, 0));
+        watermarks.record(Time(6_050_000), watermark(2_000, 1, 0));
         assert!(!watermarks.has_news());
-        watermarks.hear(Time(6_050_000), watermark(1_200, 1, 0));
+        watermarks.record(Time(6_050_000), watermark(1_200, 1, 0));
         assert!(watermarks.has_news());
     }
 
     #[test]
     fn a_newer_watermark_replaces_the_queued_one() {
         let mut watermarks = Watermarks::default();
-        watermarks.hear(Time(5_000_000), watermark(0, 1, 0));
-        watermarks.hear(Time(6_000_000), watermark(0, 1, 0));
+        watermarks.record(Time(5_000_000), watermark(0, 1, 0));
+        watermarks.record(Time(6_000_000), watermark(0, 1, 0));
         let news = watermarks.news(Time(6_500_000), 1, 9);
         assert_eq!(news.len(), 1);
         assert_eq!(news[0].age, Duration::from_millis(500));
@@ -550,7 +550,7 @@ mod tests {
                 owner: NodeId(owner),
                 ..watermark(0, 1, 0)
             };
-            watermarks.hear(Time(1_000_000), watermark);
+            watermarks.record(Time(1_000_000), watermark);
         }
         while watermarks.has_news() {
             watermarks.news(Time(1_000_000), 2, 100);

@@ -20,7 +20,7 @@ use base::{Duration, NodeId, Origin, Time, Version};
 
 use super::packet::{AGE_MAX_MS, EXCEPTIONS_MAX, Watermark, fixed};
 use crate::clock::micros;
-use crate::fleet::Basis;
+use crate::cluster_view::Basis;
 
 /// The newest wire version that this build supports.
 pub const WIRE: u8 = 4;
@@ -295,7 +295,7 @@ mod tests {
 
     #[test]
     fn a_newer_version_is_rejected_as_too_new_and_version_zero_as_malformed() {
-        let packet = pack(2, NodeId(9), &Section::Here.encode_for(2));
+        let packet = pack(2, NodeId(9), &Section::Pong.encode_for(2));
         assert_eq!(unpack(1, &packet), Err(PacketError::TooNew(2)));
         assert!(unpack(2, &packet).is_ok());
         let nothing = pack(0, NodeId(9), &[]);

@@ -51,7 +51,7 @@ impl Cluster {
         quorum.count(self.me, members.clone().flatten().copied(), 0);
         for &id in members.flatten() {
             if let Some(at) = self.peers.last_packet_from(id) {
-                quorum.hear(id, at);
+                quorum.record(id, at);
             }
         }
         Cow::Owned(quorum)
@@ -81,7 +81,7 @@ impl Cluster {
     }
 
     /// Whether a packet has arrived from such a witness since `since`.
-    pub(crate) fn has_heard(&self, kind: &Witness, since: Time) -> bool {
+    pub(crate) fn has_packet_from(&self, kind: &Witness, since: Time) -> bool {
         if *kind == Witness::Quorum {
             return self.quorum.is_met(since, 0);
         }
@@ -95,7 +95,7 @@ impl Cluster {
         members.sort_by_key(|id| Reverse(self.peers.last_packet_from(*id)));
         let more = usize::from(*kind == Witness::Quorum) * self.quorum.others() / 2;
         for id in members.into_iter().take(PINGED_MAX + more) {
-            self.say(id, &Section::Call);
+            self.send_section(id, &Section::Ping);
         }
     }
 }

@@ -13,7 +13,7 @@ use base::{NodeId, Wall};
 use super::loads::Load;
 use super::update::{Goal, Update};
 use super::{ConfigSync, Effect, wall_ms};
-use crate::cluster::{Reading, Said, reading_key};
+use crate::cluster::{PartChecksums, Reading, reading_key};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::file::{Cause, File, TARGETS, Targets};
@@ -162,7 +162,7 @@ impl ConfigSync {
         for (part, &(written, sum)) in checksums {
             // `since` must exceed the current revision even if this clock is behind, or the change
             // would count as one that has already lost.
-            let now = Said {
+            let now = PartChecksums {
                 written,
                 sum,
                 since: wall.max(self.manifest(cx, part).revision.saturating_add(1)),
@@ -185,7 +185,7 @@ impl ConfigSync {
             };
             reading
                 .parts
-                .insert(Arc::clone(part), Said { since, ..now });
+                .insert(Arc::clone(part), PartChecksums { since, ..now });
         }
         self.sections.note_edit(old, &reading);
         self.own_file.reading = reading;

@@ -73,7 +73,7 @@ struct Comparison {
 impl Comparison {
     /// Returns `false` if no row is left.
     fn visit_row(&mut self, cx: &Context<'_>) -> bool {
-        if self.next_slot >= cx.targets.rows().room() {
+        if self.next_slot >= cx.targets.rows().capacity() {
             return false;
         }
         let row = file_row(cx, self.next_slot);

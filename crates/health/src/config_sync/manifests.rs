@@ -81,7 +81,7 @@ impl ConfigSync {
             return;
         };
         if part == TARGETS {
-            cx.cluster.revisions.hear(now, manifest);
+            cx.cluster.revisions.record(now, manifest);
         } else {
             self.sections.receive(now, part, manifest);
         }
@@ -129,8 +129,8 @@ impl ConfigSync {
             _ => now,
         };
         let is_urgent = siblings > 1 || manifest.root.id == 0 || is_first_size;
-        let patience = if is_urgent { COLLAPSE } else { SETTLED };
-        if now.since(since) < patience {
+        let vote_timeout = if is_urgent { COLLAPSE } else { SETTLED };
+        if now.since(since) < vote_timeout {
             self.identity = Some((next, since));
             return;
         }
@@ -143,7 +143,7 @@ impl ConfigSync {
             return;
         }
         cx.cluster.write(now, key, Some(next.encode()));
-        cx.cluster.revisions.hear(now, next);
+        cx.cluster.revisions.record(now, next);
     }
 
     /// Copies the cluster's size and age into the manifests of the sections, so that the cluster

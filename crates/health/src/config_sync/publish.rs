@@ -8,7 +8,7 @@ use std::sync::Arc;
 use base::{Duration, Time};
 
 use super::{ConfigSync, Effect, RANK, wall_ms};
-use crate::cluster::{Manifest, Notice};
+use crate::cluster::{LogEvent, Manifest};
 use crate::context::Context;
 use crate::file::{Cause, TARGETS};
 use crate::input::Output;
@@ -90,7 +90,7 @@ impl ConfigSync {
         if let Some(awaited) = self.publisher.awaited.take() {
             if awaited.outranks(&self.manifest(cx, TARGETS)) {
                 // Its author has died, and the reload here must not be lost with it.
-                self.publisher.defer(TARGETS.into(), Cause::Asked);
+                self.publisher.defer(TARGETS.into(), Cause::Requested);
             } else if cx.cluster.revisions.announced().is_some() {
                 self.publisher.awaited = Some(awaited);
             }
@@ -187,12 +187,12 @@ impl ConfigSync {
         }
         (*logged, *since) = (is_in_effect, None);
         let holders = cx.cluster.holders(part, &manifest);
-        let notice = Notice::File {
+        let log_event = LogEvent::File {
             part: Arc::clone(part),
             is_in_effect,
             by: manifest.by,
             holders,
         };
-        self.effects.push(Effect::Event(notice));
+        self.effects.push(Effect::Event(log_event));
     }
 }

@@ -10,7 +10,7 @@ use base::{Duration, Time, hash64};
 
 use super::update::{Goal, Update};
 use super::{ConfigSync, Effect, RANK};
-use crate::cluster::{Manifest, Notice, definition_key, manifest_key};
+use crate::cluster::{LogEvent, Manifest, definition_key, manifest_key};
 use crate::context::Context;
 use crate::definition::{self, Definition, Source};
 use crate::file::{TARGETS, Targets};
@@ -42,7 +42,7 @@ pub(super) struct Revisions {
     /// When to rewrite missing entries, and the entries' checksum when that timer was set.
     repair_at: Option<(Time, u64)>,
     /// The revision last logged, so that late entries do not log it again.
-    logged: Option<Notice>,
+    logged: Option<LogEvent>,
     /// The names that the current turn has applied.
     slice: Option<Vec<Arc<str>>>,
 }
@@ -101,14 +101,14 @@ impl ConfigSync {
         let has_work = was_applying || effective.is_some();
         if let Some(effective) = effective {
             let manifest = effective.manifest;
-            let notice = Notice::Revision {
+            let log_event = LogEvent::Revision {
                 revision: manifest.revision,
                 by: Arc::clone(&manifest.by),
                 complete: effective.complete,
             };
-            if self.revisions.logged.as_ref() != Some(&notice) {
-                self.revisions.logged = Some(notice.clone());
-                self.effects.push(Effect::Event(notice));
+            if self.revisions.logged.as_ref() != Some(&log_event) {
+                self.revisions.logged = Some(log_event.clone());
+                self.effects.push(Effect::Event(log_event));
             }
         }
         if !has_work {
@@ -185,7 +185,7 @@ impl ConfigSync {
         }
         cx.cluster.write(cx.now, key, Some(manifest.encode()));
         // Apply it before it is on disk, so that a further revision gets a higher number.
-        cx.cluster.revisions.hear(cx.now, manifest);
+        cx.cluster.revisions.record(cx.now, manifest);
         self.revisions.hold(Held::Whole(targets));
     }
 

@@ -89,7 +89,7 @@ impl Update {
                 Some(name) => (Cursor::Unsettled(excluding(name)), removal(name)),
                 None => (Cursor::Row(0), None),
             },
-            Cursor::Row(slot) if *slot < cx.targets.rows().room() => {
+            Cursor::Row(slot) if *slot < cx.targets.rows().capacity() => {
                 let row = file_row(cx, *slot).filter(|row| !revisions.is_unsettled(row.name()));
                 (
                     Cursor::Row(slot + 1),

@@ -9,7 +9,7 @@ use base::{Duration, Time, Wall};
 use super::record::STAMPS_MAX;
 use super::{Calendar, FIRST_HEARTBEAT, Heartbeat, Record, between};
 use crate::definition::Push;
-use crate::outcome::{Doubt, Finding, Reason};
+use crate::outcome::{CheckResult, InconclusiveReason, Reason};
 use crate::status::{State, Status};
 
 /// Clock readings that differ by at most this much agree.
@@ -249,15 +249,23 @@ impl Job {
     }
 
     /// The result of a check, and its detail.
-    pub(crate) fn evaluate(&mut self, push: &Push, status: &Status, now: Now) -> (Finding, String) {
+    pub(crate) fn evaluate(
+        &mut self,
+        push: &Push,
+        status: &Status,
+        now: Now,
+    ) -> (CheckResult, String) {
         let failed = self.record.last.as_ref().filter(|last| !last.is_well);
         let failure = failed.map(|last| &*last.words);
         if let Some(words) = failure.or(self.record.pending_failure()) {
-            return (Finding::Failed(Reason::Reported), words.to_owned());
+            return (CheckResult::Failed(Reason::Reported), words.to_owned());
         }
         if self.due(push, now).is_none() {
             let why = "the schedule has no runs, or its time zone is unknown on this node";
-            return (Finding::Inconclusive(Doubt::Unable), why.to_owned());
+            return (
+                CheckResult::Inconclusive(InconclusiveReason::Unable),
+                why.to_owned(),
+            );
         }
         // Only a heartbeat ends an outage. A longer period, a pause or another clock does not.
         let stays_down = self.record.is_missed && status.state != State::Up
@@ -265,11 +273,14 @@ impl Job {
         if !stays_down && self.overdue(push, now).is_zero() {
             let last = self.record.last.as_ref();
             let words = last.map_or(FIRST_HEARTBEAT, |last| &last.words);
-            return (Finding::Passed, words.to_owned());
+            return (CheckResult::Passed, words.to_owned());
         }
         if !stays_down && let Some(why) = self.reason_to_wait(push, status, now) {
             let why = self.record.last.as_ref().map_or(FIRST_HEARTBEAT, |_| why);
-            return (Finding::Inconclusive(Doubt::Waiting), why.to_owned());
+            return (
+                CheckResult::Inconclusive(InconclusiveReason::Waiting),
+                why.to_owned(),
+            );
         }
         let age = span(self.age(now));
         let expected = match push.schedule {
@@ -280,7 +291,7 @@ impl Job {
             Some(_) => format!("last received {age} ago, expected {expected}"),
             None => "no heartbeat received yet".to_owned(),
         };
-        (Finding::Failed(Reason::Missed), detail)
+        (CheckResult::Failed(Reason::Missed), detail)
     }
 
     fn reason_to_wait(&self, push: &Push, status: &Status, now: Now) -> Option<&'static str> {

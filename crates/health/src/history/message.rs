@@ -49,9 +49,9 @@ pub enum Message {
     /// Requests all history of these names from the given hour on. Used only with older releases.
     Pull(Vec<(u64, u32)>),
     /// A numbered read of these names. With an extension it is an offer.
-    Ask(u64, Vec<Slice>, Vec<u64>),
+    Request(u64, Vec<Slice>, Vec<u64>),
     /// The response to the request with this number.
-    Told(u64, Vec<Record>),
+    Response(u64, Vec<Record>),
 }
 
 /// The sender's state, and the parts of replication that older releases lack.
@@ -174,7 +174,7 @@ impl Message {
                     w.number(u64::from(*since));
                 }
             }),
-            Self::Ask(number, slices, names) => w.field(3, |w| {
+            Self::Request(number, slices, names) => w.field(3, |w| {
                 w.raw(&number.to_le_bytes());
                 w.number(slices.len() as u64);
                 for (ring, from, to) in slices {
@@ -184,7 +184,7 @@ impl Message {
                 }
                 names.iter().for_each(|name| w.raw(&name.to_le_bytes()));
             }),
-            Self::Told(number, records) => w.field(4, |w| {
+            Self::Response(number, records) => w.field(4, |w| {
                 w.raw(&number.to_le_bytes());
                 put_records(w, records);
             }),
@@ -194,8 +194,8 @@ impl Message {
 
     pub(super) fn encode_with(&self, extension: &Extension) -> Vec<u8> {
         let records = match self {
-            Self::Cells(records) | Self::Told(_, records) => &records[..],
-            Self::Pull(_) | Self::Ask(..) => &[],
+            Self::Cells(records) | Self::Response(_, records) => &records[..],
+            Self::Pull(_) | Self::Request(..) => &[],
         };
         let mut w = Writer::new();
         w.raw(&self.encode());
@@ -240,14 +240,14 @@ impl Message {
                 while !r.is_empty() {
                     names.push(fixed(&mut r)?);
                 }
-                Self::Ask(number, slices, names)
+                Self::Request(number, slices, names)
             }
-            4 => Self::Told(fixed(&mut r)?, get_records(&mut r)?),
+            4 => Self::Response(fixed(&mut r)?, get_records(&mut r)?),
             _ => return Ok(None),
         };
         let records = match &mut message {
-            Self::Cells(records) | Self::Told(_, records) => &mut records[..],
-            Self::Pull(_) | Self::Ask(..) => &mut [],
+            Self::Cells(records) | Self::Response(_, records) => &mut records[..],
+            Self::Pull(_) | Self::Request(..) => &mut [],
         };
         let Some((EXTENSION, r)) = fields.field()? else {
             // Older releases do not record where maintenance excluded an outage.
@@ -344,8 +344,8 @@ mod tests {
         vec![
             Message::Cells(records.clone()),
             Message::Pull(vec![(u64::MAX, 3), (4, 0)]),
-            Message::Ask(9, vec![(Ring::Days, 1, 30)], vec![5, 6]),
-            Message::Told(7, records),
+            Message::Request(9, vec![(Ring::Days, 1, 30)], vec![5, 6]),
+            Message::Response(7, records),
         ]
     }
 

@@ -6,7 +6,7 @@
 use base::Wall;
 
 use super::clock::TOLERANCE;
-use super::{Past, Slice};
+use super::{Slice, TargetHistory};
 use crate::outcome::Reason;
 use crate::status::{State, Transition};
 
@@ -14,7 +14,7 @@ use crate::status::{State, Transition};
 const SLACK: i64 = 5_000;
 
 /// Marks outages that `history` holds only in part, and adds those that it lacks entirely.
-pub fn reconcile(history: &mut Past, slice: Slice, transitions: &[Transition], now: Wall) {
+pub fn reconcile(history: &mut TargetHistory, slice: Slice, transitions: &[Transition], now: Wall) {
     let (ring, first, last) = slice;
     for (index, begin) in transitions.iter().enumerate() {
         if begin.to != State::Down && begin.reason != Reason::Unconfirmed {
@@ -55,7 +55,7 @@ pub fn reconcile(history: &mut Past, slice: Slice, transitions: &[Transition], n
 }
 
 /// Marks every window that ends with one of these slices as incomplete.
-pub fn mark_partial(history: &mut Past, slices: &[Slice]) {
+pub fn mark_partial(history: &mut TargetHistory, slices: &[Slice]) {
     for (ring, _, last) in slices {
         history.entry((*ring, *last)).or_default().is_partial = true;
     }

@@ -9,7 +9,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use base::Wall;
 
 use super::block::{self, BLOCK, EMPTY, Entries, GROUP, HEADER, Header, Key, offset};
-use super::{Defect, Past};
+use super::{Defect, TargetHistory};
 
 /// Persistent storage with random access. Bytes that were never written read as zeros.
 pub trait Pages: std::fmt::Debug + Send {
@@ -369,14 +369,17 @@ impl Export {
 
     /// A piece that adds targets to a finished copy, with its offset. It supersedes what the copy
     /// holds under the same names.
-    pub fn append(&mut self, targets: impl Iterator<Item = (u64, Past)>) -> (u64, Vec<u8>) {
+    pub fn append(
+        &mut self,
+        targets: impl Iterator<Item = (u64, TargetHistory)>,
+    ) -> (u64, Vec<u8>) {
         let (first, mut blocks) = (self.groups, BTreeMap::new());
-        for (index, (name, past)) in targets.enumerate() {
+        for (index, (name, periods)) in targets.enumerate() {
             let group = first.saturating_add((index / GROUP) as u32);
             self.groups = group.saturating_add(1);
             let mut set = |key, entry| blocks.entry(key).or_insert(EMPTY)[index % GROUP] = entry;
             set(Key::Names(group, 0), block::entry_of(name));
-            for ((ring, period), cell) in past {
+            for ((ring, period), cell) in periods {
                 set(Key::Cells(group, ring, period), cell.pack(ring));
             }
         }

@@ -15,7 +15,7 @@ use super::{Cell, History, Message, Output, Record, Ring, Slice, mark_partial};
 const TIMEOUT: Duration = Duration::from_millis(400);
 
 /// One target's uptime history, by period.
-pub type Past = BTreeMap<(Ring, u32), Cell>;
+pub type TargetHistory = BTreeMap<(Ring, u32), Cell>;
 
 /// A request for the history of some targets.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ impl Question {
 #[derive(Debug)]
 pub(super) struct PendingQuery {
     query: Question,
-    histories: Vec<Past>,
+    histories: Vec<TargetHistory>,
     /// By target: whether any copy so far was complete.
     complete: Vec<bool>,
     silent: BTreeSet<Arc<str>>,
@@ -88,7 +88,7 @@ impl History {
             return records;
         }
         let cells = records.iter().map(|it| ((it.ring, it.period), it.cell));
-        let mut history: Past = cells.collect();
+        let mut history: TargetHistory = cells.collect();
         mark_partial(&mut history, slices);
         let record = |((ring, period), cell)| Record {
             name,
@@ -128,7 +128,7 @@ impl History {
         let number = self.next_number();
         let silent: BTreeSet<Arc<str>> = peers.keys().cloned().collect();
         for (peer, names) in peers {
-            let request = Message::Ask(number, query.slices.clone(), names);
+            let request = Message::Request(number, query.slices.clone(), names);
             self.outputs.push_back(Output::Send(peer, request.encode()));
         }
         let until = self.now + TIMEOUT;
@@ -153,7 +153,7 @@ impl History {
                 extension.incomplete.push(*name);
             }
         }
-        self.send(peer, &Message::Told(number, records), &extension);
+        self.send(peer, &Message::Response(number, records), &extension);
     }
 
     /// Joins a peer's response with the results so far.
@@ -226,6 +226,6 @@ impl History {
         }
         let silent = silent.into_iter().collect();
         self.outputs
-            .push_back(Output::Told(query.number, histories, silent));
+            .push_back(Output::Response(query.number, histories, silent));
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use base::Wall;
 use ownership::{Member, Standing, TOP, order};
 
-use super::{Layout, Past, Slice, mark_partial, name_of, reconcile};
+use super::{Layout, Slice, TargetHistory, mark_partial, name_of, reconcile};
 use crate::{Locations, Row, View};
 
 /// The replicas of the targets in one view.
@@ -26,9 +26,9 @@ impl<'a> Replicas<'a> {
     #[must_use]
     pub fn new(view: &'a View) -> Self {
         let all_members = view
-            .fleet()
+            .cluster_view()
             .into_iter()
-            .flat_map(|fleet| fleet.members.iter());
+            .flat_map(|cluster_view| cluster_view.members.iter());
         let live = all_members.filter(|member| matches!(member.state, "alive" | "suspect"));
         let members = live
             .filter(|member| member.wire >= Locations::WIRE)
@@ -46,10 +46,11 @@ impl<'a> Replicas<'a> {
         Self {
             view,
             members: members.collect(),
-            may_be_lost: view.fleet().is_some_and(|fleet| {
-                let all_members = fleet.members.iter();
-                let dead = all_members
-                    .filter(|member| member.state == "dead" && !fleet.lives(&member.name));
+            may_be_lost: view.cluster_view().is_some_and(|cluster_view| {
+                let all_members = cluster_view.members.iter();
+                let dead = all_members.filter(|member| {
+                    member.state == "dead" && !cluster_view.is_alive(&member.name)
+                });
                 dead.count() >= TOP
             }),
         }
@@ -77,15 +78,19 @@ impl<'a> Replicas<'a> {
     /// node has loaded its targets.
     #[must_use]
     pub fn layout(&self, me: &str, is_checking: bool) -> Layout {
-        let fleet = self.view.fleet();
-        let all_members = fleet.into_iter().flat_map(|fleet| fleet.members.iter());
+        let cluster_view = self.view.cluster_view();
+        let all_members = cluster_view
+            .into_iter()
+            .flat_map(|cluster_view| cluster_view.members.iter());
         let live = all_members.filter(|member| matches!(member.state, "alive" | "suspect"));
         let peers = live.map(|member| Arc::clone(&member.name)).collect();
-        let is_joined = is_checking && fleet.is_none_or(|fleet| fleet.is_ready);
+        let is_joined =
+            is_checking && cluster_view.is_none_or(|cluster_view| cluster_view.is_ready);
         let rows = self.view.all_rows();
         let targets = rows.map(|row| (name_of(row.name()), self.of(row)));
         let mut layout = Layout::new(me, peers, is_joined, targets);
-        let (seen, known) = fleet.map_or((0, 0), |fleet| fleet.seen_of_known());
+        let (seen, known) =
+            cluster_view.map_or((0, 0), |cluster_view| cluster_view.seen_of_known());
         layout.lacks_members = seen < known;
         layout
     }
@@ -94,14 +99,14 @@ impl<'a> Replicas<'a> {
     /// against the outages in the target's status. `silent` are the nodes that did not respond.
     pub fn complete(
         &self,
-        (row, history): (&Row, &mut Past),
+        (row, history): (&Row, &mut TargetHistory),
         slices: &[Slice],
         (me, silent): (&Arc<str>, &[Arc<str>]),
         now: Option<Wall>,
     ) {
         // A disconnected site may be recording results that have not arrived yet.
         let is_unreachable = row.has_no_live_node()
-            || self.view.fleet().is_some()
+            || self.view.cluster_view().is_some()
                 && row.locations().is_some()
                 && self.view.owners(row.slot).next().is_none();
         let mut queried = self.of(row).chain([me]);

@@ -300,7 +300,7 @@ impl History {
         } else {
             !link.wanted.is_empty()
         };
-        let mut message = Message::Ask(number, Vec::new(), Vec::new());
+        let mut message = Message::Request(number, Vec::new(), Vec::new());
         if is_offer {
             let window = |ring: Ring| {
                 let last = ring.period_at(self.wall);
@@ -312,10 +312,10 @@ impl History {
                     .digests
                     .push((name, windows.map(|slice| self.digest(name, slice))));
             }
-            message = Message::Ask(number, windows.to_vec(), Vec::new());
+            message = Message::Request(number, windows.to_vec(), Vec::new());
         } else if link.session == Some(None) {
             // An older release does not acknowledge cells, so the empty read paces them.
-            let cells = Message::Told(UNNUMBERED, self.next_records(link));
+            let cells = Message::Response(UNNUMBERED, self.next_records(link));
             self.outputs
                 .push_back(Output::Send(Arc::clone(peer), cells.encode()));
         } else {
@@ -404,18 +404,18 @@ impl History {
                 self.store(records);
                 self.send(
                     peer,
-                    &Message::Told(extension.number, Vec::new()),
+                    &Message::Response(extension.number, Vec::new()),
                     &self.extension(peer),
                 );
             }
-            (Message::Cells(records) | Message::Told(UNNUMBERED, records), _) => {
+            (Message::Cells(records) | Message::Response(UNNUMBERED, records), _) => {
                 self.store(records)
             }
-            (Message::Ask(_, windows, _), Some(offer)) => self.compare(peer, &windows, &offer),
-            (Message::Ask(number, slices, names), None) => {
+            (Message::Request(_, windows, _), Some(offer)) => self.compare(peer, &windows, &offer),
+            (Message::Request(number, slices, names), None) => {
                 self.serve(peer, number, &slices, &names)
             }
-            (Message::Told(number, records), extension) => {
+            (Message::Response(number, records), extension) => {
                 self.collect(peer, number, records, extension.as_ref());
                 self.acknowledged(peer, number, extension);
             }
@@ -476,7 +476,11 @@ impl History {
                 }
             }
         }
-        self.send(peer, &Message::Told(offer.number, Vec::new()), &response);
+        self.send(
+            peer,
+            &Message::Response(offer.number, Vec::new()),
+            &response,
+        );
     }
 
     fn acknowledged(&mut self, peer: &Arc<str>, number: u64, response: Option<Extension>) {

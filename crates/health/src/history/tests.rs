@@ -181,7 +181,7 @@ impl Keeper {
         )));
     }
 
-    fn read_history(&mut self, name: u64, rings: &[Ring]) -> Past {
+    fn read_history(&mut self, name: u64, rings: &[Ring]) -> TargetHistory {
         let slice = |ring: &Ring| {
             (
                 *ring,
@@ -189,12 +189,12 @@ impl Keeper {
                 ring.period_at(self.wall),
             )
         };
-        self.handle(Input::Ask(Question {
+        self.handle(Input::Request(Question {
             number: 1,
             targets: vec![(name, Vec::new())],
             slices: rings.iter().map(slice).collect(),
         }));
-        let Some(Output::Told(_, mut histories, _)) = self.history.outputs.pop_back() else {
+        let Some(Output::Response(_, mut histories, _)) = self.history.outputs.pop_back() else {
             panic!("no result")
         };
         histories.remove(0)
@@ -209,7 +209,7 @@ impl Keeper {
     fn sent(&mut self) -> Option<Vec<u8>> {
         match self.history.poll()? {
             Output::Send(_, bytes) => Some(bytes),
-            Output::Told(..) => panic!("an unexpected result"),
+            Output::Response(..) => panic!("an unexpected result"),
         }
     }
 }
@@ -249,7 +249,7 @@ fn exchange(a: &mut Keeper, b: &mut Keeper, targets: u64) -> usize {
         while let Some(bytes) = from.sent() {
             assert!(bytes.len() < 1 << 20);
             total += bytes.len();
-            to.handle(Input::Heard(name.into(), bytes));
+            to.handle(Input::Received(name.into(), bytes));
         }
     };
     for _ in 0..200 {
@@ -348,10 +348,10 @@ fn damage_anywhere_is_reported_and_loses_only_the_damaged_blocks() {
         assert_eq!(Format::of(&mut file), Ok(Format::Current));
         let mut damaged = Keeper::open(file, node.wall);
         damaged.handle(Input::Tick);
-        assert!(damaged.history.tally().damaged > 0, "{range:?}");
+        assert!(damaged.history.totals().damaged > 0, "{range:?}");
         // The file is consistent again, and still records the loss.
         let mut again = damaged.restarted(0);
-        assert_eq!(again.history.tally().damaged, 0);
+        assert_eq!(again.history.totals().damaged, 0);
         let after = again.read_history(1, &Ring::ALL);
         let lost = before
             .iter()
@@ -371,7 +371,7 @@ fn damage_at_run_time_is_found_and_repaired_from_a_peer() {
     b = b.restarted(0);
     b.file.content().bytes.truncate(100_000);
     b.handle(Input::Verify);
-    assert!(b.history.tally().damaged > 0 && b.sum(0, Ring::Weeks).2);
+    assert!(b.history.totals().damaged > 0 && b.sum(0, Ring::Weeks).2);
     exchange(&mut a, &mut b, 1);
     assert_eq!(
         b.restarted(0).read_history(0, &Ring::ALL),
@@ -385,7 +385,7 @@ fn thousands_of_targets_are_copied_and_equal_copies_exchange_only_digests() {
     a.check(0..2_000, State::Down, 1_800);
     a.check(0..2_000, State::Paused, 0);
     exchange(&mut a, &mut b, 2_000);
-    assert!(b.history.tally().is_ready && a.history.tally().backlog == 0);
+    assert!(b.history.totals().is_ready && a.history.totals().backlog == 0);
     assert!((0..2_000).all(|name| b.sum(name, Ring::Hours) == (0, 1_800, false)));
     assert!(exchange(&mut a.restarted(0), &mut b.restarted(0), 2_000) < 2_000 * 100);
 }
@@ -395,9 +395,9 @@ fn a_silent_peer_delays_readiness_for_ten_seconds_and_results_stay_partial() {
     let mut node = Keeper::new();
     node.set_layout("a", &["a", "b"], 0..1);
     node.advance(9_999);
-    assert!(!node.history.tally().is_ready);
+    assert!(!node.history.totals().is_ready);
     node.advance(1);
-    assert!(node.history.tally().is_ready && node.sum(0, Ring::Days).2);
+    assert!(node.history.totals().is_ready && node.sum(0, Ring::Days).2);
 }
 
 #[test]
@@ -414,24 +414,24 @@ fn history_is_copied_to_and_from_an_older_release() {
     for _ in 0..10 {
         while let Some(bytes) = node.sent() {
             let response = match Message::decode(&bytes).unwrap().unwrap().0 {
-                Message::Ask(number, ..) => Message::Told(number, Vec::new()),
-                Message::Pull(_) => Message::Told(0, vec![record]),
-                Message::Cells(records) | Message::Told(_, records) => {
+                Message::Request(number, ..) => Message::Response(number, Vec::new()),
+                Message::Pull(_) => Message::Response(0, vec![record]),
+                Message::Cells(records) | Message::Response(_, records) => {
                     received += records.len();
                     continue;
                 }
             };
-            node.handle(Input::Heard("old".into(), response.encode()));
+            node.handle(Input::Received("old".into(), response.encode()));
         }
         node.advance(100);
     }
-    assert!(received >= 340 && node.history.tally().backlog == 0);
+    assert!(received >= 340 && node.history.totals().backlog == 0);
     assert_eq!(node.sum(1, Ring::Weeks), (5, 7, false));
 }
 
 #[test]
 fn format_1_is_imported_whole_even_with_a_wrong_clock_or_a_damaged_header() {
-    let (mut old, mut expected) = (File::default(), Past::new());
+    let (mut old, mut expected) = (File::default(), TargetHistory::new());
     old.write(16, &Ring::Hours.period_at(Wall(BEGIN)).to_le_bytes())
         .unwrap();
     old.write(4_096, &block::entry_of(1)).unwrap();
@@ -468,7 +468,7 @@ fn format_1_is_imported_whole_even_with_a_wrong_clock_or_a_damaged_header() {
         assert_eq!(
             read_history
                 .map(|(key, cell)| (key, cell.with_flags(0)))
-                .collect::<Past>(),
+                .collect::<TargetHistory>(),
             expected
         );
     }
@@ -480,7 +480,7 @@ fn a_full_disk_loses_history_only_on_a_restart_which_marks_it_partial() {
         let mut node = Keeper::new();
         node.file.content().limit = Some(if is_full_from_the_start { 0 } else { 16_384 });
         node.check(0..1, State::Down, 10_800);
-        assert!(node.history.tally().failures > 0);
+        assert!(node.history.totals().failures > 0);
         assert_eq!(node.sum(0, Ring::Hours), (0, 10_800, false));
         let mut killed = Keeper::open(File::of(node.file.content().bytes.clone()), node.wall);
         assert!(is_full_from_the_start || killed.sum(0, Ring::Hours).2);
@@ -521,11 +521,11 @@ fn a_deleted_target_is_forgotten_after_a_week_of_recording_and_not_by_the_clock(
     node.set_layout("a", &[], 0..2);
     node.wall.0 += 400 * DAY;
     for day in 0..11 {
-        assert!(day > 6 || node.history.tally().targets == 3, "day {day}");
+        assert!(day > 6 || node.history.totals().targets == 3, "day {day}");
         node.check(0..1, State::Up, 10);
         node.check(0..1, State::Paused, 86_400);
     }
-    assert_eq!(node.restarted(0).history.tally().targets, 2);
+    assert_eq!(node.restarted(0).history.totals().targets, 2);
 }
 
 #[test]
@@ -571,7 +571,7 @@ fn an_outage_in_the_status_is_never_shown_as_100_percent_unless_it_was_excluded(
         (excluded, hour, (0, false)),
         (cell(9_000, 0), hour + 1, (0, false)),
     ] {
-        let mut read_history = Past::from([((Ring::Hours, hour), stored)]);
+        let mut read_history = TargetHistory::from([((Ring::Hours, hour), stored)]);
         reconcile(
             &mut read_history,
             (Ring::Hours, first, hour + 24),
@@ -724,5 +724,5 @@ fn an_upgrade_does_not_mark_the_history_of_an_older_release_partial() {
     let mut node = old.restarted(3_000).take_over("a", &[]);
     node.run_checks(5, PASSED);
     assert!(!node.sum(0, Ring::Days).2);
-    assert_eq!(node.history.tally().targets, 1);
+    assert_eq!(node.history.totals().targets, 1);
 }

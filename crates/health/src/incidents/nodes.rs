@@ -98,8 +98,11 @@ impl Incidents {
         self.unsteady
             .retain(|name, until| *until > cx.now && *name != cx.cluster.name);
         let is_heard = |at| cx.now.since(at) < absences::GRACE;
-        let mut heard = self.unsteady.keys().filter_map(|it| cx.cluster.heard(it));
-        self.core.has_lossy_peer = heard.any(is_heard);
+        let mut last_packets = self
+            .unsteady
+            .keys()
+            .filter_map(|it| cx.cluster.last_packet_at(it));
+        self.core.has_lossy_peer = last_packets.any(is_heard);
         let names = self
             .unsteady
             .keys()
@@ -179,7 +182,7 @@ impl Incidents {
         let life = cluster.membership.me().incarnation.0;
         let able = Able::new(life, self.core.sinks());
         let said = self.able.get(&me);
-        if said.map_or(self.is_watching, |said| !said.says(&able)) {
+        if said.map_or(self.is_watching, |said| !said.is_current(&able)) {
             self.write_entry(cx, Key::Able(Arc::clone(&me)), Some(able.encode()));
         }
         let is_isolated = self.is_watching && uplink.is_contradicted();

@@ -14,7 +14,7 @@ use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition::split_zone;
 use crate::gaps::{Cause, SERVERS_RESPONDED, zone_loss};
-use crate::outcome::{Doubt, Reason};
+use crate::outcome::{InconclusiveReason, Reason};
 use crate::pause::Pauses;
 use crate::row::OpenRow;
 use crate::status::State;
@@ -96,7 +96,7 @@ impl Incidents {
     }
 
     /// Makes all outages pending after a long stall, in which they may have ended.
-    pub(super) fn doubt_outages(&mut self, cx: &Context<'_>, away: Duration) {
+    pub(super) fn make_outages_pending(&mut self, cx: &Context<'_>, away: Duration) {
         if away <= OLD {
             return;
         }
@@ -261,7 +261,8 @@ impl Incidents {
             self.steady
                 .extend(is_confirmed.then_some((slot, steady_at)));
         }
-        let cause = cause.or_else(|| is_lossy.then(|| Cause::of(Doubt::NothingAnswers, None)));
+        let cause =
+            cause.or_else(|| is_lossy.then(|| Cause::of(InconclusiveReason::NothingAnswers, None)));
         let cause = cause.unwrap_or_else(Cause::no_result);
         Some(subject.unchecked((wall, floor), cause, &[]).pending())
     }

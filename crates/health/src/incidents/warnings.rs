@@ -16,7 +16,7 @@ use crate::clock::micros;
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition::{Alerting, Definition};
-use crate::outcome::{Finding, Probed};
+use crate::outcome::{CheckResult, Probed};
 
 /// This many checks in a row begin or end a latency warning.
 const IN_A_ROW: u8 = 3;
@@ -113,7 +113,7 @@ impl Incidents {
         let is_replaced = match found {
             // A failed check may have stopped before it reached the certificate in question.
             _ if seen != Some(ends) => {
-                probed.finding == Finding::Passed || seen.is_some_and(|seen| seen < ends)
+                probed.result == CheckResult::Passed || seen.is_some_and(|seen| seen < ends)
             }
             Some(Warning::Certificate(_, now)) => now > steps,
             // The same certificate under the same threshold: this clock is behind the writer's.
@@ -139,7 +139,7 @@ impl Incidents {
         probed: &Probed,
         stored: Option<Warning>,
     ) -> Option<Warning> {
-        let passed = probed.finding == Finding::Passed;
+        let passed = probed.result == CheckResult::Passed;
         let threshold = self.thresholds.0.get_mut(&probed.slot);
         let Some((limit, streak)) = threshold.and_then(|t| Some((t.latency?, &mut t.streak)))
         else {

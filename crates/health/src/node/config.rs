@@ -70,7 +70,7 @@ pub enum ConfigError {
 
 /// Counters of a node's own work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct Totals {
     /// Checks started.
     pub started: u64,
     /// Checks skipped: missed in a stall, or the target's last check was still queued or running.
@@ -84,5 +84,5 @@ pub struct Tally {
     /// Records at boot that could not be read; their targets start without a status.
     pub unreadable: u64,
     /// Confirmation probes that other nodes requested.
-    pub opinions: u64,
+    pub confirmation_probes: u64,
 }

@@ -6,7 +6,7 @@ use base::{Duration, Slot, Version};
 
 use super::Node;
 use crate::alerts::{self, Key};
-use crate::cluster::Notice;
+use crate::cluster::LogEvent;
 use crate::commits::Reply;
 use crate::config_sync::{self, ConfigSync};
 use crate::context::Context;
@@ -111,7 +111,7 @@ impl Node {
                 }
                 Effect::Unreadable(name) => {
                     self.unreadable += 1;
-                    self.log_limited(Notice::Unread(name));
+                    self.log_limited(LogEvent::Unread(name));
                 }
                 Effect::Reply(request, reply) => self.reply(request, reply),
                 Effect::FilesChanged => self.snapshot.invalidate_members(),
@@ -245,16 +245,16 @@ impl Node {
     }
 
     /// Logs an event about the cluster. A standalone node has none.
-    pub(super) fn log(&mut self, event: Notice) {
+    pub(super) fn log(&mut self, event: LogEvent) {
         if !self.shared.is_alone {
-            self.outputs.push_back(Output::Notice(Box::new(event)));
+            self.outputs.push_back(Output::Log(Box::new(event)));
         }
     }
 
     /// Logs an event of a kind that comes in bursts.
-    fn log_limited(&mut self, event: Notice) {
+    fn log_limited(&mut self, event: LogEvent) {
         if self.log_limiter.admit() {
-            self.outputs.push_back(Output::Notice(Box::new(event)));
+            self.outputs.push_back(Output::Log(Box::new(event)));
         }
     }
 }

@@ -14,20 +14,20 @@ use super::*;
 use crate::cluster::ClusterConfig;
 use crate::definition::{Definition, Rule, Source};
 use crate::input::{Batch, Check, Diff, Event, Key, Probed, Record, Write};
-use crate::outcome::{Finding, Phase, Reason};
+use crate::outcome::{CheckResult, Phase, Reason};
 use crate::status::State;
 use crate::testing::definition;
 
 const SECOND: Duration = Duration::from_secs(1);
-const REFUSED: Finding = Finding::Failed(Reason::Refused);
-const SILENT: Finding = Finding::Failed(Reason::Timeout(Phase::Connect));
+const REFUSED: CheckResult = CheckResult::Failed(Reason::Refused);
+const SILENT: CheckResult = CheckResult::Failed(Reason::Timeout(Phase::Connect));
 
 /// A node whose probes and writes complete within the same call, so that tests are sequential.
 struct Harness {
     node: Node,
     now: Time,
     /// The result of each target's checks. Targets without an entry pass.
-    answers: BTreeMap<Arc<str>, Finding>,
+    answers: BTreeMap<Arc<str>, CheckResult>,
     names: BTreeMap<Slot, Arc<str>>,
     disk: BTreeMap<Key, Vec<u8>>,
     disk_works: bool,
@@ -132,7 +132,7 @@ impl Harness {
             Output::Answer(request, answer) => self.replies.push((request, answer)),
             Output::ReadFile | Output::Section(..) => unreachable!("files have no sections here"),
             Output::Loaded(diff) => self.diffs.push(*diff),
-            Output::Notice(notice) if matches!(*notice, crate::Notice::Unread(_)) => {}
+            Output::Log(log_event) if matches!(*log_event, crate::LogEvent::Unread(_)) => {}
             Output::Judged(..)
             | Output::View(_)
             | Output::AlertStatus(_)
@@ -140,16 +140,16 @@ impl Harness {
             | Output::ZoneEvent(_)
             | Output::Overall(..)
             | Output::Warned(..) => {}
-            Output::Past(version, events) => {
+            Output::RestoredEvents(version, events) => {
                 let seqs = events.iter().map(|event| event.transition.seq);
                 self.restored = (version.origin, seqs.collect());
             }
             Output::Connect(server) => panic!("no sink here has a server: {server}"),
             Output::Alert(message) => self.alerts.push(*message),
-            Output::Send(..) | Output::Notice(_) | Output::Refused { .. } | Output::Left => {
+            Output::Send(..) | Output::Log(_) | Output::Refused { .. } | Output::Left => {
                 panic!("a standalone node has no peers: {output:?}")
             }
-            Output::Inquired(..) | Output::Told(..) | Output::Posted(..) => {
+            Output::RecentResultsWanted(..) | Output::StatsResponse(..) | Output::Posted(..) => {
                 panic!("no test sends such a request: {output:?}")
             }
         }
@@ -162,8 +162,12 @@ impl Harness {
             self.hung.push(check);
             return;
         }
-        let finding = self.answers.get(&name).copied().unwrap_or(Finding::Passed);
-        self.node.handle(self.now, probed(check, finding));
+        let result = self
+            .answers
+            .get(&name)
+            .copied()
+            .unwrap_or(CheckResult::Passed);
+        self.node.handle(self.now, probed(check, result));
     }
 
     fn run_for(&mut self, span: Duration) {
@@ -197,16 +201,16 @@ impl Harness {
             .state
     }
 
-    fn set(&mut self, name: &str, finding: Finding) {
-        self.answers.insert(name.into(), finding);
+    fn set(&mut self, name: &str, result: CheckResult) {
+        self.answers.insert(name.into(), result);
     }
 }
 
-fn probed(check: Check, finding: Finding) -> Input {
+fn probed(check: Check, result: CheckResult) -> Input {
     Input::Probed(Probed {
         slot: check.slot,
         ticket: check.ticket,
-        finding,
+        result,
         late: Duration::ZERO,
         timeout: SECOND,
         local: false,
@@ -241,7 +245,7 @@ fn a_target_goes_up_with_its_first_pass_down_after_fall_and_up_after_rise() {
     assert_eq!(harness.state("web"), State::Up);
     harness.run_for(SECOND + Duration::from_millis(100));
     assert_eq!(harness.state("web"), State::Down);
-    harness.set("web", Finding::Passed);
+    harness.set("web", CheckResult::Passed);
     harness.run_for(2 * SECOND + Duration::from_millis(100));
     assert_eq!(
         harness.events,
@@ -273,7 +277,7 @@ fn a_restart_keeps_statuses_counters_and_api_targets() {
     harness.handle(Input::Put(Request(1), every_second("api-made")));
     harness.set("web", REFUSED);
     harness.run_for(20 * SECOND);
-    harness.set("web", Finding::Passed);
+    harness.set("web", CheckResult::Passed);
     let slot = harness.node.view().get("web").unwrap().slot;
     while harness.node.explain(slot).unwrap().successes == 0 {
         harness.run_for(SECOND / 10);
@@ -302,7 +306,7 @@ fn no_sequence_number_is_used_twice_over_restarts() {
         harness.load(&[every_second("web")]);
         harness.set("web", REFUSED);
         harness.run_for(4 * SECOND);
-        harness.set("web", Finding::Passed);
+        harness.set("web", CheckResult::Passed);
         harness.run_for(4 * SECOND);
         seen.extend(harness.seqs);
         disk = harness.disk;
@@ -464,8 +468,8 @@ fn an_outcome_of_a_removed_target_is_dropped() {
     harness.load(&[every_second("other")]);
     let late = harness.hung.remove(0);
     harness.handle(probed(late, REFUSED));
-    assert_eq!(harness.node.tally().dropped, 1);
-    assert_eq!(harness.node.tally().in_flight, 0);
+    assert_eq!(harness.node.totals().dropped, 1);
+    assert_eq!(harness.node.totals().in_flight, 0);
 }
 
 #[test]
@@ -482,12 +486,12 @@ fn at_the_concurrency_limit_targets_take_turns_and_skipped_checks_are_counted() 
     for _ in 0..100 {
         harness.run_for(Duration::from_millis(200));
         for check in std::mem::take(&mut harness.hung) {
-            harness.handle(probed(check, Finding::Passed));
+            harness.handle(probed(check, CheckResult::Passed));
         }
     }
-    let tally = harness.node.tally();
-    assert!(tally.in_flight <= 10);
-    assert!(tally.skipped > 500, "{tally:?}");
+    let totals = harness.node.totals();
+    assert!(totals.in_flight <= 10);
+    assert!(totals.skipped > 500, "{totals:?}");
     let mut turns: BTreeMap<&str, u32> = BTreeMap::new();
     harness
         .starts
@@ -521,7 +525,7 @@ fn a_stall_of_the_process_causes_no_burst_of_checks() {
             .count();
         assert!(n <= 1_200, "{n} checks within a second");
     }
-    assert!(harness.node.tally().skipped >= 29_000);
+    assert!(harness.node.totals().skipped >= 29_000);
     assert_eq!(
         harness.events.len(),
         1_000,
@@ -561,7 +565,7 @@ fn no_target_goes_down_when_all_targets_time_out() {
     (0..100).for_each(|i| harness.set(&format!("t{i}"), SILENT));
     harness.run_for(60 * SECOND);
     assert_eq!(harness.node.view().counts().down, 0);
-    (1..100).for_each(|i| harness.set(&format!("t{i}"), Finding::Passed));
+    (1..100).for_each(|i| harness.set(&format!("t{i}"), CheckResult::Passed));
     harness.run_for(5 * SECOND);
     assert_eq!(
         harness.state("t0"),
@@ -601,7 +605,7 @@ fn unreadable_records_are_counted_and_the_rest_is_used() {
     harness.disk.insert(Key::Status("bad".into()), vec![1, 99]);
     let mut restarted = Harness::new(Config::default(), harness.disk);
     restarted.load(&[every_second("web"), every_second("bad")]);
-    assert_eq!(restarted.node.tally().unreadable, 1);
+    assert_eq!(restarted.node.totals().unreadable, 1);
     assert_eq!(
         (restarted.state("web"), restarted.state("bad")),
         (State::Up, State::Unknown)
@@ -682,7 +686,7 @@ fn a_target_that_is_paused_while_queued_is_not_checked() {
             .map(|i| definition(&format!("t{i}")))
             .collect::<Vec<_>>(),
     );
-    assert!(harness.node.tally().waiting > 40);
+    assert!(harness.node.totals().waiting > 40);
     let checks = harness.starts.len();
     let paused = (0..50).map(|i| {
         Arc::new(Definition {
@@ -793,7 +797,7 @@ fn a_new_kind_of_failure_emits_an_event_and_keeps_the_start_of_the_outage() {
     let mut harness = Harness::fresh();
     harness.load(&[every_second("web")]);
     harness.run_for(2 * SECOND);
-    harness.set("web", Finding::Failed(Reason::CertExpired));
+    harness.set("web", CheckResult::Failed(Reason::CertExpired));
     harness.run_for(9 * SECOND);
     let status = |harness: &Harness| harness.node.view().get("web").unwrap().status();
     let since = status(&harness).since;
@@ -801,17 +805,17 @@ fn a_new_kind_of_failure_emits_an_event_and_keeps_the_start_of_the_outage() {
     // Neither a few failures of another kind nor a variant of the same kind count as a new reason.
     harness.set("web", REFUSED);
     harness.run_for(2 * SECOND);
-    harness.set("web", Finding::Failed(Reason::CertExpired));
+    harness.set("web", CheckResult::Failed(Reason::CertExpired));
     harness.run_for(5 * SECOND);
     assert_eq!(harness.events, [""; 0]);
-    harness.set("web", Finding::Failed(Reason::Status(502)));
+    harness.set("web", CheckResult::Failed(Reason::Status(502)));
     harness.run_for(5 * SECOND);
-    harness.set("web", Finding::Failed(Reason::Status(503)));
+    harness.set("web", CheckResult::Failed(Reason::Status(503)));
     harness.run_for(9 * SECOND);
     assert_eq!(harness.events, ["web 3 down>down"]);
     let after = status(&harness);
     assert_eq!((after.since, after.reason), (since, Reason::Status(502)));
-    harness.set("web", Finding::Passed);
+    harness.set("web", CheckResult::Passed);
     harness.run_for(5 * SECOND);
     assert_eq!(harness.events.last().unwrap(), "web 4 down>up");
 }
@@ -821,7 +825,7 @@ fn a_new_kind_of_failure_emits_an_event_and_keeps_the_start_of_the_outage() {
 fn a_new_target_inherits_no_count_of_other_failures_from_its_slot() {
     let mut harness = Harness::fresh();
     for name in ["old", "new"] {
-        harness.set(name, Finding::Failed(Reason::CertExpired));
+        harness.set(name, CheckResult::Failed(Reason::CertExpired));
         harness.load(&[every_second(name)]);
         while harness.state(name) != State::Down {
             harness.run_for(SECOND / 10);

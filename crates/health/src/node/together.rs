@@ -43,14 +43,14 @@ use std::net::SocketAddr;
 use base::{Duration, Origin, Version};
 
 use super::*;
-use crate::account::{Account, Findings, Missing, Past};
 use crate::cluster::{ClusterConfig, WIRE};
 use crate::defect::Defect;
 use crate::definition::Definition;
 use crate::definition::Source;
 use crate::input::{Key, Probed, Write};
 use crate::outcome::Reason;
-use crate::outcome::{Doubt, Finding, Phase};
+use crate::outcome::{CheckResult, InconclusiveReason, Phase};
+use crate::owner_stats::{CheckRecord, Missing, OwnerStats, RecentResults};
 use crate::reach::Reach;
 use crate::status::State;
 use crate::testing::definition;
@@ -58,7 +58,7 @@ use base::{NodeId, Ticket, Wall, Way};
 use test_cluster::{TestCluster, address, host, target};
 
 const MS: u64 = 1_000;
-const REFUSED: Finding = Finding::Failed(Reason::Refused);
+const REFUSED: CheckResult = CheckResult::Failed(Reason::Refused);
 
 #[test]
 fn three_nodes_share_the_targets_and_each_shows_all_of_them_as_fresh() {
@@ -105,7 +105,7 @@ fn a_confirmed_outage_is_down_on_every_node_and_each_emits_one_event() {
         let votes = row.votes().expect("peers have voted");
         assert!(votes.votes.len() == 3 && !votes.contested);
     }
-    cluster.all_see("t1", Finding::Passed);
+    cluster.all_see("t1", CheckResult::Passed);
     cluster.run(4);
     for at in 0..3 {
         assert_eq!(cluster.state(at, "t1"), (State::Up, 3));
@@ -146,7 +146,7 @@ fn an_isolated_owner_reports_unconfirmed_while_the_majority_keeps_the_target_up(
     assert_eq!(cluster.state(1, &name), (State::Up, 1));
     assert_ne!(cluster.owner(1, &name), "n0");
     cluster.heal();
-    cluster.sees(0, &name, Finding::Passed);
+    cluster.sees(0, &name, CheckResult::Passed);
     cluster.run(25);
     for at in 0..3 {
         let (state, _) = cluster.state(at, &name);
@@ -241,13 +241,14 @@ fn statuses_and_the_revision_survive_a_restart_of_all_nodes() {
     for at in 0..3 {
         assert_eq!(cluster.state(at, "t3"), (State::Down, 2));
         assert_eq!(cluster.state(at, "t4"), (State::Up, 1));
-        let revisions = cluster.hosts[at]
-            .notices
-            .iter()
-            .filter_map(|notice| match notice {
-                crate::cluster::Notice::Revision { revision, .. } => Some(*revision),
-                _ => None,
-            });
+        let revisions =
+            cluster.hosts[at]
+                .log_events
+                .iter()
+                .filter_map(|log_event| match log_event {
+                    crate::cluster::LogEvent::Revision { revision, .. } => Some(*revision),
+                    _ => None,
+                });
         let revisions: BTreeSet<u64> = revisions.collect();
         assert_eq!(
             revisions.len(),
@@ -279,7 +280,7 @@ fn a_graceful_leave_misses_no_check() {
         .collect();
     let gap = times.windows(2).map(|w| w[1].since(w[0])).max().unwrap();
     assert!(gap < Duration::from_millis(1_100), "{gap:?}");
-    let row = cluster.node(0).view().fleet().unwrap();
+    let row = cluster.node(0).view().cluster_view().unwrap();
     let member = row
         .members
         .iter()
@@ -311,10 +312,10 @@ fn a_new_revision_takes_effect_everywhere_and_a_restart_does_not_undo_it() {
         );
     }
     let adopted = cluster.hosts[2]
-        .notices
+        .log_events
         .iter()
-        .any(|n| matches!(n, crate::cluster::Notice::File { is_in_effect: false, by, .. } if &**by == "n1"));
-    assert!(adopted, "{:?}", cluster.hosts[2].notices);
+        .any(|n| matches!(n, crate::cluster::LogEvent::File { is_in_effect: false, by, .. } if &**by == "n1"));
+    assert!(adopted, "{:?}", cluster.hosts[2].log_events);
     // To roll back, reload the old content on the node that loaded the new one.
     cluster.handle(1, Input::Load(old.into()));
     cluster.run(3);
@@ -325,7 +326,7 @@ fn a_new_revision_takes_effect_everywhere_and_a_restart_does_not_undo_it() {
 fn a_confirmed_timeout_keeps_its_phase_in_the_reason() {
     let mut cluster = TestCluster::new(2, 2);
     cluster.run(8);
-    let silent = Finding::Failed(Reason::Timeout(Phase::Connect));
+    let silent = CheckResult::Failed(Reason::Timeout(Phase::Connect));
     cluster.all_see("t0", silent);
     cluster.run(8);
     let row = cluster.node(0).view().get("t0").unwrap();
@@ -337,7 +338,7 @@ fn a_target_that_its_owner_cannot_probe_moves_to_the_next_node() {
     let mut cluster = TestCluster::new(3, 6);
     cluster.run(10);
     let owner = cluster.owner_host("t5");
-    let unable = Finding::Inconclusive(Doubt::Unable);
+    let unable = CheckResult::Inconclusive(InconclusiveReason::Unable);
     cluster.sees(owner, "t5", unable);
     cluster.run(4);
     assert_ne!(cluster.owner_host("t5"), owner);
@@ -357,23 +358,26 @@ fn a_definition_that_is_too_large_for_the_store_fails_validation() {
 
 #[test]
 fn vote_requests_decisions_and_takeovers_are_logged() {
-    use crate::cluster::Notice;
+    use crate::cluster::LogEvent;
     let mut cluster = TestCluster::new(3, 6);
     cluster.run(10);
     let owner = cluster.owner_host("t1");
     cluster.all_see("t1", REFUSED);
     cluster.run(6);
-    let count_logged = |cluster: &TestCluster, at: usize, is: &dyn Fn(&Notice) -> bool| {
-        cluster.hosts[at].notices.iter().filter(|n| is(n)).count()
+    let count_logged = |cluster: &TestCluster, at: usize, is: &dyn Fn(&LogEvent) -> bool| {
+        cluster.hosts[at]
+            .log_events
+            .iter()
+            .filter(|n| is(n))
+            .count()
     };
-    let is_request = |n: &Notice| matches!(n, Notice::Asked { target, of, .. } if &**target == "t1" && of.len() == 2);
-    let is_decision =
-        |n: &Notice| matches!(n, Notice::Ruled { target, ruling: "down", .. } if &**target == "t1");
-    let is_confirmation = |n: &Notice| {
+    let is_request = |n: &LogEvent| matches!(n, LogEvent::VotesRequested { target, of, .. } if &**target == "t1" && of.len() == 2);
+    let is_decision = |n: &LogEvent| matches!(n, LogEvent::VotesDecided { target, decision: "down", .. } if &**target == "t1");
+    let is_confirmation = |n: &LogEvent| {
         matches!(
             n,
-            Notice::Opinion {
-                finding: REFUSED,
+            LogEvent::VoteSent {
+                result: REFUSED,
                 ..
             }
         )
@@ -390,7 +394,7 @@ fn vote_requests_decisions_and_takeovers_are_logged() {
     }
     cluster.kill(owner);
     cluster.run(15);
-    let is_takeover = |n: &Notice| matches!(n, Notice::Moved { is_taken: true, why: "the owner left or failed", first, .. } if first.iter().any(|t| &**t == "t1"));
+    let is_takeover = |n: &LogEvent| matches!(n, LogEvent::Moved { is_taken: true, why: "the owner left or failed", first, .. } if first.iter().any(|t| &**t == "t1"));
     let takers = (0..3)
         .filter(|at| count_logged(&cluster, *at, &is_takeover) == 1)
         .count();

@@ -95,7 +95,7 @@ impl Node {
         let cx = &mut self.shared.context();
         self.incidents.review(cx, &self.verdicts);
         let is_checking = |cx: &Context<'_>| {
-            self.scheduler.tally().waiting > 0 || self.scheduler.is_any_failing(cx)
+            self.scheduler.totals().waiting > 0 || self.scheduler.is_any_failing(cx)
         };
         self.incidents
             .await_first_verdicts(cx, &self.verdicts, &is_checking);
@@ -104,8 +104,7 @@ impl Node {
         self.origins.retire_earlier(&mut self.shared.context());
         self.scheduler(Scheduler::expire_streaks);
         self.scheduler.forget_stopped(now);
-        self.announcements
-            .delete_expired(&mut self.shared.context());
+        self.notices.delete_expired(&mut self.shared.context());
         self.orphans.sweep_statuses(&mut self.shared.context());
         for name in self.orphans.take_expired(&self.shared.context()) {
             self.delete_orphans(&name);
@@ -144,7 +143,7 @@ impl Node {
             .review_watermarks(&self.shared.context(), is_out);
         let events = self.log_limiter.flush().chain(late);
         self.outputs
-            .extend(events.map(|it| Output::Notice(Box::new(it))));
+            .extend(events.map(|it| Output::Log(Box::new(it))));
         self.verdicts(Verdicts::expire_yields);
         self.verdicts(Verdicts::yield_for_older);
         self.origins.finish_retirements(&mut self.shared.context());
@@ -180,17 +179,17 @@ impl Node {
             Effect::Owners(change) => self.owners_changed(&change),
             Effect::Stored(key) => self.stored(&key),
             Effect::Confirmed(version) => self.confirmed(version),
-            Effect::Ask(from, request) => {
+            Effect::VoteRequest(from, request) => {
                 self.verdicts(|it, cx| it.vote_requested(cx, from, request))
             }
             Effect::Streak(streak) => {
                 self.verdicts.streak_received(cx, &streak);
                 self.scheduler.receive_streak(cx, streak);
             }
-            Effect::Inquire(from, request) => {
+            Effect::StatsRequest(from, request) => {
                 self.outputs.extend(self.stats.serve(cx, from, &request))
             }
-            Effect::Tell(from, response) => {
+            Effect::StatsResponse(from, response) => {
                 self.outputs.extend(self.stats.receive(cx, from, &response))
             }
             Effect::History(from, bytes) => self
@@ -234,7 +233,7 @@ impl Node {
             Effect::Dropped(name) => self.incidents(|it, cx| it.keep_absence(cx, &name)),
             Effect::Refused(name, at) => self.outputs.push_back(Output::Refused { name, at }),
             Effect::Left => self.outputs.push_back(Output::Left),
-            Effect::Notice(event) => self.log(event),
+            Effect::Log(event) => self.log(event),
         }
     }
 
@@ -252,7 +251,7 @@ impl Node {
             Kind::Status(name) => self.status_stored(&name),
             Kind::Manifest(part) => self.config_sync(|it, cx| it.manifest_stored(cx, &part, key)),
             Kind::Chunk(sum, index) => self.config_sync(|it, cx| it.chunk_stored(cx, sum, index)),
-            Kind::Update(id, update) => self.announcements.update_stored(cx, &id, update, key),
+            Kind::Update(id, update) => self.notices.update_stored(cx, &id, update, key),
             Kind::Reading(node) => self.config_sync(|it, cx| it.checksums_stored(cx, node, key)),
             Kind::Unable(node, target) => {
                 self.verdicts(|it, cx| it.yield_stored(cx, &node, &target, key))

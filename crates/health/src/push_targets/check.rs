@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition::Push;
 use crate::heartbeat::{FIRST_HEARTBEAT, Record};
-use crate::outcome::{Doubt, Finding, Outcome, Phase, Reason};
+use crate::outcome::{CheckResult, InconclusiveReason, Outcome, Phase, Reason};
 use crate::status::{State, Status};
 use crate::uplink::Proof;
 use crate::verdicts::Verdicts;
@@ -75,21 +75,21 @@ impl PushTargets {
             State::Unknown => awake.min(cx.now.since(defined)),
             State::Up | State::Down | State::Paused => Duration::ZERO,
         };
-        let waiting = Outcome::new(Finding::Inconclusive(Doubt::Waiting));
+        let waiting = Outcome::new(CheckResult::Inconclusive(InconclusiveReason::Waiting));
         let Some(job) = self.jobs.get_mut(&name) else {
             return waiting;
         };
         if Defect::MissIsForgotten.is_in(cx.defect) {
             job.record.is_missed = false;
         }
-        let (finding, detail) = job.evaluate(push, &status, now);
-        let mut outcome = Outcome::new(finding);
+        let (result, detail) = job.evaluate(push, &status, now);
+        let mut outcome = Outcome::new(result);
         outcome.detail = (!detail.is_empty()).then(|| detail.into());
         if let Some(took) = job.record.last.as_ref().and_then(|last| last.took) {
             outcome.phases.add(Phase::Processing, took);
         }
         let is_extended = !job.record.extension.is_zero();
-        if finding == Finding::Failed(Reason::Missed) && !job.record.is_missed {
+        if result == CheckResult::Failed(Reason::Missed) && !job.record.is_missed {
             if cx.now < self.draining_until {
                 return waiting;
             }
@@ -98,34 +98,36 @@ impl PushTargets {
                 return waiting;
             }
             if proof == Proof::Missing || obstacle.is_some() {
-                let finding = Finding::Inconclusive(Doubt::NothingAnswers);
-                (outcome.finding, outcome.detail) = (finding, obstacle);
+                let result = CheckResult::Inconclusive(InconclusiveReason::NothingAnswers);
+                (outcome.result, outcome.detail) = (result, obstacle);
                 return outcome;
             }
             if writes {
                 job.record.is_missed = true;
                 self.store_job(cx, &name);
             }
-        } else if finding == waiting.finding
+        } else if result == waiting.result
             && proof == Proof::Missing
             && !job.overdue(push, now).is_zero()
         {
             // The deadline is extended, but it is unknown whether the job still runs.
-            return Outcome::new(Finding::Inconclusive(Doubt::NothingAnswers));
-        } else if finding == waiting.finding && job.record.is_late && is_extended {
+            return Outcome::new(CheckResult::Inconclusive(
+                InconclusiveReason::NothingAnswers,
+            ));
+        } else if result == waiting.result && job.record.is_late && is_extended {
             // The job is probably dead, but a late heartbeat may have been lost.
             if status.state == State::Up {
                 // It must be `unknown` before the gap takes it from its owner.
                 self.effects.push_back(Effect::Retry(slot, cx.now));
             } else {
-                outcome.finding = Finding::Inconclusive(Doubt::NothingAnswers);
+                outcome.result = CheckResult::Inconclusive(InconclusiveReason::NothingAnswers);
                 outcome.detail = Some(LATE.into());
             }
-        } else if finding == waiting.finding && waited > push.every + push.grace && is_extended {
+        } else if result == waiting.result && waited > push.every + push.grace && is_extended {
             // The run that the extension waited for could not be received either.
-            outcome.finding = Finding::Inconclusive(Doubt::NothingAnswers);
+            outcome.result = CheckResult::Inconclusive(InconclusiveReason::NothingAnswers);
             return outcome;
-        } else if finding == Finding::Passed && writes && is_listening && !is_extended {
+        } else if result == CheckResult::Passed && writes && is_listening && !is_extended {
             self.note_lateness(cx, slot, &name, push, proof);
         } else if writes && job.is_awaited_run_due(push, now) {
             job.record.is_extension_used = true;
@@ -209,7 +211,7 @@ impl PushTargets {
         }
         let previous = job.arrived(now).filter(|at| *at >= cx.cluster.began());
         let since = cx.now - cx.active[slot.index()].interval - Duration::from_secs(1);
-        let proof = verdicts.uplink().judge_heartbeat(since, previous);
+        let proof = verdicts.uplink().evaluate_heartbeat(since, previous);
         // Many jobs spend long in their grace period, or before their first heartbeat.
         let is_overdue = !job.overdue(push, now).is_zero();
         let pause = (push.every / 20).min(TEST_EVERY_MAX);
@@ -232,13 +234,13 @@ impl PushTargets {
         let detail = outcome.detail.clone();
         // A heartbeat may still be in a socket or on a peer. The target becomes stale meanwhile.
         let is_settled = cx.now > self.draining_until.max(self.catching_up_until);
-        match outcome.finding {
+        match outcome.result {
             _ if status.state != State::Up => {}
-            Finding::Inconclusive(Doubt::Waiting) if is_settled => {
+            CheckResult::Inconclusive(InconclusiveReason::Waiting) if is_settled => {
                 // With a reason, every release would take it for an outage.
                 self.effects.push_back(Effect::Unknown(slot, detail));
             }
-            Finding::Passed if is_first(&detail) != is_first(&status.detail) => {
+            CheckResult::Passed if is_first(&detail) != is_first(&status.detail) => {
                 let status = Status { detail, ..status };
                 self.effects.push_back(Effect::Amend(slot, status));
             }

@@ -95,7 +95,7 @@ impl Scheduler {
         }
         owned.epoch = epoch.unwrap_or(owned.epoch);
         if is_owners {
-            owned.anew(cx.now);
+            owned.mark_rewritten(cx.now);
         }
         self.effects.push_back(Effect::Owners(slot, owned));
         true

@@ -88,7 +88,7 @@ impl Scheduler {
             if active.interval > SKIP_COSTS_MAX {
                 self.check_soon(checks, slot);
             } else {
-                self.tally.skipped += 1;
+                self.totals.skipped += 1;
             }
         }
     }
@@ -132,7 +132,7 @@ impl Scheduler {
                         return Some(self.start(now, active, verdicts, slot, due));
                     }
                 }
-                Next::Missed(count) => self.tally.skipped += count,
+                Next::Missed(count) => self.totals.skipped += count,
             }
         }
         while let Some((slot, due)) = self.pace.release(now) {
@@ -158,24 +158,24 @@ impl Scheduler {
         } else if active.in_flight {
             // Checks of one target never overlap; `owed_check` may still start this one.
             active.owed = true;
-            self.tally.skipped += 1;
+            self.totals.skipped += 1;
             if active.was_late {
                 self.overload.skipped();
             }
         } else if active.was_checked && is_covered(now, active, self.jumped) {
             // The last check was late or off schedule, or the clock jumped.
             if active.was_late {
-                self.tally.skipped += 1;
+                self.totals.skipped += 1;
                 self.overload.skipped();
             }
-        } else if self.pace.has_room(now.since(due)) {
+        } else if self.pace.has_capacity(now.since(due)) {
             // A queued target starts at its due time, ahead of any backlog of first checks.
             active.waits = false;
             return true;
         } else {
             active.waits = true;
             if std::mem::replace(&mut active.is_overdue, true) {
-                self.tally.skipped += 1;
+                self.totals.skipped += 1;
                 self.overload.skipped();
             } else {
                 // Also a target that waits for its first check, which may otherwise never come.
@@ -206,7 +206,7 @@ impl Scheduler {
         active.last_start = now;
         active.was_late = now.since(due) > TOO_LATE;
         self.pace.started(now);
-        self.tally.started += 1;
+        self.totals.started += 1;
         let ticket = active.ticket;
         Start::Probe(Check { slot, ticket, due })
     }
@@ -221,7 +221,7 @@ impl Scheduler {
         let active = &mut checks[probed.slot.index()];
         let is_current = active.is_live && active.ticket == probed.ticket && active.in_flight;
         active.in_flight &= !is_current;
-        self.tally.dropped += u64::from(!is_current);
+        self.totals.dropped += u64::from(!is_current);
         is_current
     }
 
@@ -245,7 +245,7 @@ impl Scheduler {
             return None;
         }
         // `admit` counted this check as skipped when it found the previous one in flight.
-        self.tally.skipped -= 1;
+        self.totals.skipped -= 1;
         let is_admitted = self.admit(now, active, slot, due);
         is_admitted.then(|| self.start(now, active, verdicts, slot, due))
     }
@@ -273,7 +273,7 @@ impl Scheduler {
 
     pub(crate) const fn confirmation_started(&mut self) {
         self.pace.started_for_peer();
-        self.tally.opinions += 1;
+        self.totals.confirmation_probes += 1;
     }
 
     pub(crate) const fn confirmation_delayed(&mut self) {
@@ -283,7 +283,7 @@ impl Scheduler {
     /// Once a second: see [`Overload::review`](super::Overload::review).
     pub(crate) fn review_overload(&mut self, now: Time) -> Option<Option<String>> {
         let limit = self.pace.limit_reached();
-        self.overload.review(now, self.tally.started, limit)
+        self.overload.review(now, self.totals.started, limit)
     }
 }
 
@@ -328,7 +328,7 @@ mod tests {
         (0..1_000).for_each(|slot| scheduler.pace.queue_early(Slot(slot)));
         let (now, clock) = (Time::ZERO + Duration::from_secs(1), &NodeClock::default());
         let next = scheduler.next_check(now, clock, checks, &Verdicts::default());
-        assert!(next.is_none() && scheduler.tally().waiting > 950);
+        assert!(next.is_none() && scheduler.totals().waiting > 950);
         assert_eq!(scheduler.deadline(now, clock), Some(now));
     }
 

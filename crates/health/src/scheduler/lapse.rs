@@ -51,8 +51,9 @@ impl Lapse {
             ),
             // A dead or suspected owner may have stopped right after it sent its last packet.
             Some(former) => {
-                let (long_ago, heard) = (before(now, SILENT_MAX), cluster.heard(former));
-                let sent = heard.map(|at| before(cx.clock.node(at), TRANSIT));
+                let (long_ago, last_packet) =
+                    (before(now, SILENT_MAX), cluster.last_packet_at(former));
+                let sent = last_packet.map(|at| before(cx.clock.node(at), TRANSIT));
                 (sent.map_or(long_ago, |sent| sent.max(long_ago)), now)
             }
         };

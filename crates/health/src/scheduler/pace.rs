@@ -93,7 +93,7 @@ impl Pace {
     }
 
     /// Whether a check that is due now, this late, may start now.
-    pub(super) fn has_room(&mut self, late: Duration) -> bool {
+    pub(super) fn has_capacity(&mut self, late: Duration) -> bool {
         self.is_crowded |= self.in_flight >= self.in_flight_max;
         (late <= ON_TIME || late <= ON_TIME + self.grouping()) && !self.is_crowded
     }
@@ -338,25 +338,27 @@ mod tests {
     #[test]
     fn a_check_that_is_on_time_is_subject_only_to_the_concurrency_limit() {
         let mut pace = pace_of(10, 2);
-        assert!(pace.has_room(Duration::ZERO));
+        assert!(pace.has_capacity(Duration::ZERO));
         pace.started(Time(0));
         pace.started(Time(0));
-        assert!(!pace.has_room(Duration::ZERO));
+        assert!(!pace.has_capacity(Duration::ZERO));
         pace.queue_due(Slot(7), Time(0), Time(0));
         pace.ended();
         assert!(
-            !pace.has_room(Duration::ZERO),
+            !pace.has_capacity(Duration::ZERO),
             "no check overtakes a queued one"
         );
         assert!(pace.release(Time(1_000_000)).is_some());
-        assert!(pace.has_room(ON_TIME) && !pace.has_room(ON_TIME + Duration::from_micros(1)));
+        assert!(
+            pace.has_capacity(ON_TIME) && !pace.has_capacity(ON_TIME + Duration::from_micros(1))
+        );
     }
 
     #[test]
     fn at_the_limit_the_longest_unchecked_goes_first_and_new_targets_get_a_share() {
         let mut pace = pace_of(1_000, 1);
         pace.started(Time(0));
-        assert!(!pace.has_room(Duration::ZERO));
+        assert!(!pace.has_capacity(Duration::ZERO));
         pace.ended();
         pace.queue_early(Slot(99));
         for i in 0..40 {

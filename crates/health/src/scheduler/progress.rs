@@ -11,8 +11,8 @@ use base::{Duration, Slot, Time, hash64};
 use super::scan::Scan;
 use crate::active_checks::ActiveCheck;
 use crate::cluster::{EXCEPTIONS_MAX, OwnWatermark, Rounds};
+use crate::cluster_view::{Basis, Dated};
 use crate::context::Context;
-use crate::fleet::{Basis, Dated};
 use crate::status::State;
 
 /// How many times per interval a progress watermark is renewed, at most.

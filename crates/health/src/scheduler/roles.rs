@@ -224,7 +224,7 @@ impl Scheduler {
         {
             let me = my_place(cx);
             let owner = suspect.as_ref().map(|it| cx.cluster.assignments.place(it));
-            while next.index() < cx.targets.rows().room() {
+            while next.index() < cx.targets.rows().capacity() {
                 let (slot, is_live) = (*next, cx.is_live(*next));
                 if is_live && !cx.cluster.slice.take() {
                     return None;

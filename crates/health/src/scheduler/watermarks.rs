@@ -11,9 +11,9 @@ use ownership::Change;
 use super::{Effect, Scheduler};
 use crate::active_checks::ActiveCheck;
 use crate::cluster::{EXCEPTIONS_MAX, OwnWatermark, Stamp};
+use crate::cluster_view::{Basis, Dated, NOBODY, Owned};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::fleet::{Basis, Dated, NOBODY, Owned};
 use crate::row::Row;
 use crate::status::State;
 
@@ -87,7 +87,8 @@ fn with_freshness(cx: &Context<'_>, slot: Slot) -> Owned {
 fn covered(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> Option<Dated> {
     let (cluster, interval) = (&*cx.cluster, row.pace().0);
     let shown = cx.view().cluster();
-    let shown = shown.and_then(|fleet| fleet.covered(owned, row.name(), interval, basis));
+    let shown =
+        shown.and_then(|cluster_view| cluster_view.covered(owned, row.name(), interval, basis));
     let owner = cluster.assignments.names().get(usize::from(owned.three[0]));
     let owner = owner.and_then(|name| cluster.living(name));
     let held = owner.and_then(|id| cluster.watermarks.get((id, interval, basis)));

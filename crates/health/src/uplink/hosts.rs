@@ -55,7 +55,7 @@ impl Hosts {
 
     /// A timeout is [`Proof::Missing`] if several hosts have stopped responding, and none has
     /// responded for an interval or is left to probe.
-    pub(super) fn judge(&mut self, now: Time, attempt: &Attempt) -> Proof {
+    pub(super) fn evaluate(&mut self, now: Time, attempt: &Attempt) -> Proof {
         if attempt.is_up {
             let (first, several) = self.silent.get_or_insert((attempt.address, false));
             *several |= *first != attempt.address;

@@ -81,10 +81,10 @@ impl Harness {
             is_refusal: false,
         };
         self.wait(1);
-        if self.uplink.judge(self.now, &attempt, &mut responses) == Proof::Pending {
+        if self.uplink.evaluate(self.now, &attempt, &mut responses) == Proof::Pending {
             self.handle(Input::Suspicion);
         }
-        self.uplink.judge(self.now, &attempt, &mut responses)
+        self.uplink.evaluate(self.now, &attempt, &mut responses)
     }
 
     fn counts(&mut self, address: Option<IpAddr>) -> bool {

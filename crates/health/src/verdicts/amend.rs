@@ -11,9 +11,9 @@ use super::Verdicts;
 use super::status::age_of;
 use crate::active_checks::Role;
 use crate::cluster::{VoteReply, VoteRound};
+use crate::cluster_view::Votes;
 use crate::context::Context;
-use crate::fleet::Votes;
-use crate::outcome::Finding;
+use crate::outcome::CheckResult;
 use crate::status::State;
 use crate::status_entry::StatusEntry;
 
@@ -104,10 +104,10 @@ impl Verdicts {
         from: NodeId,
         reply: &VoteReply,
     ) -> Option<()> {
-        let passed = match reply.finding {
-            Finding::Passed => true,
-            Finding::Failed(_) => false,
-            Finding::Inconclusive(_) => return None,
+        let passed = match reply.result {
+            CheckResult::Passed => true,
+            CheckResult::Failed(_) => false,
+            CheckResult::Inconclusive(_) => return None,
         };
         let (slot, status) = *self.amendments.incomplete.get(&reply.vote_round)?;
         if self.ahead.contains_key(&slot) {

@@ -10,7 +10,7 @@ use crate::cluster::Streak;
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::gaps::Cause;
-use crate::outcome::{Doubt, Reason};
+use crate::outcome::{InconclusiveReason, Reason};
 use crate::row::Row;
 use crate::status::State;
 
@@ -36,7 +36,7 @@ impl Verdicts {
             .filter(|it| cx.now.since(*it.1) >= LATE_MIN);
         let owners = Vec::from_iter(lasting.map(|it| Arc::clone(it.0)));
         let (late, reviewed) = &mut self.late;
-        let targets = u32::try_from(cx.targets.rows().room()).unwrap_or(u32::MAX);
+        let targets = u32::try_from(cx.targets.rows().capacity()).unwrap_or(u32::MAX);
         let pause = match *late == owners {
             true if owners.is_empty() => return,
             true => REVIEW_LATE_EVERY,
@@ -123,7 +123,7 @@ impl Verdicts {
         }
         if cx.masked(slot).is_some() {
             if self.uplink.is_disconnected() {
-                return Some(Cause::of(Doubt::NothingAnswers, None));
+                return Some(Cause::of(InconclusiveReason::NothingAnswers, None));
             }
             return Some(Cause::no_live_node(row.status().detail));
         }
@@ -149,7 +149,7 @@ impl Verdicts {
                     true => Some("no other node responds".into()),
                     false => Some("the owner's results do not arrive".into()),
                 };
-                Some(Cause::of(Doubt::NothingAnswers, detail))
+                Some(Cause::of(InconclusiveReason::NothingAnswers, detail))
             }
         };
         self.yields.with_relay(cx.now, slot, cause)

@@ -4,11 +4,11 @@ use base::{Duration, Slot, Time};
 
 use super::{Effect, Verdicts};
 use crate::active_checks::Role;
-use crate::cluster::Notice;
+use crate::cluster::LogEvent;
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::input::{Check, Output, Probed};
-use crate::outcome::{Doubt, Finding, Reason};
+use crate::outcome::{CheckResult, InconclusiveReason, Reason};
 use crate::status::State;
 use crate::uplink::{self, Attempt, Connection, Host, Location, Proof, Responses, Scope, Witness};
 use crate::verdict;
@@ -47,7 +47,7 @@ impl Verdicts {
     /// The network of a machine that has been asleep may take a few seconds to return.
     pub(crate) fn note_stall(&mut self, now: Time, idle: Duration) {
         if idle > SLEEP_MIN {
-            self.uplink.handle(now, uplink::Input::Doubt);
+            self.uplink.handle(now, uplink::Input::InconclusiveReason);
         }
     }
 
@@ -58,7 +58,8 @@ impl Verdicts {
                 if due > cx.now {
                     return;
                 }
-                self.uplink.handle(cx.now, uplink::Input::Doubt);
+                self.uplink
+                    .handle(cx.now, uplink::Input::InconclusiveReason);
             }
             self.decisive.pop_front();
         }
@@ -66,49 +67,58 @@ impl Verdicts {
 
     /// Counts the result of a regular check, or holds it until the uplink has been tested.
     pub(crate) fn count(&mut self, cx: &mut Context<'_>, mut probed: Probed) {
-        let (slot, mut judged) = (probed.slot, verdict::judge(&probed));
-        if matches!(judged, Finding::Failed(reason) if reason.is_timeout())
+        let (slot, mut judged) = (probed.slot, verdict::evaluate(&probed));
+        if matches!(judged, CheckResult::Failed(reason) if reason.is_timeout())
             && self.uplink.lacks_route(self.location(cx, &probed))
         {
-            (judged, probed.detail) = (Finding::Inconclusive(Doubt::Unable), Some(NO_ROUTE.into()));
+            (judged, probed.detail) = (
+                CheckResult::Inconclusive(InconclusiveReason::Unable),
+                Some(NO_ROUTE.into()),
+            );
         }
         let proof = self.prove(cx, &probed, judged);
-        if judged == Finding::Passed
+        if judged == CheckResult::Passed
             && let Some(why) = self.outage_elsewhere(cx, slot)
         {
-            (judged, probed.detail) = (Finding::Inconclusive(Doubt::Unable), Some(why));
+            (judged, probed.detail) = (
+                CheckResult::Inconclusive(InconclusiveReason::Unable),
+                Some(why),
+            );
         }
-        let (finding, detail) = match proof {
+        let (result, detail) = match proof {
             Proof::Given | Proof::Pending => (judged, probed.detail),
-            Proof::Missing => (Finding::Inconclusive(Doubt::NothingAnswers), None),
+            Proof::Missing => (
+                CheckResult::Inconclusive(InconclusiveReason::NothingAnswers),
+                None,
+            ),
         };
         self.effects
-            .push_back(Effect::Output(Output::Judged(slot, finding)));
+            .push_back(Effect::Output(Output::Judged(slot, result)));
         if proof != Proof::Pending {
             self.unproven.remove(&slot);
-            self.apply_finding(cx, slot, finding, detail);
+            self.apply_result(cx, slot, result, detail);
         }
     }
 
     /// Whether the result of a check is evidence about its target.
-    fn prove(&mut self, cx: &mut Context<'_>, probed: &Probed, finding: Finding) -> Proof {
+    fn prove(&mut self, cx: &mut Context<'_>, probed: &Probed, result: CheckResult) -> Proof {
         let location = self.location(cx, probed);
         let active = &mut cx.active[probed.slot.index()];
         active.is_routed = location == Location::Routed;
-        let is_refusal = finding == Finding::Failed(Reason::Refused);
-        let is_timeout = matches!(finding, Finding::Failed(reason) if reason.is_timeout());
-        match finding {
+        let is_refusal = result == CheckResult::Failed(Reason::Refused);
+        let is_timeout = matches!(result, CheckResult::Failed(reason) if reason.is_timeout());
+        match result {
             _ if probed.local => return Proof::Given,
-            Finding::Inconclusive(_) => return Proof::Given,
-            _ if is_timeout || is_refusal && self.uplink.doubts_refusals(location) => {}
+            CheckResult::Inconclusive(_) => return Proof::Given,
+            _ if is_timeout || is_refusal && self.uplink.needs_test_for_refusal(location) => {}
             // A plugin or a name server may or may not depend on the uplink.
-            Finding::Failed(_) if probed.address.is_none() && self.uplink.has_servers() => {}
-            Finding::Failed(Reason::Exit(_)) if self.uplink.has_nodes() => {}
+            CheckResult::Failed(_) if probed.address.is_none() && self.uplink.has_servers() => {}
+            CheckResult::Failed(Reason::Exit(_)) if self.uplink.has_nodes() => {}
             _ if probed.address.is_none() => {
                 self.uplink.count_response(location, &mut active.responses);
                 return Proof::Given;
             }
-            Finding::Passed | Finding::Failed(_) => {
+            CheckResult::Passed | CheckResult::Failed(_) => {
                 if !is_refusal && location == Location::Public {
                     self.uplink.passed_router(cx.now, active.last_start);
                 }
@@ -134,14 +144,17 @@ impl Verdicts {
             location,
             address: probed.address,
             interval: active.interval,
-            is_up: match finding {
-                Finding::Failed(Reason::Exit(_)) => false,
+            is_up: match result {
+                CheckResult::Failed(Reason::Exit(_)) => false,
                 // A node may start for the first time while its router resets connections.
-                Finding::Failed(Reason::Refused) => counters.state != State::Down,
+                CheckResult::Failed(Reason::Refused) => counters.state != State::Down,
                 _ => counters.state == State::Up,
             },
         };
-        match self.uplink.judge(cx.now, &attempt, &mut active.responses) {
+        match self
+            .uplink
+            .evaluate(cx.now, &attempt, &mut active.responses)
+        {
             _ if Defect::TimeoutNeedsNoWitness.is_in(cx.defect) => return Proof::Given,
             Proof::Pending => {}
             proof => return proof,
@@ -209,25 +222,25 @@ impl Verdicts {
         &mut self,
         cx: &mut Context<'_>,
         probed: &Probed,
-        finding: Finding,
-    ) -> Finding {
-        let is_timeout = matches!(finding, Finding::Failed(reason) if reason.is_timeout());
+        result: CheckResult,
+    ) -> CheckResult {
+        let is_timeout = matches!(result, CheckResult::Failed(reason) if reason.is_timeout());
         self.uplink.host_probed(probed.slot, is_timeout);
-        match finding {
+        match result {
             _ if probed.local => {}
-            Finding::Inconclusive(_) => {}
-            Finding::Failed(_) if is_timeout => {
+            CheckResult::Inconclusive(_) => {}
+            CheckResult::Failed(_) if is_timeout => {
                 if self.uplink.is_contradicted() {
-                    return Finding::Inconclusive(Doubt::NothingAnswers);
+                    return CheckResult::Inconclusive(InconclusiveReason::NothingAnswers);
                 }
             }
-            Finding::Passed | Finding::Failed(_) => {
+            CheckResult::Passed | CheckResult::Failed(_) => {
                 let responses = &mut Responses::default();
                 let (location, host) = (self.location(cx, probed), host_of(probed));
                 self.uplink.responded(cx.now, location, host, responses);
             }
         }
-        finding
+        result
     }
 
     /// Passes a change of the config, or the like, to the uplink.
@@ -244,7 +257,7 @@ impl Verdicts {
     pub(crate) fn packet_received(&mut self, cx: &mut Context<'_>) {
         for witness in Witness::NODES {
             let since = self.uplink.testing_since(&witness);
-            if since.is_some_and(|since| cx.cluster.has_heard(&witness, since)) {
+            if since.is_some_and(|since| cx.cluster.has_packet_from(&witness, since)) {
                 let input = uplink::Input::Tested(witness, Connection::Prompt(Scope::Public));
                 self.uplink.handle(cx.now, input);
             }
@@ -278,9 +291,9 @@ impl Verdicts {
                 uplink::Output::Test(peers) => cx.cluster.call(&peers),
                 uplink::Output::Progress => self.decide_unproven(cx),
                 uplink::Output::Lost(is_lost) => {
-                    let notice = Box::new(Notice::Uplink { is_lost });
+                    let log_event = Box::new(LogEvent::Uplink { is_lost });
                     self.effects
-                        .push_back(Effect::Output(Output::Notice(notice)));
+                        .push_back(Effect::Output(Output::Log(log_event)));
                     let masked = cx.targets.masked().keys();
                     self.effects
                         .extend(masked.map(|slot| Effect::GapChanged(*slot)));
@@ -308,14 +321,14 @@ impl Verdicts {
             let responses = &mut cx.active[slot.index()].responses;
             let proof = self
                 .uplink
-                .judge(cx.now, &self.unproven[&slot].0, responses);
-            let finding = match proof {
-                Proof::Given => self.unproven[&slot].1.finding,
-                Proof::Missing => Finding::Inconclusive(Doubt::NothingAnswers),
+                .evaluate(cx.now, &self.unproven[&slot].0, responses);
+            let result = match proof {
+                Proof::Given => self.unproven[&slot].1.result,
+                Proof::Missing => CheckResult::Inconclusive(InconclusiveReason::NothingAnswers),
                 Proof::Pending => continue,
             };
             let (_, probed) = self.unproven.remove(&slot).expect("it was just read");
-            self.apply_finding(cx, slot, finding, probed.detail);
+            self.apply_result(cx, slot, result, probed.detail);
         }
         if !self.unproven.is_empty() {
             // The test may have been running already when these checks started.

@@ -3,9 +3,9 @@
 use base::{Duration, NodeId};
 
 use super::Verdicts;
-use crate::cluster::Notice;
+use crate::cluster::LogEvent;
+use crate::cluster_view::{Basis, is_stale};
 use crate::context::Context;
-use crate::fleet::{Basis, is_stale};
 
 /// Reviews are a second apart unless the process is stalled.
 const SLEEP: Duration = Duration::from_secs(10);
@@ -22,7 +22,7 @@ impl Verdicts {
         &mut self,
         cx: &Context<'_>,
         is_out: impl Fn(&str) -> bool,
-    ) -> Vec<Notice> {
+    ) -> Vec<LogEvent> {
         let now = cx.now;
         let spacing = cx.cluster.spacing();
         let mut events = Vec::new();
@@ -76,7 +76,7 @@ impl Verdicts {
                 self.late_watermarks.insert(place);
             }
             if is_late != was_late {
-                events.push(Notice::WatermarkLate {
+                events.push(LogEvent::WatermarkLate {
                     owner: name,
                     interval,
                     age,
@@ -84,7 +84,7 @@ impl Verdicts {
                 });
             }
             if owner == cx.cluster.me {
-                events.push(Notice::WatermarkAdvanced {
+                events.push(LogEvent::WatermarkAdvanced {
                     interval,
                     age,
                     except: held.except.len(),

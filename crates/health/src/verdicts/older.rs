@@ -32,7 +32,7 @@ impl Verdicts {
         if behind.iter().all(Vec::is_empty) {
             return;
         }
-        let slots = cx.targets.rows().room();
+        let slots = cx.targets.rows().capacity();
         let from = self.older_cursor % slots.max(1);
         self.older_cursor = from + SCAN_MAX.min(slots);
         for nth in from..self.older_cursor {

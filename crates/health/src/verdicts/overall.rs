@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition::{Definition, DownIf, Locations, split_zone};
 use crate::input::Output;
-use crate::outcome::{Doubt, Finding, Reason};
+use crate::outcome::{CheckResult, InconclusiveReason, Reason};
 use crate::overall::{Data, ZoneState, by_fresh, decide, describe, lasts};
 use crate::status::{State, Status};
 
@@ -116,7 +116,7 @@ fn timer(all: &mut BTreeMap<Slot, Time>, slot: Slot, now: Time, condition: bool)
 }
 
 /// For how long a target has been down in some zone without an outage or a warning. Unlike the
-/// timers, this does not begin anew when an owner behind a lossy link is replaced.
+/// timers, this does not restart when an owner behind a lossy link is replaced.
 fn unreported_for(
     cx: &Context<'_>,
     slot: Slot,
@@ -198,8 +198,8 @@ impl Verdicts {
             && cx.row(slot).state() == State::Up
             && cx.row(slot).status().detail.is_none()
             && !self.ahead.contains_key(&slot);
-        let finding = match is_calm {
-            true => Finding::Passed,
+        let result = match is_calm {
+            true => CheckResult::Passed,
             false => self.update_status(cx, slot, rules, &zones, warnings),
         };
         self.update_overall_warnings(cx, slot, rules, &zones, warnings);
@@ -207,7 +207,7 @@ impl Verdicts {
             self.overalls.falling.remove(&slot);
         }
         self.effects
-            .push_back(Effect::Output(Output::Overall(slot, finding)));
+            .push_back(Effect::Output(Output::Overall(slot, result)));
         // The evaluation counts for the watermark even without data. The zones' freshness depends
         // on watermarks, so holding this one back could block them for ever.
         let active = &mut cx.active[slot.index()];
@@ -262,7 +262,7 @@ impl Verdicts {
         rules: Rules,
         zones: &[ZoneState<'_>],
         warnings: &Warnings,
-    ) -> Finding {
+    ) -> CheckResult {
         let status = self.newest(cx, slot);
         let wanted = self.wanted_status(cx, slot, rules, zones, &status, warnings);
         let detail = describe(zones);
@@ -281,10 +281,10 @@ impl Verdicts {
             self.overalls.waiting.insert(slot);
         }
         let Some((state, reason)) = wanted else {
-            return Finding::Inconclusive(Doubt::Waiting);
+            return CheckResult::Inconclusive(InconclusiveReason::Waiting);
         };
         if is_early {
-            return Finding::Failed(reason);
+            return CheckResult::Failed(reason);
         }
         if state != status.state || state == State::Unknown && reason != status.reason {
             self.declare(cx, slot, state, reason, detail);
@@ -302,8 +302,8 @@ impl Verdicts {
             );
         }
         match state {
-            State::Up => Finding::Passed,
-            State::Down | State::Unknown | State::Paused => Finding::Failed(reason),
+            State::Up => CheckResult::Passed,
+            State::Down | State::Unknown | State::Paused => CheckResult::Failed(reason),
         }
     }
 

@@ -7,8 +7,8 @@ use base::{Duration, Slot, Time};
 
 use super::Verdicts;
 use crate::active_checks::Role;
+use crate::cluster_view::Vote;
 use crate::context::Context;
-use crate::fleet::Vote;
 use crate::outcome::Reason;
 use crate::status::State;
 

@@ -51,7 +51,7 @@ impl Verdicts {
                         && !self.yields.has_yielded(name, row.name())
                 }
                 None => {
-                    let absence = cx.now.since(cx.cluster.last_heard(name));
+                    let absence = cx.now.since(cx.cluster.last_packet_or_start(name));
                     (has_passed || absence < RESTART_MAX) && cx.cluster.is_known(name)
                 }
             }

@@ -7,27 +7,27 @@ use base::Slot;
 use super::Why;
 use super::{Effect, Verdicts};
 use crate::active_checks::Role;
+use crate::cluster_view::Dated;
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::fleet::Dated;
 use crate::gaps::Cause;
-use crate::outcome::{Doubt, Finding, Reason};
+use crate::outcome::{CheckResult, InconclusiveReason, Reason};
 use crate::status::State;
 use crate::verdict::Counters;
 
 impl Verdicts {
     /// Counts the final result of a check.
-    pub(super) fn apply_finding(
+    pub(super) fn apply_result(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
-        finding: Finding,
+        result: CheckResult,
         detail: Option<Arc<str>>,
     ) {
-        let (passed, reason) = match finding {
-            Finding::Passed => (true, Reason::None),
-            Finding::Failed(reason) => (false, reason),
-            Finding::Inconclusive(Doubt::Waiting) => {
+        let (passed, reason) = match result {
+            CheckResult::Passed => (true, Reason::None),
+            CheckResult::Failed(reason) => (false, reason),
+            CheckResult::Inconclusive(InconclusiveReason::Waiting) => {
                 let cause = self.yields.cause(slot);
                 if cause.is_some_and(Cause::is_no_uplink) && !self.uplink.is_lost() {
                     self.end_gap(cx, slot);
@@ -39,8 +39,8 @@ impl Verdicts {
                 }
                 return;
             }
-            Finding::Inconclusive(doubt) => {
-                return self.count_inconclusive(cx, slot, doubt, detail);
+            CheckResult::Inconclusive(inconclusive) => {
+                return self.count_inconclusive(cx, slot, inconclusive, detail);
             }
         };
         let active = &mut cx.active[slot.index()];

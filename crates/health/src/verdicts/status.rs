@@ -7,10 +7,10 @@ use base::{Slot, Wall};
 use super::Why;
 use super::{Effect, Verdicts};
 use crate::active_checks::Role;
-use crate::cluster::{Cluster, Notice, status_key};
+use crate::cluster::{Cluster, LogEvent, status_key};
+use crate::cluster_view::Votes;
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::fleet::Votes;
 use crate::outcome::Reason;
 use crate::row::Row;
 use crate::status::{State, Status};
@@ -121,7 +121,7 @@ impl Verdicts {
             cx.cluster
                 .write(now, status_key(&name), Some(chosen.encode()));
             self.effects
-                .push_back(Effect::Event(Notice::Collapsed { target: name }));
+                .push_back(Effect::Event(LogEvent::Collapsed { target: name }));
         }
     }
 

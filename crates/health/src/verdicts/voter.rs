@@ -19,11 +19,11 @@ use base::{Duration, NodeId, Slot, Ticket, Time, hash64};
 
 use super::{Effect, Verdicts};
 use crate::active_checks::Role;
-use crate::cluster::{Ask, Notice, Section, VoteReply};
+use crate::cluster::{LogEvent, Section, VoteReply, VoteRequest};
 use crate::context::Context;
 use crate::definition;
 use crate::input::{Check, Output, Probed};
-use crate::outcome::{Doubt, Finding};
+use crate::outcome::{CheckResult, InconclusiveReason};
 use crate::status::State;
 use crate::verdict;
 
@@ -45,7 +45,7 @@ type QueueKey = (u64, NodeId, Arc<str>);
 #[derive(Debug, Default)]
 pub(super) struct ConfirmationProbes {
     /// Queued requests, each with the time at which it first arrived.
-    waiting: BTreeMap<QueueKey, (Ask, Time)>,
+    waiting: BTreeMap<QueueKey, (VoteRequest, Time)>,
     /// The cursor: the queue is served from just after this key.
     last_taken: Option<QueueKey>,
     /// Running probes, with the requester and its vote round.
@@ -63,20 +63,20 @@ impl ConfirmationProbes {
         (!self.waiting.is_empty()).then_some(soon)
     }
 
-    fn ask(&mut self, now: Time, me: NodeId, from: NodeId, ask: Ask) {
+    fn request(&mut self, now: Time, me: NodeId, from: NodeId, request: VoteRequest) {
         // Hashing in this node's id gives each voter a different order.
         let mut bytes = me.0.to_le_bytes().to_vec();
-        bytes.extend_from_slice(ask.target.as_bytes());
-        let place = (hash64(&bytes), from, Arc::clone(&ask.target));
+        bytes.extend_from_slice(request.target.as_bytes());
+        let place = (hash64(&bytes), from, Arc::clone(&request.target));
         if let Some((waits, _)) = self.waiting.get_mut(&place) {
-            *waits = ask;
+            *waits = request;
         } else if self.waiting.len() < REQUESTS_MAX {
-            self.waiting.insert(place, (ask, now));
+            self.waiting.insert(place, (request, now));
         }
     }
 
     /// The next request after the cursor, wrapping around so that none starves.
-    fn take(&mut self) -> Option<(NodeId, Ask, Time)> {
+    fn take(&mut self) -> Option<(NodeId, VoteRequest, Time)> {
         let behind = self.last_taken.take().and_then(|last| {
             let mut rest = self
                 .waiting
@@ -84,10 +84,10 @@ impl ConfirmationProbes {
             rest.next().map(|(place, _)| place.clone())
         });
         let place = behind.or_else(|| self.waiting.keys().next().cloned())?;
-        let (ask, since) = self.waiting.remove(&place)?;
+        let (request, since) = self.waiting.remove(&place)?;
         let from = place.1;
         self.last_taken = Some(place);
-        Some((from, ask, since))
+        Some((from, request, since))
     }
 
     fn fill(&mut self, now: Time, rate: u64) {
@@ -111,16 +111,21 @@ impl ConfirmationProbes {
 
 impl Verdicts {
     /// Queues a peer's request for a vote.
-    pub(crate) fn vote_requested(&mut self, cx: &mut Context<'_>, from: NodeId, ask: Ask) {
+    pub(crate) fn vote_requested(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        request: VoteRequest,
+    ) {
         let now = cx.now;
-        let slot = cx.known(&ask.target).map(|entry| entry.slot);
+        let slot = cx.known(&request.target).map(|entry| entry.slot);
         let is_under_way = slot.is_some_and(|slot| {
             let mut probes = self.confirmation_probes.of(slot);
-            probes.any(|(_, asker)| *asker == (from, ask.vote_round))
+            probes.any(|(_, requester)| *requester == (from, request.vote_round))
         });
         if !is_under_way {
             let me = cx.cluster.me;
-            self.confirmation_probes.ask(now, me, from, ask);
+            self.confirmation_probes.request(now, me, from, request);
         }
     }
 
@@ -144,17 +149,17 @@ impl Verdicts {
             if self.confirmation_probes.tokens == 0 {
                 return;
             }
-            let Some((from, ask, since)) = self.confirmation_probes.take() else {
+            let Some((from, request, since)) = self.confirmation_probes.take() else {
                 return;
             };
-            if now.since(since) > OLD && self.is_decided(cx, &ask.target) {
+            if now.since(since) > OLD && self.is_decided(cx, &request.target) {
                 continue;
             }
             if now.since(since) > OLD * 2 {
                 self.effects.push_back(Effect::ProbeDelayed);
             }
             self.confirmation_probes.tokens -= 1;
-            self.confirmation_probe(cx, from, &ask);
+            self.confirmation_probe(cx, from, &request);
         }
     }
 
@@ -164,18 +169,18 @@ impl Verdicts {
         entry.is_some_and(|entry| cx.row(entry.slot).state() == State::Down)
     }
 
-    fn confirmation_probe(&mut self, cx: &mut Context<'_>, from: NodeId, ask: &Ask) {
-        let entry = cx.known(&ask.target);
+    fn confirmation_probe(&mut self, cx: &mut Context<'_>, from: NodeId, request: &VoteRequest) {
+        let entry = cx.known(&request.target);
         let slot = entry.map(|entry| entry.slot).filter(|slot| {
             let row = cx.row(*slot);
-            cx.may_probe(*slot) && hash64(&definition::encode(&row.definition())) == ask.sum
+            cx.may_probe(*slot) && hash64(&definition::encode(&row.definition())) == request.sum
         });
         let Some(slot) = slot else {
             // Abstain: the target is unknown, paused, defined differently or not for this zone.
-            let finding = Finding::Inconclusive(Doubt::Unable);
-            return self.send_vote(cx, from, ask.vote_round, None, finding);
+            let result = CheckResult::Inconclusive(InconclusiveReason::Unable);
+            return self.send_vote(cx, from, request.vote_round, None, result);
         };
-        self.probe_for(cx, from, ask.vote_round, slot);
+        self.probe_for(cx, from, request.vote_round, slot);
     }
 
     /// Probes a target once, and sends the result to `from` unless that is this node.
@@ -215,16 +220,16 @@ impl Verdicts {
         to: NodeId,
         vote_round: u64,
         slot: Option<Slot>,
-        finding: Finding,
+        result: CheckResult,
     ) {
         let zones = slot.and_then(|slot| cx.zones_of(slot));
         let members = cx.cluster.quorum_in(zones).members();
         let reply = Section::VoteReply(VoteReply {
             vote_round,
-            finding,
+            result,
             members: u16::try_from(members).expect("the member count fits"),
         });
-        cx.cluster.say(to, &reply);
+        cx.cluster.send_section(to, &reply);
     }
 
     fn reply(
@@ -233,17 +238,17 @@ impl Verdicts {
         from: NodeId,
         vote_round: u64,
         slot: Slot,
-        finding: Finding,
+        result: CheckResult,
     ) {
-        self.send_vote(cx, from, vote_round, Some(slot), finding);
+        self.send_vote(cx, from, vote_round, Some(slot), result);
         let to = cx.cluster.name_of(from);
         if let Some(row) = cx.targets.rows().get(slot) {
             let target = row.title();
-            self.effects.push_back(Effect::Event(Notice::Opinion {
+            self.effects.push_back(Effect::Event(LogEvent::VoteSent {
                 target,
                 vote_round,
                 to,
-                finding,
+                result,
             }));
         }
     }
@@ -254,9 +259,9 @@ impl Verdicts {
         let Some((from, vote_round)) = self.confirmation_probes.running.remove(&key) else {
             return false;
         };
-        let finding = self.prove_vote(cx, probed, verdict::judge(probed));
+        let result = self.prove_vote(cx, probed, verdict::evaluate(probed));
         if from != cx.cluster.me {
-            self.reply(cx, from, vote_round, probed.slot, finding);
+            self.reply(cx, from, vote_round, probed.slot, result);
         }
         let is_mine = cx.active[probed.slot.index()].role != Role::None;
         if cx.is_live(probed.slot) && !is_mine && !self.is_probed_for_others(probed.slot) {
@@ -271,7 +276,7 @@ impl Verdicts {
 mod tests {
     use super::*;
 
-    fn ask(
+    fn request(
         confirmation_probes: &mut ConfirmationProbes,
         now: u64,
         from: u64,
@@ -279,17 +284,17 @@ mod tests {
         vote_round: u64,
     ) {
         let target = target.into();
-        let ask = Ask {
+        let request = VoteRequest {
             vote_round,
             target,
             sum: 0,
         };
-        confirmation_probes.ask(Time(now), NodeId(9), NodeId(from), ask);
+        confirmation_probes.request(Time(now), NodeId(9), NodeId(from), request);
     }
 
     fn taken(confirmation_probes: &mut ConfirmationProbes) -> Vec<(u64, u64)> {
         let each = std::iter::from_fn(|| confirmation_probes.take());
-        each.map(|(from, ask, _)| (from.0, ask.vote_round))
+        each.map(|(from, request, _)| (from.0, request.vote_round))
             .collect()
     }
 
@@ -297,9 +302,9 @@ mod tests {
     fn a_repeated_request_keeps_its_position_and_gets_a_vote_for_its_newest_round() {
         let mut confirmation_probes = ConfirmationProbes::default();
         for vote_round in 0..10 {
-            ask(&mut confirmation_probes, vote_round, 1, "a", vote_round);
+            request(&mut confirmation_probes, vote_round, 1, "a", vote_round);
         }
-        ask(&mut confirmation_probes, 1, 2, "a", 77);
+        request(&mut confirmation_probes, 1, 2, "a", 77);
         assert_eq!(
             confirmation_probes.waiting.len(),
             2,
@@ -307,7 +312,7 @@ mod tests {
         );
         let (_, _, since) = confirmation_probes.take().expect("one waits");
         assert_eq!(since, Time(0));
-        ask(&mut confirmation_probes, 1, 1, "a", 10);
+        request(&mut confirmation_probes, 1, 1, "a", 10);
         let mut rest = taken(&mut confirmation_probes);
         rest.sort_unstable();
         assert_eq!(rest, [(1, 10), (2, 77)]);
@@ -321,14 +326,14 @@ mod tests {
         let mut came: BTreeMap<u64, u32> = BTreeMap::new();
         for _ in 0..300 {
             for (vote_round, name) in names.iter().enumerate() {
-                ask(&mut confirmation_probes, 0, 1, name, vote_round as u64);
+                request(&mut confirmation_probes, 0, 1, name, vote_round as u64);
             }
-            let (_, ask, _) = confirmation_probes.take().expect("they wait");
-            *came.entry(ask.vote_round).or_default() += 1;
+            let (_, request, _) = confirmation_probes.take().expect("they wait");
+            *came.entry(request.vote_round).or_default() += 1;
         }
         assert!(came.values().all(|times| *times == 3), "{came:?}");
         for vote_round in 0..20_000 {
-            ask(
+            request(
                 &mut confirmation_probes,
                 0,
                 2,
@@ -346,12 +351,12 @@ mod tests {
             for vote_round in 0..50 {
                 let target = format!("t{vote_round}").into();
                 let sum = 0;
-                let ask = Ask {
+                let request = VoteRequest {
                     vote_round,
                     target,
                     sum,
                 };
-                confirmation_probes.ask(Time(0), NodeId(me), NodeId(1), ask);
+                confirmation_probes.request(Time(0), NodeId(me), NodeId(1), request);
             }
             taken(&mut confirmation_probes)
         });

@@ -10,12 +10,12 @@ use base::{Duration, NodeId, Slot, Time, hash64};
 use super::Why;
 use super::yields::Unable;
 use super::{Effect, Verdicts};
-use crate::cluster::{Ask, Notice, Ruling, Section, Stage, VoteRound, patience};
+use crate::cluster::{Decision, LogEvent, Section, Stage, VoteRequest, VoteRound, vote_timeout};
+use crate::cluster_view::{Vote, Votes};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition;
-use crate::fleet::{Vote, Votes};
-use crate::outcome::{Finding, Reason};
+use crate::outcome::{CheckResult, Reason};
 use crate::status::State;
 use crate::verdict::Counters;
 
@@ -62,8 +62,8 @@ impl Verdicts {
     ) {
         let now = cx.now;
         let definition = cx.row(slot).definition();
-        let asks_once = Defect::AsksOnce.is_in(cx.defect);
-        if asks_once && self.is_unconfirmed(cx, slot) {
+        let requests_once = Defect::AsksOnce.is_in(cx.defect);
+        if requests_once && self.is_unconfirmed(cx, slot) {
             return;
         }
         let zones = cx.zones_of(slot).cloned();
@@ -76,7 +76,8 @@ impl Verdicts {
             return;
         }
         // Dead members count too: losing voters must not shrink the majority.
-        let seats = usize::from(definition.confirm).min(cluster.quorum_in(electorate).others());
+        let voters_wanted =
+            usize::from(definition.confirm).min(cluster.quorum_in(electorate).others());
         let members = cluster.ownership.members();
         let members = members.filter(|member| member.is_eligible(electorate));
         let members: Vec<ownership::Member> = members.cloned().collect();
@@ -89,7 +90,7 @@ impl Verdicts {
             .collect();
         // Unresponsive members go last. The sort is stable, so ownership order is otherwise kept.
         voters.sort_by_key(|id| !cluster.may_answer(*id, open));
-        voters.truncate(seats);
+        voters.truncate(voters_wanted);
         // The time of the streak's first failure is not stored; derive it from the rule.
         let intervals = u32::from(definition.rule.of.max(definition.rule.fall)) - 1;
         let since = now
@@ -98,7 +99,7 @@ impl Verdicts {
         let is_minority = members.len() * 2 <= cluster.quorum_in(electorate).members();
         let wait = match reason == Reason::Missed && !voters.is_empty() {
             true => HEARTBEAT_WAIT,
-            false => patience(definition.timeout),
+            false => vote_timeout(definition.timeout),
         };
         let vote_round = VoteRound {
             id: 0,
@@ -110,15 +111,15 @@ impl Verdicts {
             reason,
             detail,
             voters: voters.iter().map(|id| (*id, None)).collect(),
-            seats,
+            voters_wanted,
             members: 0,
             is_minority,
-            stage: Stage::Asked,
+            stage: Stage::Requested,
         };
         let Some(id) = cluster.vote_rounds.open(vote_round) else {
             return;
         };
-        let ask = Ask {
+        let request = VoteRequest {
             vote_round: id,
             target: Arc::clone(&definition.name),
             sum: hash64(&definition::encode(&definition)),
@@ -127,14 +128,15 @@ impl Verdicts {
         // A reopened round keeps its recent votes, so only the missing ones are requested.
         let silent = vote_round.voters.iter().filter(|(_, vote)| vote.is_none());
         for voter in silent.map(|(id, _)| *id).collect::<Vec<_>>() {
-            cluster.say(voter, &Section::Ask(ask.clone()));
+            cluster.send_section(voter, &Section::VoteRequest(request.clone()));
         }
         let of = voters.iter().map(|id| cluster.name_of(*id)).collect();
-        self.effects.push_back(Effect::Event(Notice::Asked {
-            target: ask.target,
-            vote_round: id,
-            of,
-        }));
+        self.effects
+            .push_back(Effect::Event(LogEvent::VotesRequested {
+                target: request.target,
+                vote_round: id,
+                of,
+            }));
     }
 
     /// Acts on new votes and expired vote rounds.
@@ -151,7 +153,7 @@ impl Verdicts {
             return;
         }
         let mut vote_rounds = std::mem::take(&mut cluster.vote_rounds);
-        let ruled = vote_rounds.rule(now, |zones, since, members| {
+        let decided = vote_rounds.decide(now, |zones, since, members| {
             cluster.quorum_in(zones).is_met(since, members)
         });
         cluster.vote_rounds = vote_rounds;
@@ -159,29 +161,30 @@ impl Verdicts {
         for vote_round in reminded {
             self.repeat_request(cx, &vote_round);
         }
-        for (vote_round, ruling) in ruled {
+        for (vote_round, decision) in decided {
             // A vote may have been lost, and the next failure may be minutes away.
             let interval = cx.active[vote_round.slot.index()].interval;
-            if ruling == Ruling::Unconfirmed && interval > REPEAT_ABOVE {
+            if decision == Decision::Unconfirmed && interval > REPEAT_ABOVE {
                 self.repeat_request(cx, &vote_round);
             }
-            self.end_vote_round(cx, &vote_round, ruling);
+            self.end_vote_round(cx, &vote_round, decision);
         }
     }
 
     fn repeat_request(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound) {
         let definition = cx.row(vote_round.slot).definition();
-        let ask = Ask {
+        let request = VoteRequest {
             vote_round: vote_round.id,
             target: Arc::clone(&definition.name),
             sum: hash64(&definition::encode(&definition)),
         };
         let silent = vote_round.voters.iter().filter(|(_, vote)| vote.is_none());
         for (id, _) in silent {
-            cx.cluster.say(*id, &Section::Ask(ask.clone()));
+            cx.cluster
+                .send_section(*id, &Section::VoteRequest(request.clone()));
             // A voter with a long probe queue can still respond to a `Call`, which counts for the
             // quorum.
-            cx.cluster.say(*id, &Section::Call);
+            cx.cluster.send_section(*id, &Section::Ping);
         }
     }
 
@@ -194,15 +197,15 @@ impl Verdicts {
             let Some(vote_round) = cx.cluster.vote_rounds.drop(slot) else {
                 continue;
             };
-            self.end_vote_round(cx, &vote_round, Ruling::Alone);
+            self.end_vote_round(cx, &vote_round, Decision::Alone);
         }
     }
 
-    fn end_vote_round(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound, ruling: Ruling) {
+    fn end_vote_round(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound, decision: Decision) {
         let slot = vote_round.slot;
-        let ruling = self.adjusted(cx, vote_round, ruling);
+        let decision = self.adjusted(cx, vote_round, decision);
         let is_timeout = vote_round.reason.is_timeout();
-        if is_timeout && ruling == Ruling::Outvoted {
+        if is_timeout && decision == Decision::Outvoted {
             self.outvoted_at = Some(cx.now);
             if self.times_outvoted(slot) == 0 {
                 let is_routed = cx.active[slot.index()].is_routed;
@@ -211,26 +214,29 @@ impl Verdicts {
             }
         }
         let is_contradicted = self.outvoted_at > Some(vote_round.opened);
-        if is_timeout && is_contradicted && ruling == Ruling::Unconfirmed {
+        if is_timeout && is_contradicted && decision == Decision::Unconfirmed {
             // Peers reach other targets that this node cannot, and have too many votes to cast.
             cx.cluster.vote_rounds.drop(slot);
             return self.yield_target(cx, slot, Unable::Outvoted);
         }
-        let votes = self.votes_of(cx, vote_round, ruling);
+        let votes = self.votes_of(cx, vote_round, decision);
         let (reason, detail) = (vote_round.reason, vote_round.detail.clone());
-        self.effects.push_back(Effect::Event(Notice::Ruled {
-            target: cx.row(slot).title(),
-            vote_round: vote_round.id,
-            ruling: ruling.name(),
-            votes: votes.votes.clone(),
-        }));
-        match ruling {
-            Ruling::Down | Ruling::Alone => self.declare_down(cx, slot, (reason, detail), votes),
-            Ruling::Outvoted => self.outvoted(cx, slot, votes),
-            Ruling::Unconfirmed => {
+        self.effects
+            .push_back(Effect::Event(LogEvent::VotesDecided {
+                target: cx.row(slot).title(),
+                vote_round: vote_round.id,
+                decision: decision.name(),
+                votes: votes.votes.clone(),
+            }));
+        match decision {
+            Decision::Down | Decision::Alone => {
+                self.declare_down(cx, slot, (reason, detail), votes)
+            }
+            Decision::Outvoted => self.outvoted(cx, slot, votes),
+            Decision::Unconfirmed => {
                 self.notify_missing_quorum(cx, vote_round);
                 if !self.is_unconfirmed(cx, slot) {
-                    let why = (Reason::Unconfirmed, Some(reason.words().into()));
+                    let why = (Reason::Unconfirmed, Some(reason.description().into()));
                     self.declare_with(cx, slot, State::Unknown, why, Some(votes));
                 }
                 // The round stays open for late votes; the next failure repeats the request.
@@ -243,30 +249,35 @@ impl Verdicts {
     }
 
     /// Adjusts the decision for a target that is down on a single vote, or for a timeout.
-    fn adjusted(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound, ruling: Ruling) -> Ruling {
+    fn adjusted(
+        &mut self,
+        cx: &mut Context<'_>,
+        vote_round: &VoteRound,
+        decision: Decision,
+    ) -> Decision {
         let slot = vote_round.slot;
         let is_down = self.is_down_on_one_vote(cx, slot);
         let is_timeout = vote_round.reason.is_timeout();
         let agrees = Defect::SilenceAgrees.is_in(cx.defect);
-        match ruling {
-            Ruling::Unconfirmed if agrees => Ruling::Down,
+        match decision {
+            Decision::Unconfirmed if agrees => Decision::Down,
             // Already down on a single vote, and no peer contradicts it.
-            Ruling::Unconfirmed if is_down && !vote_round.passes_elsewhere() => Ruling::Alone,
+            Decision::Unconfirmed if is_down && !vote_round.passes_elsewhere() => Decision::Alone,
             // A contradicted single vote must not leave the target down.
-            Ruling::Outvoted if is_down => Ruling::Unconfirmed,
+            Decision::Outvoted if is_down => Decision::Unconfirmed,
             // A pass proves that the target works, and a timeout only that one path does not.
-            Ruling::Unconfirmed if !is_down && is_timeout && vote_round.rather_passes() => {
+            Decision::Unconfirmed if !is_down && is_timeout && vote_round.rather_passes() => {
                 cx.cluster.vote_rounds.drop(slot);
-                Ruling::Outvoted
+                Decision::Outvoted
             }
             // A peer has a heartbeat that has not reached this node yet.
-            Ruling::Unconfirmed
+            Decision::Unconfirmed
                 if !is_down
                     && vote_round.reason == Reason::Missed
                     && vote_round.passes_elsewhere() =>
             {
                 cx.cluster.vote_rounds.drop(slot);
-                Ruling::Outvoted
+                Decision::Outvoted
             }
             other => other,
         }
@@ -301,15 +312,15 @@ impl Verdicts {
         let members = quorum.members().max(vote_round.members);
         let unmet = quorum.unmet();
         self.quorum_logged_at = Some(now);
-        let notice = Notice::Lacking {
+        let log_event = LogEvent::QuorumMissing {
             members,
             silent,
             unmet,
         };
-        self.effects.push_back(Effect::RareEvent(notice));
+        self.effects.push_back(Effect::RareEvent(log_event));
     }
 
-    fn votes_of(&self, cx: &Context<'_>, vote_round: &VoteRound, ruling: Ruling) -> Votes {
+    fn votes_of(&self, cx: &Context<'_>, vote_round: &VoteRound, decision: Decision) -> Votes {
         let mine = Vote {
             node: Arc::clone(&cx.cluster.name),
             passed: Some(false),
@@ -317,18 +328,18 @@ impl Verdicts {
         let others = vote_round.voters.iter().map(|(id, vote)| Vote {
             node: cx.cluster.name_of(*id),
             passed: match vote {
-                Some((Finding::Passed, _)) => Some(true),
-                Some((Finding::Failed(_), _)) => Some(false),
-                Some((Finding::Inconclusive(_), _)) | None => None,
+                Some((CheckResult::Passed, _)) => Some(true),
+                Some((CheckResult::Failed(_), _)) => Some(false),
+                Some((CheckResult::Inconclusive(_), _)) | None => None,
             },
         });
         let mut votes: Vec<Vote> = [mine].into_iter().chain(others).collect();
-        if ruling == Ruling::Alone && votes.len() == 1 {
+        if decision == Decision::Alone && votes.len() == 1 {
             // No voter was left. List the partner as silent so that readers see who is missing.
             let partner = cx.cluster.lost_partner(vote_round.zones.as_ref());
             votes.extend(partner.map(|node| Vote { node, passed: None }));
         }
-        let contested = ruling == Ruling::Outvoted;
+        let contested = decision == Decision::Outvoted;
         Votes { votes, contested }
     }
 

@@ -17,7 +17,7 @@ use crate::cluster::unable_key;
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::gaps::Cause;
-use crate::outcome::Doubt;
+use crate::outcome::InconclusiveReason;
 use crate::verdict::Counters;
 
 /// How long a target stays yielded while another node checks it.
@@ -269,15 +269,15 @@ impl Verdicts {
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
-        doubt: Doubt,
+        inconclusive: InconclusiveReason,
         detail: Option<Arc<str>>,
     ) {
-        let (now, mut cause) = (cx.now, Cause::of(doubt, detail));
+        let (now, mut cause) = (cx.now, Cause::of(inconclusive, detail));
         let active = &mut cx.active[slot.index()];
         let failures = active.counters.failures.min(active.rule.fall - 1);
         cause.delay = active.interval * u32::from(failures);
         active.has_result = false;
-        if doubt == Doubt::NothingAnswers && active.counters.failures > 0 {
+        if inconclusive == InconclusiveReason::NothingAnswers && active.counters.failures > 0 {
             // The uplink may have caused the failures before it was found to be lost. The standbys
             // keep them, because the next owner's own check shows whether they were real.
             active.counters = Counters::new(active.counters.state);
@@ -285,13 +285,13 @@ impl Verdicts {
             cx.cluster.vote_rounds.drop(slot);
         }
         // The uplink has returned during this check, so the next one will have a result.
-        let is_outdated = doubt == Doubt::NothingAnswers
+        let is_outdated = inconclusive == InconclusiveReason::NothingAnswers
             && self
                 .uplink
                 .has_returned_since(cx.active[slot.index()].last_start);
         let active = &cx.active[slot.index()];
         if let Some(at) = self.uplink.steady_at().filter(|at| active.last_start < *at)
-            && doubt == Doubt::NothingAnswers
+            && inconclusive == InconclusiveReason::NothingAnswers
             && active.interval > RETRY_AFTER
         {
             self.yields.retry_at(at, slot);
@@ -310,8 +310,10 @@ impl Verdicts {
         self.yields.inconclusive.insert(slot, (since, cause));
         self.yields.failed.remove(&slot);
         let is_lasting = matches!(
-            doubt,
-            Doubt::Unable | Doubt::NameServer | Doubt::NothingAnswers
+            inconclusive,
+            InconclusiveReason::Unable
+                | InconclusiveReason::NameServer
+                | InconclusiveReason::NothingAnswers
         ) || now.since(since) >= RETRY_AFTER;
         if is_lasting && !is_outdated && now.since(cx.cluster.last_packet) < CONTACT {
             self.yield_target(cx, slot, Unable::CannotProbe);
@@ -355,7 +357,10 @@ impl Verdicts {
         let mut nodes = cx.cluster.ownership.owners(slot);
         let read = |node: &str| decode(cx.cluster.store.get(&unable_key(node, name))?);
         let stored = nodes.find_map(|node| read(&node.name));
-        stored.map_or_else(|| Cause::of(Doubt::Unable, None), |(cause, _)| cause)
+        stored.map_or_else(
+            || Cause::of(InconclusiveReason::Unable, None),
+            |(cause, _)| cause,
+        )
     }
 
     /// A target has a result again.

@@ -63,7 +63,10 @@ impl Census {
     pub fn update(&mut self, view: &Arc<View>, observer: &dyn Observer, now: Time) -> Overview {
         let context = UpdateContext::new(view, observer, now);
         // Each row's owners are indexes into the names, so new names invalidate the counts.
-        let names = |view: &View| view.fleet().map(|fleet| Arc::clone(&fleet.names));
+        let names = |view: &View| {
+            view.cluster_view()
+                .map(|cluster_view| Arc::clone(&cluster_view.names))
+        };
         if names(view) != names(&self.view) || !self.evidence.is_valid(&context) {
             *self = Self::default();
         }
@@ -81,7 +84,7 @@ impl Census {
 
     fn follow_changes(&mut self, view: &Arc<View>, context: &UpdateContext<'_>) {
         let old = std::mem::replace(&mut self.view, Arc::clone(view));
-        let slots = view.rows.room().max(self.flags.len());
+        let slots = view.rows.capacity().max(self.flags.len());
         self.flags.reserve_exact(slots - self.flags.len());
         self.flags.resize(slots, Flags::default());
         self.evidence.resize(slots);

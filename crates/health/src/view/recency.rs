@@ -6,7 +6,7 @@
 use base::{Duration, Slot, Time, Wall};
 
 use super::View;
-use crate::fleet::{Basis, Dated};
+use crate::cluster_view::{Basis, Dated};
 use crate::history::LastRun;
 use crate::{Locations, Reason, Row, State, Status};
 
@@ -59,7 +59,7 @@ impl<'a> Recency<'a> {
     #[must_use]
     pub fn is_checked_here(&self, row: &Row) -> bool {
         let (name, zone) = self.observer.identity();
-        if self.view.fleet().is_some() {
+        if self.view.cluster_view().is_some() {
             return self
                 .view
                 .owners(row.slot)

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use health::{Doubt, Finding, Reason};
+use health::{CheckResult, InconclusiveReason, Reason};
 
 use super::Resolver;
 use super::fake::{Behavior, FakeDns, give};
@@ -30,9 +30,9 @@ fn any(names: &Resolver, name: &str) -> Result<String, ProbeError> {
 }
 
 #[track_caller]
-fn fails(found: Result<String, ProbeError>, finding: Finding, words: &str) {
+fn fails(found: Result<String, ProbeError>, result: CheckResult, words: &str) {
     let fault = found.unwrap_err();
-    assert_eq!(fault.finding, finding, "{fault:?}");
+    assert_eq!(fault.result, result, "{fault:?}");
     let detail = fault.detail.unwrap_or_default();
     assert!(
         detail.contains(words),
@@ -40,8 +40,8 @@ fn fails(found: Result<String, ProbeError>, finding: Finding, words: &str) {
     );
 }
 
-const NO_NAME: Finding = Finding::Failed(Reason::NameNotFound);
-const INCONCLUSIVE: Finding = Finding::Inconclusive(Doubt::NameServer);
+const NO_NAME: CheckResult = CheckResult::Failed(Reason::NameNotFound);
+const INCONCLUSIVE: CheckResult = CheckResult::Inconclusive(InconclusiveReason::NameServer);
 
 #[test]
 fn names_are_found_however_they_are_written() {
@@ -161,7 +161,7 @@ fn a_search_list_never_turns_a_failing_server_into_no_such_name() {
     );
     // The server resolves other names, so only this name is affected.
     net.set(0, "shop.test.", Behavior::Fail);
-    let failed = Finding::Failed(Reason::NameServer);
+    let failed = CheckResult::Failed(Reason::NameServer);
     fails(any(&names, "shop.test"), failed, "127.0.0.1 returned");
 }
 
@@ -182,7 +182,7 @@ fn a_local_name_does_not_prove_that_public_names_can_be_resolved() {
     net.set(0, "other.test.", give(&["198.51.100.1"]));
     assert_eq!(any(&names, "other.test").as_deref(), Ok("198.51.100.1"));
     for name in failing {
-        let failed = Finding::Failed(Reason::NameServer);
+        let failed = CheckResult::Failed(Reason::NameServer);
         fails(any(&names, name), failed, "returned");
     }
 }
@@ -229,5 +229,8 @@ async fn an_unreadable_hosts_file_is_not_taken_for_an_empty_one() {
     std::os::unix::fs::symlink("/proc/self/mem", hosts).unwrap();
     let (names, until) = (net.names(), Instant::now() + Duration::from_secs(10));
     let fault = names.resolve("db", Family::Any, until).await.unwrap_err();
-    assert_eq!(fault.finding, Finding::Inconclusive(Doubt::NameServer));
+    assert_eq!(
+        fault.result,
+        CheckResult::Inconclusive(InconclusiveReason::NameServer)
+    );
 }

@@ -61,7 +61,7 @@ pub(super) fn rejected(
         parts.push("if the server supports only TLS 1.0 or 1.1, set 'tls.min_version' to \"1.0\"");
     }
     ProbeError {
-        finding: first.finding,
+        result: first.result,
         detail: Some(parts.join("; ").into()),
     }
 }

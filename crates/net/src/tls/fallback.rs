@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
 use base::Wall;
-use health::{Doubt, Phase, Reason, TlsFallback};
+use health::{InconclusiveReason, Phase, Reason, TlsFallback};
 use openssl::error::ErrorStack;
 use openssl::pkey::{Id, PKey};
 use openssl::ssl::{
@@ -112,7 +112,7 @@ pub(super) async fn handshake(
     let stream = session(target, offer, &verified).and_then(|ssl| SslStream::new(ssl, stream));
     let mut stream = stream.map_err(|error| {
         let detail = format!("cannot set up OpenSSL: {error}");
-        Failure::Fatal(ProbeError::local(Doubt::Unable, detail))
+        Failure::Fatal(ProbeError::local(InconclusiveReason::Unable, detail))
     })?;
     let result = Pin::new(&mut stream).connect().await;
     let verified = lock(&verified).take();

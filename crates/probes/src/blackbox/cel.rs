@@ -221,7 +221,7 @@ pub(super) async fn check(
     let work = move |limit: Instant| on_large_stack(|| evaluate(&rules, &body, limit.min(until)))?;
     run.evaluate(memory, work)
         .await
-        .map_err(|error| error.words())?
+        .map_err(|error| error.description())?
 }
 
 /// The type of a function that receives its arguments without copying them.

@@ -32,6 +32,6 @@ pub(super) async fn fetch(probing: &Probing<'_>, oauth: &OAuth2) -> Result<Strin
     options.proxy = proxy;
     let run = probing.run(&options, &trace);
     let issued = grant.fetch(&run, &secret, Style::default()).await;
-    let issued = issued.map_err(|it| format!("{ACTIVITY}: {}", it.error.words()))?;
+    let issued = issued.map_err(|it| format!("{ACTIVITY}: {}", it.error.description()))?;
     Ok(format!("{} {}", issued.scheme, issued.token))
 }

@@ -7,7 +7,7 @@ use std::io::{Read, Write};
 use std::time::Duration;
 
 use config_reader::yaml::Reader;
-use health::Finding;
+use health::CheckResult;
 use net::Resolver;
 use net::resolver::fake::FakeDns;
 
@@ -49,7 +49,7 @@ pub(super) fn exporter_with(names: Resolver, module: &str, target: &str) -> Stri
 #[track_caller]
 fn agree(native: Probe, module: &str, target: &str, expected: bool) {
     let (outcome, output) = (run_probe(native, TIMEOUT), exporter(module, target));
-    let passed = outcome.finding == Finding::Passed;
+    let passed = outcome.result == CheckResult::Passed;
     let results = (passed, output.contains("\nprobe_success 1"));
     assert_eq!(results, (expected, expected), "{outcome:?}\n{output}");
 }

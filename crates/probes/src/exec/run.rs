@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use health::{Doubt, Phase, Reason};
+use health::{InconclusiveReason, Phase, Reason};
 use net::{ProbeError, lock};
 use rustix::process::{
     Pid, Resource, Signal, WaitOptions, getrlimit, kill_process_group, waitpgid,
@@ -83,7 +83,12 @@ pub(crate) async fn run(run: &Run<'_>, exec: &PreparedExec) -> Result<(), ProbeE
             "exec probes are disabled on this node; enable them with 'node: { exec: true }'",
         ));
     }
-    let full = |_| ProbeError::local(Doubt::Late, "too many plugins are waiting on this node");
+    let full = |_| {
+        ProbeError::local(
+            InconclusiveReason::Late,
+            "too many plugins are waiting on this node",
+        )
+    };
     let _queued = programs.queue.try_acquire().map_err(full)?;
     let _slot = run.acquire(&programs.slots, 1, "plugin slot").await?;
     run.enter(Phase::Processing);
@@ -180,7 +185,7 @@ impl PreparedExec {
 }
 
 fn unable(message: &str) -> ProbeError {
-    ProbeError::local(Doubt::Unable, message)
+    ProbeError::local(InconclusiveReason::Unable, message)
 }
 
 /// dash and BusyBox exit with status 2 when `fork` fails, which otherwise means CRITICAL.

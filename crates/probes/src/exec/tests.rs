@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use health::{Doubt, Finding, Outcome, Phase, Reason};
+use health::{CheckResult, InconclusiveReason, Outcome, Phase, Reason};
 use net::guard::{Guard, Trust};
 
 use super::Exec;
@@ -30,18 +30,18 @@ fn shell(line: &str) -> Outcome {
 #[test]
 fn exit_statuses_follow_the_nagios_convention() {
     let well = shell("echo 'DISK OK - 3 GB free | /=3GB'");
-    assert_eq!(well.finding, Finding::Passed);
+    assert_eq!(well.result, CheckResult::Passed);
     assert_eq!(well.detail.as_deref(), Some("DISK OK - 3 GB free"));
     let warning = shell("echo 'DISK WARNING'; exit 1");
-    assert_eq!(warning.finding, Finding::Passed);
+    assert_eq!(warning.result, CheckResult::Passed);
     assert_eq!(warning.detail.as_deref(), Some("warning; DISK WARNING"));
     assert_failed(&shell("echo full >&2; exit 2"), Reason::Exit(2), "full");
     assert_failed(&shell("kill -9 $$$$"), Reason::Exit(255), "signal");
     for unknown in ["echo 'no such disk'; exit 3", "no-such-plugin -w 1"] {
         let outcome = shell(unknown);
         assert_eq!(
-            outcome.finding,
-            Finding::Inconclusive(Doubt::Unable),
+            outcome.result,
+            CheckResult::Inconclusive(InconclusiveReason::Unable),
             "{outcome:?}"
         );
     }
@@ -58,7 +58,10 @@ fn a_list_is_a_program_with_its_arguments_and_no_shell() {
     let outcome = run(exec(&["/bin/echo", "a  b; $(c)"]), Duration::from_secs(10));
     assert_eq!(outcome.detail.as_deref(), Some("a  b; $(c)"));
     let missing = run(exec(&["/no/such", "x"]), Duration::from_secs(10));
-    assert_eq!(missing.finding, Finding::Inconclusive(Doubt::Unable));
+    assert_eq!(
+        missing.result,
+        CheckResult::Inconclusive(InconclusiveReason::Unable)
+    );
     assert!(missing.detail.unwrap().contains("cannot run '/no/such'"));
 }
 
@@ -77,7 +80,7 @@ fn a_timeout_kills_the_process_group() {
 fn a_background_process_does_not_delay_the_check() {
     let begin = Instant::now();
     let outcome = shell("echo fine; sleep 30 &");
-    assert_eq!(outcome.finding, Finding::Passed, "{outcome:?}");
+    assert_eq!(outcome.result, CheckResult::Passed, "{outcome:?}");
     assert!(begin.elapsed() < Duration::from_secs(10));
 }
 
@@ -92,7 +95,10 @@ fn plugins_run_only_if_the_node_allows_them() {
     let shared = Shared::new();
     let prepared = prepared(exec(&["exit 0"]), &shared).unwrap();
     let outcome = run_prepared(&prepared, &shared, Duration::from_secs(10));
-    assert_eq!(outcome.finding, Finding::Inconclusive(Doubt::Unable));
+    assert_eq!(
+        outcome.result,
+        CheckResult::Inconclusive(InconclusiveReason::Unable)
+    );
     shared.allow_programs(true);
     let through_the_api = Trust::Api(Guard::default().into());
     let refused = prepare(&define(exec(&["exit 0"])), through_the_api, &shared);

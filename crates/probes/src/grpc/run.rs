@@ -3,7 +3,7 @@
 //! The request and the response have one field each, so they are encoded without a Protobuf library.
 
 use h2::client::SendRequest;
-use health::{Doubt, Phase, Reason};
+use health::{InconclusiveReason, Phase, Reason};
 use hyper::body::Bytes;
 use hyper::{HeaderMap, Request, StatusCode};
 use net::connect::connect;
@@ -116,7 +116,8 @@ async fn send(
         request = request.header(name, value);
     }
     let request = request.body(());
-    let request = request.map_err(|error| ProbeError::local(Doubt::Unable, error.to_string()))?;
+    let request = request
+        .map_err(|error| ProbeError::local(InconclusiveReason::Unable, error.to_string()))?;
     let (response, mut body) = client.send_request(request, false).map_err(h2_error)?;
     body.send_data(encode_request(&grpc.service), true)
         .map_err(h2_error)?;

@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use health::{Doubt, Reason, SecretSource};
+use health::{InconclusiveReason, Reason, SecretSource};
 use net::proxy::basic;
 use net::{ProbeError, lock};
 
@@ -160,7 +160,7 @@ fn traceparent(run: &Run<'_>) -> Result<String, ProbeError> {
     let random = || {
         let unable = |error| format!("cannot generate a trace id: {error}");
         let number = getrandom::u64().map(|number| number.max(1));
-        number.map_err(|error| ProbeError::local(Doubt::Unable, unable(error)))
+        number.map_err(|error| ProbeError::local(InconclusiveReason::Unable, unable(error)))
     };
     let mut remarks = run.trace.remarks();
     let id = match remarks.trace_id {

@@ -5,7 +5,7 @@
 use std::pin::pin;
 
 use h2::client::SendRequest;
-use health::{Doubt, Phase, Reason};
+use health::{InconclusiveReason, Phase, Reason};
 use hyper::Version;
 use hyper::body::Bytes;
 use net::draining::Draining;
@@ -86,7 +86,7 @@ async fn send(
 ) -> Result<(), ProbeError> {
     let unsendable = |why: String| {
         ProbeError::local(
-            Doubt::Unable,
+            InconclusiveReason::Unable,
             format!("cannot send the request over HTTP/2: {why}"),
         )
     };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use health::{Doubt, Reason};
+use health::{InconclusiveReason, Reason};
 use net::connect::connect;
 use net::{ProbeError, Socket};
 
@@ -43,7 +43,7 @@ pub(crate) async fn run(run: &Run<'_>, http: &PreparedHttp) -> Result<(), ProbeE
     }
     if is_dropped && has_paused && !reserves_first {
         return Err(ProbeError::local(
-            Doubt::Late,
+            InconclusiveReason::Late,
             "the connection closed while this node waited for memory",
         ));
     }

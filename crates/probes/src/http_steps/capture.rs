@@ -150,7 +150,7 @@ pub(super) async fn extract_all(
             extractor.extract(&response, deadline).map_err(|error| {
                 let (name, detail) = (&extractor.name, error.detail.unwrap_or_default());
                 ProbeError {
-                    finding: error.finding,
+                    result: error.result,
                     detail: Some(format!("cannot capture '{name}': {detail}").into()),
                 }
             })

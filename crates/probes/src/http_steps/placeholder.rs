@@ -9,7 +9,7 @@ use std::sync::{Arc, LazyLock};
 
 use config_reader::text::encode_segment;
 use config_reader::{Object, quote};
-use health::{Doubt, Reason, SecretSource};
+use health::{InconclusiveReason, Reason, SecretSource};
 use net::ProbeError;
 use regex::{Captures, Regex};
 use serde_json::Value;
@@ -228,7 +228,10 @@ impl Filler<'_> {
         is_quoted: bool,
     ) -> Result<Arc<str>, ProbeError> {
         let value = self.values.get(name).ok_or_else(|| {
-            ProbeError::local(Doubt::Unable, format!("no earlier step captures '{name}'"))
+            ProbeError::local(
+                InconclusiveReason::Unable,
+                format!("no earlier step captures '{name}'"),
+            )
         })?;
         let encoded: Arc<str> = encoding
             .apply(value, is_quoted)

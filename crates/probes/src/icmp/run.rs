@@ -8,7 +8,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use health::{Doubt, Phase, Reason};
+use health::{InconclusiveReason, Phase, Reason};
 use net::{ProbeError, each_address};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;
@@ -116,7 +116,9 @@ impl Pinger {
         let opened = open_socket(address, run.options.source(), options)
             .and_then(|(socket, is_raw)| Self::new(socket, is_raw, address, options.payload));
         opened.map_err(|error| match error.kind() {
-            io::ErrorKind::PermissionDenied => ProbeError::local(Doubt::Unable, NOT_PERMITTED),
+            io::ErrorKind::PermissionDenied => {
+                ProbeError::local(InconclusiveReason::Unable, NOT_PERMITTED)
+            }
             _ => ProbeError::io(&error, Phase::Processing, Some(address)),
         })
     }

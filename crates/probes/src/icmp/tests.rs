@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use health::Finding;
+use health::CheckResult;
 use net::resolver::fake::FakeDns;
 
 use super::Icmp;
@@ -18,7 +18,11 @@ fn loopback_replies_over_ipv4_and_ipv6() {
         let mut icmp = Icmp::ping(address);
         (icmp.packets, icmp.max_loss) = (packets, 20);
         let outcome = run_probe(Probe::Icmp(Box::new(icmp)), Duration::from_millis(500));
-        assert_eq!(outcome.finding, Finding::Passed, "{address}: {outcome:?}");
+        assert_eq!(
+            outcome.result,
+            CheckResult::Passed,
+            "{address}: {outcome:?}"
+        );
         assert!(outcome.address.is_some_and(|ip| ip.is_loopback()));
     }
 }
@@ -38,7 +42,7 @@ fn the_next_address_is_tried_if_one_has_no_route_or_is_silent() {
         };
         let prepared = prepared(Probe::Icmp(Icmp::ping("router.test").into()), &shared).unwrap();
         let outcome = run_prepared(&prepared, &shared, Duration::from_secs(seconds));
-        assert_eq!(outcome.finding, Finding::Passed, "{outcome:?}");
+        assert_eq!(outcome.result, CheckResult::Passed, "{outcome:?}");
         assert_eq!(outcome.address, "::1".parse().ok());
         assert!(outcome.detail.unwrap().contains(first));
     }

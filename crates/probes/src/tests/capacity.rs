@@ -5,7 +5,7 @@ use std::io::Write;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-use health::{Doubt, Finding, Phase, Reason};
+use health::{CheckResult, InconclusiveReason, Phase, Reason};
 use net::trace::Trace;
 
 use super::servers::{closed_port, get, ok, prepared, read_request, respond_with, serve};
@@ -43,11 +43,11 @@ fn waiting_for_a_plugin_slot_counts_towards_neither_timeout_nor_latency() {
         healthy.finished.since(healthy.started) > timeout,
         "it did not wait"
     );
-    assert_eq!(healthy.outcome.finding, Finding::Passed);
+    assert_eq!(healthy.outcome.result, CheckResult::Passed);
     assert!(healthy.outcome.phases.total() < timeout);
     assert_eq!(
-        hung.outcome.finding,
-        Finding::Failed(Reason::Timeout(Phase::Processing))
+        hung.outcome.result,
+        CheckResult::Failed(Reason::Timeout(Phase::Processing))
     );
 }
 
@@ -61,8 +61,8 @@ fn a_shell_that_cannot_fork_is_inconclusive() {
         Duration::from_secs(10),
     );
     assert_eq!(
-        crew.run(vec![job])[0].outcome.finding,
-        Finding::Inconclusive(Doubt::Unable)
+        crew.run(vec![job])[0].outcome.result,
+        CheckResult::Inconclusive(InconclusiveReason::Unable)
     );
 }
 
@@ -77,7 +77,7 @@ fn large_bodies_take_turns_for_memory_and_all_pass() {
     http.max_body = 1 << 30;
     http.expect.body = [BodyRule::Matches("ready".into())].into();
     for one in crew.run((0..6).map(|slot| crew.job(slot, http.clone())).collect()) {
-        assert_eq!(one.outcome.finding, Finding::Passed, "{one:?}");
+        assert_eq!(one.outcome.result, CheckResult::Passed, "{one:?}");
     }
 }
 
@@ -99,7 +99,7 @@ fn a_truncated_body_is_a_failure_even_if_every_check_waits_for_memory() {
     };
     let failed: BTreeSet<_> = (0..2)
         .flat_map(|_| crew.run(jobs.iter().map(again).collect()))
-        .filter(|one| matches!(one.outcome.finding, Finding::Failed(_)))
+        .filter(|one| matches!(one.outcome.result, CheckResult::Failed(_)))
         .map(|one| one.check.slot)
         .collect();
     assert_eq!(failed.len(), jobs.len());
@@ -134,7 +134,7 @@ fn a_timeout_in_the_resolver_queue_is_inconclusive() {
     let trace = Trace::start();
     trace.enter(Phase::Resolve);
     assert_eq!(
-        trace.timed_out(Duration::ZERO).finding,
-        Finding::Inconclusive(Doubt::NameServer)
+        trace.timed_out(Duration::ZERO).result,
+        CheckResult::Inconclusive(InconclusiveReason::NameServer)
     );
 }

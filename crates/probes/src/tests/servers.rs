@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use config_reader::Decoder;
 use config_reader::yaml::Reader;
-use health::{Definition, Finding, Outcome, Reason, Rule};
+use health::{CheckResult, Definition, Outcome, Reason, Rule};
 use net::guard::Trust;
 use net::lock;
 
@@ -202,21 +202,21 @@ pub(crate) fn run_prepared(prepared: &Prepared, shared: &Shared, timeout: Durati
 }
 
 pub(crate) fn reason(outcome: &Outcome) -> Reason {
-    match outcome.finding {
-        Finding::Failed(reason) => reason,
-        Finding::Passed | Finding::Inconclusive(_) => Reason::None,
+    match outcome.result {
+        CheckResult::Failed(reason) => reason,
+        CheckResult::Passed | CheckResult::Inconclusive(_) => Reason::None,
     }
 }
 
 #[track_caller]
 pub(crate) fn assert_passed(outcome: &Outcome) {
-    assert_eq!(outcome.finding, Finding::Passed, "{outcome:?}");
+    assert_eq!(outcome.result, CheckResult::Passed, "{outcome:?}");
     assert_eq!(outcome.detail, None);
 }
 
 #[track_caller]
 pub(crate) fn assert_failed(outcome: &Outcome, expected: Reason, detail: &str) {
-    assert_eq!(outcome.finding, Finding::Failed(expected), "{outcome:?}");
+    assert_eq!(outcome.result, CheckResult::Failed(expected), "{outcome:?}");
     let found = outcome.detail.as_deref().unwrap_or_default();
     assert!(
         found.contains(detail),

@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use base::{Slot, Ticket, Time};
-use health::{Check, Finding, Reason};
+use health::{Check, CheckResult, Reason};
 use net::clock::Clock;
 
 use super::servers::{closed_port, get, ok, prepared, respond_with};
@@ -68,11 +68,11 @@ fn every_job_comes_back_once_with_its_own_ticket() {
         assert_eq!(one.check.ticket.0, one.check.slot.0);
         assert!(one.local && one.started <= one.finished);
         let expected = if one.check.slot.0 % 2 == 0 {
-            Finding::Passed
+            CheckResult::Passed
         } else {
-            Finding::Failed(Reason::Refused)
+            CheckResult::Failed(Reason::Refused)
         };
-        assert_eq!(one.outcome.finding, expected, "{one:?}");
+        assert_eq!(one.outcome.result, expected, "{one:?}");
     }
 }
 
@@ -127,9 +127,9 @@ fn a_loop_that_stood_still_says_so_and_gives_the_time_back() {
         job,
         crew.job(2, strict),
     ]);
-    let has_failed = |one: &Finished| matches!(one.outcome.finding, Finding::Failed(_));
+    let has_failed = |one: &Finished| matches!(one.outcome.result, CheckResult::Failed(_));
     assert!(!finished.iter().any(has_failed), "{finished:?}");
     let late = finished.iter().find(|f| f.check.slot == Slot(1)).unwrap();
-    assert_eq!(late.outcome.finding, Finding::Passed, "{late:?}");
+    assert_eq!(late.outcome.result, CheckResult::Passed, "{late:?}");
     assert!(late.late >= Duration::from_millis(400), "{late:?}");
 }

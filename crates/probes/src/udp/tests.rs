@@ -4,7 +4,7 @@ use std::net::{SocketAddr, UdpSocket};
 use std::thread;
 use std::time::Duration;
 
-use health::{Finding, Outcome, Phase, Reason};
+use health::{CheckResult, Outcome, Phase, Reason};
 use net::options::Family;
 use net::resolver::fake::FakeDns;
 
@@ -135,7 +135,7 @@ fn the_next_address_is_tried_unless_one_has_responded() {
         (["127.0.0.3", "127.0.0.4"], 3, "no response from 127.0.0.3"),
     ] {
         let outcome = check(&addresses, seconds);
-        assert_eq!(outcome.finding, Finding::Passed, "{outcome:?}");
+        assert_eq!(outcome.result, CheckResult::Passed, "{outcome:?}");
         assert_eq!(outcome.address, addresses[1].parse().ok());
         assert_eq!(outcome.detail.as_deref(), Some(note));
     }

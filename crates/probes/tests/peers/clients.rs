@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use health::{Definition, Finding, Rule};
+use health::{CheckResult, Definition, Rule};
 use net::guard::Trust;
 use net::tls::options::Tls;
 use roundsman_probes::Probe;
@@ -75,8 +75,8 @@ pub(crate) fn roundsman(fixture: &Fixture) -> Vec<Results> {
         let prepared = prepare(&definition, Trust::File, &shared).expect("the definition is good");
         let outcome = runtime.block_on(probe_once(&prepared, &shared, TIMEOUT));
         Verdict {
-            passed: outcome.finding == Finding::Passed,
-            detail: format!("{:?} {:?}", outcome.finding, outcome.detail),
+            passed: outcome.result == CheckResult::Passed,
+            detail: format!("{:?} {:?}", outcome.result, outcome.detail),
             ..Verdict::default()
         }
     };

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use base::{Duration, Rng, Slot, Wall, hash64};
 use health::State;
 use health::history::{
-    Defect, History, Input, Layout, Note, Past, Question, Ring, Seen, Slice, Tally, Terms,
+    Defect, History, HistoryTotals, Input, Layout, Note, Question, Ring, Seen, Slice,
+    TargetHistory, Terms,
 };
 use world::{Link, Node as _, World};
 
@@ -31,7 +32,7 @@ pub(super) struct Cluster {
     states: [State; TARGETS],
     /// By target and five-minute period: the true milliseconds up and down.
     pub(super) truth: [BTreeMap<u32, (u64, u64)>; TARGETS],
-    result: Option<Vec<Past>>,
+    result: Option<Vec<TargetHistory>>,
     defect: Option<Defect>,
 }
 
@@ -103,7 +104,7 @@ impl Cluster {
     pub(super) fn stop(&mut self, node: usize) {
         self.draining = Some(node);
         self.assign();
-        self.wait(node, Duration::from_secs(6), |tally| tally.backlog == 0);
+        self.wait(node, Duration::from_secs(6), |totals| totals.backlog == 0);
         self.give(node, Input::Checkpoint);
         self.draining = None;
         self.kill(node);
@@ -126,10 +127,10 @@ impl Cluster {
         &mut self,
         node: usize,
         timeout: Duration,
-        condition: fn(Tally) -> bool,
+        condition: fn(HistoryTotals) -> bool,
     ) -> bool {
         let end = self.world.now() + timeout;
-        while !condition(self.node_at(node).history.tally()) {
+        while !condition(self.node_at(node).history.totals()) {
             if self.world.now() >= end {
                 return false;
             }
@@ -259,7 +260,7 @@ impl Cluster {
         target: usize,
         peers: &[usize],
         slices: &[Slice],
-    ) -> Past {
+    ) -> TargetHistory {
         // The invariants are about what the replicas hold, not about whether a read gets through.
         let link = std::mem::replace(&mut self.world.network.default, Link::distant(0));
         let peers = peers
@@ -270,7 +271,7 @@ impl Cluster {
             .collect();
         self.give(
             node,
-            Input::Ask(Question {
+            Input::Request(Question {
                 number: 1,
                 targets: vec![(name(target), peers)],
                 slices: slices.to_vec(),

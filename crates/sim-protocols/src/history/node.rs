@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use base::{Time, Wall, Way};
-use health::history::{History, Input, Output, Past};
+use health::history::{History, Input, Output, TargetHistory};
 use world::{Effect, Host, Node};
 
 /// 2026-01-01, which is in the middle of one of the history's weekly periods.
@@ -31,10 +31,10 @@ pub(super) const fn wall(now: Time) -> Wall {
 
 impl Node for HistoryNode {
     type Call = Input;
-    type Observation = Vec<Past>;
+    type Observation = Vec<TargetHistory>;
 
     fn received(&mut self, now: Time, from: SocketAddr, _: Way, bytes: Vec<u8>) {
-        self.call(now, Input::Heard(from.to_string().into(), bytes));
+        self.call(now, Input::Received(from.to_string().into(), bytes));
     }
 
     fn call(&mut self, now: Time, input: Input) {
@@ -50,14 +50,14 @@ impl Node for HistoryNode {
         self.history.deadline()
     }
 
-    fn poll(&mut self) -> Option<Effect<Vec<Past>>> {
+    fn poll(&mut self) -> Option<Effect<Vec<TargetHistory>>> {
         Some(match self.history.poll()? {
             Output::Send(to, bytes) => Effect::Send(
                 to.parse().expect("nodes are named by their addresses"),
                 Way::Datagram,
                 bytes,
             ),
-            Output::Told(_, pasts, _) => Effect::Report(pasts),
+            Output::Response(_, histories, _) => Effect::Report(histories),
         })
     }
 }

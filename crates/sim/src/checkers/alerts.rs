@@ -25,7 +25,7 @@ pub(super) const WARNINGS: [(&str, Action); 2] = [
 ];
 /// The alert deadline (T in [`Invariant`]) for nodes, zones and sinks.
 pub(super) const LIMIT: Duration = Duration::from_secs(70);
-/// The longest downtime of a node after which an outage's deadline does not begin anew.
+/// The longest downtime of a node after which an outage's deadline does not restart.
 const RESTART_MAX: Duration = Duration::from_secs(10);
 
 impl Truth<'_> {

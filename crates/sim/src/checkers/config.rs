@@ -143,9 +143,9 @@ fn files_take_effect(truth: &Truth<'_>, violations: &mut Violations) {
     instants.sort_unstable();
     let mut in_effect = Series::default();
     for at in instants {
-        let past = writes.clone().filter(|it| it.from <= at);
+        let periods = writes.clone().filter(|it| it.from <= at);
         let read = |node: usize| {
-            let reloads = past
+            let reloads = periods
                 .clone()
                 .filter(|it| it.step.action == Action::Reload && it.on.contains(&node));
             let boot = truth.record.nodes[node].boot(at).map(|it| it.from);
@@ -158,17 +158,17 @@ fn files_take_effect(truth: &Truth<'_>, violations: &mut Violations) {
             .next()
             .flatten()
             .filter(|first| files.all(|it| it == Some(*first)));
-        let reloaded = past.clone().next_back().filter(|it| {
+        let reloaded = periods.clone().next_back().filter(|it| {
             let is_changed =
                 |&node: &usize| env.file(node, it.from - SECOND / 1_000) != env.file(node, it.from);
-            let is_alone = past
+            let is_alone = periods
                 .clone()
                 .filter(|other| other.from + ROLLOUT > it.from)
                 .count()
                 == 1;
             let is_accepted = truth.whole.held(ROLLOUT).contains(it.from)
                 && truth.whole.held(ROLLOUT).contains(it.from + SECOND * 5);
-            let is_newest = past
+            let is_newest = periods
                 .clone()
                 .filter(|other| other.from < it.from)
                 .all(|other| other.step.edition < it.step.edition);

@@ -216,8 +216,8 @@ fn has_evidence(
     let is_down = incident.alerts[0].1.state == State::Down;
     let is_confirmed = is_down && original.each.is_none() && !original.is_job();
     let is_elsewhere = |it: &Probe| is_confirmed && is_elsewhere(truth, target, it);
-    // A sender behind a congested link reports a gap that only it has. The check that it has not
-    // heard of is evidence.
+    // A sender behind a congested link reports a gap that only it has. A check whose result it has not
+    // received is evidence.
     let (first, problem) = incident.alerts[0];
     let is_cut_off = problem.state == State::Unchecked
         && (truth.env).is(Action::Congest, truth.env.nodes[first.node].1, opened);

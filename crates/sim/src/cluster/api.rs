@@ -7,7 +7,7 @@ use std::sync::Arc;
 use base::{Duration, Slot, Time, Wall};
 use health::alerting::AlertStatus;
 use health::history::LastRun;
-use health::{Notice, Observer, Reach, Reason, Recency, Row, split_zone};
+use health::{LogEvent, Observer, Reach, Reason, Recency, Row, split_zone};
 
 use super::Cluster;
 use super::process::Process;
@@ -24,7 +24,7 @@ const AGES: usize = 320;
 pub(super) struct Polls {
     statuses_at: Time,
     /// The members as last read.
-    members: Arc<[health::Seat]>,
+    members: Arc<[health::MemberView]>,
     ages_at: Time,
     /// The last target of the previous sample of ages.
     ages_after: Option<Arc<str>>,
@@ -166,7 +166,7 @@ impl Cluster {
             .process
             .node
             .view()
-            .fleet()
+            .cluster_view()
             .map(|it| Arc::clone(&it.members))
         else {
             return;
@@ -245,7 +245,7 @@ impl Cluster {
             let (from, to, reason) = (
                 transition.from.name(),
                 transition.to.name(),
-                transition.reason.words(),
+                transition.reason.description(),
             );
             let zone = zone.map(|zone| format!(" in {zone}")).unwrap_or_default();
             format!(
@@ -289,11 +289,11 @@ impl Cluster {
         self.process(node).board = board;
     }
 
-    pub(super) fn read_notice(&mut self, node: usize, notice: &Notice) {
+    pub(super) fn read_log_event(&mut self, node: usize, log_event: &LogEvent) {
         let record = &mut self.record.nodes[node];
         let mut target = None;
-        match notice {
-            Notice::Member {
+        match log_event {
+            LogEvent::Member {
                 member,
                 state: "dead",
                 ..
@@ -302,20 +302,20 @@ impl Cluster {
                     .deaths
                     .extend(self.env.node(member).map(|it| (self.now, it)));
             }
-            Notice::File {
+            LogEvent::File {
                 is_in_effect: false,
                 ..
             } => record.file_conflicts.push(self.now),
-            Notice::WatermarkAdvanced { .. } | Notice::Accused { .. } => {
-                return self.trace(node, None, || format!("{notice:?}"));
+            LogEvent::WatermarkAdvanced { .. } | LogEvent::Accused { .. } => {
+                return self.trace(node, None, || format!("{log_event:?}"));
             }
-            Notice::Asked { target: name, .. }
-            | Notice::Opinion { target: name, .. }
-            | Notice::Ruled { target: name, .. }
-            | Notice::Collapsed { target: name } => target = Some(split_zone(name).0),
+            LogEvent::VotesRequested { target: name, .. }
+            | LogEvent::VoteSent { target: name, .. }
+            | LogEvent::VotesDecided { target: name, .. }
+            | LogEvent::Collapsed { target: name } => target = Some(split_zone(name).0),
             _ => {}
         }
-        self.log(Some(node), target, || format!("{notice:?}"));
+        self.log(Some(node), target, || format!("{log_event:?}"));
     }
 
     pub(super) fn read_final_state(&mut self, node: usize) {

@@ -1,7 +1,7 @@
 //! Bugs that are planted to prove that a checker detects them.
 
 use base::{Duration, Slot};
-use health::{Doubt, Finding, Input, Key, Output, Reason, Write, history};
+use health::{CheckResult, InconclusiveReason, Input, Key, Output, Reason, Write, history};
 
 use super::Cluster;
 use super::process::Message;
@@ -95,7 +95,7 @@ impl Cluster {
             (EdgeDefect::DropLate, Input::Probed(it)) => it.late = Duration::ZERO,
             (EdgeDefect::DropUplink, Input::Probed(it)) => it.local = true,
             (EdgeDefect::InventFailure, Input::Probed(it)) if it.slot == Slot(0) => {
-                it.finding = Finding::Failed(Reason::Refused);
+                it.result = CheckResult::Failed(Reason::Refused);
             }
             (EdgeDefect::HideFault, Input::Fault(_, Some(_)))
             | (EdgeDefect::KeepFault, Input::Fault(_, None)) => return None,
@@ -140,12 +140,16 @@ impl Cluster {
                 self.send_at(self.now + Duration::from_secs(2), node, confirmed);
                 return None;
             }
-            (EdgeDefect::DoubtIsResult, Output::Judged(_, finding @ Finding::Inconclusive(_))) => {
-                *finding = Finding::Passed;
+            (
+                EdgeDefect::DoubtIsResult,
+                Output::Judged(_, result @ CheckResult::Inconclusive(_)),
+            ) => {
+                *result = CheckResult::Passed;
             }
             (EdgeDefect::SkipEvent, Output::Event(_)) if self.rng.chance(14) => return None,
             (EdgeDefect::SkipSlot, Output::Probe(check)) if check.slot == Slot(1) => {
-                let outcome = health::Outcome::new(Finding::Inconclusive(Doubt::Unable));
+                let outcome =
+                    health::Outcome::new(CheckResult::Inconclusive(InconclusiveReason::Unable));
                 self.evaluate_job(node, *check, outcome);
                 return None;
             }

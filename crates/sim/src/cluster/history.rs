@@ -4,10 +4,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base::{Duration, Slot, Time, Wall};
 use health::history::{
-    Broken, History, Input, LastRun, Output, Pages, Past, Question, Replicas, Ring, Slice, Sum,
-    name_of,
+    Broken, History, Input, LastRun, Output, Pages, Question, Replicas, Ring, Slice, Sum,
+    TargetHistory, name_of,
 };
-use health::{Finding, Recorder, Row};
+use health::{CheckResult, Recorder, Row};
 
 use super::Cluster;
 use crate::record::Uptime;
@@ -76,7 +76,7 @@ impl Uptimes {
     }
 
     pub(super) fn last_run(&self) -> Option<LastRun> {
-        self.history.tally().last_run
+        self.history.totals().last_run
     }
 }
 
@@ -97,8 +97,8 @@ impl Cluster {
                     let post = super::Message::Input(health::Input::Post(peer, bytes));
                     self.send_at(now, node, post);
                 }
-                Output::Told(target, pasts, silent) => {
-                    self.finish_read(node, target as usize, pasts, &silent)
+                Output::Response(target, histories, silent) => {
+                    self.finish_read(node, target as usize, histories, &silent)
                 }
             }
         }
@@ -115,13 +115,13 @@ impl Cluster {
             .is_some_and(|it| !it.is_standalone);
         let (wall, process) = (self.wall(node), self.process(node));
         let recorder = &mut process.uptimes.as_mut().expect("checked above").recorder;
-        let mut check = |slot: Slot, finding: Finding| {
+        let mut check = |slot: Slot, result: CheckResult| {
             let took = Duration::from_millis(20);
-            recorder.check(&process.node, slot, (wall, finding, took), |_| false);
+            recorder.check(&process.node, slot, (wall, result, took), |_| false);
         };
         match output {
-            health::Output::Judged(slot, finding) | health::Output::Overall(slot, finding) => {
-                check(*slot, *finding)
+            health::Output::Judged(slot, result) | health::Output::Overall(slot, result) => {
+                check(*slot, *result)
             }
             health::Output::Define(slot, definition, _) => {
                 recorder.define(*slot, definition, is_clustered)
@@ -131,7 +131,7 @@ impl Cluster {
                 recorder.transition(event)
             }
             health::Output::Posted(from, bytes) => {
-                self.feed_history(node, Input::Heard(Arc::clone(from), bytes.clone()))
+                self.feed_history(node, Input::Received(Arc::clone(from), bytes.clone()))
             }
             _ => {}
         }
@@ -195,29 +195,35 @@ impl Cluster {
         let questions: Vec<Question> = view.rows(None).filter_map(question).collect();
         questions
             .into_iter()
-            .for_each(|it| self.feed_history(node, Input::Ask(it)));
+            .for_each(|it| self.feed_history(node, Input::Request(it)));
         self.schedule_wake(node);
     }
 
-    fn finish_read(&mut self, node: usize, target: usize, pasts: Vec<Past>, silent: &[Arc<str>]) {
+    fn finish_read(
+        &mut self,
+        node: usize,
+        target: usize,
+        histories: Vec<TargetHistory>,
+        silent: &[Arc<str>],
+    ) {
         let (wall, name) = (self.wall(node), Arc::clone(&self.env.targets[target].name));
         let process = &*self.process(node);
         let (view, slice) = (
             process.node.view(),
             process.uptimes.as_ref().and_then(|it| it.read),
         );
-        let (Some(row), Some(slice), Some(mut past)) =
-            (view.get(&name), slice, pasts.into_iter().next())
+        let (Some(row), Some(slice), Some(mut periods)) =
+            (view.get(&name), slice, histories.into_iter().next())
         else {
             return;
         };
         Replicas::new(view).complete(
-            (row, &mut past),
+            (row, &mut periods),
             &[slice],
             (&process.name, silent),
             Some(wall),
         );
-        let sum = Sum::of(past.into_values());
+        let sum = Sum::of(periods.into_values());
         let uptime = Uptime {
             up: Duration::from_millis(sum.up_ms),
             down: Duration::from_millis(sum.down_ms),

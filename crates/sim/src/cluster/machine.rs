@@ -198,7 +198,7 @@ impl Cluster {
 
     /// Handles SIGTERM.
     pub(super) fn terminate(&mut self, node: usize) {
-        match self.process(node).node.view().fleet() {
+        match self.process(node).node.view().cluster_view() {
             Some(_) => self.submit(node, Input::Leave(DRAIN)),
             None => self.send_at(self.now, node, Message::Exit(Exit::Stopped)),
         }

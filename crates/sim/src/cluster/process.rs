@@ -11,7 +11,7 @@ use std::sync::Arc;
 use base::{Duration, Slot, Time};
 use health::alerting::{self, AlertStatus, Answer, Fault};
 use health::packet::{Responder, is_urgent};
-use health::{Cause, Definition, File, Finding, Input, Node, Output, Probed, split_zone};
+use health::{Cause, CheckResult, Definition, File, Input, Node, Output, Probed, split_zone};
 use links::Router;
 
 use super::history::Uptimes;
@@ -144,7 +144,10 @@ impl Process {
 
     /// What `/readyz` reports.
     pub(super) fn is_ready(&self) -> bool {
-        self.node.view().fleet().is_none_or(|fleet| fleet.is_ready)
+        self.node
+            .view()
+            .cluster_view()
+            .is_none_or(|fleet| fleet.is_ready)
     }
 
     fn handle(&mut self, now: Time, input: Input) -> Vec<Output> {
@@ -299,13 +302,13 @@ impl Cluster {
                 process.checks.insert(slot, check);
             }
             Output::Undefine(slot) => drop(process.checks.remove(&slot)),
-            Output::Judged(slot, finding) => {
+            Output::Judged(slot, result) => {
                 if let Some(check) = process.checks.get_mut(&slot) {
-                    check.is_inconclusive = matches!(finding, Finding::Inconclusive(_));
+                    check.is_inconclusive = matches!(result, CheckResult::Inconclusive(_));
                     if !check.is_inconclusive {
                         check.checked = Some(local.min(check.deadline));
                     }
-                    if finding == Finding::Passed {
+                    if result == CheckResult::Passed {
                         check.passed = check.checked;
                     }
                 }
@@ -324,10 +327,12 @@ impl Cluster {
                 let (file, cause) = (self.read_file(node), Cause::Wanted);
                 self.submit(node, Input::Load(File { cause, ..file }));
             }
-            Output::Inquired(inquiry, _) => self.submit(node, Input::Tell(inquiry, Box::default())),
+            Output::RecentResultsWanted(query, _) => {
+                self.submit(node, Input::RecentResults(query, Box::default()))
+            }
             Output::Refused { .. } => self.send_at(now, node, Message::Exit(Exit::NameTaken)),
             Output::Left => self.send_at(now, node, Message::Exit(Exit::Stopped)),
-            Output::Past(version, events) => {
+            Output::RestoredEvents(version, events) => {
                 let last = events.last().map_or(version.seq, |it| it.transition.seq);
                 let boot = self.record.nodes[node].boots.last_mut();
                 boot.expect("it is running").cursor = (version.origin.0, last);
@@ -335,9 +340,12 @@ impl Cluster {
             Output::View(_) => self.read_view(node),
             Output::Event(event) | Output::ZoneEvent(event) => self.read_event(node, &event),
             Output::AlertStatus(board) => self.read_board(node, board),
-            Output::Notice(notice) => self.read_notice(node, &notice),
+            Output::Log(log_event) => self.read_log_event(node, &log_event),
             Output::Overall(..) | Output::Posted(..) => {}
-            Output::Loaded(_) | Output::Section(..) | Output::Told(..) | Output::Warned(..) => {}
+            Output::Loaded(_)
+            | Output::Section(..)
+            | Output::StatsResponse(..)
+            | Output::Warned(..) => {}
         }
     }
 

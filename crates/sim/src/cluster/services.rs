@@ -7,7 +7,8 @@ use std::sync::Arc;
 use base::{Duration, Time, Wall};
 use health::alerting::{self, Act, Answer, Item, alert_name};
 use health::{
-    Check, Connection, Doubt, Finding, Heartbeat, Input, Outcome, Phase, Probed, Reason, Scope,
+    Check, CheckResult, Connection, Heartbeat, InconclusiveReason, Input, Outcome, Phase, Probed,
+    Reason, Scope,
 };
 use world::EPOCH_MS;
 
@@ -30,8 +31,8 @@ const ALIVE_EVERY: Duration = Duration::from_secs(10);
 const VOTE_TICKETS: u32 = 1 << 31;
 const DAY_MS: i64 = 86_400_000;
 
-const fn timed_out(phase: Phase) -> Finding {
-    Finding::Failed(Reason::Timeout(phase))
+const fn timed_out(phase: Phase) -> CheckResult {
+    CheckResult::Failed(Reason::Timeout(phase))
 }
 
 impl Cluster {
@@ -54,14 +55,14 @@ impl Cluster {
         let defined = &self.process(node).checks[&check.slot];
         let (target, definition) = (defined.target, Arc::clone(&defined.definition));
         let (timeout, is_vote) = (definition.timeout, check.ticket.0 >= VOTE_TICKETS);
-        let (mut finding, took) = self.probe(node, target, timeout);
+        let (mut result, took) = self.probe(node, target, timeout);
         let is_reset = self.is_reset(node, env.path_to_target(node, target, now));
-        let response = match finding {
-            Finding::Passed => Some(Response::Good),
-            Finding::Failed(Reason::Timeout(_)) => Some(Response::Missing),
-            Finding::Failed(_) if is_reset => Some(Response::Missing),
-            Finding::Failed(_) => Some(Response::Bad),
-            Finding::Inconclusive(_) => None,
+        let response = match result {
+            CheckResult::Passed => Some(Response::Good),
+            CheckResult::Failed(Reason::Timeout(_)) => Some(Response::Missing),
+            CheckResult::Failed(_) if is_reset => Some(Response::Missing),
+            CheckResult::Failed(_) => Some(Response::Bad),
+            CheckResult::Inconclusive(_) => None,
         };
         self.record.probes[target].extend(response.map(|response| Probe {
             at: now,
@@ -70,22 +71,22 @@ impl Cluster {
             is_vote,
             response,
         }));
-        if env.original(target).plugin && matches!(finding, Finding::Failed(_)) {
-            finding = Finding::Failed(Reason::Exit(2));
+        if env.original(target).plugin && matches!(result, CheckResult::Failed(_)) {
+            result = CheckResult::Failed(Reason::Exit(2));
         }
         let kind = if is_vote { "votes on" } else { "checks" };
         let name = &env.targets[target].name;
-        self.trace(node, Some(name), || format!("{kind} {name}: {finding:?}"));
+        self.trace(node, Some(name), || format!("{kind} {name}: {result:?}"));
         let days = if env.is(Action::Expiring, target, now) {
             10
         } else {
             900
         };
-        let has_certificate = finding == Finding::Passed && env.original(target).warn;
+        let has_certificate = result == CheckResult::Passed && env.original(target).warn;
         let probed = Probed {
             slot: check.slot,
             ticket: check.ticket,
-            finding,
+            result,
             late: Duration::ZERO,
             timeout,
             local: env.original(target).local,
@@ -148,10 +149,13 @@ impl Cluster {
     }
 
     /// The result of a probe that starts now, and how long it takes.
-    fn probe(&mut self, node: usize, target: usize, timeout: Duration) -> (Finding, Duration) {
+    fn probe(&mut self, node: usize, target: usize, timeout: Duration) -> (CheckResult, Duration) {
         let (now, env) = (self.now, Rc::clone(&self.env));
         if env.is(Action::NoDescriptors, node, now) && self.rng.chance(50) {
-            return (Finding::Inconclusive(Doubt::Descriptors), Duration::ZERO);
+            return (
+                CheckResult::Inconclusive(InconclusiveReason::Descriptors),
+                Duration::ZERO,
+            );
         }
         if env.original(target).by_name {
             let resolved = &mut self.process(node).resolved;
@@ -161,11 +165,17 @@ impl Cluster {
                 .get(&target)
                 .is_none_or(|at| now.since(*at) > STALE_ADDRESS)
             {
-                return (Finding::Inconclusive(Doubt::NameServer), timeout);
+                return (
+                    CheckResult::Inconclusive(InconclusiveReason::NameServer),
+                    timeout,
+                );
             }
         }
         if self.is_reset(node, env.path_to_target(node, target, now)) {
-            return (Finding::Failed(Reason::Refused), Duration::from_millis(1));
+            return (
+                CheckResult::Failed(Reason::Refused),
+                Duration::from_millis(1),
+            );
         }
         if !self.gets_through(env.path_to_target(node, target, now)) {
             return (timed_out(Phase::Connect), timeout);
@@ -181,20 +191,22 @@ impl Cluster {
         ];
         match env.meets(&faults, target, node, now) {
             Some(Action::Drop) => (timed_out(Phase::Connect), timeout),
-            Some(Action::Refuse) => (Finding::Failed(Reason::Refused), latency),
+            Some(Action::Refuse) => (CheckResult::Failed(Reason::Refused), latency),
             Some(Action::Hang) => (timed_out(Phase::Processing), timeout),
-            Some(Action::Error) => (Finding::Failed(Reason::Status(503)), latency),
-            Some(_) => (Finding::Passed, WARN_LATENCY + latency),
-            None => (Finding::Passed, latency),
+            Some(Action::Error) => (CheckResult::Failed(Reason::Status(503)), latency),
+            Some(_) => (CheckResult::Passed, WARN_LATENCY + latency),
+            None => (CheckResult::Passed, latency),
         }
     }
 
     pub(super) fn finish_probe(&mut self, node: usize, due: Time, mut probed: Probed) {
         probed.late = self.now.since(due);
         // A server does not wait forever for a client that is suspended.
-        if probed.late > probed.timeout && probed.finding == Finding::Passed && self.rng.chance(50)
+        if probed.late > probed.timeout
+            && probed.result == CheckResult::Passed
+            && self.rng.chance(50)
         {
-            probed.finding = Finding::Failed(Reason::ClosedEarly);
+            probed.result = CheckResult::Failed(Reason::ClosedEarly);
         }
         self.submit(node, Input::Probed(probed));
     }
@@ -204,7 +216,7 @@ impl Cluster {
         let probed = Probed {
             slot: check.slot,
             ticket: check.ticket,
-            finding: outcome.finding,
+            result: outcome.result,
             late: Duration::ZERO,
             timeout: self.process(node).checks[&check.slot].definition.timeout,
             local: true,
@@ -376,7 +388,10 @@ impl Cluster {
             return;
         };
         let process = self.process(node);
-        let (sinks, is_alone) = (&process.board.sinks, process.node.view().fleet().is_none());
+        let (sinks, is_alone) = (
+            &process.board.sinks,
+            process.node.view().cluster_view().is_none(),
+        );
         let switch = sinks
             .iter()
             .find(|it| *it.name == *env.scenario.sinks[sink].name);
@@ -397,7 +412,7 @@ impl Cluster {
 /// The fields of a webhook's item.
 fn alert(item: &Item) -> Alert {
     let subject = &item.subject;
-    let is = |reason: Reason| *subject.reason == *reason.words();
+    let is = |reason: Reason| *subject.reason == *reason.description();
     let mut reasons = [Reason::None, Reason::Unconfirmed].into_iter();
     let reason = reasons.find(|it| is(*it)).unwrap_or(Reason::NoLiveNode);
     Alert {
@@ -413,6 +428,6 @@ fn alert(item: &Item) -> Alert {
                 .unsigned_abs()
                 * 1_000,
         ),
-        end: item.ended.map(|(_, end)| end.words()),
+        end: item.ended.map(|(_, end)| end.description()),
     }
 }

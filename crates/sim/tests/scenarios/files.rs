@@ -91,7 +91,7 @@ impl Rollout {
     fn seen_of_known(&self, host: u32) -> Option<(usize, usize)> {
         let cluster = self.0.cluster();
         let (_, view, _) = cluster.views().find(|it| it.0 == host as usize)?;
-        Some(view.fleet()?.seen_of_known())
+        Some(view.cluster_view()?.seen_of_known())
     }
 }
 

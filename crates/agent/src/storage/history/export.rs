@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 
 use base::Wall;
-use health::history::{Export, Past, Replicas, Ring, STALLED};
+use health::history::{Export, Replicas, Ring, STALLED, TargetHistory};
 use health::{Row, View};
 use tokio::runtime::Handle;
 
@@ -25,9 +25,9 @@ impl HistoryHandle {
     ) -> impl Iterator<Item = io::Result<Piece>> {
         self.command(Command::Checkpoint);
         let replicas = Replicas::new(view);
-        let mut remote = view
-            .all_rows()
-            .filter(move |row| view.fleet().is_some() && replicas.of(row).all(|node| node != me));
+        let mut remote = view.all_rows().filter(move |row| {
+            view.cluster_view().is_some() && replicas.of(row).all(|node| node != me)
+        });
         let mut export = Export::START;
         std::iter::from_fn(move || {
             let now = self.inbox.get()?.clock.wall();
@@ -47,12 +47,12 @@ impl HistoryHandle {
                 return None;
             }
             let names = rows.iter().map(|row| name_of(row.name()));
-            let pasts = self.fetch(me, (view, &rows), now);
-            Some(Ok(export.append(names.zip(pasts))))
+            let histories = self.fetch(me, (view, &rows), now);
+            Some(Ok(export.append(names.zip(histories))))
         })
     }
 
-    fn fetch(&self, me: &Arc<str>, rows: (&View, &[&Row]), now: Wall) -> Vec<Past> {
+    fn fetch(&self, me: &Arc<str>, rows: (&View, &[&Row]), now: Wall) -> Vec<TargetHistory> {
         let slices = Ring::ALL.map(|ring| {
             let last = ring.period_at(now);
             (ring, last.saturating_sub(ring.count() - 1), last)
@@ -65,6 +65,6 @@ impl HistoryHandle {
         if !result.silent.is_empty() {
             tracing::warn!(event = "backup_partial", nodes = ?result.silent, "nodes did not respond; the history of their targets is marked partial in the backup");
         }
-        result.pasts
+        result.histories
     }
 }

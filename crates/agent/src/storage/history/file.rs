@@ -241,11 +241,11 @@ mod tests {
     fn an_empty_or_unknown_file_is_reported_and_the_unknown_one_is_kept() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join(FILE);
-        assert_eq!(load(&path, Wall(1), 1).0.tally().damaged, 0);
+        assert_eq!(load(&path, Wall(1), 1).0.totals().damaged, 0);
         for content in ["", "roundsman hist 3, from tomorrow"] {
             fs::write(&path, content).unwrap();
-            let tally = load(&path, Wall(1), 1).0.tally();
-            assert!(tally.damaged > 0 && tally.has_gap);
+            let totals = load(&path, Wall(1), 1).0.totals();
+            assert!(totals.damaged > 0 && totals.has_gap);
         }
         assert!(
             fs::read(path.with_extension("other"))
@@ -263,10 +263,10 @@ mod tests {
         finish_migration(&path);
         history.handle(base::Time::ZERO, Wall(1), Input::Running(true));
         history.handle(base::Time::ZERO, Wall(1), Input::Checkpoint);
-        assert!(load(&path, Wall(2), 1).0.tally().last_run.is_some());
+        assert!(load(&path, Wall(2), 1).0.totals().last_run.is_some());
         fs::write(&path, "roundsman hist 1\0").unwrap();
         let (history, is_migrating) = load(&path, Wall(2), 1);
-        assert!(is_migrating && history.tally().last_run.is_some());
+        assert!(is_migrating && history.totals().last_run.is_some());
     }
 
     #[test]
@@ -275,7 +275,7 @@ mod tests {
         let path = directory.path().join(FILE);
         fs::write(&path, "roundsman hist 1").unwrap();
         let (history, is_migrating) = load(&path, Wall(1), 1);
-        assert!(is_migrating && history.tally().unwritten == 0);
+        assert!(is_migrating && history.totals().unwritten == 0);
         assert_eq!(fs::read(&path).unwrap(), b"roundsman hist 1");
         finish_migration(&path);
         let backed_up = at_rest(directory.path()).unwrap().next().unwrap().unwrap();

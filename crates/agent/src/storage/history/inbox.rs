@@ -29,8 +29,8 @@ pub(super) type Readers = Vec<oneshot::Sender<Arc<HistoryResponse>>>;
 #[derive(Debug)]
 pub(super) enum Command {
     Notes(Vec<Note>),
-    Heard(Arc<str>, Vec<u8>),
-    Ask(Question, Readers),
+    Received(Arc<str>, Vec<u8>),
+    Request(Question, Readers),
     Checkpoint,
     Export(Export, SyncSender<(Export, Option<Piece>)>),
     Leave,
@@ -91,7 +91,7 @@ impl Inbox {
         };
         if queue.len() < max && queues.bytes < BYTES_MAX {
             queues.bytes += bytes.len();
-            queue.push_back(Command::Heard(from, bytes));
+            queue.push_back(Command::Received(from, bytes));
             self.arrived.notify_one();
         }
     }
@@ -111,14 +111,14 @@ impl Inbox {
         let (reply, response) = oneshot::channel();
         let reads = &mut self.lock().reads;
         let equal = reads.iter_mut().find_map(|read| match read {
-            Command::Ask(other, readers) if *other == question => Some(readers),
+            Command::Request(other, readers) if *other == question => Some(readers),
             _ => None,
         });
         if let Some(readers) = equal {
             readers.retain(|reader| !reader.is_closed());
             readers.push(reply);
         } else if reads.len() < READS_MAX {
-            reads.push_back(Command::Ask(question, vec![reply]));
+            reads.push_back(Command::Request(question, vec![reply]));
             self.arrived.notify_one();
         }
         response
@@ -144,7 +144,7 @@ impl Inbox {
             true => reads.pop_front().or_else(|| others.pop_front()),
             false => others.pop_front().or_else(|| reads.pop_front()),
         };
-        if let Some(Command::Heard(_, bytes)) = &command {
+        if let Some(Command::Received(_, bytes)) = &command {
             queues.bytes -= bytes.len();
         }
         ((self.clock.now(), self.clock.wall()), command)
@@ -168,14 +168,17 @@ mod tests {
         let inbox = Inbox::new(Clock::start());
         for name in 0..5_000 {
             drop(inbox.query(question(name)));
-            inbox.receive("b".into(), Message::Ask(1, Vec::new(), vec![name]).encode());
+            inbox.receive(
+                "b".into(),
+                Message::Request(1, Vec::new(), vec![name]).encode(),
+            );
         }
         assert_eq!(inbox.lock().reads.len(), READS_MAX);
         inbox.receive("b".into(), Message::Cells(Vec::new()).encode());
         assert_eq!(inbox.note(vec![Note::Dropped]), Ok(()));
         let [first, _, third] = [(); 3].map(|()| inbox.take(Duration::ZERO).1);
         assert!(matches!(first, Some(Command::Notes(_))));
-        assert!(matches!(third, Some(Command::Heard(_, bytes)) if !Message::is_read(&bytes)));
+        assert!(matches!(third, Some(Command::Received(_, bytes)) if !Message::is_read(&bytes)));
     }
 
     #[test]
@@ -184,7 +187,7 @@ mod tests {
         let waiting: Vec<_> = (0..1_000).map(|_| inbox.query(question(1))).collect();
         let (_, command) = inbox.take(Duration::ZERO);
         assert!(
-            matches!(command, Some(Command::Ask(_, readers)) if readers.len() == waiting.len())
+            matches!(command, Some(Command::Request(_, readers)) if readers.len() == waiting.len())
         );
     }
 }

@@ -1,7 +1,7 @@
 //! Computes and formats uptime from a target's history.
 
 use base::{Duration, Wall};
-use health::history::{Cell, Past, Ring, Sum};
+use health::history::{Cell, Ring, Sum, TargetHistory};
 
 use super::slice;
 
@@ -31,9 +31,9 @@ impl Uptime {
     ];
 
     /// Summarizes the last `over` of `past`.
-    pub(crate) fn of(past: &Past, over: Duration, now: Wall) -> Self {
+    pub(crate) fn of(periods: &TargetHistory, over: Duration, now: Wall) -> Self {
         let (ring, first, last) = slice(over, now);
-        let cells = past.range((ring, first)..=(ring, last));
+        let cells = periods.range((ring, first)..=(ring, last));
         Self {
             from: ring.start(first),
             until: now,
@@ -74,7 +74,7 @@ impl Uptime {
     pub(crate) fn label(&self) -> String {
         self.marked(
             self.percent()
-                .map_or_else(|| "–".to_owned(), percent_in_words),
+                .map_or_else(|| "–".to_owned(), format_percent),
         )
     }
 
@@ -106,7 +106,7 @@ fn percent(up: u64, down: u64) -> Option<f64> {
 
 /// Formats a percentage with enough digits to distinguish it from 100: "99.998 %", "97.2 %".
 #[must_use]
-pub fn percent_in_words(percent: f64) -> String {
+pub fn format_percent(percent: f64) -> String {
     let missing = 100.0 - percent;
     let digits = match missing {
         m if m < 0.000_05 => return "100 %".to_owned(),
@@ -131,13 +131,13 @@ mod tests {
 
     const NOW: Wall = Wall(1_760_000_123_456);
 
-    fn up_and_down(ring: Ring, up_ms: u32, down_ms: u32) -> Past {
+    fn up_and_down(ring: Ring, up_ms: u32, down_ms: u32) -> TargetHistory {
         let cell = Cell {
             up_ms,
             down_ms,
             ..Cell::default()
         };
-        Past::from([((ring, ring.period_at(NOW)), cell)])
+        TargetHistory::from([((ring, ring.period_at(NOW)), cell)])
     }
 
     /// cdnjs #381, uptime-kuma #1705: "100 %" though there was an outage.
@@ -146,12 +146,12 @@ mod tests {
         let day = Duration::from_hours(24 * 30);
         let whole = Uptime::of(&up_and_down(Ring::Days, 86_400_000, 0), day, NOW);
         assert_eq!(
-            whole.percent().map(percent_in_words).as_deref(),
+            whole.percent().map(format_percent).as_deref(),
             Some("100 %")
         );
         let almost = Uptime::of(&up_and_down(Ring::Days, 86_399_900, 100), day, NOW);
         assert_eq!(almost.percent(), Some(99.999_8));
-        let words = almost.percent().map(percent_in_words);
+        let words = almost.percent().map(format_percent);
         assert_eq!(words.as_deref(), Some("99.9998 %"));
         for (percent, words) in [
             (99.999, "99.9990 %"),
@@ -160,7 +160,7 @@ mod tests {
             (0.0, "0.0 %"),
             (50.0, "50.0 %"),
         ] {
-            assert_eq!(percent_in_words(percent), words);
+            assert_eq!(format_percent(percent), words);
         }
     }
 
@@ -171,23 +171,23 @@ mod tests {
         let young = Uptime::of(&up_and_down(Ring::Days, 540_000, 60_000), month, NOW);
         assert_eq!(young.percent(), Some(90.0));
         assert!(young.unseen() > Duration::from_hours(24 * 29));
-        let nothing = Uptime::of(&Past::new(), month, NOW);
+        let nothing = Uptime::of(&TargetHistory::new(), month, NOW);
         assert_eq!((nothing.percent(), nothing.latency(50)), (None, None));
     }
 
     /// kuvasz #219: an outage that began before the window counted whole.
     #[test]
     fn only_the_part_of_an_outage_inside_the_window_counts() {
-        let mut past = Past::new();
+        let mut periods = TargetHistory::new();
         let hour = Ring::Hours.period_at(NOW);
         for at in hour - 100..=hour {
             let down = Cell {
                 down_ms: 3_600_000,
                 ..Cell::default()
             };
-            past.insert((Ring::Hours, at), down);
+            periods.insert((Ring::Hours, at), down);
         }
-        let day = Uptime::of(&past, Duration::from_hours(24), NOW);
+        let day = Uptime::of(&periods, Duration::from_hours(24), NOW);
         assert_eq!(day.down(), Duration::from_hours(25));
     }
 }

@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 use arc_swap::ArcSwap;
 use base::{Duration, Time, Wall};
 use health::Placement;
-use health::history::{History, Input, Output, Question, Replicas, Tally};
+use health::history::{History, HistoryTotals, Input, Output, Question, Replicas};
 
 use super::inbox::{Command, Inbox, Readers};
 use super::{FILE, HistoryResponse, NodeContext, Post, Progress, file};
@@ -93,14 +93,14 @@ impl Worker {
             let is_current = self.lay_out(&*context);
             self.report_running(&*context);
             self.maintain_file();
-            let tally = self.history.tally();
+            let totals = self.history.totals();
             let before = progress.swap(Arc::new(Progress {
                 at: self.now,
-                tally,
+                totals,
                 is_leaving: self.is_leaving,
             }));
-            self.report(before.tally, tally);
-            wake_at = match is_current && tally.is_ready {
+            self.report(before.totals, totals);
+            wake_at = match is_current && totals.is_ready {
                 true => self.verify_at,
                 false => self.layout_at.max(self.now + LAYOUT_EVERY),
             };
@@ -114,12 +114,12 @@ impl Worker {
     fn execute(&mut self, command: Command) {
         match command {
             Command::Notes(notes) => self.feed(Input::Notes(notes)),
-            Command::Heard(from, bytes) => self.feed(Input::Heard(from, bytes)),
-            Command::Ask(_, readers) if readers.iter().all(|reader| reader.is_closed()) => {}
-            Command::Ask(question, readers) => {
+            Command::Received(from, bytes) => self.feed(Input::Received(from, bytes)),
+            Command::Request(_, readers) if readers.iter().all(|reader| reader.is_closed()) => {}
+            Command::Request(question, readers) => {
                 self.last_number += 1;
                 self.readers.insert(self.last_number, readers);
-                self.feed(Input::Ask(Question {
+                self.feed(Input::Request(Question {
                     number: self.last_number,
                     ..question
                 }));
@@ -135,7 +135,7 @@ impl Worker {
             }
             Command::Stop(done) => {
                 self.feed(Input::Checkpoint);
-                let blocks = self.history.tally().unwritten;
+                let blocks = self.history.totals().unwritten;
                 if blocks > 0 {
                     tracing::error!(
                         event = "history_unwritten",
@@ -154,8 +154,8 @@ impl Worker {
         while let Some(output) = self.history.poll() {
             match output {
                 Output::Send(peer, bytes) => (self.post)(peer, bytes),
-                Output::Told(number, pasts, silent) => {
-                    let response = Arc::new(HistoryResponse { pasts, silent });
+                Output::Response(number, histories, silent) => {
+                    let response = Arc::new(HistoryResponse { histories, silent });
                     for reader in self.readers.remove(&number).unwrap_or_default() {
                         let _ = reader.send(Arc::clone(&response));
                     }
@@ -196,7 +196,7 @@ impl Worker {
     }
 
     fn maintain_file(&mut self) {
-        if self.is_migrating && self.history.tally().unwritten == 0 {
+        if self.is_migrating && self.history.totals().unwritten == 0 {
             self.is_migrating = false;
             file::finish_migration(&self.path);
         }
@@ -215,7 +215,7 @@ impl Worker {
         }
     }
 
-    fn report(&self, before: Tally, after: Tally) {
+    fn report(&self, before: HistoryTotals, after: HistoryTotals) {
         let path = self.path.display();
         if after.damaged > before.damaged {
             tracing::error!(event = "history_damaged", %path, blocks = after.damaged - before.damaged, "the history file is damaged; all other blocks remain in use; check the disk");

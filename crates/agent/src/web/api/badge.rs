@@ -9,7 +9,7 @@ use maud::{Markup, html};
 
 use super::uptime::{of_one, over};
 use super::{App, Name, Problem, Query};
-use crate::storage::history::{Uptime, percent_in_words};
+use crate::storage::history::{Uptime, format_percent};
 
 /// The longest label, in characters.
 const LETTERS: usize = 48;
@@ -95,7 +95,7 @@ fn uptime(uptime: &Uptime) -> (String, &'static str) {
                 95.0..99.0 => AMBER,
                 _ => RED,
             };
-            (percent_in_words(percent), colour)
+            (format_percent(percent), colour)
         }
     }
 }

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use base::{Time, Wall};
-use config_reader::text::{
-    finding_code, finding_name, millis, parse_rfc3339, rfc3339, whole_millis,
-};
+use config_reader::text::{millis, parse_rfc3339, result_code, result_name, rfc3339, whole_millis};
 use health::{
-    Explanation, Finding, Missing, OpenRow, Past, Phase, Row, State as Condition, Transition,
+    CheckRecord, CheckResult, Explanation, Missing, OpenRow, Phase, Row, State as Condition,
+    Transition,
 };
 use serde_json::{Value, json};
 
@@ -17,7 +16,7 @@ use super::failure::{code, failure};
 use super::target::{Target, ballots, order};
 use super::zones::{locations_text, selected};
 use super::{App, JsonResult, Name, NoQuery, Problem, Query};
-use crate::handle::{AccountResult, NodeHandle, latency};
+use crate::handle::{NodeHandle, OwnerStatsResult, latency};
 use crate::telemetry::statistics::Reading;
 
 /// A transition with its error detail, if that is still known.
@@ -98,8 +97,8 @@ pub(super) async fn history(State(app): App, Name(name): Name, query: Query) -> 
     };
     let outcomes: Vec<Value> = recent
         .iter()
-        .filter(|past| since.is_none_or(|since| past.at >= since))
-        .map(past_to_json)
+        .filter(|record| since.is_none_or(|since| record.at >= since))
+        .map(record_to_json)
         .collect();
     Ok(Json(json!({
         "target": name,
@@ -112,16 +111,19 @@ pub(super) async fn history(State(app): App, Name(name): Name, query: Query) -> 
 }
 
 /// Returns the owner's name and its recent results for a target.
-async fn outcomes(handle: &NodeHandle, row: &OpenRow) -> Result<(Arc<str>, Vec<Past>), Missing> {
+async fn outcomes(
+    handle: &NodeHandle,
+    row: &OpenRow,
+) -> Result<(Arc<str>, Vec<CheckRecord>), Missing> {
     if handle.is_checked_here(row) {
         let by = Arc::clone(&handle.identity.name);
         let recent = (!row.is_overall()).then(|| handle.statistics.recent(row.slot));
         return Ok((by, recent.unwrap_or_default()));
     }
-    let result = handle.account(row.name()).await;
-    let account = result.unwrap_or(Err(Missing::TooMany))?;
-    let recent = (!row.is_overall()).then_some(account.findings.recent);
-    Ok((account.by, recent.unwrap_or_default()))
+    let result = handle.owner_stats(row.name()).await;
+    let owner_stats = result.unwrap_or(Err(Missing::TooMany))?;
+    let recent = (!row.is_overall()).then_some(owner_stats.results.recent);
+    Ok((owner_stats.by, recent.unwrap_or_default()))
 }
 
 pub(crate) fn missing(why: &Missing) -> String {
@@ -136,12 +138,12 @@ pub(crate) fn missing(why: &Missing) -> String {
     }
 }
 
-fn past_to_json(past: &Past) -> Value {
+fn record_to_json(record: &CheckRecord) -> Value {
     json!({
-        "at": rfc3339(past.at),
-        "result": finding_name(past.finding),
-        "reason": finding_code(past.finding),
-        "latency_ms": millis(past.latency),
+        "at": rfc3339(record.at),
+        "result": result_name(record.result),
+        "reason": result_code(record.result),
+        "latency_ms": millis(record.latency),
     })
 }
 
@@ -154,7 +156,10 @@ pub(super) async fn explain(State(app): App, Name(name): Name, _: NoQuery) -> Js
     let fetch = |(zone, row): (_, &Row)| {
         let (handle, name) = (Arc::clone(&app.handle), row.title());
         let task = tokio::spawn(async move {
-            let result = handle.account(&name).await.unwrap_or(Err(Missing::TooMany));
+            let result = handle
+                .owner_stats(&name)
+                .await
+                .unwrap_or(Err(Missing::TooMany));
             TargetDetails::new(&handle, &name, result)
         });
         (zone, task)
@@ -162,7 +167,7 @@ pub(super) async fn explain(State(app): App, Name(name): Name, _: NoQuery) -> Js
     let tasks: Vec<_> = view.zone_rows(row).map(fetch).collect();
     let probed: Vec<&Row> = view.zone_rows(row).map(|(_, row)| row).collect();
     let latencies = latency::refresh(handle, &view, &probed, latency::TIMEOUT);
-    let (result, ()) = tokio::join!(handle.account(&name), latencies);
+    let (result, ()) = tokio::join!(handle.owner_stats(&name), latencies);
     let details =
         TargetDetails::new(handle, &name, result?).ok_or_else(|| Problem::no_target(&name))?;
     let mut zones = Vec::new();
@@ -187,7 +192,7 @@ pub(crate) struct TargetDetails {
     /// The status to show, which is `unknown` instead of a stale `up`.
     pub(crate) shown: health::Status,
     pub(crate) reading: Reading,
-    pub(crate) recent: Vec<Past>,
+    pub(crate) recent: Vec<CheckRecord>,
     /// `None` when the owner's part is missing.
     pub(crate) counters: Option<Explanation>,
     /// The node that provided the details, or the reason why they are missing.
@@ -205,24 +210,26 @@ pub(crate) struct TargetDetails {
 
 impl TargetDetails {
     /// Combines local state with the owner's details. Returns `None` if the target does not exist.
-    pub(crate) fn new(handle: &NodeHandle, name: &str, result: AccountResult) -> Option<Self> {
+    pub(crate) fn new(handle: &NodeHandle, name: &str, result: OwnerStatsResult) -> Option<Self> {
         let view = handle.view.load_full();
         let row = &view.find(name)?.open();
         // An overall row is not probed, so it has neither results nor counters.
-        let account = result.as_ref().ok().filter(|_| !row.is_overall());
-        let findings = account.map(|account| &account.findings);
+        let owner_stats = result.as_ref().ok().filter(|_| !row.is_overall());
+        let results = owner_stats.map(|owner_stats| &owner_stats.results);
         Some(Self {
             row: row.clone(),
             shown: handle.status(row, handle.clock.now()),
-            reading: findings.map(Reading::from).unwrap_or_default(),
-            recent: findings.map_or_else(Vec::new, |findings| findings.recent.clone()),
-            counters: account.map(|account| account.explanation),
-            unable: account.map_or_else(Vec::new, |account| account.unable.clone()),
+            reading: results.map(Reading::from).unwrap_or_default(),
+            recent: results.map_or_else(Vec::new, |results| results.recent.clone()),
+            counters: owner_stats.map(|owner_stats| owner_stats.explanation),
+            unable: owner_stats.map_or_else(Vec::new, |owner_stats| owner_stats.unable.clone()),
             paused_by: super::pauses::cause(&view, row),
             accusations: accusations(handle, row),
             by: match &result {
-                Ok(account) if account.by.is_empty() => Ok(handle.identity.name.to_string()),
-                Ok(account) => Ok(account.by.to_string()),
+                Ok(owner_stats) if owner_stats.by.is_empty() => {
+                    Ok(handle.identity.name.to_string())
+                }
+                Ok(owner_stats) => Ok(owner_stats.by.to_string()),
                 Err(why) => Err(why.clone()),
             },
             changes: transitions(handle, row),
@@ -249,7 +256,7 @@ impl TargetDetails {
         let (rule, counters) = (self.row.definition.rule, self.counters.as_ref());
         let next_due = counters.and_then(|c| c.next_due);
         let next_due = next_due.map(|at| whole_millis(at.since(self.now)));
-        let recent: Vec<Value> = self.recent.iter().map(past_to_json).collect();
+        let recent: Vec<Value> = self.recent.iter().map(record_to_json).collect();
         let accused: Vec<Value> = self.accusations.iter().map(Accusation::to_json).collect();
         let changes: Vec<Value> = self.changes.iter().map(Change::to_json).collect();
         json!({
@@ -282,8 +289,8 @@ impl TargetDetails {
         let phases = Phase::ALL.map(|phase| (phase.name(), millis(reading.phases.get(phase))));
         Some(json!({
             "at": rfc3339(last.at),
-            "result": finding_name(last.finding),
-            "reason": finding_code(last.finding),
+            "result": result_name(last.result),
+            "reason": result_code(last.result),
             "detail": reading.detail.as_deref(),
             "latency_ms": millis(last.latency),
             "phases_ms": Value::from_iter(phases),
@@ -387,18 +394,20 @@ impl TargetDetails {
             }
             _ => String::new(),
         };
-        if let Some(Finding::Inconclusive(doubt)) = self.reading.last.map(|last| last.finding) {
+        if let Some(CheckResult::Inconclusive(inconclusive)) =
+            self.reading.last.map(|last| last.result)
+        {
             pending.push_str("; the last check was inconclusive: ");
-            pending.push_str(doubt.words());
+            pending.push_str(inconclusive.description());
         }
         pending
     }
 
     /// Why the last check failed, if it did.
     fn last_failure(&self) -> Option<String> {
-        match self.reading.last?.finding {
-            Finding::Failed(reason) => failure(reason, self.reading.detail.as_deref()),
-            Finding::Passed | Finding::Inconclusive(_) => None,
+        match self.reading.last?.result {
+            CheckResult::Failed(reason) => failure(reason, self.reading.detail.as_deref()),
+            CheckResult::Passed | CheckResult::Inconclusive(_) => None,
         }
     }
 
@@ -428,16 +437,16 @@ impl Accusation {
 /// Either can explain a change of owner.
 fn accusations(handle: &NodeHandle, row: &OpenRow) -> Vec<Accusation> {
     let view = handle.view.load();
-    let Some(fleet) = view.fleet() else {
+    let Some(cluster_view) = view.cluster_view() else {
         return Vec::new();
     };
     let is_alive = |name: &str| {
-        let mut seats = fleet.members.iter();
-        seats.any(|seat| &*seat.name == name && seat.state == "alive")
+        let mut member_views = cluster_view.members.iter();
+        member_views.any(|member_view| &*member_view.name == name && member_view.state == "alive")
     };
     let order: Vec<&Arc<str>> = view.owners(row.slot).collect();
     let matters = |name: &Arc<str>| order.contains(&name) || !is_alive(name);
-    let all = fleet.accusations.iter();
+    let all = cluster_view.accusations.iter();
     all.filter(|accusation| matters(&accusation.member))
         .map(|accusation| Accusation {
             is_back: is_alive(&accusation.member),

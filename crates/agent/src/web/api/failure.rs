@@ -1,6 +1,6 @@
 //! Formats a target's error for the API, events and the UI.
 
-use health::{FIRST_HEARTBEAT, Finding, Reason, Row, State};
+use health::{CheckResult, FIRST_HEARTBEAT, Reason, Row, State};
 
 use crate::telemetry::statistics::Reading;
 
@@ -9,7 +9,7 @@ pub(crate) fn failure(reason: Reason, detail: Option<&str>) -> Option<String> {
     if reason == Reason::None {
         return None;
     }
-    let words = reason.words();
+    let words = reason.description();
     // Further lines are a job's output, which does not fit a table.
     let detail = detail.and_then(|detail| detail.lines().next());
     Some(match detail.filter(|detail| !detail.is_empty()) {
@@ -43,7 +43,7 @@ pub(crate) fn error_of(row: &Row, reading: &Reading) -> Option<String> {
     let sole_voter = votes
         .as_ref()
         .and_then(|votes| votes.sole_voter(State::Down));
-    let error = if let Some(Finding::Failed(reason)) = reading.last.map(|last| last.finding) {
+    let error = if let Some(CheckResult::Failed(reason)) = reading.last.map(|last| last.result) {
         failure(reason, reading.detail.as_deref())
     } else if row.is_outage() {
         let status = row.status();

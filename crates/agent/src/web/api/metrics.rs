@@ -77,10 +77,17 @@ impl Exposition {
 
     /// Whether this node exports the targets that no node owns: the first live member does.
     fn exports_unowned(&self) -> bool {
-        self.scrape.overview.view.fleet().is_none_or(|fleet| {
-            let first = fleet.members.iter().find(|seat| seat.state == "alive");
-            first.is_none_or(|seat| seat.name == fleet.me)
-        })
+        self.scrape
+            .overview
+            .view
+            .cluster_view()
+            .is_none_or(|cluster_view| {
+                let first = cluster_view
+                    .members
+                    .iter()
+                    .find(|member_view| member_view.state == "alive");
+                first.is_none_or(|member_view| member_view.name == cluster_view.me)
+            })
     }
 
     fn next_of_zones(&mut self) -> Option<Bytes> {

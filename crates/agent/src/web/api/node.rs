@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use health::{Counts, Flags, Seat};
+use health::{Counts, Flags, MemberView};
 use serde_json::{Value, json};
 
 use super::zones::owned;
@@ -63,15 +63,15 @@ fn lag(lag: &Lag) -> Value {
 pub(super) async fn members(State(app): App, _: NoQuery) -> JsonResult {
     let identity = &app.handle.identity;
     let overview = app.overview(Freshness::ThisView);
-    if let Some(fleet) = overview.view.fleet() {
-        let items: Vec<Value> = fleet
+    if let Some(cluster_view) = overview.view.cluster_view() {
+        let items: Vec<Value> = cluster_view
             .members
             .iter()
-            .map(|seat| {
+            .map(|member_view| {
                 member(
-                    seat,
-                    MemberLink::of(&app.handle, fleet, seat),
-                    owned(seat, &overview),
+                    member_view,
+                    MemberLink::of(&app.handle, cluster_view, member_view),
+                    owned(member_view, &overview),
                 )
             })
             .collect();
@@ -103,22 +103,26 @@ pub(super) async fn members(State(app): App, _: NoQuery) -> JsonResult {
     })))
 }
 
-fn member(seat: &Seat, link: Option<MemberLink>, (targets, zone_checks): (u32, u32)) -> Value {
+fn member(
+    member_view: &MemberView,
+    link: Option<MemberLink>,
+    (targets, zone_checks): (u32, u32),
+) -> Value {
     json!({
-        "name": &*seat.name,
-        "address": seat.address.to_string(),
-        "state": seat.state,
-        "incarnation": seat.incarnation,
-        "zone": &*seat.zone,
-        "weight": seat.weight,
+        "name": &*member_view.name,
+        "address": member_view.address.to_string(),
+        "state": member_view.state,
+        "incarnation": member_view.incarnation,
+        "zone": &*member_view.zone,
+        "weight": member_view.weight,
         "owned": targets,
         "zone_checks": zone_checks,
-        "draining": seat.is_draining,
-        "version": match &*seat.release {
-            "" => format!("wire {}", seat.wire),
-            release => format!("wire {} ({release})", seat.wire),
+        "draining": member_view.is_draining,
+        "version": match &*member_view.release {
+            "" => format!("wire {}", member_view.wire),
+            release => format!("wire {} ({release})", member_view.wire),
         },
-        "file_in_effect": seat.file,
+        "file_in_effect": member_view.file,
         "link": link.map(|link| json!({
             "transport": link.transport,
             "via": link.via,

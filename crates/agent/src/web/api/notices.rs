@@ -11,7 +11,7 @@ use axum::{Extension, Json};
 use config_reader::text::rfc3339;
 use config_reader::{one_of, quote};
 use health::Answer;
-use health::announcement::{Announcement, Change, OPEN_MAX, Progress, UPDATES_MAX, Update};
+use health::notice::{Change, Notice, OPEN_MAX, Progress, UPDATES_MAX, Update};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -47,7 +47,7 @@ impl Draft {
     pub(crate) fn validate(
         &self,
         handle: &NodeHandle,
-        notice: Option<&Announcement>,
+        notice: Option<&Notice>,
         by: &str,
     ) -> Result<Update, FieldErrors> {
         let mut errors = FieldErrors::new();
@@ -101,7 +101,7 @@ impl Draft {
 /// Only public names are accepted, so that a typo or a private target's name is never published.
 fn services_error(
     handle: &NodeHandle,
-    notice: Option<&Announcement>,
+    notice: Option<&Notice>,
     names: &BTreeSet<&str>,
 ) -> Option<String> {
     if names.len() > SERVICES_MAX {
@@ -111,7 +111,7 @@ fn services_error(
         ));
     }
     let (view, mut unknown) = (handle.view.load(), names.clone());
-    let listed = notice.into_iter().flat_map(Announcement::services);
+    let listed = notice.into_iter().flat_map(Notice::services);
     for name in listed
         .map(|name| &**name)
         .chain(view.rows(None).filter_map(public_name))
@@ -126,9 +126,9 @@ fn services_error(
     ))
 }
 
-pub(crate) fn find(handle: &NodeHandle, id: &str) -> Result<Announcement, Problem> {
+pub(crate) fn find(handle: &NodeHandle, id: &str) -> Result<Notice, Problem> {
     let view = handle.view.load();
-    let notice = view.announcements.iter().find(|notice| *notice.id == *id);
+    let notice = view.notices.iter().find(|notice| *notice.id == *id);
     notice.cloned().ok_or_else(|| not_found(id))
 }
 
@@ -139,13 +139,13 @@ fn not_found(id: &str) -> Problem {
 /// Stores an update of `notice`, or a new notice, on this node and one other. Returns its ID.
 pub(crate) async fn post(
     handle: &NodeHandle,
-    notice: Option<&Announcement>,
+    notice: Option<&Notice>,
     update: Update,
 ) -> Result<Arc<str>, Problem> {
     let id = notice.map_or_else(fresh_id, |notice| Arc::clone(&notice.id));
     let (state, by) = (update.progress.name(), Arc::clone(&update.by));
     let change = Change::Post(Arc::clone(&id), Box::new(update));
-    let request = |reply| NodeRequest::Announce(change, reply);
+    let request = |reply| NodeRequest::ChangeNotice(change, reply);
     match handle.call(request).await? {
         Answer::NotFound => Err(not_found(&id)),
         Answer::Full if find(handle, &id).is_ok_and(|n| n.updates().len() >= UPDATES_MAX) => {
@@ -171,7 +171,7 @@ pub(crate) async fn post(
 
 /// Deletes a notice on this node and one other.
 pub(crate) async fn remove(handle: &NodeHandle, id: &str, by: &str) -> Result<(), Problem> {
-    let request = |reply| NodeRequest::Announce(Change::Delete(id.into()), reply);
+    let request = |reply| NodeRequest::ChangeNotice(Change::Delete(id.into()), reply);
     if handle.call(request).await? == Answer::NotFound {
         return Err(not_found(id));
     }
@@ -179,7 +179,7 @@ pub(crate) async fn remove(handle: &NodeHandle, id: &str, by: &str) -> Result<()
     Ok(())
 }
 
-fn to_json(notice: &Announcement, shows_authors: bool) -> Value {
+fn to_json(notice: &Notice, shows_authors: bool) -> Value {
     let updates = notice.updates().iter().map(|update| {
         json!({
             "at": rfc3339(update.at),
@@ -207,7 +207,7 @@ pub(super) async fn list(
 ) -> JsonResult {
     let has_token = caller.token.is_some();
     let view = app.handle.view.load();
-    let items = view.announcements.iter().map(|n| to_json(n, has_token));
+    let items = view.notices.iter().map(|n| to_json(n, has_token));
     Ok(Json(json!({ "items": items.collect::<Value>() })))
 }
 

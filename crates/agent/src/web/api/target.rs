@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use base::Time;
 use config_reader::text::{millis, rfc3339, whole_millis};
-use health::{Finding, OpenRow, Row};
+use health::{CheckResult, OpenRow, Row};
 use serde::Serialize;
 use serde::ser::Serializer;
 use serde_json::Value;
@@ -32,7 +32,8 @@ pub(crate) struct Target<'a> {
     votes: Vec<Ballot<'a>>,
     pub(crate) latency_ms: Option<f64>,
     pub(crate) error: Option<String>,
-    pub(crate) doubt: Option<&'static str>,
+    #[serde(rename = "doubt")]
+    pub(crate) inconclusive: Option<&'static str>,
     pub(crate) probe: &'static str,
     pub(crate) interval_ms: u64,
     pub(crate) timeout_ms: u64,
@@ -62,7 +63,7 @@ pub(crate) struct Ballot<'a> {
 /// The owner and its standbys, or this node if it is standalone.
 pub(crate) fn order(handle: &NodeHandle, row: &Row) -> Vec<String> {
     let view = handle.view.load();
-    if view.fleet().is_none() {
+    if view.cluster_view().is_none() {
         let is_here = handle.is_checked_here(row);
         return Vec::from_iter(is_here.then(|| handle.identity.name.to_string()));
     }
@@ -125,8 +126,8 @@ impl<'a> Target<'a> {
             votes: ballots(row),
             latency_ms: latency.map(millis),
             error: error_of(row, reading),
-            doubt: match reading.last.map(|last| last.finding) {
-                Some(Finding::Inconclusive(doubt)) => Some(doubt.words()),
+            inconclusive: match reading.last.map(|last| last.result) {
+                Some(CheckResult::Inconclusive(inconclusive)) => Some(inconclusive.description()),
                 _ => None,
             },
             probe: probes::kind_of(definition.probe.tag()),

@@ -117,7 +117,7 @@ pub(super) fn late(handle: &NodeHandle, version: Version, within: Duration) -> P
 
 /// The number of reachable members and the total. A standalone node is one of one.
 pub(super) fn members(view: &View) -> (usize, usize) {
-    view.fleet().map_or((1, 1), |f| f.seen_of_known())
+    view.cluster_view().map_or((1, 1), |f| f.seen_of_known())
 }
 
 #[cfg(test)]

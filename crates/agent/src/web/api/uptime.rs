@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::State;
 use base::{Duration, Wall};
 use config_reader::text::{millis, rfc3339, whole_millis};
-use health::history::{Cell, Past, Ring, Sum};
+use health::history::{Cell, Ring, Sum, TargetHistory};
 use health::{Row, split_zone};
 use serde_json::{Value, json};
 
@@ -35,7 +35,7 @@ pub(super) async fn one(State(app): App, Name(name): Name, query: Query) -> Json
     let mut answer = with_zones(row, &history, (over_text, over), now);
     answer["silent"] = silent.iter().map(|name| &**name).collect();
     if with_periods {
-        answer["periods"] = periods(&history.past);
+        answer["periods"] = periods(&history.periods);
     }
     Ok(Json(answer))
 }
@@ -80,18 +80,23 @@ fn over_text(query: &Query) -> &str {
 }
 
 fn with_zones(row: &Row, history: &Histories<'_>, over: (&str, Duration), now: Wall) -> Value {
-    let mut json = to_json(row, &history.past, over, now);
+    let mut json = to_json(row, &history.periods, over, now);
     if row.is_overall() {
         let zones = history.zones.iter();
         json["zones"] = zones
-            .map(|(_, row, past)| to_json(row, past, over, now))
+            .map(|(_, row, periods)| to_json(row, periods, over, now))
             .collect();
     }
     json
 }
 
-fn to_json(row: &Row, past: &Past, (over_text, over): (&str, Duration), now: Wall) -> Value {
-    let uptime = Uptime::of(past, over, now);
+fn to_json(
+    row: &Row,
+    periods: &TargetHistory,
+    (over_text, over): (&str, Duration),
+    now: Wall,
+) -> Value {
+    let uptime = Uptime::of(periods, over, now);
     let (target, zone) = split_zone(row.name());
     let mut json = json!({
         "target": target,
@@ -118,7 +123,7 @@ fn latencies(of: impl Fn(u64) -> Option<Duration>) -> Value {
 }
 
 /// The periods, oldest first, without those that have no data.
-fn periods(past: &Past) -> Value {
+fn periods(periods: &TargetHistory) -> Value {
     let one = |((ring, period), cell): (&(Ring, u32), &Cell)| {
         let sum = Sum::of([*cell]);
         json!({
@@ -130,7 +135,8 @@ fn periods(past: &Past) -> Value {
             "latency_ms": latencies(|rank| sum.latency(rank).map(Duration::from_micros)),
         })
     };
-    past.iter()
+    periods
+        .iter()
         .filter(|(_, cell)| !cell.is_empty())
         .map(one)
         .collect()
@@ -143,5 +149,5 @@ pub(super) async fn of_one(handle: &NodeHandle, name: &str, over: Duration) -> O
     let now = handle.clock.wall();
     let slices = vec![slice(over, now)];
     let (histories, _) = recall(handle, &view, &[row], slices).await;
-    Some(Uptime::of(&histories.first()?.past, over, now))
+    Some(Uptime::of(&histories.first()?.periods, over, now))
 }

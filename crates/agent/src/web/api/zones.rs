@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use base::Time;
 use config_reader::text::{millis, rfc3339, whole_millis};
-use health::history::{Past, Slice};
-use health::{DownIf, Locations, Overview, Row, Seat, View};
+use health::history::{Slice, TargetHistory};
+use health::{DownIf, Locations, MemberView, Overview, Row, View};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -127,17 +127,17 @@ pub(crate) fn selected<'a>(view: &'a View, name: &str, query: &Query) -> Result<
 }
 
 /// The targets and the per-zone checks that a member owns. Its seat counts both together.
-pub(crate) fn owned(seat: &Seat, overview: &Overview) -> (u32, u32) {
-    let checks = overview.zone_checks.get(&seat.name);
-    let checks = checks.map_or(0, |count| seat.owned.min(*count as u32));
-    (seat.owned - checks, checks)
+pub(crate) fn owned(member_view: &MemberView, overview: &Overview) -> (u32, u32) {
+    let checks = overview.zone_checks.get(&member_view.name);
+    let checks = checks.map_or(0, |count| member_view.owned.min(*count as u32));
+    (member_view.owned - checks, checks)
 }
 
 /// The history of one target and of its zones.
 #[derive(Debug, Default)]
 pub(crate) struct Histories<'a> {
-    pub(crate) past: Past,
-    pub(crate) zones: Vec<(&'a str, &'a Row, Past)>,
+    pub(crate) periods: TargetHistory,
+    pub(crate) zones: Vec<(&'a str, &'a Row, TargetHistory)>,
 }
 
 /// Reads the history of `rows` and their zones. Also returns the nodes that did not respond.
@@ -153,26 +153,28 @@ pub(crate) async fn recall<'a>(
         all.extend(view.zone_rows(row).map(|(_, row)| row));
     }
     let history = handle.recall((view, &all), slices).await;
-    let mut pasts = history.pasts.into_iter();
-    let mut next = || pasts.next().unwrap_or_default();
+    let mut histories = history.histories.into_iter();
+    let mut next = || histories.next().unwrap_or_default();
     let histories = rows.iter().map(|row| {
-        let mut past = next();
+        let mut periods = next();
         let zones: Vec<_> = view
             .zone_rows(row)
             .map(|(zone, row)| (zone, row, next()))
             .collect();
         if row.is_overall() {
-            take_slowest(&mut past, &zones);
+            take_slowest(&mut periods, &zones);
         }
-        Histories { past, zones }
+        Histories { periods, zones }
     });
     (histories.collect(), history.silent)
 }
 
 /// An overall row is not probed, so each period gets the response times of its slowest zone.
-fn take_slowest(overall: &mut Past, zones: &[(&str, &Row, Past)]) {
+fn take_slowest(overall: &mut TargetHistory, zones: &[(&str, &Row, TargetHistory)]) {
     for (period, cell) in overall {
-        let cells = zones.iter().filter_map(|(_, _, past)| past.get(period));
+        let cells = zones
+            .iter()
+            .filter_map(|(_, _, periods)| periods.get(period));
         if let Some(slowest) = cells.max_by_key(|cell| cell.steps[2].micros()) {
             (cell.steps, cell.score) = (slowest.steps, slowest.score);
         }

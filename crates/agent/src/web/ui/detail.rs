@@ -9,7 +9,7 @@ mod zones;
 use axum::response::Response;
 use base::{Duration, Time, Wall};
 use config_reader::text::{encode_segment, encode_target};
-use health::{Explanation, Finding, Missing, OpenRow, Row, Source, State as Condition};
+use health::{CheckResult, Explanation, Missing, OpenRow, Row, Source, State as Condition};
 use maud::{Markup, html};
 use probes::target::target_to_json;
 
@@ -61,7 +61,7 @@ pub(super) async fn show(viewer: Viewer, name: Result<Name, Problem>, query: Que
     let (checks, over) = (zone_details.as_ref().unwrap_or(&details), query.get("over"));
     let (zone, is_probed) = (checks.row.zone(), !checks.row.is_overall());
     let of_zone = history.zones.iter().find(|it| Some(it.0) == zone);
-    let past = of_zone.map_or(&history.past, |it| &it.2);
+    let periods = of_zone.map_or(&history.periods, |it| &it.2);
     let content = html! {
         div data-live="head" {
             p.back { a href="/" data-back { "← All targets" } }
@@ -75,7 +75,7 @@ pub(super) async fn show(viewer: Viewer, name: Result<Name, Problem>, query: Que
             }
             div.cards .overall[!is_probed] {
                 @if is_probed { (last(checks)) (counters(checks)) }
-                (months::card(past, over, zone, details.wall))
+                (months::card(periods, over, zone, details.wall))
                 (outages::card(checks))
                 @if is_probed { (recent(checks)) }
                 (changes(checks))
@@ -88,7 +88,7 @@ pub(super) async fn show(viewer: Viewer, name: Result<Name, Problem>, query: Que
 
 /// After a timeout, the page is shown without the owner's details.
 async fn read_details(handle: &NodeHandle, row: &Row) -> Option<TargetDetails> {
-    let response = tokio::time::timeout(DETAILS_TIMEOUT, handle.account(row.name())).await;
+    let response = tokio::time::timeout(DETAILS_TIMEOUT, handle.owner_stats(row.name())).await;
     let result = response.ok().and_then(Result::ok);
     TargetDetails::new(handle, row.name(), result.unwrap_or(Err(Missing::TooMany)))
 }
@@ -181,7 +181,7 @@ fn last(details: &TargetDetails) -> Markup {
             h2 { "Last check" }
             @if let Some(last) = reading.last {
                 p.result {
-                    (verdict(last.finding, reading.detail.as_deref()))
+                    (verdict(last.result, reading.detail.as_deref()))
                     " · " (parts::ago(last.at, details.wall)) " ago"
                 }
                 (chart::phases(&reading.phases))
@@ -197,14 +197,14 @@ fn last(details: &TargetDetails) -> Markup {
     }
 }
 
-pub(super) fn verdict(finding: Finding, detail: Option<&str>) -> Markup {
-    match finding {
-        Finding::Passed => html! { b.up { "passed" } },
-        Finding::Failed(reason) => html! {
+pub(super) fn verdict(result: CheckResult, detail: Option<&str>) -> Markup {
+    match result {
+        CheckResult::Passed => html! { b.up { "passed" } },
+        CheckResult::Failed(reason) => html! {
             b.down { "failed" } " " (failure(reason, detail).unwrap_or_default())
         },
-        Finding::Inconclusive(doubt) => html! {
-            b.unknown { "inconclusive" } " " (doubt.words())
+        CheckResult::Inconclusive(inconclusive) => html! {
+            b.unknown { "inconclusive" } " " (inconclusive.description())
         },
     }
 }

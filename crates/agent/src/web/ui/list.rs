@@ -2,8 +2,8 @@
 
 use base::{Duration, Time, Wall};
 use config_reader::text::{self, encode_target};
-use health::history::Past;
-use health::{Finding, OpenRow, Row};
+use health::history::TargetHistory;
+use health::{CheckResult, OpenRow, Row};
 use maud::{Markup, html};
 
 use super::found::Found;
@@ -56,7 +56,7 @@ impl<'a> Shown<'a> {
 pub(super) fn show(
     handle: &NodeHandle,
     shown: &Shown<'_>,
-    pasts: &[Past],
+    histories: &[TargetHistory],
     options: &ListOptions,
     has_none: bool,
 ) -> Markup {
@@ -78,8 +78,8 @@ pub(super) fn show(
                         th.beats scope="col" { "24 hours" }
                         th.latency scope="col" { "Latency" } th.error scope="col" { "Error" }
                     } }
-                    tbody { @for (row, past) in shown.rows.iter().zip(pasts) {
-                        (line(handle, &row.open(), past, (now, wall)))
+                    tbody { @for (row, periods) in shown.rows.iter().zip(histories) {
+                        (line(handle, &row.open(), periods, (now, wall)))
                     } }
                 }
                 (paging(options, shown))
@@ -88,11 +88,16 @@ pub(super) fn show(
     }
 }
 
-fn line(handle: &NodeHandle, row: &OpenRow, past: &Past, (now, wall): (Time, Wall)) -> Markup {
+fn line(
+    handle: &NodeHandle,
+    row: &OpenRow,
+    periods: &TargetHistory,
+    (now, wall): (Time, Wall),
+) -> Markup {
     let reading = handle.reading(row);
     let name = row.name();
-    let doubt = match reading.last.map(|last| last.finding) {
-        Some(Finding::Inconclusive(doubt)) => Some(doubt.words()),
+    let inconclusive = match reading.last.map(|last| last.result) {
+        Some(CheckResult::Inconclusive(inconclusive)) => Some(inconclusive.description()),
         _ => None,
     };
     let status = handle.status(row, now);
@@ -111,15 +116,15 @@ fn line(handle: &NodeHandle, row: &OpenRow, past: &Past, (now, wall): (Time, Wal
                 @if row.is_overall() { (zones(handle, row, now)) }
             }
             td.since { (parts::ago(row.status.since, wall)) }
-            @let uptime = Uptime::of(past, WINDOW, wall);
+            @let uptime = Uptime::of(periods, WINDOW, wall);
             td.beats {
-                (timeline::bar(past, &uptime))
+                (timeline::bar(periods, &uptime))
                 @if uptime.percent().is_some() || uptime.is_partial() { span { (uptime.label()) } }
             }
             td.latency { @if let Some(latency) = last_known(handle, row) { (text::latency(latency)) } }
             td.error {
                 @if let Some(error) = error_of(row, &reading) { (error) }
-                @else if let Some(doubt) = doubt { span.doubt { "inconclusive: " (doubt) } }
+                @else if let Some(inconclusive) = inconclusive { span.doubt { "inconclusive: " (inconclusive) } }
             }
         }
     }

@@ -1,6 +1,6 @@
 //! The list of cluster members with their state, target count and link.
 
-use health::{Overview, Seat};
+use health::{MemberView, Overview};
 use maud::{Markup, html};
 
 use super::parts;
@@ -17,13 +17,17 @@ const ANOTHER_FILE: &str = "This node's config file is not in effect: deploy the
 /// Renders the members, or an empty placeholder for a standalone node.
 pub(super) fn strip(handle: &NodeHandle, overview: &Overview) -> Markup {
     let joining = handle.joining.load();
-    let Some(fleet) = overview.view.fleet() else {
+    let Some(cluster_view) = overview.view.cluster_view() else {
         return html! { section.groups data-live="nodes" aria-label="Nodes" {} };
     };
-    let mut seats: Vec<&Seat> = fleet.members.iter().filter(|s| s.state != "left").collect();
-    seats.sort_by_key(|seat| (shape(seat) == "up", &seat.name));
-    let hidden = seats.len().saturating_sub(SHOWN);
-    let (seen, known) = fleet.seen_of_known();
+    let mut member_views: Vec<&MemberView> = cluster_view
+        .members
+        .iter()
+        .filter(|s| s.state != "left")
+        .collect();
+    member_views.sort_by_key(|member_view| (shape(member_view) == "up", &member_view.name));
+    let hidden = member_views.len().saturating_sub(SHOWN);
+    let (seen, known) = cluster_view.seen_of_known();
     html! {
         section.groups data-live="nodes" aria-label="Nodes" {
             h2 { "Nodes " small {
@@ -31,7 +35,7 @@ pub(super) fn strip(handle: &NodeHandle, overview: &Overview) -> Markup {
                 @else { (seen) " of " (known) " reachable" }
             } }
             ul {
-                @for seat in seats.iter().take(SHOWN) { li { (one(seat, &fleet.me, MemberLink::of(handle, fleet, seat), owned(seat, overview))) } }
+                @for member_view in member_views.iter().take(SHOWN) { li { (one(member_view, &cluster_view.me, MemberLink::of(handle, cluster_view, member_view), owned(member_view, overview))) } }
             }
             @if hidden > 0 { p.more { "and " (hidden) " more" } }
             @for failure in joining.failures.iter().take(SHOWN) {
@@ -42,22 +46,22 @@ pub(super) fn strip(handle: &NodeHandle, overview: &Overview) -> Markup {
 }
 
 fn one(
-    seat: &Seat,
+    member_view: &MemberView,
     me: &str,
     link: Option<MemberLink>,
     (targets, zone_checks): (u32, u32),
 ) -> Markup {
     html! {
-        span.group title=(seat.address) {
-            span.name { (parts::shape(shape(seat))) " " (seat.name)
-                @if *seat.name == *me { small { " (this one)" } }
+        span.group title=(member_view.address) {
+            span.name { (parts::shape(shape(member_view))) " " (member_view.name)
+                @if *member_view.name == *me { small { " (this one)" } }
             } " "
             span.tally {
-                @if seat.state == "alive" { span {
+                @if member_view.state == "alive" { span {
                     (targets) @if targets == 1 { " target" } @else { " targets" }
                     @if zone_checks > 0 { ", " (zone_checks) " per-zone" }
                 } }
-                @else { span class=(shape(seat)) { (seat.state) } }
+                @else { span class=(shape(member_view)) { (member_view.state) } }
                 @if let Some(link) = link {
                     " " span title="The link from this node, and its round-trip time" {
                         (link.transport)
@@ -65,8 +69,8 @@ fn one(
                         @if let Some(rtt) = link.rtt { (format!(" {:.1} ms", rtt.as_secs_f64() * 1e3)) }
                     }
                 }
-                @if seat.is_draining && seat.state == "alive" { " " span { "draining" } }
-                @if seat.file == Some(false) && seat.state == "alive" {
+                @if member_view.is_draining && member_view.state == "alive" { " " span { "draining" } }
+                @if member_view.file == Some(false) && member_view.state == "alive" {
                     " " span title=(ANOTHER_FILE) { "different config file" }
                 }
             }
@@ -75,9 +79,9 @@ fn one(
 }
 
 /// The target state whose icon represents this member's state.
-fn shape(seat: &Seat) -> &'static str {
-    match seat.state {
-        "alive" if seat.is_draining => "paused",
+fn shape(member_view: &MemberView) -> &'static str {
+    match member_view.state {
+        "alive" if member_view.is_draining => "paused",
         "alive" => "up",
         "suspect" => "unknown",
         _ => "down",

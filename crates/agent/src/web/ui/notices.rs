@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use axum::response::Response;
-use health::announcement::{Announcement, Progress};
+use health::notice::{Notice, Progress};
 use maud::{Markup, html};
 
 use super::form::Field;
@@ -48,9 +48,9 @@ pub(super) async fn index(viewer: Viewer) -> Response {
 
 fn index_page(viewer: &Viewer, form: &Form) -> Response {
     let view = viewer.app.handle.view.load();
-    let all = &view.announcements;
-    let (open, resolved) = all.split_at(all.partition_point(Announcement::is_open));
-    let list = |heading: &str, notices: &[Announcement]| {
+    let all = &view.notices;
+    let (open, resolved) = all.split_at(all.partition_point(Notice::is_open));
+    let list = |heading: &str, notices: &[Notice]| {
         html! {
             @if !notices.is_empty() {
                 h2 { (heading) }
@@ -90,7 +90,7 @@ pub(super) async fn show(viewer: Viewer, Name(id): Name) -> Response {
     notice_page(&viewer, &notice, &form)
 }
 
-fn notice_page(viewer: &Viewer, notice: &Announcement, form: &Form) -> Response {
+fn notice_page(viewer: &Viewer, notice: &Notice, form: &Form) -> Response {
     let delete = html! {
         p { "The notice and all its updates are removed permanently." }
         p.buttons { button.danger { "Delete notice" } }
@@ -111,7 +111,7 @@ fn notice_page(viewer: &Viewer, notice: &Announcement, form: &Form) -> Response 
     viewer.page(form.status(), "Notice", &content)
 }
 
-fn editor(viewer: &Viewer, notice: Option<&Announcement>, form: &Form) -> Markup {
+fn editor(viewer: &Viewer, notice: Option<&Notice>, form: &Form) -> Markup {
     let path = notice.map_or(PATH.to_owned(), |notice| format!("{PATH}/{}", notice.id));
     let view = viewer.app.handle.view.load();
     let public = view.rows(None).filter_map(public_name);
@@ -124,7 +124,7 @@ fn editor(viewer: &Viewer, notice: Option<&Announcement>, form: &Form) -> Markup
         @if !services.is_empty() { (form.checkboxes(SERVICES, SERVICE, &services)) }
         p.buttons {
             button.primary { "Publish " @if notice.is_some() { "update" } @else { "notice" } }
-            @if notice.is_some_and(Announcement::is_open) {
+            @if notice.is_some_and(Notice::is_open) {
                 button name="resolve" value="true" { "Publish and resolve" }
             }
         }
@@ -133,11 +133,7 @@ fn editor(viewer: &Viewer, notice: Option<&Announcement>, form: &Form) -> Markup
 }
 
 /// Returns the redirect to the notice, or records the errors in `form`.
-async fn publish(
-    viewer: &Viewer,
-    notice: Option<&Announcement>,
-    form: &mut Form,
-) -> Option<Response> {
+async fn publish(viewer: &Viewer, notice: Option<&Notice>, form: &mut Form) -> Option<Response> {
     let state = match form.get("resolve") {
         "" => form.get(STATE.name),
         _ => Progress::Resolved.name(),

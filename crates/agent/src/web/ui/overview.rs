@@ -37,7 +37,7 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
             (wall::show(view, &found, options.query.get("wall")))
             section.list aria-label="Targets" {
                 @if !options.is_fragment { (search(&overview, &options)) }
-                (list::show(handle, &shown, &history.pasts, &options, view.is_empty()))
+                (list::show(handle, &shown, &history.histories, &options, view.is_empty()))
             }
         }
     };

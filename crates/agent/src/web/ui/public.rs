@@ -19,7 +19,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base::{Duration, Time};
 use config::status_page::StatusPage;
-use health::announcement::Announcement;
+use health::notice::Notice;
 use tokio::sync::Mutex;
 
 use super::{html_response, with_base};
@@ -40,7 +40,7 @@ const SANDBOX: &str = "default-src 'none'; style-src 'unsafe-inline'; img-src da
 /// The inputs whose changes are published at once, however recent the cached rendering is.
 #[derive(Debug, Default)]
 struct Sources {
-    notices: Arc<[Announcement]>,
+    notices: Arc<[Notice]>,
     config: Arc<StatusPage>,
     settings: Arc<Settings>,
 }
@@ -48,7 +48,7 @@ struct Sources {
 impl Sources {
     fn of(handle: &NodeHandle) -> Self {
         Self {
-            notices: Arc::clone(&handle.view.load().announcements),
+            notices: Arc::clone(&handle.view.load().notices),
             config: handle.status_page.load_full(),
             settings: handle.settings.load_full(),
         }

@@ -2,18 +2,18 @@
 //!
 //! A period without data is a gap, never green.
 
-use health::history::{Cell, Past, Ring};
+use health::history::{Cell, Ring, TargetHistory};
 use maud::{Markup, html};
 
 use super::format;
-use crate::storage::history::{Uptime, percent_in_words};
+use crate::storage::history::{Uptime, format_percent};
 
 /// The width of a stroke including the gap after it.
 const STEP: u32 = 4;
 const HEIGHT: f64 = 16.0;
 
 /// Renders the periods of a window, with a text summary.
-pub(super) fn bar(past: &Past, uptime: &Uptime) -> Markup {
+pub(super) fn bar(periods: &TargetHistory, uptime: &Uptime) -> Markup {
     let (first, last) = uptime.periods;
     let width = (last + 1 - first) * STEP;
     let text = summary(uptime);
@@ -21,9 +21,9 @@ pub(super) fn bar(past: &Past, uptime: &Uptime) -> Markup {
         svg.beat viewBox={ "0 0 " (width) " 16" } preserveAspectRatio="none" role="img" aria-label=(text) {
             title { (text) }
             path.none d={ "M0 8h" (width) } {}
-            @let seen = seen(past, uptime);
+            @let seen = seen(periods, uptime);
             @if !seen.is_empty() { path.seen d=(seen) {} }
-            @let down = down(past, uptime);
+            @let down = down(periods, uptime);
             @if !down.is_empty() { path.down d=(down) {} }
         }
     }
@@ -34,24 +34,24 @@ pub(super) fn summary(uptime: &Uptime) -> String {
     let Some(percent) = uptime.percent() else {
         return uptime.marked("no data yet".to_owned());
     };
-    let mut text = format!("{} up", percent_in_words(percent));
+    let mut text = format!("{} up", format_percent(percent));
     if !uptime.down().is_zero() {
         text += &format!(", down for {}", format::span(uptime.down()));
     }
     uptime.marked(text)
 }
 
-fn cell(past: &Past, ring: Ring, period: u32) -> Cell {
-    past.get(&(ring, period)).copied().unwrap_or_default()
+fn cell(periods: &TargetHistory, ring: Ring, period: u32) -> Cell {
+    periods.get(&(ring, period)).copied().unwrap_or_default()
 }
 
 /// The path of the periods that have data. The stylesheet dashes it into strokes.
-fn seen(past: &Past, uptime: &Uptime) -> String {
+fn seen(periods: &TargetHistory, uptime: &Uptime) -> String {
     let (first, last) = uptime.periods;
     let mut path = String::new();
     let mut from = None;
     for period in first..=last + 1 {
-        let is_seen = period <= last && !cell(past, uptime.ring, period).is_empty();
+        let is_seen = period <= last && !cell(periods, uptime.ring, period).is_empty();
         match (from, is_seen) {
             (None, true) => from = Some(period),
             (Some(begin), false) => {
@@ -66,11 +66,11 @@ fn seen(past: &Past, uptime: &Uptime) -> String {
 }
 
 /// The path of the downtime, with a minimum height so that short outages are visible.
-fn down(past: &Past, uptime: &Uptime) -> String {
+fn down(periods: &TargetHistory, uptime: &Uptime) -> String {
     let (first, last) = uptime.periods;
     let mut path = String::new();
     for period in first..=last {
-        let cell = cell(past, uptime.ring, period);
+        let cell = cell(periods, uptime.ring, period);
         if cell.down_ms > 0 {
             let share = f64::from(cell.down_ms) / cell.seen_ms() as f64;
             let height = (share * HEIGHT).max(4.0);
@@ -90,17 +90,17 @@ mod tests {
 
     fn day(cells: &[(u32, u32, u32)]) -> String {
         let hour = Ring::Hours.period_at(NOW);
-        let mut past = Past::new();
+        let mut periods = TargetHistory::new();
         for (ago, up_s, down_s) in cells {
             let cell = Cell {
                 up_ms: up_s * 1_000,
                 down_ms: down_s * 1_000,
                 ..Cell::default()
             };
-            past.insert((Ring::Hours, hour - ago), cell);
+            periods.insert((Ring::Hours, hour - ago), cell);
         }
-        let uptime = Uptime::of(&past, Duration::from_hours(24), NOW);
-        bar(&past, &uptime).into_string()
+        let uptime = Uptime::of(&periods, Duration::from_hours(24), NOW);
+        bar(&periods, &uptime).into_string()
     }
 
     /// pangolin #3007: days without any data were green.

@@ -35,7 +35,7 @@ fn a_stored_probe_that_is_unknown_or_malformed_is_counted_and_never_run() {
         let mut reader = Harness::new(config(), writer.disk);
         reader.load(&[]);
         reader.run_for(2 * SECOND);
-        assert_eq!(reader.node.tally().unreadable == 0, is_valid, "tag {tag}");
+        assert_eq!(reader.node.totals().unreadable == 0, is_valid, "tag {tag}");
         assert_eq!(!reader.starts.is_empty(), is_valid, "tag {tag}");
     }
 }

@@ -9,9 +9,9 @@ fn target(name: &str) -> Arc<Definition> {
     })
 }
 
-fn start(disk: BTreeMap<Key, Vec<u8>>, finding: Finding) -> Harness {
+fn start(disk: BTreeMap<Key, Vec<u8>>, result: CheckResult) -> Harness {
     let mut harness = Harness::new(Config::default(), disk);
-    harness.set("web", finding);
+    harness.set("web", result);
     harness.load(&[target("web")]);
     harness
 }
@@ -35,15 +35,15 @@ fn fifty_targets_with_two_percent_failing_checks_commit_under_800_times_a_day() 
 #[test]
 fn a_lasting_streak_is_saved_until_it_ends_and_a_short_one_at_shutdown() {
     let is_saved = |harness: &Harness| harness.disk.contains_key(&Key::Status("web".into()));
-    let mut harness = start(BTreeMap::new(), Finding::Passed);
+    let mut harness = start(BTreeMap::new(), CheckResult::Passed);
     harness.run_for(60 * SECOND);
-    for (finding, saved) in [
+    for (result, saved) in [
         (REFUSED, false),
         (REFUSED, true),
-        (Finding::Passed, false),
+        (CheckResult::Passed, false),
         (REFUSED, false),
     ] {
-        harness.set("web", finding);
+        harness.set("web", result);
         harness.starts.clear();
         while harness.starts.is_empty() {
             harness.run_for(SECOND);
@@ -57,7 +57,7 @@ fn a_lasting_streak_is_saved_until_it_ends_and_a_short_one_at_shutdown() {
 
 #[test]
 fn a_node_that_crashes_after_every_check_still_reaches_a_verdict() {
-    let mut harness = start(BTreeMap::new(), Finding::Passed);
+    let mut harness = start(BTreeMap::new(), CheckResult::Passed);
     harness.run_for(60 * SECOND);
     for _ in 0..3 {
         harness = start(harness.disk, REFUSED);

@@ -13,8 +13,12 @@ fn move_away(cluster: &mut TestCluster, at: usize) {
 fn assert_fully_connected(cluster: &TestCluster) {
     let count = cluster.hosts.len();
     for at in 0..count {
-        let fleet = cluster.node(at).view().fleet().expect("a cluster's view");
-        assert_eq!(fleet.seen_of_known(), (count, count), "on n{at}");
+        let cluster_view = cluster
+            .node(at)
+            .view()
+            .cluster_view()
+            .expect("a cluster's view");
+        assert_eq!(cluster_view.seen_of_known(), (count, count), "on n{at}");
     }
 }
 
@@ -95,8 +99,12 @@ fn a_node_at_the_address_of_an_undetected_dead_node_gets_packets_in_its_own_vers
     let unread = cluster.node(0).dropped().too_new;
     cluster.run(12);
     assert_eq!(cluster.node(0).dropped().too_new, unread);
-    let fleet = cluster.node(0).view().fleet().expect("a cluster's view");
-    assert_eq!(fleet.seen_of_known(), (3, 4));
+    let cluster_view = cluster
+        .node(0)
+        .view()
+        .cluster_view()
+        .expect("a cluster's view");
+    assert_eq!(cluster_view.seen_of_known(), (3, 4));
 }
 
 /// Regression: it trusted the watermark of its only peer while it lacked the other owners' writes.
@@ -133,8 +141,12 @@ fn a_running_node_that_advertises_a_new_address_stays_the_same_member() {
     cluster.handle(0, Input::Moved(address(100)));
     cluster.run(12);
     assert_fully_connected(&cluster);
-    let fleet = cluster.node(1).view().fleet().expect("a cluster's view");
-    let moved = &fleet.members[0];
+    let cluster_view = cluster
+        .node(1)
+        .view()
+        .cluster_view()
+        .expect("a cluster's view");
+    let moved = &cluster_view.members[0];
     assert_eq!((moved.id, moved.address), (NodeId(1), address(100)));
 }
 

@@ -1,12 +1,12 @@
 //! Confirmation probes that are requested while a node's own checks of the target begin and end.
 
 use super::*;
-use crate::cluster::{Ask, Section, pack};
+use crate::cluster::{Section, VoteRequest, pack};
 
 /// Sends host `at` a request from `requester` for a vote on `t0`.
-fn ask(cluster: &mut TestCluster, requester: usize, at: usize, vote_round: u64) {
+fn request(cluster: &mut TestCluster, requester: usize, at: usize, vote_round: u64) {
     let definition = &cluster.file[0];
-    let ask = Ask {
+    let request = VoteRequest {
         vote_round,
         target: Arc::clone(&definition.name),
         sum: base::hash64(&crate::definition::encode(definition)),
@@ -14,7 +14,7 @@ fn ask(cluster: &mut TestCluster, requester: usize, at: usize, vote_round: u64) 
     let bytes = pack(
         WIRE,
         NodeId(requester as u64 + 1),
-        &Section::Ask(ask).encode(),
+        &Section::VoteRequest(request).encode(),
     );
     let from = address(requester);
     cluster.handle(at, Input::Received(from, Way::Datagram, bytes));
@@ -31,12 +31,12 @@ fn confirmation_probes_continue_after_a_node_stops_checking_the_target() {
     let owner = usize::from(owner.as_bytes()[1] - b'0');
     cluster.probe_ms = 400;
     cluster.handle(owner, Input::Drain(Request(1)));
-    let before = cluster.node(owner).tally().opinions;
+    let before = cluster.node(owner).totals().confirmation_probes;
     for vote_round in 0..200 {
-        ask(&mut cluster, (owner + 1) % 3, owner, vote_round);
+        request(&mut cluster, (owner + 1) % 3, owner, vote_round);
         cluster.run_ms(25);
     }
-    let given = cluster.node(owner).tally().opinions - before;
+    let given = cluster.node(owner).totals().confirmation_probes - before;
     assert!(given > 150, "{given}");
     // The agent drops the target once the last probe has ended.
     cluster.run(2);
@@ -53,7 +53,7 @@ fn a_yielded_target_is_taken_back_if_all_nodes_yielded_it_or_its_new_owner_dies(
         let owner = cluster.owner_host("t2");
         cluster.sees(owner, "t2", REFUSED);
         cluster.run(16);
-        cluster.sees(owner, "t2", Finding::Passed);
+        cluster.sees(owner, "t2", CheckResult::Passed);
     }
     cluster.run(14);
     let from = Time(cluster.now().0 - 5_000 * MS);
@@ -63,7 +63,7 @@ fn a_yielded_target_is_taken_back_if_all_nodes_yielded_it_or_its_new_owner_dies(
     cluster.run(16);
     let next = cluster.owner_host("t2");
     assert_ne!(next, owner);
-    cluster.sees(owner, "t2", Finding::Passed);
+    cluster.sees(owner, "t2", CheckResult::Passed);
     (0..3)
         .filter(|at| *at != owner)
         .for_each(|at| cluster.kill(at));

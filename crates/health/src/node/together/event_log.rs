@@ -25,7 +25,7 @@ fn events_keep_their_sequence_numbers_across_restarts_and_new_ones_follow() {
     let mut cluster = TestCluster::new(3, 3);
     cluster.run(10);
     for round in 0..3 {
-        cluster.all_see("t1", [REFUSED, Finding::Passed][round % 2]);
+        cluster.all_see("t1", [REFUSED, CheckResult::Passed][round % 2]);
         cluster.run(6);
         cluster.kill(0);
         cluster.boot(0);
@@ -124,12 +124,12 @@ fn a_wrong_clock_on_one_node_deletes_no_event() {
     for (nodes, days) in [(1, 3_650), (1, -400), (3, 3_650), (3, -400)] {
         let mut cluster = TestCluster::new(nodes, 3);
         cluster.run(10);
-        for (skew_ms, finding) in [(days * 86_400_000, REFUSED), (0, Finding::Passed)] {
+        for (skew_ms, result) in [(days * 86_400_000, REFUSED), (0, CheckResult::Passed)] {
             cluster.hosts[0].skew_ms = skew_ms;
             cluster.run(5);
             cluster.kill(0);
             cluster.boot(0);
-            cluster.all_see("t1", finding);
+            cluster.all_see("t1", result);
             cluster.run(20);
         }
         for at in 0..nodes {

@@ -3,7 +3,7 @@
 use world::Link;
 
 use super::*;
-use crate::cluster::Notice;
+use crate::cluster::LogEvent;
 use crate::file::{Cause, File};
 
 /// More than the sender of an exchange may have in flight.
@@ -77,8 +77,8 @@ fn shown(cluster: &TestCluster, at: usize) -> usize {
 
 fn has_published(cluster: &TestCluster, at: usize) -> bool {
     let name = format!("n{at}");
-    let mut notices = cluster.hosts.iter().flat_map(|agent| &agent.notices);
-    notices.any(|notice| matches!(notice, Notice::Revision { by, .. } if **by == name))
+    let mut log_events = cluster.hosts.iter().flat_map(|agent| &agent.log_events);
+    log_events.any(|log_event| matches!(log_event, LogEvent::Revision { by, .. } if **by == name))
 }
 
 /// Runs for a while, in which `source` must never lose a target. Then all nodes have its targets.
@@ -90,7 +90,10 @@ fn assert_config_is_kept(cluster: &mut TestCluster, source: usize) {
     }
     for at in cluster.running() {
         assert_eq!(shown(cluster, at), TARGETS, "n{at}");
-        assert!(cluster.node(at).view().fleet().unwrap().is_ready, "n{at}");
+        assert!(
+            cluster.node(at).view().cluster_view().unwrap().is_ready,
+            "n{at}"
+        );
     }
 }
 
@@ -158,14 +161,14 @@ fn an_operator_can_end_the_wait_for_a_dead_source() {
             false => cluster.reload(0, Cause::Forced),
         }
         cluster.run(15);
-        assert!(cluster.node(0).view().fleet().unwrap().is_ready);
+        assert!(cluster.node(0).view().cluster_view().unwrap().is_ready);
         assert!(forgets || cluster.state(0, "sample").0 == State::Up);
     }
 }
 
 #[test]
 fn a_reload_during_the_sync_takes_effect_after_it_unless_it_was_automatic() {
-    for (cause, count) in [(Cause::Asked, 2), (Cause::Changed, TARGETS)] {
+    for (cause, count) in [(Cause::Requested, 2), (Cause::Changed, TARGETS)] {
         let mut cluster = established(1, 1, None);
         begin_sync(&mut cluster, 1);
         let edited = vec![target("t0", 0), target("t1", 0)];
@@ -240,7 +243,7 @@ fn new_nodes_that_replace_the_author_of_the_config_do_not_change_it() {
         let mut cluster = established(new, old, None);
         // The other nodes have not read the edited file.
         cluster.file.push(target("added", 0));
-        cluster.reload(new, Cause::Asked);
+        cluster.reload(new, Cause::Requested);
         cluster.run(5);
         cluster.kill(new);
         cluster.run(20);
@@ -256,7 +259,7 @@ fn new_nodes_that_replace_the_author_of_the_config_do_not_change_it() {
 fn a_restart_with_an_edit_takes_effect_although_another_node_keeps_an_old_file() {
     let mut cluster = established(0, 2, None);
     cluster.file.push(target("added", 0));
-    cluster.reload(0, Cause::Asked);
+    cluster.reload(0, Cause::Requested);
     cluster.run(5);
     boot_with(&mut cluster, 0, sample());
     cluster.run(20);

@@ -25,8 +25,16 @@ impl TestCluster {
 }
 
 fn members(cluster: &TestCluster, at: usize) -> Vec<String> {
-    let fleet = cluster.node(at).view().fleet().expect("a cluster's view");
-    fleet.members.iter().map(|s| s.name.to_string()).collect()
+    let cluster_view = cluster
+        .node(at)
+        .view()
+        .cluster_view()
+        .expect("a cluster's view");
+    cluster_view
+        .members
+        .iter()
+        .map(|s| s.name.to_string())
+        .collect()
 }
 
 #[test]
@@ -182,7 +190,11 @@ fn the_yields_of_a_forgotten_node_are_deleted() {
         .map(|i| format!("t{i}"))
         .find(|name| cluster.owner_host(name) == 2)
         .expect("it owns a target");
-    cluster.sees(2, &name, Finding::Inconclusive(Doubt::Unable));
+    cluster.sees(
+        2,
+        &name,
+        CheckResult::Inconclusive(InconclusiveReason::Unable),
+    );
     cluster.run(4);
     let key = unable_key("n2", &name);
     assert!(cluster.store(0).get(&key).is_some());

@@ -3,8 +3,8 @@
 
 use super::*;
 use crate::cluster::{
-    Ask, Inquire, Manifest, Section, Streak, Tell, VoteReply, Watermark, definition_key, gone_key,
-    manifest_key, origins_key, pack, status_key, unable_key,
+    Manifest, Section, StatsRequest, StatsResponse, Streak, VoteReply, VoteRequest, Watermark,
+    definition_key, gone_key, manifest_key, origins_key, pack, status_key, unable_key,
 };
 use crate::status::Status;
 use crate::status_entry::StatusEntry;
@@ -38,7 +38,7 @@ fn section(rng: &mut Rng, cluster: &TestCluster) -> Section {
             let known = cluster.file.iter().find(|d| d.name == target);
             let sum = known.map_or(1, |d| base::hash64(&crate::definition::encode(d)));
             let vote_round = number(rng);
-            Section::Ask(Ask {
+            Section::VoteRequest(VoteRequest {
                 vote_round,
                 target,
                 sum,
@@ -46,7 +46,7 @@ fn section(rng: &mut Rng, cluster: &TestCluster) -> Section {
         }
         1 => Section::VoteReply(VoteReply {
             vote_round: number(rng),
-            finding: REFUSED,
+            result: REFUSED,
             members: small(rng),
         }),
         2 => Section::Streak(Streak {
@@ -61,7 +61,7 @@ fn section(rng: &mut Rng, cluster: &TestCluster) -> Section {
                 .map(|_| Watermark {
                     owner: NodeId(rng.below(4)),
                     interval: Duration::from_millis(number(rng)),
-                    basis: crate::fleet::Basis::Settled,
+                    basis: crate::cluster_view::Basis::Settled,
                     age: Duration::from_millis(number(rng) % 1_000_000),
                     sum: number(rng),
                     version: Version {
@@ -72,13 +72,13 @@ fn section(rng: &mut Rng, cluster: &TestCluster) -> Section {
                 })
                 .collect(),
         ),
-        5 => Section::Inquire(Inquire {
+        5 => Section::StatsRequest(StatsRequest {
             number: number(rng),
             target: name(rng),
         }),
-        _ => Section::Tell(Tell {
+        _ => Section::StatsResponse(StatsResponse {
             number: number(rng),
-            account: Some(vec![1, 2, 3]),
+            owner_stats: Some(vec![1, 2, 3]),
         }),
     }
 }
@@ -167,7 +167,7 @@ fn run_scenario(seed: u64) {
             let of = format!("t{}", rng.below(6));
             let at = usize::try_from(rng.below(3)).expect("one of three");
             let passes = rng.chance(50);
-            cluster.sees(at, &of, if passes { Finding::Passed } else { REFUSED });
+            cluster.sees(at, &of, if passes { CheckResult::Passed } else { REFUSED });
         }
         cluster.run_ms(rng.below(400));
     }

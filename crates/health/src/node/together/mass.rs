@@ -23,13 +23,17 @@ fn half_of_all_targets_fail_at_once_and_all_go_down_and_recover() {
     let mut cluster = TestCluster::new(3, 1_200);
     cluster.run(15);
     assert_eq!(counts(&cluster, 0), (1_200, 0, 0));
-    let before: u64 = (0..3).map(|at| cluster.node(at).tally().opinions).sum();
+    let before: u64 = (0..3)
+        .map(|at| cluster.node(at).totals().confirmation_probes)
+        .sum();
     fail(&mut cluster, 2, 3);
     cluster.run(14);
     for at in 0..3 {
         assert_eq!(counts(&cluster, at), (600, 600, 0), "node {at}");
     }
-    let after: u64 = (0..3).map(|at| cluster.node(at).tally().opinions).sum();
+    let after: u64 = (0..3)
+        .map(|at| cluster.node(at).totals().confirmation_probes)
+        .sum();
     let given = after - before;
     assert!(given <= 600 * 2, "{given} confirmation probes");
     let events = &cluster.hosts[0].events;
@@ -50,7 +54,7 @@ fn late_votes_do_not_double_the_writes_of_a_mass_outage() {
     cluster.run(15);
     let writes = |cluster: &TestCluster| -> u64 {
         let versions = (0..3).map(|at| cluster.node(at).shared.cluster.store.version());
-        versions.map(|it| it.seq).sum()
+        versions.flatten().map(|it| it.seq).sum()
     };
     let before = writes(&cluster);
     fail(&mut cluster, 2, 3);

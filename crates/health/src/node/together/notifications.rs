@@ -3,7 +3,7 @@
 use super::*;
 use crate::alerts::{Act, Plan, Sink};
 
-const SILENT: Finding = Finding::Failed(Reason::Timeout(Phase::Connect));
+const SILENT: CheckResult = CheckResult::Failed(Reason::Timeout(Phase::Connect));
 
 /// A cluster in which only the nodes in `with_sink` have a sink.
 fn new_cluster(hosts: usize, targets: usize, with_sink: &[usize]) -> TestCluster {
@@ -49,7 +49,7 @@ fn only_nodes_that_have_the_sink_send_its_notifications() {
         cluster.run(8);
         let begins = summary(Act::Begins, "t1");
         assert_eq!(sent(&mut cluster), [begins], "without n{without_sink}");
-        cluster.all_see("t1", Finding::Passed);
+        cluster.all_see("t1", CheckResult::Passed);
         cluster.run(8);
         let ends = summary(Act::Ends, "t1");
         assert_eq!(sent(&mut cluster), [ends], "without n{without_sink}");
@@ -80,7 +80,7 @@ fn forty_simultaneous_outages_across_five_nodes_cause_one_alert_and_one_recovery
     let summary: Vec<(Act, usize)> = sent(&mut cluster).iter().map(|m| (m.0, m.1)).collect();
     assert_eq!(summary, [(Act::Begins, 40)]);
     for i in 0..40 {
-        cluster.all_see(&format!("t{i}"), Finding::Passed);
+        cluster.all_see(&format!("t{i}"), CheckResult::Passed);
     }
     cluster.run(20);
     let summary: Vec<(Act, usize)> = sent(&mut cluster).iter().map(|m| (m.0, m.1)).collect();
@@ -94,7 +94,7 @@ fn a_node_that_reaches_no_target_causes_one_alert_and_one_recovery() {
     (0..targets).for_each(|i| cluster.sees(0, &format!("t{i}"), SILENT));
     cluster.run(50);
     assert_eq!(sent(&mut cluster), [summary(Act::Begins, "n0")]);
-    (0..targets).for_each(|i| cluster.sees(0, &format!("t{i}"), Finding::Passed));
+    (0..targets).for_each(|i| cluster.sees(0, &format!("t{i}"), CheckResult::Passed));
     cluster.run(60);
     assert_eq!(sent(&mut cluster), [summary(Act::Ends, "n0")]);
 }
@@ -131,8 +131,8 @@ fn restarted_nodes_do_not_send_a_recovery_for_a_node_that_is_still_dead() {
 #[test]
 fn flapping_is_neither_repeated_nor_resolved_across_restarts_and_takeovers() {
     let mut cluster = new_cluster(3, 6, &[]);
-    for finding in [REFUSED, Finding::Passed].repeat(3) {
-        cluster.all_see("t1", finding);
+    for result in [REFUSED, CheckResult::Passed].repeat(3) {
+        cluster.all_see("t1", result);
         cluster.run(8);
     }
     (0..3).for_each(|at| add_sink(&mut cluster, at));

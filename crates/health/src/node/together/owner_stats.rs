@@ -1,14 +1,14 @@
 //! Requests for owner statistics, which a node forwards to the target's owner.
 
 use super::*;
-use crate::cluster::{Inquire, Section, Tell, WIRE, pack};
+use crate::cluster::{Section, StatsRequest, StatsResponse, WIRE, pack};
 
 impl TestCluster {
     /// Requests a target's statistics on one node. Returns the latency and the response.
-    fn account(&mut self, at: usize, name: &str) -> (Duration, Result<Account, Missing>) {
+    fn owner_stats(&mut self, at: usize, name: &str) -> (Duration, Result<OwnerStats, Missing>) {
         let request = Request(1_000 + self.hosts[at].stats.len() as u64);
         let from = self.now();
-        self.handle(at, Input::Inquire(request, name.into()));
+        self.handle(at, Input::StatsRequest(request, name.into()));
         while self.hosts[at].stats.last().is_none_or(|t| t.1 != request) {
             assert!(
                 self.now().since(from) < Duration::from_secs(5),
@@ -45,15 +45,15 @@ fn every_node_returns_the_owners_statistics_for_every_target() {
     for i in 0..12 {
         let name = format!("t{i}");
         let owner = cluster.owner_host(&name);
-        let found = cluster.findings(owner, &name).recent;
+        let found = cluster.results(owner, &name).recent;
         assert!(found.len() > 3, "{name}");
         for at in 0..3 {
-            let (took, stats) = cluster.account(at, &name);
+            let (took, stats) = cluster.owner_stats(at, &name);
             let stats = stats.unwrap_or_else(|why| panic!("{name} on n{at}: {why:?}"));
             assert!(took <= Duration::from_millis(3), "{took:?}");
             assert_eq!(*stats.by, *format!("n{owner}"));
-            let common = found.len().min(stats.findings.recent.len());
-            assert_eq!(stats.findings.recent[..common], found[..common]);
+            let common = found.len().min(stats.results.recent.len());
+            assert_eq!(stats.results.recent[..common], found[..common]);
             let explanation = stats.explanation;
             assert_eq!(explanation.state, State::Up);
             let due = explanation.next_due.expect("it is checked");
@@ -88,7 +88,7 @@ fn the_failure_count_of_a_pending_verdict_is_available_on_other_nodes() {
     let owner = cluster.owner_host("t1");
     cluster.sees(owner, "t1", REFUSED);
     cluster.run_ms(1_500);
-    let (_, stats) = cluster.account((owner + 1) % 3, "t1");
+    let (_, stats) = cluster.owner_stats((owner + 1) % 3, "t1");
     let failures = stats.expect("its owner answers").explanation.failures;
     assert!((1..=2).contains(&failures), "{failures}");
 }
@@ -100,16 +100,16 @@ fn a_stats_request_to_a_dead_owner_times_out_and_later_ones_reach_its_successor(
     let owner = cluster.owner_host("t0");
     let reader = (owner + 1) % 3;
     cluster.kill(owner);
-    let (took, stats) = cluster.account(reader, "t0");
+    let (took, stats) = cluster.owner_stats(reader, "t0");
     let silent = Missing::Silent(format!("n{owner}").into());
     assert_eq!(stats, Err(silent));
     assert!(took >= Duration::from_millis(500) && took < Duration::from_millis(520));
     cluster.run(12);
     let successor = cluster.owner(reader, "t0");
-    let (_, stats) = cluster.account(reader, "t0");
+    let (_, stats) = cluster.owner_stats(reader, "t0");
     let stats = stats.expect("the successor answers");
     assert_eq!(*stats.by, *successor);
-    assert!(!stats.findings.recent.is_empty());
+    assert!(!stats.results.recent.is_empty());
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn a_lost_stats_request_is_retried_before_the_timeout() {
         .find(|n| cluster.owner_host(n) == 0);
     let name = name.expect("it owns a target");
     cluster.isolate(0);
-    cluster.handle(1, Input::Inquire(Request(5), name.as_str().into()));
+    cluster.handle(1, Input::StatsRequest(Request(5), name.as_str().into()));
     cluster.run_ms(200);
     assert!(cluster.hosts[1].stats.is_empty());
     cluster.heal();
@@ -137,25 +137,32 @@ fn a_node_that_does_not_own_the_target_responds_without_statistics() {
     let owner = cluster.owner_host("t0");
     let (one, other) = ((owner + 1) % 3, (owner + 2) % 3);
     for target in ["t0", "nowhere"] {
-        let inquire = Inquire {
+        let stats_request = StatsRequest {
             number: 7,
             target: target.into(),
         };
-        cluster.inject(one, other, &Section::Inquire(inquire));
+        cluster.inject(one, other, &Section::StatsRequest(stats_request));
     }
     cluster.run_ms(5);
     // No request on `one` is waiting for these responses.
-    assert_eq!(cluster.node(one).dropped().accounts, 2);
-    let (_, stats) = cluster.account(one, "nowhere");
+    assert_eq!(cluster.node(one).dropped().all_stats, 2);
+    let (_, stats) = cluster.owner_stats(one, "nowhere");
     assert_eq!(stats, Err(Missing::NoTarget));
     // The owner has just handed the target over, and the requesting node does not know yet.
     let owner_name = format!("n{owner}");
     cluster.hosts[owner].ignores_stats_requests = true;
-    cluster.handle(one, Input::Inquire(Request(9), "t0".into()));
+    cluster.handle(one, Input::StatsRequest(Request(9), "t0".into()));
     let waiting = &cluster.node(one).stats;
     let number = waiting.numbers()[0];
-    let account = None;
-    cluster.inject(owner, one, &Section::Tell(Tell { number, account }));
+    let owner_stats = None;
+    cluster.inject(
+        owner,
+        one,
+        &Section::StatsResponse(StatsResponse {
+            number,
+            owner_stats,
+        }),
+    );
     let stats = &cluster.hosts[one].stats.last().expect("it has responded").2;
     assert_eq!(*stats, Err(Missing::Disowned(owner_name.as_str().into())));
 }
@@ -167,20 +174,27 @@ fn an_unsolicited_or_malformed_stats_response_is_dropped_and_counted() {
     let owner = cluster.owner_host("t0");
     let (reader, other) = ((owner + 1) % 3, (owner + 2) % 3);
     cluster.hosts[owner].ignores_stats_requests = true;
-    cluster.handle(reader, Input::Inquire(Request(9), "t0".into()));
+    cluster.handle(reader, Input::StatsRequest(Request(9), "t0".into()));
     let waiting = &cluster.node(reader).stats;
     let number = waiting.numbers()[0];
-    let forged = crate::account::tests::account().encode(cluster.now());
+    let forged = crate::owner_stats::tests::owner_stats().encode(cluster.now());
     let broken = forged[..forged.len() - 1].to_vec();
-    for (from, number, account) in [
+    for (from, number, owner_stats) in [
         (other, number, &forged),
         (owner, number + 1, &forged),
         (owner, number, &broken),
     ] {
-        let account = Some(account.clone());
-        cluster.inject(from, reader, &Section::Tell(Tell { number, account }));
+        let owner_stats = Some(owner_stats.clone());
+        cluster.inject(
+            from,
+            reader,
+            &Section::StatsResponse(StatsResponse {
+                number,
+                owner_stats,
+            }),
+        );
     }
-    assert_eq!(cluster.node(reader).dropped().accounts, 3);
+    assert_eq!(cluster.node(reader).dropped().all_stats, 3);
     cluster.run_ms(600);
     let stats = &cluster.hosts[reader].stats[0].2;
     assert!(matches!(stats, Err(Missing::Silent(_))), "{stats:?}");
@@ -197,11 +211,11 @@ fn stats_requests_over_the_limit_are_rejected_and_the_pending_ones_time_out() {
     cluster.kill(0);
     let from = cluster.now();
     for n in 0..1_500 {
-        cluster.handle(1, Input::Inquire(Request(n), Arc::clone(&name)));
+        cluster.handle(1, Input::StatsRequest(Request(n), Arc::clone(&name)));
     }
     let refused = cluster.hosts[1].stats.len();
     assert_eq!(refused, 1_500 - 1_024);
-    assert_eq!(cluster.node(1).dropped().inquiries, refused as u64);
+    assert_eq!(cluster.node(1).dropped().stats_queries, refused as u64);
     let all = cluster.hosts[1].stats.iter();
     assert!(all.clone().all(|t| t.2 == Err(Missing::TooMany)));
     cluster.run_ms(600);
@@ -209,7 +223,7 @@ fn stats_requests_over_the_limit_are_rejected_and_the_pending_ones_time_out() {
     let last = cluster.hosts[1].stats.last().expect("many").0;
     assert!(last.since(from) < Duration::from_millis(520));
     // A new request is accepted again.
-    cluster.handle(1, Input::Inquire(Request(9_999), name));
+    cluster.handle(1, Input::StatsRequest(Request(9_999), name));
     assert_eq!(cluster.hosts[1].stats.len(), 1_500);
 }
 
@@ -219,31 +233,42 @@ fn stats_requests_from_a_peer_are_rate_limited() {
     cluster.run(10);
     for number in 0..3_000 {
         let target = "t0".into();
-        cluster.inject(1, 0, &Section::Inquire(Inquire { number, target }));
+        cluster.inject(
+            1,
+            0,
+            &Section::StatsRequest(StatsRequest { number, target }),
+        );
     }
-    assert_eq!(cluster.node(0).dropped().inquiries, 1_000);
+    assert_eq!(cluster.node(0).dropped().stats_queries, 1_000);
     cluster.run(2);
-    let before = cluster.node(0).dropped().inquiries;
+    let before = cluster.node(0).dropped().stats_queries;
     let target = "t0".into();
-    cluster.inject(1, 0, &Section::Inquire(Inquire { number: 1, target }));
-    assert_eq!(cluster.node(0).dropped().inquiries, before);
+    cluster.inject(
+        1,
+        0,
+        &Section::StatsRequest(StatsRequest { number: 1, target }),
+    );
+    assert_eq!(cluster.node(0).dropped().stats_queries, before);
 }
 
 #[test]
 fn a_stats_response_that_is_too_long_for_a_datagram_uses_a_stream() {
     let mut cluster = TestCluster::new(2, 4);
     cluster.run(10);
-    let mut long = crate::account::tests::account().findings;
+    let mut long = crate::owner_stats::tests::owner_stats().results;
     long.detail = Some("x".repeat(2_000).into());
     long.recent = long.recent.repeat(16);
-    for (findings, way) in [(long, Way::Stream), (Findings::default(), Way::Datagram)] {
-        let inquiry = crate::input::Inquiry {
+    for (results, way) in [
+        (long, Way::Stream),
+        (RecentResults::default(), Way::Datagram),
+    ] {
+        let query = crate::input::StatsQuery {
             slot: Slot(0),
-            asker: crate::input::Asker::There(NodeId(2), 5),
+            requester: crate::input::Requester::There(NodeId(2), 5),
         };
         let now = cluster.now();
         let node = cluster.node_mut(0);
-        node.handle(now, Input::Tell(inquiry, Box::new(findings)));
+        node.handle(now, Input::RecentResults(query, Box::new(results)));
         let sent = std::iter::from_fn(|| node.poll()).filter_map(|output| match output {
             Output::Send(_, way, bytes) => Some((way, bytes.len())),
             _ => None,
@@ -262,16 +287,16 @@ fn a_standalone_node_serves_stats_requests_itself() {
     node.handle(Time(2), Input::WallClock(Wall(1)));
     node.handle(Time(3), Input::Load(vec![target("web", 0)].into()));
     while node.poll().is_some() {}
-    node.handle(Time(4), Input::Inquire(Request(1), "web".into()));
+    node.handle(Time(4), Input::StatsRequest(Request(1), "web".into()));
     let asked = std::iter::from_fn(|| node.poll()).find_map(|output| match output {
-        Output::Inquired(inquiry, slot) => Some((inquiry, slot)),
+        Output::RecentResultsWanted(query, slot) => Some((query, slot)),
         _ => None,
     });
-    let (inquiry, slot) = asked.expect("the agent is queried for recent results");
+    let (query, slot) = asked.expect("the agent is queried for recent results");
     assert_eq!(slot, Slot(0));
-    node.handle(Time(5), Input::Tell(inquiry, Box::default()));
+    node.handle(Time(5), Input::RecentResults(query, Box::default()));
     let stats = std::iter::from_fn(|| node.poll())
-        .any(|output| matches!(output, Output::Told(Request(1), Ok(_))));
+        .any(|output| matches!(output, Output::StatsResponse(Request(1), Ok(_))));
     assert!(stats);
 }
 
@@ -282,8 +307,15 @@ fn the_cluster_view_shows_which_members_accused_a_dead_node() {
     cluster.kill(2);
     cluster.run(12);
     for at in 0..2 {
-        let fleet = cluster.node(at).view().fleet().expect("a cluster's view");
-        let accusers = fleet.accusations.iter().filter(|a| &*a.member == "n2");
+        let cluster_view = cluster
+            .node(at)
+            .view()
+            .cluster_view()
+            .expect("a cluster's view");
+        let accusers = cluster_view
+            .accusations
+            .iter()
+            .filter(|a| &*a.member == "n2");
         let accusers: BTreeSet<&str> = accusers.map(|a| &*a.by).collect();
         assert!(accusers.contains("n0") || accusers.contains("n1"), "n{at}");
     }

@@ -2,9 +2,9 @@
 //! requests the missing votes when its peer returns.
 
 use super::*;
-use crate::cluster::Notice;
+use crate::cluster::LogEvent;
 
-const SILENT: Finding = Finding::Failed(Reason::Timeout(Phase::Connect));
+const SILENT: CheckResult = CheckResult::Failed(Reason::Timeout(Phase::Connect));
 
 /// The node whose single vote made a target down.
 fn sole_voter(cluster: &TestCluster, at: usize, name: &str) -> Option<String> {
@@ -38,7 +38,7 @@ fn the_survivor_of_a_pair_reports_outages_also_after_a_restart() {
     cluster.run(6);
     assert_eq!(cluster.state(0, "t1"), (State::Down, 2));
     assert_eq!(cluster.state(0, "t2"), (State::Down, 2));
-    cluster.all_see("t2", Finding::Passed);
+    cluster.all_see("t2", CheckResult::Passed);
     cluster.run(4);
     assert_eq!(cluster.state(0, "t2"), (State::Up, 3));
 }
@@ -66,7 +66,7 @@ fn the_survivor_counts_timeouts_only_while_another_target_responds() {
     for name in ["t0", "t1", "t2"] {
         assert_eq!(cluster.state(0, name), (State::Up, 1), "{name}");
     }
-    cluster.all_see("t0", Finding::Passed);
+    cluster.all_see("t0", CheckResult::Passed);
     cluster.run(6);
     let states = ["t0", "t1", "t2"].map(|name| cluster.state(0, name).0);
     assert_eq!(states, [State::Up, State::Down, State::Down]);
@@ -102,8 +102,8 @@ fn one_of_three_nodes_cannot_confirm_an_outage_and_logs_the_missing_members() {
     let row = cluster.node(0).view().get("t1").expect("it is defined");
     assert!(row.is_unconfirmed() && row.is_outage());
     let names = ["n1".into(), "n2".into()];
-    let is_logged = |notice: &Notice| matches!(notice, Notice::Lacking { members: 3, silent, unmet: 0 } if **silent == names);
-    assert!(cluster.hosts[0].notices.iter().any(is_logged));
+    let is_logged = |log_event: &LogEvent| matches!(log_event, LogEvent::QuorumMissing { members: 3, silent, unmet: 0 } if **silent == names);
+    assert!(cluster.hosts[0].log_events.iter().any(is_logged));
     for name in ["n1", "n2"] {
         cluster.handle(0, Input::Forget(Request(1), name.into()));
     }

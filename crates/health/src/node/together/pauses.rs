@@ -79,7 +79,7 @@ fn a_pause_survives_its_node_a_reload_and_a_restart_of_all_nodes() {
     assert_paused(&mut cluster, &["a1"]);
     cluster.boot(0);
     Arc::make_mut(&mut cluster.file[0]).confirm = 1;
-    (0..3).for_each(|at| cluster.reload(at, crate::file::Cause::Asked));
+    (0..3).for_each(|at| cluster.reload(at, crate::file::Cause::Requested));
     cluster.run(10);
     let before = cluster.state(0, "a1");
     (0..3).for_each(|at| cluster.kill(at));

@@ -45,8 +45,12 @@ fn pods(
 
 /// The live members, and all that count.
 fn members(cluster: &TestCluster, at: usize) -> (usize, usize) {
-    let fleet = cluster.node(at).view().fleet().expect("a cluster's view");
-    fleet.seen_of_known()
+    let cluster_view = cluster
+        .node(at)
+        .view()
+        .cluster_view()
+        .expect("a cluster's view");
+    cluster_view.seen_of_known()
 }
 
 /// Only the running nodes are members, and they confirm an outage.

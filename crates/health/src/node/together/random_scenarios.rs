@@ -81,10 +81,10 @@ impl Scenario {
             10 => cluster.handle(at, Input::Drain(Request(3))),
             _ => {
                 let passes = rng.chance(60);
-                let finding = if passes { Finding::Passed } else { REFUSED };
+                let result = if passes { CheckResult::Passed } else { REFUSED };
                 match rng.chance(50) {
-                    true => cluster.all_see(&name, finding),
-                    false => cluster.sees(at, &name, finding),
+                    true => cluster.all_see(&name, result),
+                    false => cluster.sees(at, &name, result),
                 }
             }
         }

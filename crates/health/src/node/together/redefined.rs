@@ -1,7 +1,7 @@
 //! Definitions that change while checks, votes or writes for the old one are in progress.
 
 use super::*;
-use crate::cluster::Notice;
+use crate::cluster::LogEvent;
 
 /// The file with one target changed.
 fn with(
@@ -46,7 +46,7 @@ fn a_check_that_ends_after_its_target_was_paused_does_not_block_the_watermark() 
     let mut cluster = TestCluster::new(1, 3);
     cluster.run(8);
     // One target never gets a conclusive result, so it becomes an exception to the watermark.
-    cluster.sees(0, "t1", Finding::Inconclusive(Doubt::Late));
+    cluster.sees(0, "t1", CheckResult::Inconclusive(InconclusiveReason::Late));
     cluster.run(8);
     cluster.probe_ms = 50;
     run_to_a_check(&mut cluster, 0, "t0");
@@ -55,7 +55,7 @@ fn a_check_that_ends_after_its_target_was_paused_does_not_block_the_watermark() 
     let paused = with(&cluster, "t2", |d| d.paused = true);
     load(&mut cluster, 0, paused);
     cluster.run(8);
-    cluster.sees(0, "t1", Finding::Passed);
+    cluster.sees(0, "t1", CheckResult::Passed);
     cluster.run(8);
     let view = cluster.node(0).view();
     let row = view.get("t1").expect("it is defined");
@@ -71,10 +71,14 @@ fn a_yielded_target_is_taken_back_when_it_is_redefined_or_the_config_is_reloaded
         let mut cluster = TestCluster::new(3, 6);
         cluster.run(10);
         let owner = cluster.owner_host("t5");
-        cluster.sees(owner, "t5", Finding::Inconclusive(Doubt::Unable));
+        cluster.sees(
+            owner,
+            "t5",
+            CheckResult::Inconclusive(InconclusiveReason::Unable),
+        );
         cluster.run(10);
         assert_ne!(cluster.owner_host("t5"), owner);
-        cluster.sees(owner, "t5", Finding::Passed);
+        cluster.sees(owner, "t5", CheckResult::Passed);
         let mut file = cluster.file.clone();
         if step == "change" {
             file = with(&cluster, "t5", raise_rise);
@@ -112,9 +116,9 @@ fn a_second_reload_takes_effect_everywhere_although_the_first_is_not_on_disk_yet
 
 /// The numbers of the vote rounds that a host has opened.
 fn vote_rounds(cluster: &TestCluster, at: usize) -> Vec<u64> {
-    let notices = cluster.hosts[at].notices.iter();
-    let asked = notices.filter_map(|notice| match notice {
-        Notice::Asked { vote_round, .. } => Some(*vote_round),
+    let log_events = cluster.hosts[at].log_events.iter();
+    let asked = log_events.filter_map(|log_event| match log_event {
+        LogEvent::VotesRequested { vote_round, .. } => Some(*vote_round),
         _ => None,
     });
     asked.collect()
@@ -127,11 +131,11 @@ fn vote_round_numbers_are_not_reused_after_a_restart() {
     cluster.run(10);
     let mut boots = Vec::new();
     for _ in 0..2 {
-        cluster.hosts[0].notices.clear();
+        cluster.hosts[0].log_events.clear();
         (0..12).for_each(|i| cluster.sees(0, &format!("t{i}"), REFUSED));
         cluster.run(6);
         boots.push(vote_rounds(&cluster, 0));
-        (0..12).for_each(|i| cluster.sees(0, &format!("t{i}"), Finding::Passed));
+        (0..12).for_each(|i| cluster.sees(0, &format!("t{i}"), CheckResult::Passed));
         cluster.kill(0);
         cluster.boot(0);
         cluster.run(6);
@@ -182,7 +186,7 @@ fn votes_on_an_old_definition_do_not_count_for_the_new_one() {
         let changed = with(&cluster, "t1", change);
         load(&mut cluster, owner, changed);
         cluster.run_ms(1_000);
-        cluster.all_see("t1", Finding::Passed);
+        cluster.all_see("t1", CheckResult::Passed);
         cluster.probe_ms = 2;
         cluster.run(10);
         for host in &cluster.hosts {
@@ -211,7 +215,7 @@ fn a_recreated_target_does_not_show_the_status_of_the_deleted_one() {
     cluster.heal();
     cluster.run(10);
     assert!((0..3).all(|at| cluster.node(at).view().get("new").is_none()));
-    cluster.sees(owner, "new", Finding::Passed);
+    cluster.sees(owner, "new", CheckResult::Passed);
     cluster.handle(others[0], Input::Put(Request(3), target("new", 2)));
     cluster.run(5);
     for at in 0..3 {
@@ -235,9 +239,9 @@ fn the_watermark_of_an_unused_interval_is_not_logged_as_late() {
         cluster.run(30);
     }
     for host in &cluster.hosts {
-        let notices = host.notices.iter();
-        let late: Vec<_> = notices
-            .filter(|n| matches!(n, Notice::WatermarkLate { is_late: true, .. }))
+        let log_events = host.log_events.iter();
+        let late: Vec<_> = log_events
+            .filter(|n| matches!(n, LogEvent::WatermarkLate { is_late: true, .. }))
             .collect();
         assert!(late.is_empty(), "{late:?}");
     }

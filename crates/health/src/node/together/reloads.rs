@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::Cause;
-use crate::cluster::Notice;
+use crate::cluster::LogEvent;
 
 type File = Vec<Arc<Definition>>;
 
@@ -62,17 +62,17 @@ fn settles_on(cluster: &mut TestCluster, file: &File, case: &str) {
     for at in cluster.running() {
         assert!(shows(cluster, at, file.clone()), "{case}: n{at}");
         assert_eq!(cluster.state(at, "t30"), (State::Up, 1), "{case}: n{at}");
-        let is_partial = |it: &Notice| {
+        let is_partial = |it: &LogEvent| {
             matches!(
                 it,
-                Notice::Revision {
+                LogEvent::Revision {
                     complete: false,
                     ..
                 }
             )
         };
         assert!(
-            !cluster.hosts[at].notices.iter().any(is_partial),
+            !cluster.hosts[at].log_events.iter().any(is_partial),
             "{case}: n{at}"
         );
     }
@@ -220,7 +220,7 @@ fn the_api_cannot_define_a_target_that_a_running_reload_is_about_to_define() {
     for hosts in [1, 3] {
         let mut cluster = new_cluster(hosts);
         cluster.file = new();
-        cluster.reload(0, Cause::Asked);
+        cluster.reload(0, Cause::Requested);
         cluster.handle(0, Input::Put(Request(1), target("t89", 0)));
         cluster.handle(0, Input::Put(Request(2), target("u", 0)));
         settles_on(&mut cluster, &[new(), vec![target("u", 0)]].concat(), "api");

@@ -1,7 +1,7 @@
 //! Config revisions that several nodes write concurrently, before they have met.
 
 use super::*;
-use crate::cluster::{Notice, definition_key, sum_of};
+use crate::cluster::{LogEvent, definition_key, sum_of};
 
 /// Fails if each definition that arrives after its revision logs that revision again.
 #[test]
@@ -16,9 +16,9 @@ fn a_revision_that_several_nodes_write_at_once_is_logged_once_by_each() {
         cluster.heal();
         cluster.run(20);
         for host in &cluster.hosts {
-            let logged = host.notices.iter();
+            let logged = host.log_events.iter();
             let logged: Vec<_> = logged
-                .filter(|n| matches!(n, Notice::Revision { .. }))
+                .filter(|n| matches!(n, LogEvent::Revision { .. }))
                 .collect();
             let is_new = logged.windows(2).all(|pair| pair[0] != pair[1]);
             assert!(is_new, "{split_ms} ms: {logged:?}");

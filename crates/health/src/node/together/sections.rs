@@ -23,7 +23,7 @@ fn new_cluster(files: [&str; 3]) -> TestCluster {
 
 fn reload(cluster: &mut TestCluster, at: usize, file: &str) {
     write(&mut cluster.hosts[at], file);
-    cluster.reload(at, Cause::Asked);
+    cluster.reload(at, Cause::Requested);
     cluster.run(3);
 }
 
@@ -56,7 +56,7 @@ fn the_later_reload_applies_everywhere_and_an_old_file_changes_nothing() {
     reload(&mut cluster, 1, "a=3");
     reload(&mut cluster, 2, "b=1 a=1");
     assert_applies(&cluster, "a=3");
-    let members = &cluster.node(0).view().fleet().unwrap().members;
+    let members = &cluster.node(0).view().cluster_view().unwrap().members;
     assert_eq!(
         Vec::from_iter(members.iter().map(|member| member.file)),
         [false, true, false].map(Some)

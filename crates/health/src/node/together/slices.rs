@@ -1,7 +1,7 @@
 //! No turn of the scheduler handles all targets.
 
 use super::*;
-use crate::fleet::Basis;
+use crate::cluster_view::Basis;
 
 /// Nodes with slices of 2 targets, whose scans therefore visit 64 per tick. A verdict takes 30
 /// failures.
@@ -29,10 +29,11 @@ fn sliced_scans_keep_healthy_targets_fresh_while_verdicts_are_pending() {
         cluster.run(20);
         for at in 0..2 {
             let (node, view) = (cluster.node(at), cluster.node(at).view());
-            let fleet = view.cluster().unwrap();
+            let cluster_view = view.cluster().unwrap();
             for name in (failing..400).map(|i| format!("t{i}")) {
                 let row = view.get(&name).unwrap();
-                let covered = fleet.covered(view.owned(row.slot), &name, row.pace().0, basis);
+                let covered =
+                    cluster_view.covered(view.owned(row.slot), &name, row.pace().0, basis);
                 let age = covered.map(|at| at.age(cluster.now()));
                 assert!(!view.is_stale(row, age), "{failing}: {name} on n{at}");
             }

@@ -1,7 +1,7 @@
 //! Status page notices across crashes, partitions and wrong clocks.
 
 use super::*;
-use crate::announcement::{Change, Progress, Update};
+use crate::notice::{Change, Progress, Update};
 
 const YEAR_MS: i64 = 365 * 86_400_000;
 
@@ -14,7 +14,7 @@ fn new_cluster(skews_ms: [i64; 3]) -> TestCluster {
 
 /// Applies a change, and runs until the response arrives.
 fn change(cluster: &mut TestCluster, at: usize, change: Change) -> Answer {
-    cluster.handle(at, Input::Announce(Request(1), change));
+    cluster.handle(at, Input::ChangeNotice(Request(1), change));
     for _ in 0..4_000 {
         if let Some((_, answer)) = cluster.hosts[at].replies.pop() {
             return answer;
@@ -38,7 +38,7 @@ fn post(cluster: &mut TestCluster, at: usize, id: u64, progress: Progress) -> An
 }
 
 fn shown(cluster: &TestCluster, at: usize) -> String {
-    let all = cluster.node(at).view().announcements.iter();
+    let all = cluster.node(at).view().notices.iter();
     all.map(|one| {
         let texts = Vec::from_iter(one.updates().iter().map(|u| &*u.text)).join(" ");
         let (services, state) = (one.services().join(","), one.latest().progress.name());
@@ -78,7 +78,7 @@ fn a_notice_is_not_shown_before_it_is_on_disk() {
     let mut cluster = new_cluster([0; 3]);
     cluster.disk(0).latency = Some(Duration::from_secs(1));
     let change = Change::Post("x".into(), Box::default());
-    cluster.handle(0, Input::Announce(Request(1), change));
+    cluster.handle(0, Input::ChangeNotice(Request(1), change));
     cluster.run_ms(900);
     assert_eq!(shown(&cluster, 0), "");
     assert_all_show(&mut cluster, " :  investigating");
@@ -93,10 +93,10 @@ fn updates_from_both_sides_of_a_partition_are_kept_in_order_of_time() {
     post(&mut cluster, 0, 9, Progress::Identified);
     post(&mut cluster, 0, 8, Progress::Monitoring);
     post(&mut cluster, 1, 7, Progress::Resolved);
-    let before = cluster.node(1).view().announcements[0].updated();
+    let before = cluster.node(1).view().notices[0].updated();
     cluster.heal();
     assert_all_show(&mut cluster, "title a,b: 0 9 8 7 resolved");
-    assert!(cluster.node(1).view().announcements[0].updated() > before);
+    assert!(cluster.node(1).view().notices[0].updated() > before);
 }
 
 #[test]

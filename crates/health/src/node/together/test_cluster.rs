@@ -63,7 +63,7 @@ pub(super) struct Agent {
     pub(super) events: Vec<String>,
     pub(super) replies: Vec<(Request, Answer)>,
     pub(super) restored: Vec<(Origin, Vec<crate::input::Event>)>,
-    pub(super) stats: Vec<(Time, Request, Result<Account, Missing>)>,
+    pub(super) stats: Vec<(Time, Request, Result<OwnerStats, Missing>)>,
     /// The history replication messages that it has received, with their senders.
     pub(super) history_messages: Vec<(Arc<str>, Vec<u8>)>,
     /// Its targets are remote, so checks depend on the uplink.
@@ -72,7 +72,7 @@ pub(super) struct Agent {
     pub(super) local: Option<Arc<str>>,
     /// Ignores requests for owner statistics, which a real agent never does.
     pub(super) ignores_stats_requests: bool,
-    pub(super) notices: Vec<crate::cluster::Notice>,
+    pub(super) log_events: Vec<crate::cluster::LogEvent>,
     /// The notifications that it has sent. Every delivery succeeds.
     pub(super) alerts: Vec<alerts::Message>,
     pub(super) has_left: bool,
@@ -99,7 +99,7 @@ pub(super) struct TestCluster {
     pub(super) world: world::World<Process>,
     pub(super) hosts: Vec<Agent>,
     /// The result of each host's checks of a target. Checks without an entry pass.
-    pub(super) seen: BTreeMap<(usize, Arc<str>), Finding>,
+    pub(super) seen: BTreeMap<(usize, Arc<str>), CheckResult>,
     pub(super) probes: Vec<(Time, usize, Arc<str>)>,
     /// How long a probe takes.
     pub(super) probe_ms: u64,
@@ -219,7 +219,7 @@ impl TestCluster {
             .collect();
         self.handle(at, Input::Restored(records));
         self.send_wall_clock(at);
-        self.reload(at, crate::file::Cause::Asked);
+        self.reload(at, crate::file::Cause::Requested);
     }
 
     pub(super) fn reload(&mut self, at: usize, cause: crate::file::Cause) {
@@ -300,7 +300,7 @@ impl TestCluster {
                 );
                 self.probes.push((self.world.now(), at, Arc::clone(&name)));
                 let seen = self.seen.get(&(at, Arc::clone(&name)));
-                let is_silent = seen == Some(&Finding::Failed(Reason::Timeout(Phase::Connect)));
+                let is_silent = seen == Some(&CheckResult::Failed(Reason::Timeout(Phase::Connect)));
                 // A silent target takes as long as the timeout in its definition.
                 let takes = if is_silent { 500 } else { self.probe_ms } * MS;
                 self.reply(takes, at, Reply::Probed(check.slot, check.ticket, name));
@@ -319,13 +319,13 @@ impl TestCluster {
                 agent.events.push(text);
             }
             Output::Answer(request, answer) => agent.replies.push((request, answer)),
-            Output::Inquired(inquiry, slot) if !agent.ignores_stats_requests => {
+            Output::RecentResultsWanted(query, slot) if !agent.ignores_stats_requests => {
                 let name = Arc::clone(agent.names.get(&slot).expect("its owner knows it"));
-                let findings = self.findings(at, &name);
-                self.handle(at, Input::Tell(inquiry, Box::new(findings)));
+                let results = self.results(at, &name);
+                self.handle(at, Input::RecentResults(query, Box::new(results)));
             }
-            Output::Told(request, stats) => {
-                let stats = stats.map(|account| *account);
+            Output::StatsResponse(request, stats) => {
+                let stats = stats.map(|owner_stats| *owner_stats);
                 agent.stats.push((self.world.now(), request, stats));
             }
             Output::Posted(from, bytes) => agent.history_messages.push((from, bytes)),
@@ -335,7 +335,7 @@ impl TestCluster {
                 }
                 self.world.send(host(at), to, way, bytes);
             }
-            Output::Notice(notice) => agent.notices.push(*notice),
+            Output::Log(log_event) => agent.log_events.push(*log_event),
             Output::Alert(message) => {
                 let id = message.id;
                 agent.alerts.push(*message);
@@ -358,8 +358,10 @@ impl TestCluster {
                 let node = self.world.node(host(at)).expect("it runs");
                 agent.loads.push((*diff, node.0.view().len()));
             }
-            Output::Judged(..) | Output::View(_) | Output::Inquired(..) => {}
-            Output::Past(version, events) => agent.restored.push((version.origin, events)),
+            Output::Judged(..) | Output::View(_) | Output::RecentResultsWanted(..) => {}
+            Output::RestoredEvents(version, events) => {
+                agent.restored.push((version.origin, events))
+            }
         }
     }
 
@@ -390,17 +392,17 @@ impl TestCluster {
             }
             Reply::Probed(slot, ticket, name) => {
                 let is_local = self.hosts[at].local.as_ref() == Some(&name);
-                let finding = self
+                let result = self
                     .seen
                     .get(&(at, name))
                     .copied()
-                    .unwrap_or(Finding::Passed);
+                    .unwrap_or(CheckResult::Passed);
                 self.handle(
                     at,
                     Input::Probed(Probed {
                         slot,
                         ticket,
-                        finding,
+                        result,
                         late: Duration::ZERO,
                         timeout: Duration::from_millis(500),
                         local: is_local || !self.hosts[at].is_remote,
@@ -442,26 +444,26 @@ impl TestCluster {
             .expect("names are n and a number")
     }
 
-    pub(super) fn sees(&mut self, at: usize, name: &str, finding: Finding) {
-        self.seen.insert((at, name.into()), finding);
+    pub(super) fn sees(&mut self, at: usize, name: &str, result: CheckResult) {
+        self.seen.insert((at, name.into()), result);
     }
 
-    pub(super) fn all_see(&mut self, name: &str, finding: Finding) {
-        (0..self.hosts.len()).for_each(|at| self.sees(at, name, finding));
+    pub(super) fn all_see(&mut self, name: &str, result: CheckResult) {
+        (0..self.hosts.len()).for_each(|at| self.sees(at, name, result));
     }
 
     /// A host's recent results for a target, as its agent would report them.
-    pub(super) fn findings(&self, at: usize, name: &str) -> Findings {
+    pub(super) fn results(&self, at: usize, name: &str) -> RecentResults {
         let mine = self.probes.iter();
         let mine = mine.filter(|(_, host, of)| *host == at && &**of == name);
-        let record = |(when, ..): &(Time, usize, Arc<str>)| Past {
+        let record = |(when, ..): &(Time, usize, Arc<str>)| CheckRecord {
             at: Wall(i64::try_from(when.0 / MS).expect("a time")),
-            finding: Finding::Passed,
+            result: CheckResult::Passed,
             latency: Duration::from_millis(2),
         };
-        Findings {
+        RecentResults {
             recent: mine.map(record).collect(),
-            ..Findings::default()
+            ..RecentResults::default()
         }
     }
 

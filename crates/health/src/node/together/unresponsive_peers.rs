@@ -12,9 +12,9 @@ fn an_unresponsive_voter_is_replaced_by_another_live_node() {
     let owner = cluster.owner_host("t1");
     cluster.all_see("t1", REFUSED);
     let voters = |cluster: &TestCluster| {
-        let notices = cluster.hosts[owner].notices.iter();
-        let of = notices.filter_map(|notice| match notice {
-            crate::cluster::Notice::Asked { of, .. } => Some(of.clone()),
+        let log_events = cluster.hosts[owner].log_events.iter();
+        let of = log_events.filter_map(|log_event| match log_event {
+            crate::cluster::LogEvent::VotesRequested { of, .. } => Some(of.clone()),
             _ => None,
         });
         of.collect::<Vec<_>>()
@@ -51,10 +51,10 @@ fn an_owner_with_a_slow_disk_never_overwrites_a_newer_status_that_it_has_receive
     }
     cluster.run(15);
     for _ in 0..2 {
-        for finding in [REFUSED, Finding::Passed] {
+        for result in [REFUSED, CheckResult::Passed] {
             [1, 2]
                 .into_iter()
-                .for_each(|at| cluster.sees(at, &name, finding));
+                .for_each(|at| cluster.sees(at, &name, result));
             cluster.run(8);
         }
     }

@@ -1,9 +1,9 @@
 //! Nodes whose checks all time out, because the targets are down or because the uplink is.
 
 use super::*;
-use crate::cluster::Notice;
+use crate::cluster::LogEvent;
 
-const SILENT: Finding = Finding::Failed(Reason::Timeout(Phase::Connect));
+const SILENT: CheckResult = CheckResult::Failed(Reason::Timeout(Phase::Connect));
 
 fn new_cluster(hosts: usize, targets: usize) -> TestCluster {
     let mut cluster = TestCluster::new(hosts, targets);
@@ -22,8 +22,8 @@ fn owned(cluster: &TestCluster, at: usize, host: usize, targets: usize) -> usize
     names.filter(|t| cluster.owner(at, t) == name).count()
 }
 
-fn has_logged(cluster: &TestCluster, at: usize, is_it: impl Fn(&Notice) -> bool) -> bool {
-    cluster.hosts[at].notices.iter().any(is_it)
+fn has_logged(cluster: &TestCluster, at: usize, is_it: impl Fn(&LogEvent) -> bool) -> bool {
+    cluster.hosts[at].log_events.iter().any(is_it)
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn a_node_that_loses_its_uplink_hands_its_targets_over_and_later_takes_them_back
     cluster.run(12);
     assert!(has_logged(&cluster, 0, |n| matches!(
         n,
-        Notice::Uplink { is_lost: true }
+        LogEvent::Uplink { is_lost: true }
     )));
     assert_eq!(owned(&cluster, 1, 0, targets), 0);
     // A real failure is still detected, whichever node owned the target. No other status changes.
@@ -51,11 +51,11 @@ fn a_node_that_loses_its_uplink_hands_its_targets_over_and_later_takes_them_back
         };
         assert_eq!(cluster.state(at, &name), expected, "{name} on n{at}");
     }
-    (0..targets).for_each(|i| cluster.sees(0, &format!("t{i}"), Finding::Passed));
+    (0..targets).for_each(|i| cluster.sees(0, &format!("t{i}"), CheckResult::Passed));
     cluster.run(20);
     assert!(has_logged(&cluster, 0, |n| matches!(
         n,
-        Notice::Uplink { is_lost: false }
+        LogEvent::Uplink { is_lost: false }
     )));
     // The uplink must have worked for a minute first.
     assert_eq!(owned(&cluster, 1, 0, targets), 0);
@@ -78,7 +78,7 @@ fn an_outage_of_all_targets_is_down_on_every_node() {
     }
     assert!(!has_logged(&cluster, 0, |n| matches!(
         n,
-        Notice::Uplink { is_lost: true }
+        LogEvent::Uplink { is_lost: true }
     )));
 }
 
@@ -131,7 +131,7 @@ fn lose_uplink(cluster: &mut TestCluster, at: usize, targets: usize) {
 /// Whether node `at` has logged the loss of its uplink and, as seen by node `by`, owns no target.
 fn has_handed_over_all(cluster: &TestCluster, at: usize, by: usize, targets: usize) -> bool {
     has_logged(cluster, at, |n| {
-        matches!(n, Notice::Uplink { is_lost: true })
+        matches!(n, LogEvent::Uplink { is_lost: true })
     }) && owned(cluster, by, at, targets) == 0
 }
 
@@ -264,7 +264,7 @@ fn timeouts_of_remote_targets_do_not_make_a_local_target_go_down_early() {
     assert_eq!(cluster.state(0, "t4").0, State::Down);
     cluster.all_see("t5", REFUSED);
     cluster.run(1);
-    cluster.all_see("t5", Finding::Passed);
+    cluster.all_see("t5", CheckResult::Passed);
     cluster.run(3);
     assert_eq!(cluster.state(0, "t5"), (State::Up, 1));
 }
@@ -276,7 +276,7 @@ fn nodes_with_a_restored_uplink_take_over_when_the_last_other_node_loses_its_own
     let isolate_briefly = |cluster: &mut TestCluster, at: usize, seconds| {
         all_silent(cluster, at, targets);
         cluster.run(12);
-        (0..targets).for_each(|i| cluster.sees(at, &format!("t{i}"), Finding::Passed));
+        (0..targets).for_each(|i| cluster.sees(at, &format!("t{i}"), CheckResult::Passed));
         cluster.run(seconds);
     };
     for (at, seconds) in [

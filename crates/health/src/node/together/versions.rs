@@ -3,7 +3,7 @@
 use base::Way;
 
 use super::*;
-use crate::cluster::{Notice, WIRE, WIRE_OLDEST};
+use crate::cluster::{LogEvent, WIRE, WIRE_OLDEST};
 use crate::definition::ProbeSpec;
 
 /// The wire versions used between two hosts, in either direction, since the last call.
@@ -59,7 +59,12 @@ fn a_rolling_upgrade_and_a_downgrade_change_no_status() {
         replace(&mut cluster, at, wire);
         for host in 0..3 {
             assert_eq!(
-                cluster.node(host).view().fleet().unwrap().seen_of_known(),
+                cluster
+                    .node(host)
+                    .view()
+                    .cluster_view()
+                    .unwrap()
+                    .seen_of_known(),
                 (3, 3)
             );
             for name in ["t0", "t1", "t2", "t3", "t4", "t5"] {
@@ -71,9 +76,9 @@ fn a_rolling_upgrade_and_a_downgrade_change_no_status() {
             }
         }
     }
-    let logged = cluster.hosts.iter().flat_map(|host| &host.notices);
+    let logged = cluster.hosts.iter().flat_map(|host| &host.log_events);
     let logged: Vec<_> = logged
-        .filter(|n| matches!(n, Notice::TooNew { .. }))
+        .filter(|n| matches!(n, LogEvent::TooNew { .. }))
         .collect();
     assert!(logged.is_empty(), "{logged:?}");
     // Only the few packets that were in flight to a downgraded node are dropped.
@@ -104,12 +109,12 @@ fn packets_of_a_newer_wire_version_are_counted_and_logged() {
         cluster.handle(0, Input::Received(from, Way::Datagram, packet.clone()));
         cluster.run_ms(100);
     }
-    let notices = &cluster.hosts[0].notices;
-    let logged: Vec<_> = notices
+    let log_events = &cluster.hosts[0].log_events;
+    let logged: Vec<_> = log_events
         .iter()
-        .filter(|n| matches!(n, Notice::TooNew { .. }))
+        .filter(|n| matches!(n, LogEvent::TooNew { .. }))
         .collect();
-    let expected = Notice::TooNew {
+    let expected = LogEvent::TooNew {
         from: address(8),
         version: WIRE + 1,
         ours: WIRE,

@@ -52,20 +52,20 @@ fn contested_clears_once_the_owner_passes_also_after_a_restart_or_takeover() {
 
 #[test]
 fn votes_that_arrive_after_the_decision_are_shown_without_a_transition() {
-    let slow = Finding::Failed(Reason::Timeout(Phase::Connect));
-    for (finding, shown) in [
+    let slow = CheckResult::Failed(Reason::Timeout(Phase::Connect));
+    for (result, shown) in [
         (REFUSED, [5, 0, 0]),
         (slow, [5, 0, 0]),
-        (Finding::Passed, [4, 1, 0]),
+        (CheckResult::Passed, [4, 1, 0]),
     ] {
         for voter in 1..5 {
             let mut cluster = TestCluster::with_file(5, vec![target("t0", 4)]);
             cluster.run(10);
             cluster.all_see("t0", REFUSED);
-            cluster.sees((cluster.owner_host("t0") + voter) % 5, "t0", finding);
+            cluster.sees((cluster.owner_host("t0") + voter) % 5, "t0", result);
             cluster.run(6);
             for at in 0..5 {
-                assert_eq!(votes(&cluster, at), shown, "{finding:?}");
+                assert_eq!(votes(&cluster, at), shown, "{result:?}");
                 assert_eq!(cluster.state(at, "t0"), (State::Down, 2));
             }
         }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::definition::Locations;
 
-const UNABLE: Finding = Finding::Inconclusive(Doubt::NameServer);
+const UNABLE: CheckResult = CheckResult::Inconclusive(InconclusiveReason::NameServer);
 
 /// Three nodes, none of which has been able to probe `t0` for ten seconds.
 fn all_unable(defect: Option<Defect>) -> TestCluster {
@@ -43,7 +43,7 @@ fn the_only_node_that_recovers_takes_the_target_and_the_others_stop_trying() {
         let mut cluster = all_unable(None);
         assert_ne!(cluster.owner(0, "t0"), "");
         assert_eq!(checkers(&mut cluster), [0, 1, 2]);
-        cluster.sees(able, "t0", Finding::Passed);
+        cluster.sees(able, "t0", CheckResult::Passed);
         cluster.run(2);
         assert_eq!(cluster.owner_host("t0"), able);
         cluster.run(3);
@@ -55,7 +55,7 @@ fn the_only_node_that_recovers_takes_the_target_and_the_others_stop_trying() {
 fn the_unable_nodes_try_again_when_the_only_able_one_dies_or_drains() {
     for dies in [true, false] {
         let mut cluster = all_unable(None);
-        cluster.sees(2, "t0", Finding::Passed);
+        cluster.sees(2, "t0", CheckResult::Passed);
         cluster.run(6);
         match dies {
             true => cluster.kill(2),
@@ -74,7 +74,7 @@ fn yields_from_before_a_restart_or_a_lost_disk_do_not_stop_the_checks() {
         if loses_disk {
             cluster.disk(1).wipe();
         }
-        cluster.sees(1, "t0", Finding::Passed);
+        cluster.sees(1, "t0", CheckResult::Passed);
         cluster.boot(1);
         cluster.run(10);
         assert_eq!(checkers(&mut cluster), [1], "loses its disk: {loses_disk}");
@@ -119,8 +119,8 @@ fn a_newer_node_keeps_trying_among_older_ones() {
 fn targets_that_no_node_can_probe_are_stale_and_the_others_stay_fresh() {
     let mut cluster = TestCluster::new(2, 200);
     cluster.run(10);
-    for (finding, stale) in [(UNABLE, 180), (Finding::Passed, 0)] {
-        (0..180).for_each(|i| cluster.all_see(&format!("t{i}"), finding));
+    for (result, stale) in [(UNABLE, 180), (CheckResult::Passed, 0)] {
+        (0..180).for_each(|i| cluster.all_see(&format!("t{i}"), result));
         cluster.run(20);
         for (at, i) in (0..2).flat_map(|at| (0..200).map(move |i| (at, i))) {
             let view = cluster.node(at).view();

@@ -4,7 +4,7 @@ use super::*;
 use crate::alerts::{Act, Plan, Sink};
 use crate::definition::{DownIf, Locations, zone_check_name};
 
-const SILENT: Finding = Finding::Failed(Reason::Timeout(Phase::Connect));
+const SILENT: CheckResult = CheckResult::Failed(Reason::Timeout(Phase::Connect));
 const SITES: [&str; 3] = ["ap", "eu", "us"];
 
 fn located(name: &str, from: Locations) -> Arc<Definition> {
@@ -67,9 +67,9 @@ fn sent(cluster: &mut TestCluster) -> Vec<String> {
     sent_by(cluster, 0..cluster.hosts.len())
 }
 
-fn shop_from(cluster: &mut TestCluster, at: usize, finding: Finding) {
+fn shop_from(cluster: &mut TestCluster, at: usize, result: CheckResult) {
     let name = zone_check_name("shop", cluster.hosts[at].zone);
-    cluster.sees(at, &name, finding);
+    cluster.sees(at, &name, result);
 }
 
 fn disconnect_first(cluster: &mut TestCluster) {
@@ -174,7 +174,7 @@ fn a_target_that_becomes_restricted_is_not_checked_during_a_handover() {
     let mut cluster = sites(&SITES, vec![target("printer", 2)]);
     let next = (cluster.owner_host("printer") + 1) % 3;
     cluster.file = vec![only("printer", SITES[next])];
-    (0..3).for_each(|at| cluster.reload(at, crate::file::Cause::Asked));
+    (0..3).for_each(|at| cluster.reload(at, crate::file::Cause::Requested));
     cluster.run_ms(100);
     cluster.probes.clear();
     cluster.run(5);
@@ -201,7 +201,7 @@ fn down_if_decides_whether_a_regional_failure_is_a_warning_or_an_outage() {
         cluster.run(20);
         let text = format!("{kind} shop: down from ap (timeout in connect), up from eu, us");
         assert_eq!(sent(&mut cluster), [text]);
-        shop_from(&mut cluster, 0, Finding::Passed);
+        shop_from(&mut cluster, 0, CheckResult::Passed);
         cluster.run(10);
         assert_eq!(sent(&mut cluster), [format!("end of {kind} shop")]);
         assert_eq!(checkers(&cluster, "shop"), [].into());
@@ -211,9 +211,9 @@ fn down_if_decides_whether_a_regional_failure_is_a_warning_or_an_outage() {
 #[test]
 fn a_full_outage_is_one_notification_and_one_event() {
     let mut cluster = sites(&SITES, shop(DownIf::Majority));
-    for finding in [REFUSED, Finding::Passed] {
+    for result in [REFUSED, CheckResult::Passed] {
         for at in 0..3 {
-            shop_from(&mut cluster, at, finding);
+            shop_from(&mut cluster, at, result);
             cluster.run_ms(400);
         }
         cluster.run(15);
@@ -251,7 +251,7 @@ fn a_site_that_lost_its_uplink_causes_no_alert_when_it_returns() {
         cluster.run(50);
         assert_eq!(sent_by(&mut cluster, 1..3), ["zone ap"]);
         cluster.heal();
-        shop_from(&mut cluster, 0, Finding::Passed);
+        shop_from(&mut cluster, 0, CheckResult::Passed);
         cluster.hosts[0].alerts.clear();
         cluster.run(30);
         let sent = sent(&mut cluster);
@@ -296,8 +296,8 @@ fn a_partial_warning_does_not_outlast_a_pause() {
     cluster.run(12);
     for paused in [true, false] {
         Arc::make_mut(&mut cluster.file[0]).paused = paused;
-        (0..3).for_each(|at| cluster.reload(at, crate::file::Cause::Asked));
-        shop_from(&mut cluster, 0, Finding::Passed);
+        (0..3).for_each(|at| cluster.reload(at, crate::file::Cause::Requested));
+        shop_from(&mut cluster, 0, CheckResult::Passed);
         cluster.run(8);
     }
     assert_eq!(sent(&mut cluster)[1..], ["end of partial shop"]);
@@ -350,7 +350,7 @@ fn each_all_checks_from_every_zone_and_a_removed_target_leaves_no_state() {
     }
     assert!(cluster.probes.iter().all(|(_, at, _)| *at != 0));
     cluster.file.clear();
-    (0..3).for_each(|at| cluster.reload(at, crate::file::Cause::Asked));
+    (0..3).for_each(|at| cluster.reload(at, crate::file::Cause::Requested));
     cluster.run(5);
     assert_eq!(cluster.node(0).view().all_rows().count(), 0);
     assert_eq!(

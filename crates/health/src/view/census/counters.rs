@@ -62,7 +62,7 @@ impl Counters {
             let owner = view.owned(row.slot).three[0];
             shift(self.by_owner.entry(owner).or_default(), step);
         } else {
-            let owner = match view.fleet() {
+            let owner = match view.cluster_view() {
                 Some(_) => view.owners(row.slot).next().map(|name| &**name),
                 None => flags.is_checked_here().then_some(me),
             };
@@ -114,10 +114,14 @@ impl Counters {
             flags: flags.into(),
             targets: self.targets,
         };
-        overview.unowned = match view.fleet() {
+        overview.unowned = match view.cluster_view() {
             None => overview.count(&Flags::has_no_live_node),
-            Some(fleet) => {
-                let is_live = |owner| fleet.name(owner).is_some_and(|name| fleet.lives(name));
+            Some(cluster_view) => {
+                let is_live = |owner| {
+                    cluster_view
+                        .name(owner)
+                        .is_some_and(|name| cluster_view.is_alive(name))
+                };
                 let unowned = self.by_owner.iter().filter(|(owner, _)| !is_live(**owner));
                 unowned.map(|(_, count)| count).sum()
             }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Wall, hash64};
 
-use crate::fleet::{self, AcceptedWatermark, Basis, Owned};
+use crate::cluster_view::{self, AcceptedWatermark, Basis, Owned};
 use crate::view::overview::Flags;
 use crate::{Observer, Reason, Recency, Row, State, View};
 
@@ -121,7 +121,7 @@ impl Evidence {
                 let pace = row.pace();
                 // The clock may drift from one limit to the other, and times are rounded.
                 let age = context.age(row.since()) + DRIFT * 3;
-                let left = fleet::recent_for(pace).saturating_sub(age);
+                let left = cluster_view::recent_for(pace).saturating_sub(age);
                 (second_of(context.now + left), self.class_of(pace))
             }
         };
@@ -138,7 +138,7 @@ impl Evidence {
             self.by_pace.insert(pace, class);
             self.classes.push(Class {
                 pace,
-                recent_for: fleet::recent_for(pace),
+                recent_for: cluster_view::recent_for(pace),
                 is_last_run_recent: false,
                 watermarks: Vec::new(),
             });
@@ -151,16 +151,20 @@ impl Evidence {
         self.start.get_or_insert_with(|| context.start());
         let last_run = context.observer.last_run().filter(|it| it.was_current);
         let last_run = last_run.map(|it| context.age(it.until));
-        let spacing = context.view.fleet().map_or(Duration::ZERO, |it| it.spacing);
+        let spacing = context
+            .view
+            .cluster_view()
+            .map_or(Duration::ZERO, |it| it.spacing);
         for class in &mut self.classes {
             let pace = class.pace;
-            let is_recent = |age| !fleet::is_stale(age, pace, spacing);
+            let is_recent = |age| !cluster_view::is_stale(age, pace, spacing);
             class.is_last_run_recent = is_recent(last_run);
             class.watermarks.clear();
-            if let Some(fleet) = context.view.cluster() {
-                let recent = (0..fleet.names.len() as u16).map(|owner| {
+            if let Some(cluster_view) = context.view.cluster() {
+                let recent = (0..cluster_view.names.len() as u16).map(|owner| {
                     let bases = [Basis::Settled, Basis::Progress].into_iter();
-                    let watermarks = bases.filter_map(|it| fleet.watermark_of(owner, pace.0, it));
+                    let watermarks =
+                        bases.filter_map(|it| cluster_view.watermark_of(owner, pace.0, it));
                     let watermark = watermarks.max_by_key(|it| it.at)?;
                     is_recent(Some(watermark.at.age(context.now))).then(|| watermark.clone())
                 });

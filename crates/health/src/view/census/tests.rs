@@ -5,7 +5,7 @@ use std::cell::Cell;
 use base::{NodeId, Rng, Version, Wall, hash64};
 
 use super::*;
-use crate::fleet::{AcceptedWatermark, Basis, Dated, Fleet, Owned, Seat};
+use crate::cluster_view::{AcceptedWatermark, Basis, ClusterView, Dated, MemberView, Owned};
 use crate::history::LastRun;
 use crate::testing::definition;
 use crate::view::Group;
@@ -87,13 +87,13 @@ impl TestNode {
         self.view = Arc::new(View::clone(&self.view).with_owners(owners));
     }
 
-    fn set_fleet(&mut self, fleet: Fleet) {
-        self.view = Arc::new(View::clone(&self.view).with_cluster(Arc::new(fleet)));
+    fn set_cluster_view(&mut self, cluster_view: ClusterView) {
+        self.view = Arc::new(View::clone(&self.view).with_cluster(Arc::new(cluster_view)));
     }
 
     /// Three live nodes whose watermarks cover all their targets now.
-    fn fleet(&self) -> Fleet {
-        let member = |name: &str| Seat {
+    fn cluster_view(&self) -> ClusterView {
+        let member = |name: &str| MemberView {
             release: "".into(),
             id: NodeId(1),
             name: name.into(),
@@ -113,14 +113,14 @@ impl TestNode {
             except: Vec::new(),
         };
         let keys = (0..3).flat_map(|owner| INTERVALS.map(|interval| (owner, interval)));
-        Fleet {
+        ClusterView {
             me: NODES[0].into(),
             members: NODES.map(member).into(),
             names: Arc::new(NODES.map(Arc::from).into()),
             watermarks: keys
                 .map(|(owner, interval)| ((owner, interval, Basis::Settled), watermark.clone()))
                 .collect(),
-            ..Fleet::default()
+            ..ClusterView::default()
         }
     }
 
@@ -199,10 +199,10 @@ fn change_owner(node: &mut TestNode, rng: &mut Rng) {
     node.set_owners([(any_slot(rng), owned)]);
 }
 
-fn change_fleet(node: &mut TestNode, rng: &mut Rng) {
-    let mut fleet = node.fleet();
-    fleet.watermarks.retain(|_| rng.chance(80));
-    for ((.., basis), watermark) in &mut fleet.watermarks {
+fn change_cluster_view(node: &mut TestNode, rng: &mut Rng) {
+    let mut cluster_view = node.cluster_view();
+    cluster_view.watermarks.retain(|_| rng.chance(80));
+    for ((.., basis), watermark) in &mut cluster_view.watermarks {
         *basis = if rng.chance(30) {
             Basis::Progress
         } else {
@@ -213,15 +213,15 @@ fn change_fleet(node: &mut TestNode, rng: &mut Rng) {
         watermark.except = excepted.map(|row| hash64(row.name().as_bytes())).collect();
     }
     if rng.chance(30) {
-        Arc::make_mut(&mut fleet.members)[1].state = "dead";
+        Arc::make_mut(&mut cluster_view.members)[1].state = "dead";
     }
     if rng.chance(5) {
-        Arc::make_mut(&mut fleet.names).truncate(1);
+        Arc::make_mut(&mut cluster_view.names).truncate(1);
     }
-    let was_alone = node.view.fleet().is_none();
-    fleet.is_alone = was_alone != rng.chance(15);
-    fleet.spacing = Duration::from_secs(pick(rng, &[0, 10]));
-    node.set_fleet(fleet);
+    let was_alone = node.view.cluster_view().is_none();
+    cluster_view.is_alone = was_alone != rng.chance(15);
+    cluster_view.spacing = Duration::from_secs(pick(rng, &[0, 10]));
+    node.set_cluster_view(cluster_view);
 }
 
 fn change_anything(node: &mut TestNode, rng: &mut Rng) {
@@ -229,7 +229,7 @@ fn change_anything(node: &mut TestNode, rng: &mut Rng) {
         0..20 => change_row(node, rng),
         20..22 => node.set_rows([(any_slot(rng), None)]),
         22..35 => change_owner(node, rng),
-        35..43 => change_fleet(node, rng),
+        35..43 => change_cluster_view(node, rng),
         43..65 => node.check(any_slot(rng), rng.chance(70)),
         65 => node.wall.0 += pick(rng, &[-60_000, -400, 400, 60_000]),
         66 => {
@@ -287,7 +287,7 @@ fn assert_exact_zones(node: &TestNode, overview: &Overview, context: &str) {
     let (view, recency) = (&*node.view, Recency::new(&node.view, node, node.now));
     let mut zone_checks = BTreeMap::new();
     for row in view.zone_checks(None) {
-        let owner = match view.fleet() {
+        let owner = match view.cluster_view() {
             Some(_) => view.owners(row.slot).next().cloned(),
             None => recency.is_checked_here(row).then(|| NODES[0].into()),
         };
@@ -330,7 +330,7 @@ fn spread_over_three_nodes(node: &mut TestNode) {
         ..Owned::default()
     };
     node.set_owners((0..TARGETS).map(|n| (Slot(n), owned(n))));
-    node.set_fleet(node.fleet());
+    node.set_cluster_view(node.cluster_view());
 }
 
 #[test]
@@ -341,9 +341,9 @@ fn in_a_cluster_only_changed_and_stale_rows_are_decoded_however_rarely_it_is_rea
     assert_eq!(node.update(&mut census).counts.up, 3_000);
     for (n, ms) in [(1, 10), (2, 30_000), (3, 3_600_000)] {
         node.wait(ms);
-        let mut fleet = node.fleet();
-        fleet.watermarks[2].1.except = vec![hash64(b"t0100")];
-        node.set_fleet(fleet);
+        let mut cluster_view = node.cluster_view();
+        cluster_view.watermarks[2].1.except = vec![hash64(b"t0100")];
+        node.set_cluster_view(cluster_view);
         node.set_rows([numbered(n * 700, State::Down)]);
         let overview = node.update(&mut census);
         assert_eq!((overview.outages(), overview.stale), (n as usize, 1));
@@ -382,7 +382,7 @@ fn targets_with_several_zones_are_not_decoded_again() {
     spread_over_three_nodes(&mut node);
     node.update(&mut census);
     node.wait(60_000);
-    node.set_fleet(node.fleet());
+    node.set_cluster_view(node.cluster_view());
     assert_eq!(node.update(&mut census).counts.up, 1_000);
     assert_eq!(census.decoded(), 0);
 }
@@ -396,7 +396,7 @@ fn many_targets_become_stale_at_once_and_are_reevaluated_only_after_a_delay() {
     assert_eq!(node.update(&mut census).counts.up, 3_000);
     node.wait(1);
     assert_eq!(node.update(&mut census).counts.up, 0);
-    node.set_fleet(node.fleet());
+    node.set_cluster_view(node.cluster_view());
     node.wait(29);
     assert_eq!(
         (node.update(&mut census).stale, census.decoded()),
@@ -417,11 +417,14 @@ fn only_definitions_owners_and_members_change_the_placement() {
         !before.is_same(node.view.placement())
     };
     let next_watermarks = |node: &mut TestNode| {
-        let fleet = node.view.fleet().map(|fleet| Fleet::clone(fleet));
+        let cluster_view = node
+            .view
+            .cluster_view()
+            .map(|cluster_view| ClusterView::clone(cluster_view));
         let watermarks = Vec::new();
-        node.set_fleet(Fleet {
+        node.set_cluster_view(ClusterView {
             watermarks,
-            ..fleet.unwrap_or_default()
+            ..cluster_view.unwrap_or_default()
         });
     };
     assert!(!changes_it(
@@ -433,5 +436,7 @@ fn only_definitions_owners_and_members_change_the_placement() {
     assert!(changes_it(
         &|node| node.set_owners([(Slot(0), Owned::default())])
     ));
-    assert!(changes_it(&|node| node.set_fleet(Fleet::default())));
+    assert!(changes_it(
+        &|node| node.set_cluster_view(ClusterView::default())
+    ));
 }

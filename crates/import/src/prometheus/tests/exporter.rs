@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use discovery::address::url_query;
-use health::Finding;
+use health::CheckResult;
 use probes::{Shared, prepare, probe_once};
 use serde_json::{Value, json};
 
@@ -308,11 +308,11 @@ async fn imported_modules_have_the_verdicts_of_the_exporter_or_a_report() {
             verdicts.insert(passes);
             let report = differences.iter().find(|it| [*label, "*"].contains(&it.0));
             let is_reported = report.is_some_and(|it| imported.config.contains(it.1));
-            if passes != (outcome.finding == Finding::Passed) && !is_reported {
+            if passes != (outcome.result == CheckResult::Passed) && !is_reported {
                 errors.push(format!(
                     "{label} with {}: {:?}",
                     module.trim(),
-                    outcome.finding
+                    outcome.result
                 ));
             }
         }

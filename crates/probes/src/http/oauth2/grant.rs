@@ -89,10 +89,10 @@ impl Grant {
             if second.error == error {
                 return second;
             }
-            let (first, words) = (error.detail.unwrap_or_default(), second.error.words());
+            let (first, words) = (error.detail.unwrap_or_default(), second.error.description());
             let detail = format!("{first}; with the credentials in the {place}: {words}");
             let error = ProbeError {
-                finding: error.finding,
+                result: error.result,
                 detail: Some(detail.into()),
             };
             Denied { error, ..second }

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::time::{Duration, Instant};
 
-use health::{Finding, Phase, Reason};
+use health::{CheckResult, Phase, Reason};
 use net::proxy::basic;
 use serde_json::json;
 
@@ -74,7 +74,7 @@ fn an_unusable_secret_file_is_reported_while_its_previous_content_is_used() {
         let deadline = Instant::now() + Duration::from_secs(60);
         loop {
             let outcome = target.check();
-            assert_eq!(outcome.finding, Finding::Passed);
+            assert_eq!(outcome.result, CheckResult::Passed);
             let detail = outcome.detail.unwrap_or_default();
             if detail.contains(note) && detail.is_empty() == note.is_empty() {
                 break;
@@ -134,8 +134,8 @@ fn a_trace_id_survives_a_timeout_and_a_long_error() {
     let silent = Recorder::start(|_, _| String::new());
     let outcome = traced(&silent, "").check_within(Duration::from_millis(50));
     assert!(matches!(
-        outcome.finding,
-        Finding::Failed(Reason::Timeout(Phase::Connect | Phase::Processing))
+        outcome.result,
+        CheckResult::Failed(Reason::Timeout(Phase::Connect | Phase::Processing))
     ));
     assert!(has_id.is_match(&outcome.detail.unwrap()));
 

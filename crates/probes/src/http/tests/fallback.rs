@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, SystemTime};
 
-use health::{Finding, Outcome, Reason};
+use health::{CheckResult, Outcome, Reason};
 use net::http_client::{HttpClient, HttpRequest, Route};
 use net::tls::options::{Tls, TlsVersion};
 use openssl::bn::BigNum;
@@ -156,9 +156,9 @@ fn certificate_errors_are_the_same_with_both_libraries_and_end_the_check() {
             let (address, connections) = https(server);
             let outcome = run_http(get(address, &ca, None));
             assert_eq!(connections.load(SeqCst), attempts);
-            (outcome.finding, outcome.detail, outcome.cert_expiry)
+            (outcome.result, outcome.detail, outcome.cert_expiry)
         });
-        assert_eq!(old.0, Finding::Failed(reason));
+        assert_eq!(old.0, CheckResult::Failed(reason));
         assert_eq!(old, modern);
     }
 }

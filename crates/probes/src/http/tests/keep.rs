@@ -4,7 +4,7 @@ use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use health::{Finding, Phase};
+use health::{CheckResult, Phase};
 
 use crate::Finished;
 use crate::http::Http;
@@ -47,7 +47,7 @@ fn an_idle_connection_is_reused() {
     assert!(
         finished
             .iter()
-            .all(|f| f.outcome.finding == Finding::Passed),
+            .all(|f| f.outcome.result == CheckResult::Passed),
         "{finished:?}"
     );
     assert_eq!(connections.load(Ordering::SeqCst), 1);
@@ -65,7 +65,7 @@ fn a_closed_idle_connection_causes_no_failure() {
     assert!(
         finished
             .iter()
-            .all(|f| f.outcome.finding == Finding::Passed),
+            .all(|f| f.outcome.result == CheckResult::Passed),
         "{finished:?}"
     );
     assert_eq!(connections.load(Ordering::SeqCst), 4);
@@ -90,7 +90,7 @@ fn a_dropped_idle_connection_causes_no_failure() {
     let finished = rounds(&crew, &http, 4);
     let passed = finished
         .iter()
-        .filter(|f| f.outcome.finding == Finding::Passed);
+        .filter(|f| f.outcome.result == CheckResult::Passed);
     assert_eq!(passed.count(), 4, "{finished:?}");
     assert_eq!(connections.load(Ordering::SeqCst), 2);
 }
@@ -115,7 +115,7 @@ fn non_idempotent_requests_use_new_connections() {
     let finished = rounds(&crew, &http, 5);
     let passed = finished
         .iter()
-        .filter(|f| f.outcome.finding == Finding::Passed);
+        .filter(|f| f.outcome.result == CheckResult::Passed);
     assert_eq!(passed.count(), 5, "{finished:?}");
     assert_eq!(requests.load(Ordering::SeqCst), 5);
 }
@@ -128,7 +128,7 @@ fn a_connection_with_surplus_data_is_not_reused() {
     assert!(
         finished
             .iter()
-            .all(|f| f.outcome.finding == Finding::Passed),
+            .all(|f| f.outcome.result == CheckResult::Passed),
         "{finished:?}"
     );
     assert_eq!(connections.load(Ordering::SeqCst), 3);

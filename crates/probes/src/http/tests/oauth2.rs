@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 
-use health::{Finding, Phase, Reason};
+use health::{CheckResult, Phase, Reason};
 use net::guard::{Guard, Trust};
 use serde_json::json;
 
@@ -236,7 +236,7 @@ fn a_failed_refresh_does_not_fail_a_check_while_the_token_is_valid() {
     let started = Instant::now();
     let outcome = until_refreshed(&target(&open_api(), &tokens), &tokens);
     // On a slow machine, the token may have expired.
-    assert!(outcome.finding == Finding::Passed || started.elapsed() >= Duration::from_secs(2));
+    assert!(outcome.result == CheckResult::Passed || started.elapsed() >= Duration::from_secs(2));
 }
 
 #[test]

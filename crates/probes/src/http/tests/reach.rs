@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 use std::time::Duration;
 
-use health::{Finding, Reason};
+use health::{CheckResult, Reason};
 use net::resolver::fake::FakeDns;
 
 use crate::http::Http;
@@ -35,7 +35,7 @@ fn check(addresses: &[&str], served: &str) -> health::Outcome {
 #[test]
 fn the_next_address_is_tried_after_a_refusal() {
     let outcome = check(&["127.0.0.2", "127.0.0.3"], "127.0.0.3");
-    assert_eq!(outcome.finding, Finding::Passed, "{outcome:?}");
+    assert_eq!(outcome.result, CheckResult::Passed, "{outcome:?}");
     assert_eq!(outcome.address, "127.0.0.3".parse().ok());
     let detail = outcome.detail.expect("it says who did not answer");
     assert!(detail.starts_with("refused: 127.0.0.2:"), "{detail}");
@@ -44,7 +44,7 @@ fn the_next_address_is_tried_after_a_refusal() {
 #[test]
 fn the_other_family_is_tried_too() {
     let outcome = check(&["127.0.0.2", "::1"], "[::1]");
-    assert_eq!(outcome.finding, Finding::Passed, "{outcome:?}");
+    assert_eq!(outcome.result, CheckResult::Passed, "{outcome:?}");
 }
 
 #[test]
@@ -65,6 +65,6 @@ fn a_target_may_have_a_name_server_of_its_own() {
     for way in ["", "tcp://"] {
         http.resolver = Some(format!("{way}{}", net.server()).into());
         let outcome = run_http(http.clone());
-        assert_eq!(outcome.finding, Finding::Passed, "{outcome:?}");
+        assert_eq!(outcome.result, CheckResult::Passed, "{outcome:?}");
     }
 }

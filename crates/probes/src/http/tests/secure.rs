@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
-use health::{Finding, Outcome, Reason};
+use health::{CheckResult, Outcome, Reason};
 use net::tls::options::{Tls, TlsVersion};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair,
@@ -336,8 +336,8 @@ fn a_peer_that_speaks_no_tls_fails_the_handshake() {
     let outcome = run_http(https(closing, Tls::default()));
     assert!(
         matches!(
-            outcome.finding,
-            Finding::Failed(Reason::TlsHandshake | Reason::Reset)
+            outcome.result,
+            CheckResult::Failed(Reason::TlsHandshake | Reason::Reset)
         ),
         "{outcome:?}"
     );
@@ -441,7 +441,7 @@ fn a_wrong_certificate_after_a_renewal_shows_within_ten_checks() {
     let prepared = prepared(probe, &shared).unwrap();
     let ask = || run_prepared(&prepared, &shared, Duration::from_secs(10));
     assert_passed(&ask());
-    let seen = (1..=10).find(|_| ask().finding != Finding::Passed);
+    let seen = (1..=10).find(|_| ask().result != CheckResult::Passed);
     assert!(seen.is_some(), "a resumed session hides it");
 }
 

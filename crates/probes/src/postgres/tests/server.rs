@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
-use health::{Finding, Outcome, Phase, Reason};
+use health::{CheckResult, Outcome, Phase, Reason};
 use openssl::x509::X509;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -233,17 +233,17 @@ fn a_rotated_password_file_is_read_again(server: &Server) {
     let prepared = prepared(probe(&settings), &shared).unwrap();
     fs::write(&file, "p@ss w/rd").unwrap();
     let run = || run_prepared(&prepared, &shared, Duration::from_secs(30));
-    server.wait_until(|| run().finding == Finding::Passed);
+    server.wait_until(|| run().result == CheckResult::Passed);
 }
 
 fn a_query_is_cancelled_at_the_timeout(server: &Server) {
     let settings = server.settings("query: SELECT pg_sleep(600)");
     // On a busy machine, a short timeout expires before the query has started.
     let timeouts = (0..7).map(|doublings| Duration::from_millis(500 << doublings));
-    let in_query = Finding::Failed(Reason::Timeout(Phase::Transfer));
+    let in_query = CheckResult::Failed(Reason::Timeout(Phase::Transfer));
     let mut outcomes = timeouts.map(|timeout| check_within(&settings, timeout));
     let is_confirmed = |it: &Outcome| !format!("{:?}", it.detail).contains("could not");
-    assert!(outcomes.any(|outcome| outcome.finding == in_query && is_confirmed(&outcome)));
+    assert!(outcomes.any(|outcome| outcome.result == in_query && is_confirmed(&outcome)));
     server.wait_until(|| {
         server
             .log()

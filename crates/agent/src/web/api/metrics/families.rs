@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use base::Way;
 use health::alerting::label_name;
-use health::{Finding, Flags, Overview, Phase, Row, State, View};
+use health::{CheckResult, Flags, Overview, Phase, Row, State, View};
 use transport::Reason;
 
 use super::writer::{Seconds, Writer};
@@ -109,21 +109,24 @@ fn success(scrape: &Scrape, (row, name, flags): Target<'_>, out: &mut Writer) {
     let is_outage = flags.is_outage();
     let passed = match flags.is_overall() {
         true => (row.state() == State::Up || is_outage).then_some(!is_outage),
-        false => last_conclusive(&scrape.handle, row).map(|finding| finding == Finding::Passed),
+        false => last_conclusive(&scrape.handle, row).map(|result| result == CheckResult::Passed),
     };
     if let Some(passed) = passed.filter(|passed| !passed && is_outage || !flags.is_stale()) {
         out.sample("probe_success", &[("target", name)], u8::from(passed));
     }
 }
 
-fn last_conclusive(handle: &NodeHandle, row: &Row) -> Option<Finding> {
-    let is_conclusive = |finding: &Finding| !matches!(finding, Finding::Inconclusive(_));
-    let last = handle.statistics.last(row.slot)?.finding;
+fn last_conclusive(handle: &NodeHandle, row: &Row) -> Option<CheckResult> {
+    let is_conclusive = |result: &CheckResult| !matches!(result, CheckResult::Inconclusive(_));
+    let last = handle.statistics.last(row.slot)?.result;
     if is_conclusive(&last) {
         return Some(last);
     }
     let recent = handle.statistics.recent(row.slot);
-    recent.iter().map(|past| past.finding).rfind(is_conclusive)
+    recent
+        .iter()
+        .map(|periods| periods.result)
+        .rfind(is_conclusive)
 }
 
 fn duration(scrape: &Scrape, (row, name, flags): Target<'_>, out: &mut Writer) {
@@ -302,16 +305,22 @@ fn joining(handle: &NodeHandle, out: &mut Writer) {
 fn cluster(meters: &Meters, view: &View, out: &mut Writer) {
     let name = "roundsman_config_in_effect";
     let help = "Whether the cluster-wide sections of this node's config file are in effect; 1 if it has none.";
-    let is_in_effect = view.fleet().is_none_or(|fleet| {
-        let mut seats = fleet.members.iter();
-        !seats.any(|seat| seat.name == fleet.me && seat.file == Some(false))
+    let is_in_effect = view.cluster_view().is_none_or(|cluster_view| {
+        let mut member_views = cluster_view.members.iter();
+        !member_views.any(|member_view| {
+            member_view.name == cluster_view.me && member_view.file == Some(false)
+        })
     });
     out.single(name, "gauge", help, u64::from(is_in_effect));
     let name = "roundsman_members";
     out.family(name, "gauge", "Members by state, including this node.");
     for state in ["alive", "suspect", "dead", "left"] {
-        let members = match view.fleet() {
-            Some(fleet) => fleet.members.iter().filter(|m| m.state == state).count(),
+        let members = match view.cluster_view() {
+            Some(cluster_view) => cluster_view
+                .members
+                .iter()
+                .filter(|m| m.state == state)
+                .count(),
             None => usize::from(state == "alive"),
         };
         out.sample(name, &[("state", state)], members);
@@ -354,10 +363,10 @@ fn cluster(meters: &Meters, view: &View, out: &mut Writer) {
 }
 
 fn links(handle: &NodeHandle, view: &View, out: &mut Writer) {
-    let links = view.fleet().into_iter().flat_map(|fleet| {
-        let link = move |seat| MemberLink::of(handle, fleet, seat);
-        let seats = fleet.members.iter();
-        seats.filter_map(move |seat| Some((&*seat.name, link(seat)?)))
+    let links = view.cluster_view().into_iter().flat_map(|cluster_view| {
+        let link = move |member_view| MemberLink::of(handle, cluster_view, member_view);
+        let member_views = cluster_view.members.iter();
+        member_views.filter_map(move |member_view| Some((&*member_view.name, link(member_view)?)))
     });
     let links: BTreeMap<&str, MemberLink> = links.collect();
     let name = "roundsman_link_info";
@@ -475,25 +484,25 @@ fn lists(meters: &Meters, out: &mut Writer) {
 }
 
 fn history(handle: &NodeHandle, out: &mut Writer) {
-    let (meters, tally) = (&handle.meters, handle.history.tally());
+    let (meters, totals) = (&handle.meters, handle.history.totals());
     let name = "roundsman_history_targets";
     let help = "Targets in this node's history file.";
-    out.single(name, "gauge", help, tally.targets);
+    out.single(name, "gauge", help, totals.targets);
     let name = "roundsman_history_backlog";
     let help = "Items of history that have yet to be copied to or from peers.";
-    out.single(name, "gauge", help, tally.backlog + tally.incoming);
+    out.single(name, "gauge", help, totals.backlog + totals.incoming);
     let name = "roundsman_history_failures_total";
     let help = "Reads and writes of the history file that failed or found damage.";
-    out.single(name, "counter", help, tally.failures + tally.damaged);
+    out.single(name, "counter", help, totals.failures + totals.damaged);
     let name = "roundsman_history_damaged_blocks_total";
     let help = "Damaged or missing blocks found in the history file.";
-    out.single(name, "counter", help, tally.damaged);
+    out.single(name, "counter", help, totals.damaged);
     let name = "roundsman_history_unwritten_blocks";
     let help = "Blocks of history that exist only in memory.";
-    out.single(name, "gauge", help, tally.unwritten);
+    out.single(name, "gauge", help, totals.unwritten);
     let name = "roundsman_history_clock_offset_seconds";
     let help = "Correction of this node's clock for recording history.";
-    out.single(name, "gauge", help, tally.clock_offset_ms / 1_000);
+    out.single(name, "gauge", help, totals.clock_offset_ms / 1_000);
     let name = "roundsman_history_dropped_total";
     let help = "Batches of check results missing from the history because the disk stalled.";
     out.single(name, "counter", help, meters.history_dropped.get());

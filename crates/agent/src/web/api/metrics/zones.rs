@@ -118,8 +118,8 @@ pub(super) async fn fetch(handle: &NodeHandle, view: &View, cache: &UptimeCache)
             }
             let wall = handle.clock.wall();
             let history = handle.recall((view, rows), vec![slice(WINDOW, wall)]).await;
-            for (row, past) in rows.iter().zip(&history.pasts) {
-                let percent = Uptime::of(past, WINDOW, wall).percent();
+            for (row, periods) in rows.iter().zip(&history.histories) {
+                let percent = Uptime::of(periods, WINDOW, wall).percent();
                 cached.insert(name_of(row.name()), (began, percent));
             }
         }
@@ -131,12 +131,16 @@ pub(super) async fn fetch(handle: &NodeHandle, view: &View, cache: &UptimeCache)
 /// Writes the live nodes of each zone that has members or leaves a target unchecked.
 pub(super) fn live_nodes(handle: &NodeHandle, overview: &Overview, out: &mut Writer) {
     let mut zones = BTreeMap::new();
-    match overview.view.fleet() {
+    match overview.view.cluster_view() {
         None => drop(zones.insert(handle.identity.zone.clone(), 1)),
-        Some(fleet) => {
-            for seat in fleet.members.iter().filter(|seat| seat.state != "left") {
-                let is_live = matches!(seat.state, "alive" | "suspect");
-                *zones.entry(seat.zone.clone()).or_default() += usize::from(is_live);
+        Some(cluster_view) => {
+            for member_view in cluster_view
+                .members
+                .iter()
+                .filter(|member_view| member_view.state != "left")
+            {
+                let is_live = matches!(member_view.state, "alive" | "suspect");
+                *zones.entry(member_view.zone.clone()).or_default() += usize::from(is_live);
             }
         }
     }

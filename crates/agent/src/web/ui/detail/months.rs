@@ -2,10 +2,10 @@
 
 use base::{Duration, Wall};
 use config_reader::text::{self, rfc3339};
-use health::history::{Cell, Past, Ring, Sum};
+use health::history::{Cell, Ring, Sum, TargetHistory};
 use maud::{Markup, html};
 
-use crate::storage::history::{Uptime, cell_percent, percent_in_words};
+use crate::storage::history::{Uptime, cell_percent, format_percent};
 use crate::web::ui::{format, timeline};
 
 const NAMES: [&str; 6] = ["hour", "24 hours", "7 days", "30 days", "90 days", "year"];
@@ -22,9 +22,14 @@ pub(super) fn window(chosen: Option<&str>) -> usize {
 }
 
 /// The uptime of all windows, each linking to its chart.
-pub(super) fn card(past: &Past, chosen: Option<&str>, zone: Option<&str>, now: Wall) -> Markup {
+pub(super) fn card(
+    periods: &TargetHistory,
+    chosen: Option<&str>,
+    zone: Option<&str>,
+    now: Wall,
+) -> Markup {
     let at = window(chosen);
-    let windows = Uptime::WINDOWS.map(|(_, over)| Uptime::of(past, over, now));
+    let windows = Uptime::WINDOWS.map(|(_, over)| Uptime::of(periods, over, now));
     html! {
         section.card.wide.months aria-label="Uptime" {
             h2 { "Uptime " small { "and response times of the last" } }
@@ -39,8 +44,8 @@ pub(super) fn card(past: &Past, chosen: Option<&str>, zone: Option<&str>, now: W
                     }
                 }
             }
-            (timeline::bar(past, &windows[at]))
-            (chart(past, &windows[at]))
+            (timeline::bar(periods, &windows[at]))
+            (chart(periods, &windows[at]))
             (statistics(&windows[at]))
         }
     }
@@ -77,9 +82,9 @@ struct Point {
     times: Option<[f64; 3]>,
 }
 
-fn chart(past: &Past, uptime: &Uptime) -> Markup {
+fn chart(periods: &TargetHistory, uptime: &Uptime) -> Markup {
     let (first, last) = uptime.periods;
-    let cells = past.range((uptime.ring, first)..=(uptime.ring, last));
+    let cells = periods.range((uptime.ring, first)..=(uptime.ring, last));
     let points: Vec<Point> = cells
         .filter(|(_, cell)| !cell.is_empty())
         .map(|((_, period), cell)| point(*period, *cell))
@@ -166,7 +171,7 @@ fn range(points: &[Point], first: u32, top: f64) -> String {
 /// The script replaces the leading time with the reader's local time.
 fn tooltip(ring: Ring, point: &Point) -> String {
     let at = &format::moment(ring.start(point.period))[..16];
-    let percent = cell_percent(&point.cell).map_or_else(String::new, percent_in_words);
+    let percent = cell_percent(&point.cell).map_or_else(String::new, format_percent);
     let times = point
         .times
         .map(|times| times.map(|t| text::latency(Duration::from_micros(t as u64))));
@@ -196,7 +201,7 @@ mod tests {
     use super::*;
     use health::history::Step;
 
-    fn past(hours: impl Iterator<Item = u32>) -> Past {
+    fn periods(hours: impl Iterator<Item = u32>) -> TargetHistory {
         let cell = Cell {
             up_ms: 3_600_000,
             steps: [1_000, 2_000, 9_000, 10_000, 11_000].map(Step::of),
@@ -210,10 +215,10 @@ mod tests {
     #[test]
     fn the_axis_names_moments_that_every_reader_can_put_into_local_time() {
         let now = Wall(1_792_972_800_000);
-        let page = card(&past(0..0), None, None, now).into_string();
+        let page = card(&periods(0..0), None, None, now).into_string();
         assert!(!page.contains("class=\"axis\""), "nothing to draw");
         let hour = Ring::Hours.period_at(now);
-        let page = card(&past(hour - 24..=hour), None, None, now).into_string();
+        let page = card(&periods(hour - 24..=hour), None, None, now).into_string();
         let moments: Vec<&str> = page
             .split("<time datetime=\"")
             .skip(1)
@@ -233,7 +238,7 @@ mod tests {
 
     #[test]
     fn lines_do_not_cross_periods_without_data() {
-        let points: Vec<Point> = past((0..3).chain(7..9))
+        let points: Vec<Point> = periods((0..3).chain(7..9))
             .into_iter()
             .map(|((_, at), cell)| point(at, cell))
             .collect();

@@ -3,7 +3,7 @@
 use base::{Duration, Wall};
 use config_reader::text::{self, encode_segment};
 use health::Row;
-use health::history::Past;
+use health::history::TargetHistory;
 use maud::{Markup, html};
 
 use crate::handle::{NodeHandle, latency};
@@ -15,7 +15,7 @@ use crate::web::ui::{parts, timeline};
 /// One row per zone, with its uptime in `window`. Each links to the details of its checks.
 pub(super) fn card(
     handle: &NodeHandle,
-    zones: &[(&str, &Row, Past)],
+    zones: &[(&str, &Row, TargetHistory)],
     chosen: Option<&str>,
     (key, window): (&str, Duration),
     wall: Wall,
@@ -39,8 +39,8 @@ pub(super) fn card(
                     th.beats scope="col" { "Uptime, " (key) } th.latency scope="col" { "Latency" }
                     th.error scope="col" { "Error" }
                 } }
-                tbody { @for (zone, row, past) in zones {
-                    @let uptime = Uptime::of(past, window, wall);
+                tbody { @for (zone, row, periods) in zones {
+                    @let uptime = Uptime::of(periods, window, wall);
                     tr data-key={ "z" (zone) } {
                         td {
                             (parts::status(&handle.status(row, now)))
@@ -52,7 +52,7 @@ pub(super) fn card(
                             @if let Some(owner) = order(handle, row).first() { span.address { "checked by " (owner) } }
                         }
                         td.since { (parts::ago(row.since(), wall)) }
-                        td.beats { (timeline::bar(past, &uptime)) span { (uptime.label()) } }
+                        td.beats { (timeline::bar(periods, &uptime)) span { (uptime.label()) } }
                         td.latency { @if let Some(latency) = latency::last_known(handle, row) { (text::latency(latency)) } }
                         td.error { (zone_error(handle, row).unwrap_or_default()) }
                     }

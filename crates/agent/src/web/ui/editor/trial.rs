@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use base::Duration;
-use health::{Definition, Finding, Outcome, Reason};
+use health::{CheckResult, Definition, Outcome, Reason};
 use maud::{Markup, html};
 use net::guard::{Guard, Trust};
 use probes::{Shared, prepare, probe_once};
@@ -68,12 +68,12 @@ fn show(node: &str, outcome: &Outcome, is_shortened: bool) -> Markup {
     html! {
         section.trial role="status" aria-label="Test result" {
             p.result {
-                "Test " (verdict(outcome.finding, outcome.detail.as_deref()))
+                "Test " (verdict(outcome.result, outcome.detail.as_deref()))
                 @if let Some(status) = outcome.http_status { " · HTTP " (status) }
                 @if let Some(address) = outcome.address { " · " (address) }
             }
             (chart::phases(&outcome.phases))
-            @if outcome.finding == Finding::Failed(Reason::Denied) {
+            @if outcome.result == CheckResult::Failed(Reason::Denied) {
                 p {
                     "Targets that are added here cannot reach loopback, link-local or metadata addresses. "
                     "To allow a range, list it in " code { "api.allow_targets" } " in the node's config."

@@ -2,7 +2,7 @@
 
 use config::status_page::StatusPage;
 use config_reader::text::rfc3339;
-use health::announcement::Announcement;
+use health::notice::Notice;
 use maud::{Markup, PreEscaped, html};
 use ring::digest::{SHA256, digest};
 
@@ -10,10 +10,10 @@ use super::FEED;
 use super::notice::{self, printable};
 use crate::handle::NodeHandle;
 
-pub(super) fn render(handle: &NodeHandle, page: &StatusPage, all: &[Announcement]) -> Markup {
+pub(super) fn render(handle: &NodeHandle, page: &StatusPage, all: &[Notice]) -> Markup {
     let (base, title) = (handle.public_page(), printable(&page.title));
     let notices = notice::published(all);
-    let updated = notices.iter().map(Announcement::updated).max();
+    let updated = notices.iter().map(Notice::updated).max();
     html! {
         (PreEscaped("<?xml version=\"1.0\" encoding=\"utf-8\"?>\n"))
         feed xmlns="http://www.w3.org/2005/Atom" {
@@ -40,7 +40,7 @@ pub(super) fn render(handle: &NodeHandle, page: &StatusPage, all: &[Announcement
     }
 }
 
-fn content(notice: &Announcement) -> Markup {
+fn content(notice: &Notice) -> Markup {
     html! {
         @for update in notice.updates().iter().rev() {
             p {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use base::{Duration, Time, Wall, hash64};
-use health::history::Past;
+use health::history::TargetHistory;
 use health::{Row, View};
 use maud::{Markup, html};
 
@@ -54,7 +54,7 @@ impl Months {
             }
         }
         // A service can span several batches.
-        let (mut merged, mut count) = (Past::new(), 0);
+        let (mut merged, mut count) = (TargetHistory::new(), 0);
         for batch in due.chunks(BATCH) {
             if handle.clock.now().since(now) > TIMEOUT {
                 return;
@@ -62,8 +62,8 @@ impl Months {
             let rows: Vec<&Row> = batch.iter().map(|(_, row)| *row).collect();
             let (me, slices) = (&handle.identity.name, vec![slice(MONTH, wall)]);
             let history = handle.history.recall(me, (view, &rows), slices).await;
-            for ((service, _), past) in batch.iter().zip(&history.pasts) {
-                merge(&mut merged, past);
+            for ((service, _), periods) in batch.iter().zip(&history.histories) {
+                merge(&mut merged, periods);
                 count += 1;
                 if count == service.rows.len() {
                     // The start of an outage takes a moment to reach history.
@@ -75,7 +75,7 @@ impl Months {
                         wall,
                     );
                     self.0.insert(fingerprint(service), (now, markup));
-                    (merged, count) = (Past::new(), 0);
+                    (merged, count) = (TargetHistory::new(), 0);
                 }
             }
         }
@@ -85,14 +85,14 @@ impl Months {
     pub(super) fn show(&self, service: &Service<'_>, wall: Wall) -> Markup {
         match self.0.get(&fingerprint(service)) {
             Some((_, markup)) => markup.clone(),
-            None => render(&Past::new(), true, wall),
+            None => render(&TargetHistory::new(), true, wall),
         }
     }
 }
 
 /// Keeps the longest downtime of each period. History does not record whether outages overlapped.
-fn merge(merged: &mut Past, past: &Past) {
-    for (period, cell) in past {
+fn merge(merged: &mut TargetHistory, periods: &TargetHistory) {
+    for (period, cell) in periods {
         let worst = merged.entry(*period).or_default();
         let seen = worst.seen_ms().max(cell.seen_ms()) as u32;
         worst.down_ms = worst.down_ms.max(cell.down_ms);
@@ -101,10 +101,10 @@ fn merge(merged: &mut Past, past: &Past) {
     }
 }
 
-fn render(past: &Past, is_partial: bool, wall: Wall) -> Markup {
-    let uptime = Uptime::of(past, MONTH, wall);
+fn render(periods: &TargetHistory, is_partial: bool, wall: Wall) -> Markup {
+    let uptime = Uptime::of(periods, MONTH, wall);
     html! {
-        (timeline::bar(past, &uptime))
+        (timeline::bar(periods, &uptime))
         span.quiet {
             (uptime.label())
             @if is_partial && !uptime.is_partial() { " (partial)" }

@@ -2,7 +2,7 @@
 
 use base::Wall;
 use config_reader::text::rfc3339;
-use health::announcement::{Announcement, Progress, Update};
+use health::notice::{Notice, Progress, Update};
 use maud::{Markup, html};
 
 use crate::web::ui::format;
@@ -11,8 +11,8 @@ use crate::web::ui::format;
 const RESOLVED_SHOWN: usize = 20;
 
 /// The open notices, followed by the most recently resolved ones.
-pub(super) fn published(all: &[Announcement]) -> &[Announcement] {
-    let open = all.partition_point(Announcement::is_open);
+pub(super) fn published(all: &[Notice]) -> &[Notice] {
+    let open = all.partition_point(Notice::is_open);
     &all[..all.len().min(open + RESOLVED_SHOWN)]
 }
 
@@ -47,7 +47,7 @@ pub(super) fn text(update: &Update) -> Markup {
     }
 }
 
-pub(super) fn affected(notice: &Announcement) -> Markup {
+pub(super) fn affected(notice: &Notice) -> Markup {
     html! {
         @if !notice.services().is_empty() {
             p.quiet { "Affects " (printable(&notice.services().join(", "))) }
@@ -56,7 +56,7 @@ pub(super) fn affected(notice: &Announcement) -> Markup {
 }
 
 /// A notice with its latest update. The earlier ones are collapsed.
-pub(in crate::web::ui) fn article(notice: &Announcement, shows_authors: bool) -> Markup {
+pub(in crate::web::ui) fn article(notice: &Notice, shows_authors: bool) -> Markup {
     let entry = |update: &Update| {
         html! {
             div.update {

@@ -2,7 +2,7 @@
 
 use base::Wall;
 use config::status_page::StatusPage;
-use health::announcement::Announcement;
+use health::notice::Notice;
 use maud::{DOCTYPE, Markup, html};
 
 use super::maintenance::{self, Periods};
@@ -16,7 +16,7 @@ const NAMES_SHOWN: usize = 3;
 
 pub(super) struct Page<'a> {
     pub(super) config: &'a StatusPage,
-    pub(super) notices: &'a [Announcement],
+    pub(super) notices: &'a [Notice],
     pub(super) services: &'a Services<'a>,
     pub(super) periods: &'a Periods<'a>,
     pub(super) months: &'a Months,
@@ -63,7 +63,7 @@ impl Page<'_> {
 
     fn content(&self) -> Markup {
         let notices = notice::published(self.notices);
-        let (open, resolved) = notices.split_at(notices.partition_point(Announcement::is_open));
+        let (open, resolved) = notices.split_at(notices.partition_point(Notice::is_open));
         let down = self.named(&[Condition::Down]);
         let maintenance = maintenance::section(self.periods, self.services.len(), self.now);
         html! {
@@ -109,7 +109,7 @@ impl Page<'_> {
         }
     }
 
-    fn groups(&self, open: &[Announcement]) -> Markup {
+    fn groups(&self, open: &[Notice]) -> Markup {
         let groups = grouped(self.services, self.config);
         let incident = |name: &str| {
             open.iter()
@@ -138,7 +138,7 @@ impl Page<'_> {
     }
 }
 
-fn incidents(heading: &str, notices: &[Announcement]) -> Markup {
+fn incidents(heading: &str, notices: &[Notice]) -> Markup {
     html! {
         @if !notices.is_empty() {
             section { h2 { (heading) } @for one in notices { (notice::article(one, false)) } }

@@ -7,7 +7,7 @@ use crate::commits::Reply;
 use crate::context::Context;
 use crate::input::Answer;
 
-/// The first wire version whose nodes expire announcements.
+/// The first wire version whose nodes expire notices.
 const WIRE_MIN: u8 = 4;
 
 impl Ledger {

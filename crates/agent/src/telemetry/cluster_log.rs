@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use base::Duration;
-use health::{Event, Finding, Notice, split_zone};
+use health::{CheckResult, Event, LogEvent, split_zone};
 
 pub(crate) fn transition(event: &Event) {
     let transition = &event.transition;
@@ -18,7 +18,7 @@ pub(crate) fn transition(event: &Event) {
             zone,
             from = transition.from.name(),
             to = transition.to.name(),
-            reason = transition.reason.words(),
+            reason = transition.reason.description(),
             detail = event.detail.as_deref().unwrap_or(""),
             "target changed state in one zone"
         );
@@ -29,16 +29,16 @@ pub(crate) fn transition(event: &Event) {
             number = transition.number,
             from = transition.from.name(),
             to = transition.to.name(),
-            reason = transition.reason.words(),
+            reason = transition.reason.description(),
             detail = event.detail.as_deref().unwrap_or(""),
             seen_only_by = event.seen_only_by.as_deref(),
             "target changed state"
         );
 }
 
-pub(crate) fn log(notice: &Notice) {
-    match notice {
-        Notice::Accused { member, by } => {
+pub(crate) fn log(log_event: &LogEvent) {
+    match log_event {
+        LogEvent::Accused { member, by } => {
             tracing::debug!(
                 event = "member_unresponsive",
                 member = &**member,
@@ -46,7 +46,7 @@ pub(crate) fn log(notice: &Notice) {
                 "member did not respond"
             );
         }
-        Notice::Member {
+        LogEvent::Member {
             member,
             state,
             incarnation,
@@ -57,19 +57,19 @@ pub(crate) fn log(notice: &Notice) {
             incarnation,
             "member changed state"
         ),
-        Notice::MassLoss { lost, of } => tracing::warn!(
+        LogEvent::MassLoss { lost, of } => tracing::warn!(
             event = "partition_suspected",
             lost,
             of,
             "many members became unreachable at once; a network partition is likely"
         ),
-        Notice::CopiedDisk { name, address } => tracing::warn!(event = "node_id_changed",
+        LogEvent::CopiedDisk { name, address } => tracing::warn!(event = "node_id_changed",
             name = &**name,
             %address,
             "the data directory was written by another node, or this node has moved; \
                  using a new node id"
         ),
-        Notice::TooNew {
+        LogEvent::TooNew {
             from,
             version,
             ours,
@@ -80,18 +80,18 @@ pub(crate) fn log(notice: &Notice) {
             "rejecting packets of a newer wire version; upgrade this node, or start the \
                  other with --wire-version {ours}"
         ),
-        Notice::Unread(target) => tracing::warn!(
+        LogEvent::Unread(target) => tracing::warn!(
             event = "target_unsupported",
             target = &**target,
             "this target was defined by a newer release and is left to other nodes; \
                  upgrade this node"
         ),
-        Notice::Renamed(why) => tracing::info!(
+        LogEvent::Renamed(why) => tracing::info!(
             event = "origin_changed",
             why,
             "this node uses a new writer ID (origin) for store updates"
         ),
-        Notice::Revision {
+        LogEvent::Revision {
             revision,
             by,
             complete: true,
@@ -101,7 +101,7 @@ pub(crate) fn log(notice: &Notice) {
             by = &**by,
             "config revision took effect"
         ),
-        Notice::Revision {
+        LogEvent::Revision {
             revision,
             by,
             complete: false,
@@ -111,7 +111,7 @@ pub(crate) fn log(notice: &Notice) {
             by = &**by,
             "applying an incomplete config revision because the remaining records did not arrive"
         ),
-        Notice::Asked {
+        LogEvent::VotesRequested {
             target,
             vote_round,
             of,
@@ -123,48 +123,48 @@ pub(crate) fn log(notice: &Notice) {
             of = of.join(" "),
             "requested votes from other nodes"
         ),
-        Notice::Opinion {
+        LogEvent::VoteSent {
             target,
             vote_round,
             to,
-            finding,
+            result,
         } => tracing::info!(
             event = "vote_sent",
             name = split_zone(target).0,
             zone = split_zone(target).1,
             case = vote_round,
             to = &**to,
-            finding = found(*finding),
+            finding = found(*result),
             "sent a vote"
         ),
-        Notice::Ruled {
+        LogEvent::VotesDecided {
             target,
             vote_round,
-            ruling,
+            decision,
             votes,
         } => tracing::info!(
             event = "vote_decided",
             name = split_zone(target).0,
             zone = split_zone(target).1,
             case = vote_round,
-            ruling,
-            votes = health::votes_in_words(votes),
+            ruling = decision,
+            votes = health::format_votes(votes),
             "vote decided"
         ),
-        Notice::Lacking {
+        LogEvent::QuorumMissing {
             members,
             silent,
             unmet,
         } => lacking(*members, silent, *unmet),
-        Notice::Uplink { is_lost: true } => tracing::warn!(
+        LogEvent::Uplink { is_lost: true } => tracing::warn!(
             event = "node_isolated",
             "timeouts are inconclusive: no sink, peer or 'node.uplink' server responds, \
              or only other nodes reach the targets"
         ),
-        Notice::Uplink { is_lost: false } => {
+        LogEvent::Uplink { is_lost: false } => {
             tracing::info!(event = "node_isolation_ended", "the uplink works again");
         }
-        Notice::Collapsed { target } => {
+        LogEvent::Collapsed { target } => {
             tracing::info!(
                 event = "statuses_merged",
                 name = split_zone(target).0,
@@ -172,20 +172,20 @@ pub(crate) fn log(notice: &Notice) {
                 "merged concurrent statuses"
             );
         }
-        Notice::Moved {
+        LogEvent::Moved {
             is_taken,
             other,
             why,
             count,
             first,
         } => moved(*is_taken, other, why, *count, first),
-        Notice::WatermarkLate {
+        LogEvent::WatermarkLate {
             owner,
             interval,
             age,
             is_late,
         } => watermark_late(owner, *interval, *age, *is_late),
-        Notice::WatermarkAdvanced {
+        LogEvent::WatermarkAdvanced {
             interval,
             age,
             except,
@@ -196,25 +196,25 @@ pub(crate) fn log(notice: &Notice) {
             except,
             "watermark advanced"
         ),
-        Notice::Untold { count } => {
+        LogEvent::Untold { count } => {
             tracing::info!(
                 event = "vote_logs_suppressed",
                 count,
                 "vote log lines were suppressed by the rate limit"
             );
         }
-        Notice::Unlisted { name, address } => tracing::info!(event = "member_forgotten",
+        LogEvent::Unlisted { name, address } => tracing::info!(event = "member_forgotten",
             member = &**name,
             %address,
             "forgot a dead member that cluster.join no longer resolves to"
         ),
-        Notice::Apart { at } => tracing::warn!(event = "foreign_cluster",
+        LogEvent::Apart { at } => tracing::warn!(event = "foreign_cluster",
             %at,
             "a former member's address now belongs to another cluster; the clusters stay \
                  separate (to merge them, add the address to cluster.join of a new node; \
                  otherwise set cluster.label)"
         ),
-        Notice::File {
+        LogEvent::File {
             part,
             is_in_effect: false,
             by,
@@ -227,7 +227,7 @@ pub(crate) fn log(notice: &Notice) {
             "this node's config file is not in effect; deploy the same file to all nodes, \
                  or run `roundsman reload --force` on this node"
         ),
-        Notice::File { part, .. } => {
+        LogEvent::File { part, .. } => {
             tracing::info!(
                 event = "config_in_effect",
                 part = &**part,
@@ -307,10 +307,12 @@ fn watermark_late(owner: &str, interval: Duration, age: Duration, is_late: bool)
     }
 }
 
-fn found(finding: Finding) -> String {
-    match finding {
-        Finding::Passed => "passed".to_owned(),
-        Finding::Failed(reason) => format!("failed: {}", reason.words()),
-        Finding::Inconclusive(doubt) => format!("inconclusive: {}", doubt.words()),
+fn found(result: CheckResult) -> String {
+    match result {
+        CheckResult::Passed => "passed".to_owned(),
+        CheckResult::Failed(reason) => format!("failed: {}", reason.description()),
+        CheckResult::Inconclusive(inconclusive) => {
+            format!("inconclusive: {}", inconclusive.description())
+        }
     }
 }

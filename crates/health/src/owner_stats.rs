@@ -1,6 +1,6 @@
 //! Owner statistics: data that only a target's owner has, sent on request and never replicated.
 //!
-//! An [`Account`] combines the prober's recent results with the node's streak counters. It is
+//! An [`OwnerStats`] combines the prober's recent results with the node's streak counters. It is
 //! encoded as tagged fields. Unknown fields are skipped, and every length is checked against the
 //! input.
 
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Time, Wall};
 
-use crate::outcome::{Doubt, Finding, Phases, Reason, TlsFallback};
+use crate::outcome::{CheckResult, InconclusiveReason, Phases, Reason, TlsFallback};
 use crate::record::{get_state, state_number};
 use crate::status::State;
 
@@ -18,7 +18,7 @@ use crate::status::State;
 pub(crate) const RECORDS_MAX: usize = 64;
 /// The maximum size of a detail in a response, in bytes; longer ones are truncated.
 const DETAIL_MAX: usize = 1_024;
-/// The maximum length of [`Account::unable`].
+/// The maximum length of [`OwnerStats::unable`].
 const UNABLE_MAX: usize = 64;
 /// The decoded time until the next check is clamped to this.
 const AHEAD_MAX: Duration = Duration::from_hours(24);
@@ -42,20 +42,20 @@ pub struct Explanation {
 
 /// A recent check result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Past {
+pub struct CheckRecord {
     /// When it arrived, by the wall clock of the node that probed.
     pub at: Wall,
     /// Whether it passed, failed or was inconclusive.
-    pub finding: Finding,
+    pub result: CheckResult,
     /// The total duration of all phases.
     pub latency: Duration,
 }
 
 /// A target's recent check results, as the prober keeps them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Findings {
+pub struct RecentResults {
     /// The last results, oldest first; at most 64 are sent to peers.
-    pub recent: Vec<Past>,
+    pub recent: Vec<CheckRecord>,
     /// The phase timings of the last check.
     pub phases: Phases,
     /// The detail text of the last check; at most 1,024 bytes are sent to peers.
@@ -72,13 +72,13 @@ pub struct Findings {
 
 /// The statistics that an owner reports for a target.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Account {
+pub struct OwnerStats {
     /// The owner's name.
     pub by: Arc<str>,
     /// The progress towards the next verdict; its times are on this node's clock.
     pub explanation: Explanation,
     /// The owner's recent results.
-    pub findings: Findings,
+    pub results: RecentResults,
     /// Nodes that are temporarily skipped as owners, because they cannot probe the target or were
     /// outvoted on it. At most 64.
     pub unable: Vec<Arc<str>>,
@@ -99,13 +99,13 @@ pub enum Missing {
     TooMany,
 }
 
-impl Account {
+impl OwnerStats {
     /// Encodes the statistics, with times relative to `now`.
     pub(crate) fn encode(&self, now: Time) -> Vec<u8> {
         let mut w = Writer::new();
         w.field_bytes(1, self.by.as_bytes());
         put_explanation(&mut w, now, &self.explanation);
-        let Findings {
+        let RecentResults {
             recent,
             phases,
             detail,
@@ -113,7 +113,7 @@ impl Account {
             http_status,
             cert_expiry,
             tls_fallback,
-        } = &self.findings;
+        } = &self.results;
         let skip = recent.len().saturating_sub(RECORDS_MAX);
         w.field(8, |w| put_records(w, &recent[skip..]));
         w.field(9, |w| phases.0.iter().for_each(|&p| w.number(p.into())));
@@ -143,31 +143,31 @@ impl Account {
         let mut r = Reader::new(bytes);
         let mut by: Option<Arc<str>> = None;
         let mut explanation = Explanation::default();
-        let mut findings = Findings::default();
+        let mut results = RecentResults::default();
         let mut unable = Vec::new();
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => by = Some(field.rest_text()?.into()),
                 2..=7 => take_explanation(&mut explanation, tag, field, now)?,
-                8 => findings.recent = get_records(field)?,
+                8 => results.recent = get_records(field)?,
                 9 => {
-                    for phase in &mut findings.phases.0 {
+                    for phase in &mut results.phases.0 {
                         *phase = field.small("phase")?;
                     }
                 }
-                10 => findings.detail = Some(truncate(field.rest_text()?).into()),
+                10 => results.detail = Some(truncate(field.rest_text()?).into()),
                 11 => {
                     let octets: [u8; 16] = field.raw(16)?.try_into().expect("sixteen bytes");
-                    findings.address = Some(Ipv6Addr::from(octets).to_canonical());
+                    results.address = Some(Ipv6Addr::from(octets).to_canonical());
                 }
-                12 => findings.http_status = Some(field.small("http status")?),
-                13 => findings.cert_expiry = Some(Wall(field.signed()?)),
+                12 => results.http_status = Some(field.small("http status")?),
+                13 => results.cert_expiry = Some(Wall(field.signed()?)),
                 15 => {
                     let (version, cipher) = (
                         truncate(field.text()?).into(),
                         truncate(field.text()?).into(),
                     );
-                    findings.tls_fallback = Some(Arc::new(TlsFallback { version, cipher }));
+                    results.tls_fallback = Some(Arc::new(TlsFallback { version, cipher }));
                 }
                 14 if unable.len() < UNABLE_MAX => unable.push(field.rest_text()?.into()),
                 _ => {}
@@ -176,7 +176,7 @@ impl Account {
         Ok(Self {
             by: by.ok_or(DecodeError::Missing("by"))?,
             explanation,
-            findings,
+            results,
             unable,
         })
     }
@@ -214,22 +214,22 @@ fn take_explanation(
 }
 
 /// Timestamps are delta-encoded, which keeps most of them short.
-fn put_records(w: &mut Writer, records: &[Past]) {
+fn put_records(w: &mut Writer, records: &[CheckRecord]) {
     let mut before = 0;
     for record in records {
         w.signed(record.at.0.wrapping_sub(before));
         before = record.at.0;
-        let (kind, more) = match record.finding {
-            Finding::Passed => (0, 0),
-            Finding::Failed(reason) => (1, u64::from(reason.to_stored())),
-            Finding::Inconclusive(doubt) => (2, doubt as u64),
+        let (kind, more) = match record.result {
+            CheckResult::Passed => (0, 0),
+            CheckResult::Failed(reason) => (1, u64::from(reason.to_stored())),
+            CheckResult::Inconclusive(inconclusive) => (2, inconclusive as u64),
         };
         w.number(more << 2 | kind);
         w.number(crate::clock::micros(record.latency));
     }
 }
 
-fn get_records(mut r: Reader<'_>) -> Result<Vec<Past>, DecodeError> {
+fn get_records(mut r: Reader<'_>) -> Result<Vec<CheckRecord>, DecodeError> {
     let mut records = Vec::new();
     let mut at = 0_i64;
     while !r.is_empty() {
@@ -238,17 +238,17 @@ fn get_records(mut r: Reader<'_>) -> Result<Vec<Past>, DecodeError> {
         }
         at = at.wrapping_add(r.signed()?);
         let what = r.number()?;
-        let finding = match (what & 3, what >> 2) {
-            (0, _) => Finding::Passed,
-            (1, reason) => Finding::Failed(Reason::from_stored(
+        let result = match (what & 3, what >> 2) {
+            (0, _) => CheckResult::Passed,
+            (1, reason) => CheckResult::Failed(Reason::from_stored(
                 u32::try_from(reason).map_err(|_| DecodeError::TooLong)?,
             )),
-            (_, doubt) => Finding::Inconclusive(inconclusive_reason_of(doubt)),
+            (_, inconclusive) => CheckResult::Inconclusive(inconclusive_reason_of(inconclusive)),
         };
         let latency = Duration::from_micros(r.number()?);
-        records.push(Past {
+        records.push(CheckRecord {
             at: Wall(at),
-            finding,
+            result,
             latency,
         });
     }
@@ -256,10 +256,10 @@ fn get_records(mut r: Reader<'_>) -> Result<Vec<Past>, DecodeError> {
 }
 
 /// An unknown reason from a newer release decodes as the least specific one.
-fn inconclusive_reason_of(number: u64) -> Doubt {
+fn inconclusive_reason_of(number: u64) -> InconclusiveReason {
     let at = usize::try_from(number).ok();
-    let doubt = at.and_then(|at| Doubt::ALL.get(at));
-    doubt.copied().unwrap_or(Doubt::Unable)
+    let inconclusive = at.and_then(|at| InconclusiveReason::ALL.get(at));
+    inconclusive.copied().unwrap_or(InconclusiveReason::Unable)
 }
 
 /// Truncates a text to [`DETAIL_MAX`] bytes.
@@ -281,13 +281,13 @@ pub(crate) mod tests {
     use crate::status::State;
 
     /// Owner statistics with every field set.
-    pub(crate) fn account() -> Account {
-        let record = |at, finding| Past {
+    pub(crate) fn owner_stats() -> OwnerStats {
+        let record = |at, result| CheckRecord {
             at: Wall(at),
-            finding,
+            result,
             latency: Duration::from_micros(1_234),
         };
-        Account {
+        OwnerStats {
             by: "n2".into(),
             explanation: Explanation {
                 state: State::Up,
@@ -297,18 +297,18 @@ pub(crate) mod tests {
                 in_flight: true,
                 next_due: Some(Time(1_500_000)),
             },
-            findings: Findings {
+            results: RecentResults {
                 recent: vec![
-                    record(1_700_000_000_000, Finding::Passed),
+                    record(1_700_000_000_000, CheckResult::Passed),
                     record(
                         1_700_000_001_000,
-                        Finding::Failed(Reason::Timeout(Phase::Connect)),
+                        CheckResult::Failed(Reason::Timeout(Phase::Connect)),
                     ),
                     record(
                         1_699_999_999_000,
-                        Finding::Inconclusive(Doubt::NothingAnswers),
+                        CheckResult::Inconclusive(InconclusiveReason::NothingAnswers),
                     ),
-                    record(1_700_000_003_000, Finding::Failed(Reason::Status(503))),
+                    record(1_700_000_003_000, CheckResult::Failed(Reason::Status(503))),
                 ],
                 phases: Phases([1, 2, 3, 4, 5]),
                 detail: Some("expected 200-299".into()),
@@ -326,10 +326,10 @@ pub(crate) mod tests {
 
     #[test]
     fn owner_stats_round_trip_with_times_relative_to_their_arrival() {
-        let sent = account();
+        let sent = owner_stats();
         let bytes = sent.encode(Time(1_000_000));
         assert!(bytes.len() < 200, "{} bytes", bytes.len());
-        let received = Account::decode(&bytes, Time(70_000_000)).unwrap();
+        let received = OwnerStats::decode(&bytes, Time(70_000_000)).unwrap();
         let mut expected = sent;
         expected.explanation.next_due = Some(Time(70_500_000));
         assert_eq!(received, expected);
@@ -337,32 +337,32 @@ pub(crate) mod tests {
 
     #[test]
     fn owner_stats_of_a_never_checked_target_round_trip() {
-        let sent = Account {
+        let sent = OwnerStats {
             by: "n1".into(),
             explanation: Explanation::default(),
-            findings: Findings::default(),
+            results: RecentResults::default(),
             unable: Vec::new(),
         };
-        assert_eq!(Account::decode(&sent.encode(Time(5)), Time(5)), Ok(sent));
+        assert_eq!(OwnerStats::decode(&sent.encode(Time(5)), Time(5)), Ok(sent));
     }
 
     #[test]
     fn oversized_fields_are_truncated_on_encoding_and_rejected_on_decoding() {
-        let mut sent = account();
-        sent.findings.detail = Some("é".repeat(5_000).into());
-        let one = sent.findings.recent[0];
-        sent.findings.recent = vec![one; 500];
-        sent.findings.recent[499].at = Wall(7);
+        let mut sent = owner_stats();
+        sent.results.detail = Some("é".repeat(5_000).into());
+        let one = sent.results.recent[0];
+        sent.results.recent = vec![one; 500];
+        sent.results.recent[499].at = Wall(7);
         let bytes = sent.encode(Time(0));
         assert!(bytes.len() < 2_000, "{} bytes", bytes.len());
-        let received = Account::decode(&bytes, Time(0)).unwrap().findings;
+        let received = OwnerStats::decode(&bytes, Time(0)).unwrap().results;
         assert_eq!(received.recent.len(), RECORDS_MAX);
         assert_eq!(received.recent[RECORDS_MAX - 1].at, Wall(7));
         assert_eq!(received.detail.map(|detail| detail.len()), Some(DETAIL_MAX));
         let mut w = Writer::new();
         w.field_bytes(1, b"n1");
         w.field(8, |w| put_records(w, &vec![one; RECORDS_MAX + 1]));
-        let too_many = Account::decode(&w.finish(), Time(0));
+        let too_many = OwnerStats::decode(&w.finish(), Time(0));
         assert_eq!(too_many, Err(DecodeError::TooLong));
     }
 
@@ -374,9 +374,9 @@ pub(crate) mod tests {
 
     #[test]
     fn decoding_corrupt_bytes_never_panics() {
-        let bytes = account().encode(Time(0));
+        let bytes = owner_stats().encode(Time(0));
         for len in 0..bytes.len() {
-            let _ = Account::decode(&bytes[..len], Time(0));
+            let _ = OwnerStats::decode(&bytes[..len], Time(0));
         }
         let mut rng = base::Rng::new(9);
         for _ in 0..50_000 {
@@ -385,7 +385,7 @@ pub(crate) mod tests {
                 let at = usize::try_from(rng.below(bytes.len() as u64)).unwrap();
                 broken[at] = u8::try_from(rng.below(256)).unwrap();
             }
-            if let Ok(received) = Account::decode(&broken, Time(u64::MAX - 1)) {
+            if let Ok(received) = OwnerStats::decode(&broken, Time(u64::MAX - 1)) {
                 let _ = received.encode(Time(0));
             }
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
 
-use super::{Announcement, Progress, Update};
+use super::{Notice, Progress, Update};
 use crate::alerts::after;
 use crate::cluster::update_key;
 use crate::input::Answer;
@@ -39,7 +39,7 @@ pub enum Change {
 pub struct Ledger {
     /// Includes orphans, which lack their first update. The time is that of the last change in this
     /// process.
-    entries: BTreeMap<Arc<str>, (Announcement, Time)>,
+    entries: BTreeMap<Arc<str>, (Notice, Time)>,
     is_changed: bool,
 }
 
@@ -67,7 +67,7 @@ impl Ledger {
         if known.is_none() && update.id != Update::FIRST {
             return Err(Answer::NotFound);
         }
-        let was_open = known.is_some_and(Announcement::is_open);
+        let was_open = known.is_some_and(Notice::is_open);
         let is_open = update.progress != Progress::Resolved;
         let is_long = known.is_some_and(|known| known.updates.len() >= UPDATES_MAX);
         let open = self.visible().filter(|one| one.is_open()).count();
@@ -114,7 +114,7 @@ impl Ledger {
         if !updates.is_empty() {
             let id = Arc::clone(id);
             self.entries
-                .insert(Arc::clone(&id), (Announcement { id, updates }, now));
+                .insert(Arc::clone(&id), (Notice { id, updates }, now));
         }
     }
 
@@ -129,25 +129,25 @@ impl Ledger {
         ids.iter().flat_map(|id| self.delete(id)).collect()
     }
 
-    fn get(&self, id: &str) -> Option<&Announcement> {
+    fn get(&self, id: &str) -> Option<&Notice> {
         self.visible().find(|one| *one.id == *id)
     }
 
-    fn visible(&self) -> impl Iterator<Item = &Announcement> {
+    fn visible(&self) -> impl Iterator<Item = &Notice> {
         let all = self.entries.values().map(|(one, _)| one);
         all.filter(|one| one.has_first())
     }
 
     /// The open notices and then the resolved ones, each most recently updated first.
     #[must_use]
-    pub fn list(&self) -> Arc<[Announcement]> {
-        let mut all: Vec<Announcement> = self.visible().cloned().collect();
+    pub fn list(&self) -> Arc<[Notice]> {
+        let mut all: Vec<Notice> = self.visible().cloned().collect();
         all.sort_by_key(|one| Reverse((one.is_open(), one.latest().order)));
         all.into()
     }
 
     /// [`Self::list`], if it may have changed since the last call.
-    pub(crate) fn take_changed(&mut self) -> Option<Arc<[Announcement]>> {
+    pub(crate) fn take_changed(&mut self) -> Option<Arc<[Notice]>> {
         std::mem::take(&mut self.is_changed).then(|| self.list())
     }
 

@@ -12,7 +12,7 @@ use crate::status::State;
 
 /// One member as readers see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seat {
+pub struct MemberView {
     /// Its id; 0 if it is only remembered from before this node's restart.
     pub id: NodeId,
     /// Its name.
@@ -144,7 +144,7 @@ impl Owned {
     }
 
     /// Records the arrival of a status that the owner wrote before a restart and may have lost.
-    pub(crate) fn anew(&mut self, now: Time) {
+    pub(crate) fn mark_rewritten(&mut self, now: Time) {
         self.since = u32::try_from(now.0.div_ceil(TENTH)).unwrap_or(u32::MAX);
     }
 }
@@ -168,13 +168,13 @@ impl Default for Owned {
 
 /// The cluster as readers see it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Fleet {
+pub struct ClusterView {
     /// This node's name.
     pub me: Arc<str>,
     /// The node is configured to run without peers.
     pub(crate) is_alone: bool,
     /// All known members, including this node, sorted by name.
-    pub members: Arc<[Seat]>,
+    pub members: Arc<[MemberView]>,
     /// Whether this node has caught up with the others, or is alone.
     pub is_ready: bool,
     /// The last 64 reports of unresponsive members, oldest first.
@@ -235,14 +235,14 @@ pub struct Freshness {
     pub is_owned: bool,
 }
 
-impl Fleet {
+impl ClusterView {
     pub(crate) fn name(&self, at: u16) -> Option<&Arc<str>> {
         self.names.get(usize::from(at))
     }
 
     /// Whether any member with this name is alive or suspect. O(log n).
     #[must_use]
-    pub fn lives(&self, name: &str) -> bool {
+    pub fn is_alive(&self, name: &str) -> bool {
         self.states_of(name)
             .any(|state| matches!(state, "alive" | "suspect"))
     }
@@ -330,8 +330,8 @@ pub(crate) fn recent_for((interval, timeout): (Duration, Duration)) -> Duration 
 mod tests {
     use super::*;
 
-    fn member(id: u64, name: &str, state: &'static str) -> Seat {
-        Seat {
+    fn member(id: u64, name: &str, state: &'static str) -> MemberView {
+        MemberView {
             id: NodeId(id),
             name: name.into(),
             address: "10.0.0.1:7718"
@@ -351,7 +351,7 @@ mod tests {
 
     #[test]
     fn a_node_that_returned_under_another_id_counts_as_alive() {
-        let fleet = Fleet {
+        let cluster_view = ClusterView {
             members: vec![
                 member(9, "a", "dead"),
                 member(2, "b", "dead"),
@@ -359,9 +359,9 @@ mod tests {
                 member(1, "c", "suspect"),
             ]
             .into(),
-            ..Fleet::default()
+            ..ClusterView::default()
         };
-        let lives = ["a", "b", "c", "d", ""].map(|name| fleet.lives(name));
+        let lives = ["a", "b", "c", "d", ""].map(|name| cluster_view.is_alive(name));
         assert_eq!(lives, [false, true, true, false, false]);
     }
 }

@@ -121,14 +121,14 @@ impl Update {
 
 /// An incident with its updates.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Announcement {
+pub struct Notice {
     /// A random UUID.
     pub id: Arc<str>,
     /// Sorted, and never empty.
     updates: Vec<Arc<Update>>,
 }
 
-impl Announcement {
+impl Notice {
     /// The updates, oldest first.
     #[must_use]
     pub fn updates(&self) -> &[Arc<Update>] {
