@@ -74,6 +74,12 @@ impl Cause {
         Self::new(&Reason::NoLiveNode.description(), detail)
     }
 
+    /// The target's owner is alive, but its results do not arrive.
+    pub(crate) fn silent_owner() -> Self {
+        let detail = "the owner's results do not arrive".into();
+        Self::of(InconclusiveReason::NothingAnswers, Some(detail))
+    }
+
     /// The target can be checked again, but has no result yet.
     pub(crate) fn no_result() -> Self {
         Self::new(&Reason::Unchecked.description(), None)

@@ -73,6 +73,8 @@ pub(crate) struct Incidents {
     recovering: BTreeSet<Slot>,
     /// Outages that a peer which has returned at this time is about to learn of.
     rechecks: BTreeMap<Slot, Time>,
+    /// Targets with `each` whose owner must react to a zone's failure, and by when.
+    reports_due: BTreeMap<Slot, Time>,
     /// Targets with results over a lossy link, and when those end their incident.
     steady: BTreeMap<Slot, Time>,
     warnings: Warnings,
@@ -128,6 +130,7 @@ impl Incidents {
             pending: BTreeMap::new(),
             recovering: BTreeSet::new(),
             rechecks: BTreeMap::new(),
+            reports_due: BTreeMap::new(),
             steady: BTreeMap::new(),
             warnings: BTreeMap::new(),
             pending_writes: PendingWrites::default(),

@@ -469,11 +469,13 @@ impl Uplink {
         path.hosts.timed_out(attempt.address);
         // Witnesses that have never responded are probably behind a firewall.
         let enough = if path.silence == 0 { 1 } else { RESPONSES_MIN };
-        let is_independent = responses.silence == path.silence && responses.count >= enough;
+        // Responses may be luck while the link may be lossy, and a timeout then outweighs them.
+        let is_independent = responses.silence == path.silence
+            && responses.count >= enough
+            && now >= path.lossy_until;
         if !is_independent && path.is_lost && path.silence > 0 {
             (responses.silence, responses.count) = (path.silence, -path.penalty());
         }
-        let is_independent = is_independent && now >= path.lossy_until;
         // Other nodes may well share this one's uplink, even those of other zones.
         let is_public = attempt.location == Location::Public;
         let is_weak = path.needed.is_none()

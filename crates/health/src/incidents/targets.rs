@@ -68,6 +68,8 @@ impl Incidents {
             }
         }
         self.pending = pending;
+        let due = self.reports_due.extract_if(.., |_, at| *at <= cx.now);
+        self.touched.extend(due.map(|(slot, _)| slot));
         self.rechecks
             .retain(|_, at| cx.now.since(*at) < CONFIRM_MAX);
         let due = (self.rechecks.iter()).filter(|(slot, at)| needs_check(cx, **slot, **at));
@@ -140,6 +142,25 @@ impl Incidents {
         }
     }
 
+    /// The cause of a gap if the owner of a target with `each` has not reacted to a zone's failure.
+    fn unreported_failure(
+        &mut self,
+        cx: &Context<'_>,
+        verdicts: &Verdicts,
+        slot: Slot,
+    ) -> Option<Cause> {
+        self.reports_due.remove(&slot);
+        let (delay, limit) = verdicts.awaited_report(cx, slot, &self.warnings)?;
+        if delay < limit {
+            self.reports_due.insert(slot, cx.now + (limit - delay));
+            return None;
+        }
+        Some(Cause {
+            delay,
+            ..Cause::silent_owner()
+        })
+    }
+
     fn subject_of(
         &mut self,
         cx: &mut Context<'_>,
@@ -148,7 +169,8 @@ impl Incidents {
         slot: Slot,
     ) -> Option<Subject> {
         let (now, wall) = (cx.now, cx.wall());
-        let cause = verdicts.gap_cause(cx, slot);
+        let unreported = self.unreported_failure(cx, verdicts, slot);
+        let cause = unreported.or_else(|| verdicts.gap_cause(cx, slot));
         let gap_began = self.gaps.incident(slot);
         let cause = cause.filter(|_| !Defect::GapsAreSilent.is_in(cx.defect));
         // A masked outage would count as unconfirmed, and be notified again when it is unmasked.

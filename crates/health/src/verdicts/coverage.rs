@@ -143,12 +143,12 @@ impl Verdicts {
             true => own.or_else(|| Some(self.cause_of_yields(cx, slot))),
             false if cx.owns(slot) => own,
             false if !self.is_cut_off && !self.lacks_results(cx, slot) => None,
+            false if !self.is_cut_off && !self.uplink.is_disconnected() => {
+                Some(Cause::silent_owner())
+            }
             false => {
-                let detail = match self.is_cut_off {
-                    _ if self.uplink.is_disconnected() => None,
-                    true => Some("no other node responds".into()),
-                    false => Some("the owner's results do not arrive".into()),
-                };
+                let detail =
+                    (!self.uplink.is_disconnected()).then(|| "no other node responds".into());
                 Some(Cause::of(InconclusiveReason::NothingAnswers, detail))
             }
         };

@@ -55,6 +55,13 @@ struct Rules {
     checks: u16,
 }
 
+impl Rules {
+    /// How long a zone with a live node is awaited.
+    fn verdict_time(self, (interval, timeout): (Duration, Duration)) -> Duration {
+        RESTART.max(interval * (u32::from(self.checks) + 1) + timeout)
+    }
+}
+
 impl Overalls {
     pub(crate) fn contains(&self, slot: Slot) -> bool {
         self.all.contains_key(&slot)
@@ -115,28 +122,6 @@ fn timer(all: &mut BTreeMap<Slot, Time>, slot: Slot, now: Time, condition: bool)
     Duration::ZERO
 }
 
-/// For how long a target has been down in some zone without an outage or a warning. Unlike the
-/// timers, this does not restart when an owner behind a lossy link is replaced.
-fn unreported_for(
-    cx: &Context<'_>,
-    slot: Slot,
-    checks: &[crate::Row],
-    warnings: &Warnings,
-) -> Duration {
-    let down = checks.iter().filter(|it| it.state() == State::Down);
-    let Some(since) = down.map(crate::Row::since).max() else {
-        return Duration::ZERO;
-    };
-    let row = cx.row(slot);
-    let mut stored = warnings.get(row.name()).into_iter().flat_map(|it| &**it);
-    if row.is_outage() || stored.any(|it| matches!(it, Warning::Partial(_))) {
-        return Duration::ZERO;
-    }
-    let millis = u64::try_from(cx.wall().0 - since.max(row.since()).0);
-    // After a start or a sleep, the data of the other zones is still on its way.
-    Duration::from_millis(millis.unwrap_or(0)).min(cx.cluster.awake_for())
-}
-
 impl Verdicts {
     /// Notes a slot's definition and per-zone checks, or that it has none any more.
     pub(crate) fn define_overall(
@@ -145,6 +130,46 @@ impl Verdicts {
         overall: Option<(Arc<Definition>, Box<[Slot]>)>,
     ) {
         self.overalls.define(slot, overall);
+    }
+
+    /// For how long a target has been down in some zone without an outage or a warning. Unlike the
+    /// timers, this does not restart when an owner behind a lossy link is replaced.
+    fn unreported_for(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        warnings: &Warnings,
+    ) -> Option<Duration> {
+        let checks = self.overalls.zone_checks(slot).iter().map(|it| cx.row(*it));
+        let since = checks.filter(|it| it.state() == State::Down);
+        let (since, row) = (since.map(crate::Row::since).max()?, cx.row(slot));
+        let mut stored = warnings.get(row.name()).into_iter().flat_map(|it| &**it);
+        if row.is_outage() || row.is_paused() || stored.any(|it| matches!(it, Warning::Partial(_)))
+        {
+            return None;
+        }
+        let millis = u64::try_from(cx.wall().0 - since.max(row.since()).0);
+        // After a start or a sleep, the data of the other zones is still on its way.
+        Some(Duration::from_millis(millis.unwrap_or(0)).min(cx.cluster.awake_for()))
+    }
+
+    /// For a zone's failure that another owner has yet to report: for how long it has lasted, and
+    /// after how long the target has a gap. An owner behind a lossy link may never learn of it.
+    pub(crate) fn awaited_report(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        warnings: &Warnings,
+    ) -> Option<(Duration, Duration)> {
+        let rules = self.overalls.all.get(&slot)?.rules;
+        let is_awaited = !cx.owns(slot) && !Defect::PartialIsSilent.is_in(cx.defect);
+        let lasted = self
+            .unreported_for(cx, slot, warnings)
+            .filter(|_| is_awaited)?;
+        Some((
+            lasted,
+            rules.verdict_time(cx.row(slot).pace()) + RESTART / 2,
+        ))
     }
 
     /// Schedules an evaluation of a target if it has `each`.
@@ -190,7 +215,7 @@ impl Verdicts {
         let (rules, written) = (overall.rules, cx.cluster.store.version());
         let checks = overall.checks.iter().map(|check| cx.row(*check).clone());
         let checks: Vec<_> = checks.collect();
-        let waited = unreported_for(cx, slot, &checks, warnings);
+        let waited = self.unreported_for(cx, slot, warnings).unwrap_or_default();
         let zones = checks.iter();
         let zones = zones.map(|check| self.zone_state(cx, check, rules, waited));
         let zones: Vec<ZoneState<'_>> = zones.collect();
@@ -233,12 +258,11 @@ impl Verdicts {
         let reason = status.as_ref().map_or(Reason::None, |it| it.reason);
         let detail = status.as_ref().and_then(|it| it.detail.as_deref());
         let trace_id = detail.and_then(crate::overall::trace_id);
-        let (interval, timeout) = check.pace();
         let has_verdict = matches!(state, State::Up | State::Down) || reason == Reason::Unconfirmed;
         let is_recent = cx.is_alone || !cx.view().is_stale_remotely(check, now, || wall);
         let is_fresh = has_verdict && is_recent && self.gap_cause(cx, check.slot).is_none();
         let stale_for = timer(&mut self.overalls.stale, check.slot, now, !is_fresh);
-        let verdict_time = RESTART.max(interval * (u32::from(rules.checks) + 1) + timeout);
+        let verdict_time = rules.verdict_time(check.pace());
         let limit = if is_masked { RESTART } else { verdict_time };
         let data = match () {
             () if is_fresh || Defect::StaleZonesCount.is_in(cx.defect) => Data::Fresh,

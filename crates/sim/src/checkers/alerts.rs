@@ -156,7 +156,13 @@ fn covered(truth: &Truth<'_>, incidents: &[Incident<'_>], sink: usize, target: u
         causes.extend(more.filter(|it| !causes.contains(it)).collect::<Vec<_>>());
     }
     let is_cause = |name: &str| causes[1..].iter().any(|&it| truth.name(it) == name);
+    // An alert that ends while its target is down again is followed by the next one at once.
+    let replaced = truth.alerts().filter(|(request, it)| {
+        request.sink == sink && *it.name == *truth.name(target) && it.state == State::Down
+    });
+    let replaced = replaced.filter(|it| it.1.end.is_some()).map(|it| it.0.at);
     open(incidents, sink, TARGET_DOWN, |name| name == truth.name(target))
+        | &Spans::after(replaced, SECOND * 2)
         // A dependent target has up to five minutes to recover after its cause.
         | &open(incidents, sink, TARGET_DOWN, is_cause).recently(SECOND * 300)
 }
