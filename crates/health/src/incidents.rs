@@ -94,7 +94,7 @@ pub(crate) struct Incidents {
     /// Dead members that membership no longer remembers.
     dropped: BTreeSet<Arc<str>>,
     /// Members that have been out of reach lately, and until when that counts.
-    unsteady: BTreeMap<Arc<str>, Time>,
+    unsteady: BTreeMap<Arc<str>, nodes::Unsteady>,
     /// Those of them that this node does not rely on to send, because its own uplink loses packets.
     passed_over: Vec<Arc<str>>,
     /// Members that report being isolated.

@@ -197,7 +197,7 @@ pub enum Reason {
     Reported,
     /// A plugin exited with this status.
     Exit(u8),
-    /// The gRPC health service returned `NOT_SERVING`.
+    /// The gRPC health service returned a status other than `SERVING`.
     NotServing,
     /// No node of the target's zones is alive. Each node derives this; it is never stored.
     NoLiveNode,

@@ -55,7 +55,7 @@ pub(crate) enum Input {
     /// Something suggests that the uplink may be lost.
     Suspicion,
     /// The same, and the checks in progress prove nothing unless a witness responds at once.
-    InconclusiveReason,
+    StrongSuspicion,
     /// A verdict waits for a test although no timeout has passed, so any delay would be noticed.
     Urgent,
     /// Peers have reached a target that timed out here.
@@ -140,7 +140,7 @@ struct Path {
     shows_resets: bool,
     /// When it was last seen to do so.
     resets_until: Time,
-    /// The first [`Input::InconclusiveReason`] that no prompt test has followed yet, and whether any has failed.
+    /// The first [`Input::StrongSuspicion`] that no prompt test has followed yet, and whether any has failed.
     doubted: Option<(Time, bool)>,
     /// Until when it was last silent after one. Witnesses time out at different times, so a short
     /// loss may never show in all of them at once.
@@ -183,7 +183,7 @@ impl Uplink {
     pub(crate) fn handle(&mut self, now: Time, input: Input) {
         let has_changed = !matches!(
             input,
-            Input::Suspicion | Input::InconclusiveReason | Input::Urgent | Input::Tick
+            Input::Suspicion | Input::StrongSuspicion | Input::Urgent | Input::Tick
         );
         let has_new_witnesses =
             has_changed && !matches!(input, Input::Tested(..) | Input::Outvoted { .. });
@@ -200,7 +200,7 @@ impl Uplink {
             }
             Input::Inherited(servers) => self.responded_servers = Some(servers),
             Input::Suspicion => self.witnesses.request(),
-            Input::InconclusiveReason => {
+            Input::StrongSuspicion => {
                 for path in &mut self.paths {
                     path.doubted.get_or_insert((now, false));
                 }

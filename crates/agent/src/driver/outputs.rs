@@ -7,7 +7,7 @@ use health::{Cause, CheckResult, Input, Output};
 
 use super::{Driver, ExitReason, Reply};
 use crate::handle::latency;
-use crate::telemetry::cluster_log;
+use crate::telemetry::notices;
 
 impl Driver {
     pub(super) fn execute(&mut self, output: Output) {
@@ -40,7 +40,7 @@ impl Driver {
                     transport.sender().send(to, way, bytes);
                 }
             }
-            Output::Log(log_event) => cluster_log::log(&log_event),
+            Output::Log(log_event) => notices::log(&log_event),
             Output::Alert(message) => self.alert(message),
             Output::Connect(server) => self.test_connection(server),
             Output::Heartbeat(check, outcome) => {
@@ -60,12 +60,12 @@ impl Driver {
                     .meters
                     .transitions_to(event.transition.to)
                     .add(1);
-                cluster_log::transition(&event);
+                notices::transition(&event);
                 self.history.recorder.transition(&event);
                 self.handle.events.push(event);
             }
             Output::ZoneEvent(event) => {
-                cluster_log::transition(&event);
+                notices::transition(&event);
                 self.history.recorder.transition(&event);
             }
             Output::Overall(slot, result) => {

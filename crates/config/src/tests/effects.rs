@@ -149,6 +149,9 @@ const RULES: &[(&str, &str)] = &[
     ("labels", "discover: [{ name: vms, file_sd: { files: a.yml }, probe: tcp, labels: { __scrape_interval<~l>__: 30s } }]"),
     ("labels", "discover: [{ name: vms, file_sd: { files: a.yml }, probe: tcp, labels: { <team~module>: http_2xx } }]"),
     ("name_from", "discover: [{ name: vms, file_sd: { files: a.yml }, probe: tcp, name_from: pod, relabel_configs: [{ action: labeldrop, regex: <team~pod> }] }]"),
+    ("labels", "{ tcp: 'a:1', labels: { <team~__scrape_interval__>: 60s } }"),
+    ("cert_valid_for", "{ http: '<https~http>://a', warn: { cert_valid_for: 30d } }"),
+    ("dialogue", "{ tcp: { address: 'a:1', dialogue: [{ expect: 'PONG<~|>' }] } }"),
     ("role read", "api: { tokens: [{ name: a, token: '0123456789abcdefghij', role: <admin~read> }] }"),
 ];
 
@@ -156,7 +159,7 @@ const RULES: &[(&str, &str)] = &[
 #[rustfmt::skip]
 const EXEMPT: &[(&str, &str)] = &[
     ("It selects or contains other keys.",
-     "alerts api authorization basic basic_auth bearer cluster dialogue discord discover dns_sd expect \
+     "alerts api authorization basic basic_auth bearer cluster discord discover dns_sd expect \
       file_sd gotify http http_sd kubernetes_sd maintenance metrics namespaces node ntfy oauth2 pagerduty pushover \
       selectors slack status_page steps targets teams telegram tls_config tokens udp"),
     ("It is always sent or used to connect, so a wrong value makes a check, a list or a delivery fail.",

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use base::Duration;
+use base::{Duration, Time};
 
 use super::Incidents;
 use crate::alerts::absences::{self, Why};
@@ -15,6 +15,22 @@ use crate::verdicts::Verdicts;
 const SILENT: &str = "the node does not respond to other nodes";
 /// How long a member counts as unsteady after it was suspected or dead.
 const UNSTEADY_FOR: Duration = Duration::from_mins(1);
+
+/// A member that is or recently was suspected or dead.
+#[derive(Debug, Default)]
+pub(super) struct Unsteady {
+    until: Time,
+    is_absent: bool,
+    /// How often it has gone missing, each time within [`UNSTEADY_FOR`] of its return.
+    absences: u32,
+}
+
+impl Unsteady {
+    /// Whether it comes and goes more often than restarts would explain.
+    pub(super) const fn is_flapping(&self) -> bool {
+        self.absences >= 3
+    }
+}
 
 /// What other components know of nodes and zones.
 #[derive(Debug)]
@@ -91,12 +107,16 @@ impl Incidents {
     /// sink that only this node reaches must not wait for those.
     fn pass_over_unsteady(&mut self, cx: &Context<'_>, uplink: &Uplink, presence: &Presence) {
         let missing = cx.cluster.missing().map(|(name, _)| name);
-        for name in missing.chain(&presence.suspects) {
-            self.unsteady
-                .insert(Arc::clone(name), cx.now + UNSTEADY_FOR);
+        let missing = BTreeSet::from_iter(missing.chain(&presence.suspects));
+        for name in &missing {
+            let member = self.unsteady.entry(Arc::clone(name)).or_default();
+            member.until = cx.now + UNSTEADY_FOR;
+            member.absences += u32::from(!member.is_absent);
         }
-        self.unsteady
-            .retain(|name, until| *until > cx.now && *name != cx.cluster.name);
+        self.unsteady.retain(|name, member| {
+            member.is_absent = missing.contains(name);
+            member.until > cx.now && *name != cx.cluster.name
+        });
         let is_heard = |at| cx.now.since(at) < absences::GRACE;
         let mut last_packets = self
             .unsteady

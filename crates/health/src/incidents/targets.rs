@@ -142,7 +142,8 @@ impl Incidents {
         }
     }
 
-    /// The cause of a gap if the owner of a target with `each` has not reacted to a zone's failure.
+    /// The cause of a gap if the owner of a target with `each` keeps going missing, and has not
+    /// reacted to a zone's failure.
     fn unreported_failure(
         &mut self,
         cx: &Context<'_>,
@@ -151,8 +152,11 @@ impl Incidents {
     ) -> Option<Cause> {
         self.reports_due.remove(&slot);
         let (delay, limit) = verdicts.awaited_report(cx, slot, &self.warnings)?;
-        if delay < limit {
-            self.reports_due.insert(slot, cx.now + (limit - delay));
+        let owner = cx.cluster.ownership.owners(slot).next()?;
+        let is_flapping = (self.unsteady.get(&owner.name)).is_some_and(|it| it.is_flapping());
+        if delay < limit || !is_flapping {
+            let wait = limit.saturating_sub(delay).max(OLD / 2);
+            self.reports_due.insert(slot, cx.now + wait);
             return None;
         }
         Some(Cause {

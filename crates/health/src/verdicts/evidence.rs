@@ -47,7 +47,7 @@ impl Verdicts {
     /// The network of a machine that has been asleep may take a few seconds to return.
     pub(crate) fn note_stall(&mut self, now: Time, idle: Duration) {
         if idle > SLEEP_MIN {
-            self.uplink.handle(now, uplink::Input::InconclusiveReason);
+            self.uplink.handle(now, uplink::Input::StrongSuspicion);
         }
     }
 
@@ -58,8 +58,7 @@ impl Verdicts {
                 if due > cx.now {
                     return;
                 }
-                self.uplink
-                    .handle(cx.now, uplink::Input::InconclusiveReason);
+                self.uplink.handle(cx.now, uplink::Input::StrongSuspicion);
             }
             self.decisive.pop_front();
         }

@@ -140,17 +140,24 @@ impl Verdicts {
         slot: Slot,
         warnings: &Warnings,
     ) -> Option<Duration> {
-        let checks = self.overalls.zone_checks(slot).iter().map(|it| cx.row(*it));
-        let since = checks.filter(|it| it.state() == State::Down);
-        let (since, row) = (since.map(crate::Row::since).max()?, cx.row(slot));
+        let (lasted, row) = (self.down_for(cx, slot)?, cx.row(slot));
         let mut stored = warnings.get(row.name()).into_iter().flat_map(|it| &**it);
         if row.is_outage() || row.is_paused() || stored.any(|it| matches!(it, Warning::Partial(_)))
         {
             return None;
         }
-        let millis = u64::try_from(cx.wall().0 - since.max(row.since()).0);
         // After a start or a sleep, the data of the other zones is still on its way.
-        Some(Duration::from_millis(millis.unwrap_or(0)).min(cx.cluster.awake_for()))
+        Some(lasted.min(cx.cluster.awake_for()))
+    }
+
+    /// The time since a target last went down in some zone or changed its overall state, if it is
+    /// down in any zone.
+    fn down_for(&self, cx: &Context<'_>, slot: Slot) -> Option<Duration> {
+        let checks = self.overalls.zone_checks(slot).iter().map(|it| cx.row(*it));
+        let down = checks.filter(|it| it.state() == State::Down);
+        let since = down.map(crate::Row::since).max()?.max(cx.row(slot).since());
+        let millis = u64::try_from(cx.wall().0 - since.0);
+        Some(Duration::from_millis(millis.unwrap_or(0)))
     }
 
     /// For a zone's failure that another owner has yet to report: for how long it has lasted, and
@@ -419,7 +426,8 @@ impl Verdicts {
         let is_failing = |zone: &ZoneState<'_>| zone.is_fresh(State::Down) || zone.is_unconfirmed();
         let state = cx.active[slot.index()].counters.state;
         // While the verdict waits for a zone, the failure may still turn out to be an outage.
-        let may_fall = by_fresh(rules.down_if, zones) == Some(State::Down);
+        let may_fall = by_fresh(rules.down_if, zones) == Some(State::Down)
+            && !self.awaits_only_watermarks(cx, slot, rules, zones);
         let is_partial = state == State::Up && !may_fall && zones.iter().any(is_failing);
         let lasted = timer(&mut self.overalls.partial, slot, cx.now, is_partial);
         if !is_partial && warnings.is_empty() {
@@ -464,6 +472,24 @@ impl Verdicts {
         }
     }
 
+    /// Whether the verdict waits for a zone that is up, only because its first watermark since this
+    /// node's start takes up to two intervals.
+    fn awaits_only_watermarks(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        rules: Rules,
+        zones: &[ZoneState<'_>],
+    ) -> bool {
+        let mut checks = self.overalls.zone_checks(slot).iter();
+        cx.cluster.awake_for() < rules.verdict_time(cx.row(slot).pace())
+            && decide(rules.down_if, zones).is_none()
+            && zones
+                .iter()
+                .any(|it| it.state == State::Up && it.data == Data::Awaited)
+            && checks.all(|it| self.gap_cause(cx, *it).is_none())
+    }
+
     /// The warning of a paused target would otherwise be sent again when it is resumed.
     fn drop_partial_warning(&mut self, cx: &mut Context<'_>, slot: Slot, warnings: &Warnings) {
         let stored = warnings.get(cx.row(slot).name());
@@ -480,7 +506,8 @@ impl Verdicts {
     fn is_settled(&self, cx: &Context<'_>, slot: Slot, rules: Rules, lasted: Duration) -> bool {
         let ((interval, timeout), status) = (cx.row(slot).pace(), self.newest(cx, slot));
         let up_for = Duration::from_millis(cx.wall().0.abs_diff(status.since.0));
-        lasted >= interval + timeout + SPREAD
+        // The timer starts again after a takeover.
+        lasted.max(self.down_for(cx, slot).unwrap_or_default()) >= interval + timeout + SPREAD
             && (status.transition <= 1 || up_for.max(lasted) >= rises_in(rules, interval, timeout))
             && !Defect::PartialIsSilent.is_in(cx.defect)
     }

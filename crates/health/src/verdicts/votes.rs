@@ -182,7 +182,7 @@ impl Verdicts {
         for (id, _) in silent {
             cx.cluster
                 .send_section(*id, &Section::VoteRequest(request.clone()));
-            // A voter with a long probe queue can still respond to a `Call`, which counts for the
+            // A voter with a long probe queue can still respond to a `Ping`, which counts for the
             // quorum.
             cx.cluster.send_section(*id, &Section::Ping);
         }

@@ -106,6 +106,10 @@ pub(super) fn check(
         (definition.labels.iter()).any(|(key, value)| is_setting(key, value)),
         "a label has the name of a setting; check the indentation under 'labels' of",
     );
+    lint.rule(
+        has_address && (definition.labels.iter()).any(|(key, _)| key.starts_with("__")),
+        "labels that start with '__' are settings only under 'discover'; use the target's own keys in",
+    );
     let zones = definition.from.as_ref().and_then(Locations::named);
     lint.rule(
         zones.is_some_and(|zones| zones.iter().any(|it| ["all", "any", "*"].contains(&&**it))),
@@ -310,6 +314,14 @@ impl Lint<'_> {
     }
 
     fn dialogue(&mut self, steps: &[Step]) {
+        for step in steps {
+            if let Step::Expect(regex) = step {
+                self.rule(
+                    regex.contains('|') && matches_all(regex),
+                    "an empty alternative matches any response; correct the regex in 'dialogue' of",
+                );
+            }
+        }
         self.rule(
             steps
                 .iter()
@@ -466,6 +478,12 @@ impl Lint<'_> {
                 // One of a source's probes may use TLS.
                 !uses_tls && self.has_address,
                 "'warn.cert_valid_for' has no effect on a probe that uses no TLS; remove it from",
+            );
+            self.rule(
+                matches!(probe, Probe::Http(it)
+                    if self.is_plain(&it.url) && it.redirects == Http::REDIRECTS),
+                "'warn.cert_valid_for' applies to an http:// URL only after a redirect; use \
+                 https://, or set 'max_redirects' below its default if the redirect is intended, in",
             );
             self.rule(
                 !valid_for.is_zero() && valid_for < Duration::from_hours(1),

@@ -127,6 +127,25 @@ fn a_restart_of_the_healthy_zone_does_not_turn_a_partial_outage_into_a_full_one(
 }
 
 #[test]
+fn a_restart_neither_delays_the_warning_of_a_partial_outage_nor_reports_a_gap() {
+    for (fall, steps) in [
+        (1, "170s..175s stop b1"),
+        (3, "290s..295s stop b1"),
+        (3, "290s..293s kill b1,b2"),
+        (3, "290s.. kill b1"),
+    ] {
+        let run = holds(&format!(
+            "end 500s\nnode a count=2 zone=a\nnode b count=2 zone=b\nsink hook\n\
+             target web count=12 each=all interval=60s fall={fall}\n\
+             100s.. refuse web* by=a1,a2\n{steps}"
+        ));
+        let all = run.record.notifications.iter().flat_map(|it| &it.alerts);
+        let mut warned = all.filter(|it| it.name.starts_with("web"));
+        assert!(warned.all(|it| it.alertname != "TargetDown"), "{steps}");
+    }
+}
+
+#[test]
 fn a_reconnection_causes_no_stale_alert_at_long_intervals() {
     holds(
         "end 450s\nnode n1\nnode n3\ntarget db1 interval=60s\nsink hook\n142.6s..409.9s stall n3",
