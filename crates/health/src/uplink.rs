@@ -415,7 +415,16 @@ impl Uplink {
             path.hosts.responded(now, None);
         }
         let host = host.filter(|_| location == Location::Public);
-        self.paths[location as usize].hosts.responded(now, host);
+        let path = &mut self.paths[location as usize];
+        path.hosts.responded(now, host);
+        // A response after a timeout suggests a lossy link, like a slow test.
+        let has_timed_out = (so_far.silence, so_far.count) == (path.silence, -path.penalty());
+        if let Some(since) = path
+            .silent_since
+            .filter(|_| has_timed_out && so_far.count < 0)
+        {
+            path.lossy_until = path.lossy_until.max(since + AFTER_SLOW);
+        }
         self.count_response(location, so_far);
     }
 

@@ -152,6 +152,7 @@ const RULES: &[(&str, &str)] = &[
     ("labels", "{ tcp: 'a:1', labels: { <team~__scrape_interval__>: 60s } }"),
     ("cert_valid_for", "{ http: '<https~http>://a', warn: { cert_valid_for: 30d } }"),
     ("dialogue", "{ tcp: { address: 'a:1', dialogue: [{ expect: 'PONG<~|>' }] } }"),
+    ("labels", "{ tcp: 'a:1', labels: { runbook: 'http://a/<b~{{ $labels.instance }}>' } }"),
     ("role read", "api: { tokens: [{ name: a, token: '0123456789abcdefghij', role: <admin~read> }] }"),
 ];
 

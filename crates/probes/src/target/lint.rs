@@ -110,6 +110,9 @@ pub(super) fn check(
         has_address && (definition.labels.iter()).any(|(key, _)| key.starts_with("__")),
         "labels that start with '__' are settings only under 'discover'; use the target's own keys in",
     );
+    for (_, value) in &definition.labels {
+        lint.variables(value);
+    }
     let zones = definition.from.as_ref().and_then(Locations::named);
     lint.rule(
         zones.is_some_and(|zones| zones.iter().any(|it| ["all", "any", "*"].contains(&&**it))),

@@ -100,7 +100,7 @@ fn a_restart_of_all_nodes_at_once_does_not_postpone_an_outage() {
 #[test]
 fn a_saved_streak_is_ignored_if_a_peer_has_checked_the_target_since() {
     for steps in [
-        "140s..170s kill n1\n170s..210s refuse web*",
+        "140s..170s kill n1\n170s..185s refuse web*",
         "140s..400s kill n1\n397s..400s stop n2\n400s..410s refuse web*",
         "139s..150s drain n1\n397s..400s kill n*\n400s..410s refuse web*",
     ] {
@@ -253,7 +253,7 @@ fn a_network_that_returns_shortly_after_a_sleep_is_no_outage_with_fall_1() {
 
 #[test]
 fn the_past_loss_of_a_zone_does_not_shorten_the_delay_of_a_sink() {
-    let passed = ("a", "100s..115s kill a\n240s..600s refuse db*");
+    let passed = ("a", "100s..115s kill a\n240s..530s refuse db*");
     let covered = ("a,b", "100s..600s kill a\n601s..860s refuse db*");
     for (zones, steps) in [passed, covered] {
         let run = holds(&format!(
