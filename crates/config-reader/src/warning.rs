@@ -58,7 +58,7 @@ pub fn foreign_placeholder(text: &str) -> Option<&'static str> {
         prefixes.iter().any(|it| rest.starts_with(it)) && is_word(rest)
     };
     if before.any(|(left, rest)| !left.ends_with(char::is_alphanumeric) && is_word(rest)) {
-        Some("'$NAME' is sent as it is; for a variable, write '${NAME}' in")
+        Some(BARE_VARIABLE)
     } else if after('[').any(is_gatus) {
         Some("a placeholder of Gatus, such as [ENDPOINT_NAME], is sent as it is in")
     } else {
@@ -66,6 +66,9 @@ pub fn foreign_placeholder(text: &str) -> Option<&'static str> {
         is_template.then_some(TEMPLATE)
     }
 }
+
+/// The warning for `$NAME`.
+pub const BARE_VARIABLE: &str = "'$NAME' is sent as it is; for a variable, write '${NAME}' in";
 
 /// The warning for `{{ ... }}`.
 pub const TEMPLATE: &str =

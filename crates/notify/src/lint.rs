@@ -1,6 +1,6 @@
 //! Finds the placeholders in a sink's settings that nothing expands.
 
-use config_reader::warning::{TEMPLATE, foreign_placeholder};
+use config_reader::warning::{BARE_VARIABLE, TEMPLATE, foreign_placeholder};
 use config_reader::yaml::{Kind, Node};
 
 use crate::kind::Parser;
@@ -9,9 +9,19 @@ pub(crate) fn placeholders(parser: &mut Parser<'_, '_>, node: &Node<'_>, is_temp
     match &node.kind {
         Kind::Scalar { text, .. } => {
             // `$$` is an escaped dollar sign.
-            let found = foreign_placeholder(&text.replace("$$", "_"));
-            if let Some(message) = found.filter(|it| !is_template || *it != TEMPLATE) {
-                parser.warn(message);
+            let text = text.replace("$$", "_");
+            let found = match is_template {
+                true => foreign_placeholder(&text.replace("${", "$")),
+                false => foreign_placeholder(&text),
+            };
+            match found {
+                Some(TEMPLATE) if is_template => {}
+                Some(BARE_VARIABLE) if is_template => parser.warn(
+                    "variables are not replaced in 'body'; use a field such as {{ title }}, or \
+                     pass the value in 'headers' or 'url', in",
+                ),
+                Some(message) => parser.warn(message),
+                None => {}
             }
         }
         Kind::List(items) if items.iter().any(is_shell_option) => {}

@@ -153,6 +153,7 @@ const RULES: &[(&str, &str)] = &[
     ("cert_valid_for", "{ http: '<https~http>://a', warn: { cert_valid_for: 30d } }"),
     ("dialogue", "{ tcp: { address: 'a:1', dialogue: [{ expect: 'PONG<~|>' }] } }"),
     ("labels", "{ tcp: 'a:1', labels: { runbook: 'http://a/<b~{{ $labels.instance }}>' } }"),
+    ("body", "alerts: [{ name: s, webhook: { url: 'http://a', body: { a: '<${{ title }}~${NAME}>' } } }]"),
     ("role read", "api: { tokens: [{ name: a, token: '0123456789abcdefghij', role: <admin~read> }] }"),
 ];
 
