@@ -74,7 +74,6 @@ fn each_kind_of_broken_server_has_its_reason() {
         while stream.write_all(&[0; 4096]).is_ok() {}
     });
     for (address, sslmode, reason, detail) in [
-        (closed_port(), "prefer", Reason::Refused, ""),
         (scripted(&[b""]), "prefer", Reason::ClosedEarly, "closed"),
         (scripted(&[b""]), "disable", Reason::ClosedEarly, "closed"),
         (
@@ -120,6 +119,8 @@ fn each_kind_of_broken_server_has_its_reason() {
             "closed",
         ),
         (endless, "disable", Reason::TooLarge, "256 KiB"),
+        // Last, so that none of the servers above is given this port.
+        (closed_port(), "prefer", Reason::Refused, ""),
     ] {
         assert_failed(&check(&url(address, sslmode)), reason, detail);
     }
