@@ -1,7 +1,7 @@
 //! Who owns what: how fast it is computed, how little moves, how even it is.
 //!
 //! The goals stand beside the figures. The anchor is the plain way, in the same run: every order
-//! computed anew from names.
+//! computed again from names.
 #![expect(clippy::print_stdout, reason = "a tool for people")]
 
 use std::time::Instant;
@@ -44,7 +44,7 @@ fn main() {
         "one member dies",
         "one member joins",
         "one member drains",
-        "anchor: every order anew from its names",
+        "anchor: every order again from its names",
     ];
     for (what, millis) in what.iter().zip(best) {
         println!("{what:<39}  {millis:>7.1}");
@@ -127,13 +127,13 @@ fn times(arguments: &Arguments) -> [f64; 5] {
     ]
     .map(|input| millis(|| apply(&mut ownership, input)));
     let mut firsts = 0_usize;
-    let anew = millis(|| {
+    let recomputed = millis(|| {
         for name in &names {
             firsts += order(name, &all)[0].name.len();
         }
     });
     assert!(firsts > 0, "the orders were computed");
-    [first, dies, joins, drains, anew]
+    [first, dies, joins, drains, recomputed]
 }
 
 fn millis(work: impl FnOnce()) -> f64 {
