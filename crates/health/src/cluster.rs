@@ -527,6 +527,14 @@ impl Cluster {
         }
     }
 
+    /// Sends a target's streak to one member, if that is among its standbys.
+    pub(crate) fn repeat_streak(&mut self, slot: Slot, streak: Streak, to: NodeId) {
+        let is_it = |it: &ownership::Member| self.living(&it.name) == Some(to);
+        if self.ownership.owners(slot).any(is_it) {
+            self.send_section(to, &Section::Streak(streak));
+        }
+    }
+
     /// The names of all targets from the config file in the store. O(n) in store entries.
     #[cfg(test)]
     pub(crate) fn names_in_file(&self) -> impl Iterator<Item = Arc<str>> {

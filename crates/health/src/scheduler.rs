@@ -145,6 +145,7 @@ impl Scheduler {
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         self.drops.renew(self.scan_max);
         self.continue_flush(cx, verdicts);
+        self.continue_repeats(cx);
         self.scan_hanging(cx);
         let progress = self.progress.advance(cx, self.scan_max);
         if !progress.is_empty() {

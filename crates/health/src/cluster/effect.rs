@@ -23,6 +23,8 @@ pub(crate) enum Effect {
     Confirmed(Version),
     /// A peer requested a vote.
     VoteRequest(NodeId, VoteRequest),
+    /// A peer has become usable, or has refuted a suspicion.
+    Usable(NodeId),
     /// This node, as a standby, received an owner's streak counters.
     Streak(Streak),
     /// A peer requested the owner statistics of a target.

@@ -308,6 +308,7 @@ impl Cluster {
         if state == State::Alive && member.meta.standing == Standing::Usable && member.id != self.me
         {
             self.repeat_watermarks(member.id);
+            self.effects.push_back(Effect::Usable(member.id));
         }
         self.needs_recount = true;
         self.effects.push_back(Effect::Members);

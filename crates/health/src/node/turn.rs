@@ -182,6 +182,7 @@ impl Node {
             Effect::VoteRequest(from, request) => {
                 self.verdicts(|it, cx| it.vote_requested(cx, from, request))
             }
+            Effect::Usable(member) => self.scheduler.repeat_streaks(member),
             Effect::Streak(streak) => {
                 self.verdicts.streak_received(cx, &streak);
                 self.scheduler.receive_streak(cx, streak);

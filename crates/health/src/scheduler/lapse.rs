@@ -9,7 +9,6 @@ use super::schedule::{next_due, phase};
 use crate::clock::{NodeTime, micros};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::definition::Definition;
 
 /// How long a node can have been down before its boot without being declared dead.
 pub(super) const AWAY: Duration = Duration::from_secs(10);
@@ -21,6 +20,11 @@ pub(super) const SILENT_MAX: Duration = Duration::from_secs(30);
 const TRANSIT: Duration = Duration::from_millis(250);
 /// A missed check is not made up for if the next one is due within this time.
 const SOON: Duration = Duration::from_secs(1);
+/// The most by which a lost result may delay a verdict. The guarantee against silence has a margin of
+/// a minute, of which the grouping of alerts may use the rest.
+pub(super) const DELAY_MAX: Duration = Duration::from_secs(40);
+/// How long an owner may take to report a failure, apart from the timeouts of the check and the votes.
+const REPORT_TAKES: Duration = Duration::from_secs(3);
 
 /// A period in which a target may have had no checker: checks that were due after `from` and not
 /// after `until` were missed.
@@ -61,26 +65,31 @@ impl Lapse {
     }
 
     /// The last due time of a newly acquired target, if that check was missed and must be made up
-    /// for.
+    /// for. `reported` is the age of the last streak that its owner has sent.
     pub(super) fn missed(
         self,
         cx: &Context<'_>,
         slot: Slot,
-        definition: &Definition,
+        reported: Option<Duration>,
     ) -> Option<NodeTime> {
-        let active = &cx.active[slot.index()];
+        let (row, active) = (cx.row(slot), &cx.active[slot.index()]);
         let is_ignored = Defect::MissedIsMissed.is_in(cx.defect);
-        if definition.paused || !active.was_checked || active.waits || is_ignored {
+        if row.is_paused() || !active.was_checked || active.waits || is_ignored {
             return None;
         }
-        let (now, interval) = (cx.clock.node(cx.now), definition.interval);
-        let next = next_due(now, interval, phase(&definition.name, interval));
+        let (now, (interval, timeout)) = (cx.clock.node(cx.now), row.pace());
+        let next = next_due(now, interval, phase(row.name(), interval));
         let last = NodeTime(next.0.checked_sub(micros(interval))?);
         let is_far = next.0 - now.0 > micros(SOON);
         // This node may have made that check as a standby, or before it handed the target over.
         // The wall clock may have been adjusted a little since then.
         let is_made =
             active.last_start != Time::ZERO && active.last_start + TRANSIT >= cx.clock.time(last);
-        (is_far && last > self.from && last <= self.until && !is_made).then_some(last)
+        // A check that was still running when its owner failed is lost too.
+        let is_reported = reported.is_some_and(|age| micros(age) < now.0 - last.0);
+        let is_lost = interval > DELAY_MAX
+            && !is_reported
+            && last.0 + micros(timeout * 2 + REPORT_TAKES) > self.from.0;
+        (is_far && (last > self.from || is_lost) && last <= self.until && !is_made).then_some(last)
     }
 }

@@ -107,10 +107,11 @@ impl Scheduler {
 
     /// Gives this node a role for the target, and starts its checks if it had none.
     fn set_role(&mut self, cx: &mut Context<'_>, slot: Slot, role: Role, lapse: Option<Lapse>) {
+        let reported = self.streaks.age(cx.now, cx.row(slot).name());
         if cx.active[slot.index()].role != Role::None {
             cx.active[slot.index()].role = role;
             // It may have got its previous role after the check that the owner has now given up on.
-            let missed = lapse.and_then(|it| it.missed(cx, slot, &cx.row(slot).scheduled()));
+            let missed = lapse.and_then(|it| it.missed(cx, slot, reported));
             if missed.is_some() && cx.active[slot.index()].interval > AWAY {
                 self.catch_up(cx.active, slot);
             }
@@ -123,7 +124,7 @@ impl Scheduler {
         let is_starting = last_start.is_none() && cx.now.since(cx.cluster.began()) < SILENT_MAX;
         let is_uncovered = cx.is_alone || is_starting && !cx.cluster.was_covered(slot);
         let active = ActiveCheck {
-            counters: self.inherit_streak(cx.now, row, role, is_uncovered),
+            counters: self.inherit_streak(cx.now, row, is_uncovered),
             last_start: last_start.unwrap_or_default(),
             interval: definition.interval,
             rule: definition.rule,
@@ -141,7 +142,7 @@ impl Scheduler {
             self.check_soon(cx.active, slot);
         }
         self.schedule(slot, &definition);
-        let missed = lapse.and_then(|lapse| lapse.missed(cx, slot, &definition));
+        let missed = lapse.and_then(|lapse| lapse.missed(cx, slot, reported));
         self.missed.extend(missed.map(|at| (at, slot)));
         let define = Output::Define(slot, definition, row.source);
         self.effects.push_back(Effect::Output(define));

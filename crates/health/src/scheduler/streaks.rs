@@ -1,17 +1,17 @@
 //! Keeps streaks (counts of failures or successes short of a verdict) across takeovers and
 //! restarts.
 //!
-//! An owner sends them to its standbys and its successor. It also writes the lasting ones to disk, in
-//! case those nodes restart too. An inherited streak never makes a verdict without at least one new
-//! check.
+//! An owner sends them to its standbys and its successor. All of these write the lasting ones to disk,
+//! because any of them may be the only one that returns from a restart. An inherited streak never
+//! makes a verdict without at least one new check.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
-use base::{Duration, Slot, Time, Wall};
+use base::{Duration, NodeId, Slot, Time, Wall};
 
-use super::lapse::SILENT_MAX;
+use super::lapse::DELAY_MAX;
 use super::{Effect, Scheduler};
 use crate::active_checks::{ActiveCheck, ActiveChecks, Role};
 use crate::cluster::Streak;
@@ -20,12 +20,12 @@ use crate::definition::Rule;
 use crate::input::{Key, Write};
 use crate::record;
 use crate::row::Row;
-use crate::status::State;
+use crate::status::{State, Status};
 use crate::verdict::Counters;
 use crate::verdicts::Verdicts;
 
 /// The most streaks remembered for other owners.
-const RECEIVED_MAX: usize = 100_000;
+const HELD_MAX: usize = 100_000;
 /// How long a changed streak may wait before it is sent or saved.
 const FLUSH_AFTER: Duration = Duration::from_secs(1);
 /// An owner saves a run of failures once its first and last check are this far apart.
@@ -33,14 +33,21 @@ const SAVE_AFTER: Duration = Duration::from_secs(5);
 /// How long another owner's report of a failure is considered current.
 const CURRENT_FOR: Duration = Duration::from_secs(5);
 
+/// The streak of a target that this node does not own.
+#[derive(Clone, Debug)]
+struct Held {
+    streak: Streak,
+    /// When it was received, or read from the disk.
+    since: Time,
+    /// How long it had been on the disk, if it comes from there.
+    age_at_boot: Option<Duration>,
+}
+
 /// The streaks that were received, are saved on disk, or wait to be flushed.
 #[derive(Debug, Default)]
 pub(super) struct Streaks {
-    /// Streaks received from owners, and when.
-    received: BTreeMap<Arc<str>, (Time, Streak)>,
-    /// Streaks from the disk with their ages, until this node gets a role for their targets.
-    restored: BTreeMap<Arc<str>, (Duration, Streak)>,
-    /// The cursor of the expiry scan over `received`.
+    held: BTreeMap<Arc<str>, Held>,
+    /// The cursor of the expiry scan over `held`.
     tested: Arc<str>,
     /// Includes every target for which [`is_failing`] holds.
     pub(super) failing: BTreeSet<Slot>,
@@ -53,11 +60,19 @@ pub(super) struct Streaks {
     pub(super) flush_at: Time,
     /// The targets that the running flush has not reached yet.
     flushing: VecDeque<Slot>,
+    /// Members that may have lost streaks, each with the next target to send again.
+    repeats: BTreeMap<NodeId, Slot>,
 }
 
 impl Streaks {
     pub(super) fn is_flushing(&self) -> bool {
-        !self.flushing.is_empty()
+        !self.flushing.is_empty() || !self.repeats.is_empty()
+    }
+
+    /// The age of the last count that an owner has reported for a target.
+    pub(super) fn age(&self, now: Time, name: &str) -> Option<Duration> {
+        let held = self.held.get(name)?;
+        Some(now.since(held.since) + held.age_at_boot.unwrap_or_default())
     }
 
     pub(super) fn deadline(&self) -> Option<Time> {
@@ -96,8 +111,13 @@ pub(crate) fn pass_on_streak(cx: &mut Context<'_>, slot: Slot) {
 }
 
 /// Whether a streak of this age is still valid; after that, later checks have outdated it.
-fn is_valid(row: &Row, age: Duration) -> bool {
-    age < Duration::from_secs(60).max(row.pace().0 * 2)
+fn is_valid(interval: Duration, age: Duration) -> bool {
+    age < Duration::from_secs(60).max(interval * 2)
+}
+
+/// Whether counting these failures again would delay the verdict too much.
+fn is_costly(interval: Duration, failures: u16) -> bool {
+    interval * failures.into() > DELAY_MAX
 }
 
 /// Whether an owned target is up or new, but has begun to fail.
@@ -125,9 +145,13 @@ impl Scheduler {
         // No later check can have outdated the streak of a standalone node.
         let saved_at = saved_at.filter(|_| !cx.is_alone);
         let age = Duration::from_millis(saved_at.map_or(0, |at| cx.wall().0.abs_diff(at.0)));
-        let streaks = &mut self.streaks;
-        streaks.restored.insert(Arc::clone(name), (age, streak));
-        cx.is_alone && streaks.saved.insert(Arc::clone(name))
+        let held = Held {
+            streak,
+            since: cx.now,
+            age_at_boot: Some(age),
+        };
+        self.streaks.held.insert(Arc::clone(name), held);
+        self.streaks.saved.insert(Arc::clone(name))
     }
 
     pub(crate) fn receive_streak(&mut self, cx: &mut Context<'_>, streak: Streak) {
@@ -142,46 +166,62 @@ impl Scheduler {
                 self.streak_changed(cx, slot);
             }
         } else {
-            self.remember_streak(cx.now, streak);
+            self.remember_streak(cx.now, streak.clone());
+            self.save_received_streak(cx, &streak);
         }
+    }
+
+    fn save_received_streak(&mut self, cx: &Context<'_>, streak: &Streak) {
+        let row = cx.known(&streak.target).map(|it| cx.row(it.slot));
+        let Some(row) = row.filter(|row| {
+            // Only a held streak expires.
+            self.streaks.held.contains_key(row.name())
+                && row.transition() == streak.transition
+                && !row.is_outage()
+                && is_costly(row.pace().0, streak.failures)
+        }) else {
+            return self.delete_streak(&streak.target);
+        };
+        let counters = counters_of(streak, row.state(), row.scheduled().rule);
+        self.write_streak(cx, row, &row.status(), &counters);
     }
 
     #[cfg(test)]
     pub(crate) fn has_received_streak(&self, name: &str) -> bool {
-        self.streaks.received.contains_key(name)
+        self.streaks.held.contains_key(name)
     }
 
-    /// The first counters of a target that is checked here from now on. Those from the disk are
-    /// outdated unless the target `is_uncovered`: no other node has checked it during the restart.
-    pub(super) fn inherit_streak(
-        &mut self,
-        now: Time,
-        row: &Row,
-        role: Role,
-        is_uncovered: bool,
-    ) -> Counters {
-        let received = match role {
-            // It needs the streak again if the suspicion is refuted and the owner fails later.
-            Role::ActiveStandby => self.streaks.received.get(row.name()).cloned(),
-            _ => self.streaks.received.remove(row.name()),
-        };
-        let received = received.filter(|(at, _)| is_valid(row, now.since(*at)));
-        let restored = self.streaks.restored.remove(row.name());
-        let restored = restored.filter(|(age, _)| is_uncovered && is_valid(row, *age));
-        let streaks = [restored.map(|it| it.1), received.map(|it| it.1)];
-        // A streak counts from one particular status and is void after a transition.
-        let streaks = streaks.into_iter().flatten();
-        let current = streaks.filter(|it| it.transition == row.transition());
-        match current.max_by_key(|it| it.failures + it.successes) {
-            Some(it) => counters_of(&it, row.state(), row.scheduled().rule),
+    /// The first counters of a target that is checked here from now on. If it `is_uncovered`, no other
+    /// node has checked it while this one restarted.
+    pub(super) fn inherit_streak(&self, now: Time, row: &Row, is_uncovered: bool) -> Counters {
+        let interval = row.pace().0;
+        // The result of a check during the restart has not reached this node.
+        let is_latest = |age| age < interval || is_uncovered && is_valid(interval, age);
+        let held = self.streaks.held.get(row.name()).filter(|it| {
+            // A streak counts from one particular status and is void after a transition.
+            it.streak.transition == row.transition()
+                && is_valid(interval, now.since(it.since))
+                && it.age_at_boot.is_none_or(is_latest)
+        });
+        match held {
+            Some(it) => counters_of(&it.streak, row.state(), row.scheduled().rule),
             None => Counters::new(row.state()),
         }
     }
 
-    /// Saves the streak that a new owner has inherited, or deletes the one from an earlier time.
+    /// Continues the streak that a new owner has inherited, or deletes the one from an earlier time.
     pub(super) fn continue_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        let is_saved = self.streaks.saved.contains(cx.row(slot).name());
-        if is_saved || !cx.active[slot.index()].counters.is_at_rest() {
+        let (row, active) = (cx.row(slot), &cx.active[slot.index()]);
+        let held = self.streaks.held.remove(row.name()).map(|it| it.streak);
+        let held = held.filter(|it| it.transition == row.transition());
+        let failures = held.map_or(0, |it| it.failures);
+        let is_at_rest = active.counters.is_at_rest();
+        // The deciding check was made by a standby, or by an owner that got no further.
+        let is_decided = failures.max(active.counters.failures) >= active.rule.fall;
+        if is_decided && !is_at_rest && !row.is_outage() && active.interval > DELAY_MAX {
+            self.catch_up(cx.active, slot);
+        }
+        if !is_at_rest || self.streaks.saved.contains(row.name()) {
             self.streak_changed(cx, slot);
         }
     }
@@ -195,37 +235,39 @@ impl Scheduler {
         }
     }
 
-    fn remember_streak(&mut self, at: Time, streak: Streak) {
-        let received = &mut self.streaks.received;
+    fn remember_streak(&mut self, since: Time, streak: Streak) {
+        let held = &mut self.streaks.held;
         if streak.is_at_rest() {
-            received.remove(&streak.target);
-        } else if received.len() < RECEIVED_MAX || received.contains_key(&streak.target) {
-            received.insert(Arc::clone(&streak.target), (at, streak));
+            held.remove(&streak.target);
+        } else if held.len() < HELD_MAX || held.contains_key(&streak.target) {
+            let entry = Held {
+                streak,
+                since,
+                age_at_boot: None,
+            };
+            held.insert(Arc::clone(&entry.streak.target), entry);
         }
     }
 
-    /// Once a second: drops the expired streaks from a part of the table, if it is half full.
+    /// Once a second: drops the expired streaks from a part of the table, and from the disk.
     pub(crate) fn expire_streaks(&mut self, cx: &mut Context<'_>) {
-        if cx.cluster.is_ready() && cx.now.since(cx.cluster.began()) > SILENT_MAX {
-            self.streaks.restored.clear();
-        }
-        let Streaks {
-            received, tested, ..
-        } = &mut self.streaks;
-        if received.len() < RECEIVED_MAX / 2 {
+        if !cx.cluster.is_ready() {
             return;
         }
+        let Streaks { held, tested, .. } = &mut self.streaks;
         let from = Excluded(std::mem::take(tested));
-        let last = received.range((from.clone(), Unbounded)).nth(self.scan_max);
+        let last = held.range((from.clone(), Unbounded)).nth(self.scan_max);
         let until = last.map_or(Unbounded, |(name, _)| {
             *tested = Arc::clone(name);
             Included(Arc::clone(name))
         });
-        let expired = received.extract_if((from, until), |name, (at, _)| {
-            let row = cx.known(name).map(|entry| cx.row(entry.slot));
-            !row.is_some_and(|row| is_valid(row, cx.now.since(*at)))
+        let expired = held.extract_if((from, until), |name, it| {
+            let interval = cx.known(name).map(|entry| cx.row(entry.slot).pace().0);
+            !is_valid(interval.unwrap_or_default(), cx.now.since(it.since))
         });
-        expired.for_each(drop);
+        for (name, _) in Vec::from_iter(expired) {
+            self.delete_streak(&name);
+        }
     }
 
     /// Call this when an owned target may have begun or ceased to fail.
@@ -252,11 +294,12 @@ impl Scheduler {
             let row = cx.known(name).and_then(|it| cx.targets.rows().get(it.slot));
             row.is_some_and(|row| !row.is_outage() && row.state() != State::Paused)
         };
-        let mut current = (self.streaks.received.values())
-            .filter(|(at, streak)| streak.failures > 0 && cx.now.since(*at) < CURRENT_FOR);
+        let mut current = (self.streaks.held.values())
+            .filter(|it| it.age_at_boot.is_none() && cx.now.since(it.since) < CURRENT_FOR)
+            .map(|it| &it.streak);
         let mut failing = self.streaks.failing.iter();
         failing.any(|slot| is_failing(&cx.active[slot.index()]))
-            || current.any(|(_, streak)| is_up(&streak.target))
+            || current.any(|streak| streak.failures > 0 && is_up(&streak.target))
     }
 
     /// Schedules a target's streak to be sent or saved within [`FLUSH_AFTER`].
@@ -280,7 +323,8 @@ impl Scheduler {
 
     pub(crate) fn is_flush_due(&self, now: Time) -> bool {
         self.streaks.deadline().is_some_and(|due| due <= now)
-            || self.is_stopping && (self.streaks.is_flushing() || !self.streaks.unsaved.is_empty())
+            || self.is_stopping
+                && !(self.streaks.flushing.is_empty() && self.streaks.unsaved.is_empty())
     }
 
     /// Begins to send the changed streaks to the standbys and the disk.
@@ -293,6 +337,30 @@ impl Scheduler {
         let streaks = &mut self.streaks;
         streaks.flushing.extend(std::mem::take(&mut streaks.dirty));
         self.continue_flush(cx, verdicts);
+    }
+
+    /// A member has restarted or refuted a suspicion, so it may lack streaks that are costly to lose.
+    pub(crate) fn repeat_streaks(&mut self, member: NodeId) {
+        if !self.streaks.failing.is_empty() {
+            self.streaks.repeats.insert(member, Slot(0));
+        }
+    }
+
+    /// Sends one slice of the streaks that a member may lack.
+    pub(super) fn continue_repeats(&mut self, cx: &mut Context<'_>) {
+        let Some((member, from)) = self.streaks.repeats.pop_first() else {
+            return;
+        };
+        let mut failing = self.streaks.failing.range(from..);
+        for slot in failing.by_ref().take(self.slice) {
+            let (row, active) = (cx.row(*slot), &cx.active[slot.index()]);
+            if is_failing(active) && is_costly(active.interval, active.counters.failures) {
+                let streak = streak_of(row.title(), row.transition(), active.counters);
+                cx.cluster.repeat_streak(*slot, streak, member);
+            }
+        }
+        let next = failing.next().map(|slot| (member, *slot));
+        self.streaks.repeats.extend(next);
     }
 
     /// Flushes one slice, or everything at shutdown, when no further tick may come.
@@ -323,14 +391,15 @@ impl Scheduler {
 
     /// Whether a streak justifies a commit, which writes about 25 kB.
     ///
-    /// Isolated failures are common, and losing one in a crash delays nothing, because the standbys
-    /// know it, or else the target is checked early after the start.
+    /// Isolated failures are common, and losing one in a crash seldom delays anything, because the
+    /// standbys know it, or else the target is checked early after the start.
     fn is_worth_saving(&self, cx: &Context<'_>, active: &ActiveCheck) -> bool {
         let failing_for = active.interval * active.counters.failures.saturating_sub(1).into();
         // A node in a crash loop must still reach a verdict.
         let has_just_started =
             active.last_start.since(cx.cluster.began()) < active.interval.max(SAVE_AFTER);
         failing_for >= SAVE_AFTER
+            || is_costly(active.interval, active.counters.failures)
             || active.counters.successes > 0
             || has_just_started
             || self.is_stopping
@@ -348,7 +417,11 @@ impl Scheduler {
             return self.delete_streak(row.name());
         }
         let status = verdicts.newest_of(row, cx.cluster);
-        let value = record::encode_streak(&status, &active.counters, cx.wall());
+        self.write_streak(cx, row, &status, &active.counters);
+    }
+
+    fn write_streak(&mut self, cx: &Context<'_>, row: &Row, status: &Status, counters: &Counters) {
+        let value = record::encode_streak(status, counters, cx.wall());
         let name = row.title();
         self.streaks.saved.insert(Arc::clone(&name));
         let write = Write::Set(Key::Status(name), value);
