@@ -166,8 +166,6 @@ pub(crate) struct Driver {
     synced: Batch,
     /// The batches that the node does not know to be on disk, with their numbers of writes.
     unconfirmed: VecDeque<(Batch, usize)>,
-    /// The largest batch that is not on disk yet, and its number of writes.
-    largest_unsynced: (Batch, u32),
     /// When the oldest unconfirmed write was queued.
     unsynced_since: Option<Time>,
     dropped: Dropped,
@@ -263,7 +261,6 @@ impl Driver {
             loaded: Batch(0),
             synced: Batch(0),
             unconfirmed: VecDeque::new(),
-            largest_unsynced: (Batch::default(), 0),
             unsynced_since: None,
             dropped: Dropped::default(),
             api_refused: 0,
@@ -441,9 +438,6 @@ impl Driver {
 
     fn persisted(&mut self, batch: Batch) {
         self.synced = self.synced.max(batch);
-        if self.largest_unsynced.0 <= self.synced {
-            self.largest_unsynced.1 = 0;
-        }
         let waits = self.synced < self.last_batch;
         self.unsynced_since = waits.then(|| self.handle.clock.now());
     }
@@ -466,7 +460,13 @@ impl Driver {
         let Some(waited) = self.unsynced_since.map(|since| now.since(since)) else {
             return;
         };
-        if waited > DISK_TIMEOUT + DISK_TIMEOUT_PER_WRITE * self.largest_unsynced.1 {
+        if waited <= DISK_TIMEOUT {
+            return;
+        }
+        // The disk thread commits all waiting batches together.
+        let unsynced = self.unconfirmed.iter().filter(|it| it.0 > self.synced);
+        let writes = u32::try_from(unsynced.map(|it| it.1).sum::<usize>()).unwrap_or(u32::MAX);
+        if waited > DISK_TIMEOUT + DISK_TIMEOUT_PER_WRITE * writes {
             self.disk.mark_hung();
             self.persisted(self.last_batch);
         }

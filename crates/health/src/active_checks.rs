@@ -36,6 +36,8 @@ pub(crate) struct ActiveCheck {
     /// Another check became due while this one was in flight.
     pub(crate) owed: bool,
     pub(crate) dirty: bool,
+    /// The new owner lacks the result of the last check that this node started as the owner.
+    pub(crate) owes_streak: bool,
     /// The last check was conclusive and left no verdict pending.
     pub(crate) has_result: bool,
     /// A check has failed here since the target last passed while it was up.

@@ -756,7 +756,10 @@ impl Cluster {
 
     fn poll_owners(&mut self) -> Option<ownership::Output> {
         self.ownership.poll_targets().or_else(|| {
-            let may_move = self.ownership.has_moves() && self.slice.take();
+            let may_move = match self.ownership.is_ranking_next() {
+                true => self.slice.take_many(RANKING_COST),
+                false => self.ownership.has_moves() && self.slice.take(),
+            };
             may_move.then(|| self.ownership.poll())?
         })
     }
@@ -786,6 +789,9 @@ impl Cluster {
         self.rng.word()
     }
 }
+
+/// How many targets could be changed in the time that it takes to rank one slice of them.
+const RANKING_COST: usize = 500;
 
 /// Capacity that the effect queue keeps once it is drained.
 const EFFECTS_CAPACITY: usize = 64;

@@ -366,6 +366,8 @@ impl Node {
             || self.shared.cluster.revisions.is_applying()
             || self.config_sync.has_bulk_work()
             || self.scheduler.is_reviewing()
+            || self.shared.targets.is_reviewing_zones()
+            || self.verdicts.overalls().is_due()
             || self.scheduler.is_handover_due(self.shared.last_turn)
     }
 

@@ -67,6 +67,8 @@ pub(crate) enum Effect {
     Owners(Slot, Owned),
     /// This node has become the target's owner.
     Acquired(Slot),
+    /// A target must be checked again at this time, ahead of its schedule.
+    Retry(Slot, Time),
     /// This node no longer owns the target in its present definition.
     Disowned(Slot),
     /// This node no longer checks the target.

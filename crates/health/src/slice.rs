@@ -21,8 +21,13 @@ impl Slice {
 
     /// Whether one more target may be handled, which is then counted.
     pub(crate) const fn take(&mut self) -> bool {
+        self.take_many(1)
+    }
+
+    /// Like [`Self::take`], for a step that costs as much as `count` targets.
+    pub(crate) const fn take_many(&mut self, count: usize) -> bool {
         let has_capacity = self.left > 0;
-        self.left = self.left.saturating_sub(1);
+        self.left = self.left.saturating_sub(count);
         has_capacity
     }
 

@@ -162,6 +162,12 @@ impl Ownership {
         !self.moved.is_empty() || self.pass.is_running()
     }
 
+    /// Whether the next [`Self::poll`] ranks a slice of targets, which takes a few milliseconds.
+    #[must_use]
+    pub fn is_ranking_next(&self) -> bool {
+        self.moved.is_empty() && self.pass.is_running()
+    }
+
     fn change(
         &self,
         (slot, before, after, is_fallback): (Slot, TopThree, TopThree, bool),
@@ -195,9 +201,9 @@ impl Ownership {
         self.restricted.get(&slot)
     }
 
-    /// All restricted targets.
-    pub fn restricted(&self) -> impl Iterator<Item = Slot> {
-        self.restricted.keys().copied()
+    /// The restricted targets, beginning at a slot.
+    pub fn restricted_from(&self, first: Slot) -> impl Iterator<Item = Slot> {
+        self.restricted.range(first..).map(|(slot, _)| *slot)
     }
 
     /// Whether the member of this name is a target's owner.

@@ -3,7 +3,7 @@
 //! An entry costs 48 bytes besides its key and value, plus 11 to 21 in the hash index. Values that
 //! readers also hold are shared through an `Arc`, without the key if the value contains it. The
 //! entries of a key form a chain. Those of an origin form a list ordered by sequence number, so
-//! what a peer lacks is found from the end. Does not know when an entry is superseded.
+//! what a peer lacks is found without a full scan. Does not know when an entry is superseded.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -67,6 +67,7 @@ struct Entry {
 /// One origin's list of entries. `hint` is the position of the last insertion.
 #[derive(Clone, Copy, Debug)]
 struct List {
+    oldest: u32,
     newest: u32,
     hint: u32,
     len: u32,
@@ -195,6 +196,30 @@ impl Table {
         std::iter::from_fn(move || {
             let here = (at != NONE).then_some(EntryId(at))?;
             at = self.entry(here.0).older;
+            Some(here)
+        })
+    }
+
+    /// Live entries of an origin from number `first` on, oldest first. The search for that number
+    /// begins at `near` if it is still an entry of the origin, and otherwise at the newest.
+    pub(crate) fn since(
+        &self,
+        origin: u16,
+        first: u64,
+        near: Option<EntryId>,
+    ) -> impl Iterator<Item = EntryId> {
+        let list = self.lists.get(usize::from(origin));
+        let (oldest, newest) = list.map_or((NONE, NONE), |it| (it.oldest, it.newest));
+        let is_wanted = move |at: u32| at != NONE && self.entry(at).seq >= first;
+        let near = near.filter(|at| self.is(*at, origin, self.entry(at.0).seq));
+        let starts = [oldest, near.map_or(NONE, |at| at.0), newest];
+        let mut at = starts.into_iter().find(|at| is_wanted(*at)).unwrap_or(NONE);
+        while at != NONE && is_wanted(self.entry(at).older) {
+            at = self.entry(at).older;
+        }
+        std::iter::from_fn(move || {
+            let here = (at != NONE).then_some(EntryId(at))?;
+            at = self.entry(here.0).newer;
             Some(here)
         })
     }
@@ -368,6 +393,7 @@ impl Table {
         let Entry { origin, seq, .. } = *self.entry(at);
         let origin = usize::from(origin);
         let empty = List {
+            oldest: NONE,
             newest: NONE,
             hint: NONE,
             len: 0,
@@ -395,7 +421,7 @@ impl Table {
             }
         }
         let after = match before {
-            NONE => self.oldest(origin),
+            NONE => std::mem::replace(&mut self.lists[origin].oldest, at),
             _ => self.entry(before).newer,
         };
         self.entry_mut(at).older = before;
@@ -409,20 +435,6 @@ impl Table {
         }
         self.lists[origin].hint = at;
         self.lists[origin].len += 1;
-    }
-
-    /// The oldest entry of an origin, found by walking. Needed only to insert before all others.
-    fn oldest(&self, origin: usize) -> u32 {
-        let list = self.lists[origin];
-        let mut at = if list.hint != NONE {
-            list.hint
-        } else {
-            list.newest
-        };
-        while at != NONE && self.entry(at).older != NONE {
-            at = self.entry(at).older;
-        }
-        at
     }
 
     fn unlink(&mut self, at: u32) {
@@ -439,6 +451,9 @@ impl Table {
             self.entry_mut(newer).older = older;
         }
         let list = &mut self.lists[usize::from(origin)];
+        if list.oldest == at {
+            list.oldest = newer;
+        }
         if list.newest == at {
             list.newest = older;
         }

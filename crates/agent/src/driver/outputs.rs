@@ -17,10 +17,6 @@ impl Driver {
             Output::Persist { batch, writes } => {
                 self.last_batch = batch;
                 self.unconfirmed.push_back((batch, writes.len()));
-                let count = u32::try_from(writes.len()).unwrap_or(u32::MAX);
-                if count >= self.largest_unsynced.1 {
-                    self.largest_unsynced = (batch, count);
-                }
                 self.unsynced_since
                     .get_or_insert_with(|| self.handle.clock.now());
                 self.disk.write(batch, writes);

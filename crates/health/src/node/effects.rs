@@ -135,6 +135,7 @@ impl Node {
                 Effect::Output(output) => self.outputs.push_back(output),
                 Effect::Write(write) => self.shared.staging.open.writes.push(write),
                 Effect::Owners(slot, owned) => self.shared.staging.own(slot, owned),
+                Effect::Retry(slot, at) => self.verdicts.retry_at(at, slot),
                 Effect::Acquired(slot) => self.acquired(slot),
                 Effect::Disowned(slot) => self.verdicts.disown(slot),
                 Effect::Stopped(slot) => {

@@ -423,17 +423,21 @@ impl Node {
             // Ownership and the table of zones must have seen the change.
             self.apply_cluster_effects();
             self.verdicts(|it, cx| it.update_witnesses(cx));
-            for slot in self.shared.targets.update_all_zones(&self.shared.cluster) {
+            self.shared.targets.update_zones(&self.shared.cluster);
+        }
+        if self.shared.targets.is_reviewing_zones() {
+            while let Some(slot) = self.shared.targets.next_to_define(&mut self.shared.cluster) {
                 let all = self.shared.targets.all_zones(&self.shared.cluster);
                 self.restrict(slot, Some(all));
                 self.define_zone_checks(slot);
             }
-            for slot in self.shared.targets.update_live_zones(&self.shared.cluster) {
+            while let Some(slot) = self.shared.targets.next_to_mask(&mut self.shared.cluster) {
                 self.mask(slot);
             }
             self.apply_cluster_effects();
         }
-        while self.verdicts.overalls().is_due() {
+        // An unfinished review has used up the slice, so no evaluation sees a part of a change.
+        while self.verdicts.overalls().is_due() && self.shared.cluster.slice.take() {
             self.verdicts
                 .evaluate_next(&mut self.shared.context(), self.incidents.warnings());
             self.apply_effects();

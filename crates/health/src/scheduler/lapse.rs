@@ -9,6 +9,7 @@ use super::schedule::{next_due, phase};
 use crate::clock::{NodeTime, micros};
 use crate::context::Context;
 use crate::defect::Defect;
+use crate::row::Row;
 
 /// How long a node can have been down before its boot without being declared dead.
 pub(super) const AWAY: Duration = Duration::from_secs(10);
@@ -32,6 +33,13 @@ const REPORT_TAKES: Duration = Duration::from_secs(3);
 pub(crate) struct Lapse {
     pub(super) from: NodeTime,
     pub(super) until: NodeTime,
+}
+
+/// Whether no check of a target has become due since a report of this age.
+pub(super) fn is_latest(cx: &Context<'_>, row: &Row, age: Duration) -> bool {
+    let (now, interval) = (cx.clock.node(cx.now), row.pace().0);
+    let next = next_due(now, interval, phase(row.name(), interval));
+    micros(age) + (next.0 - now.0) < micros(interval)
 }
 
 impl Lapse {
@@ -86,7 +94,7 @@ impl Lapse {
         let is_made =
             active.last_start != Time::ZERO && active.last_start + TRANSIT >= cx.clock.time(last);
         // A check that was still running when its owner failed is lost too.
-        let is_reported = reported.is_some_and(|age| micros(age) < now.0 - last.0);
+        let is_reported = reported.is_some_and(|age| is_latest(cx, row, age));
         let is_lost = interval > DELAY_MAX
             && !is_reported
             && last.0 + micros(timeout * 2 + REPORT_TAKES) > self.from.0;

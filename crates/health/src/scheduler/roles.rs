@@ -96,6 +96,8 @@ impl Scheduler {
                 // a missed one.
                 let until = cx.now + interval + Duration::from_secs(1);
                 self.handovers.insert(slot, until);
+                let active = &mut cx.active[slot.index()];
+                active.owes_streak = active.in_flight || active.dirty;
                 self.set_role(cx, slot, Role::HandingOver, None);
                 self.disown(cx, slot);
             }
@@ -124,7 +126,7 @@ impl Scheduler {
         let is_starting = last_start.is_none() && cx.now.since(cx.cluster.began()) < SILENT_MAX;
         let is_uncovered = cx.is_alone || is_starting && !cx.cluster.was_covered(slot);
         let active = ActiveCheck {
-            counters: self.inherit_streak(cx.now, row, is_uncovered),
+            counters: self.inherit_streak(cx, row, is_uncovered),
             last_start: last_start.unwrap_or_default(),
             interval: definition.interval,
             rule: definition.rule,

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time, Wall};
 
-use super::lapse::DELAY_MAX;
+use super::lapse::{DELAY_MAX, is_latest};
 use super::{Effect, Scheduler};
 use crate::active_checks::{ActiveCheck, ActiveChecks, Role};
 use crate::cluster::Streak;
@@ -30,6 +30,8 @@ const HELD_MAX: usize = 100_000;
 const FLUSH_AFTER: Duration = Duration::from_secs(1);
 /// An owner saves a run of failures once its first and last check are this far apart.
 const SAVE_AFTER: Duration = Duration::from_secs(5);
+/// The shortest time between a check and its repetition by the same node.
+const REPEAT_AFTER: Duration = Duration::from_secs(5);
 /// How long another owner's report of a failure is considered current.
 const CURRENT_FOR: Duration = Duration::from_secs(5);
 
@@ -39,8 +41,16 @@ struct Held {
     streak: Streak,
     /// When it was received, or read from the disk.
     since: Time,
-    /// How long it had been on the disk, if it comes from there.
-    age_at_boot: Option<Duration>,
+    /// Its age at that time.
+    age_then: Duration,
+    /// It comes from the disk, and no owner has confirmed it.
+    is_restored: bool,
+}
+
+impl Held {
+    fn age(&self, now: Time) -> Duration {
+        now.since(self.since) + self.age_then
+    }
 }
 
 /// The streaks that were received, are saved on disk, or wait to be flushed.
@@ -71,8 +81,7 @@ impl Streaks {
 
     /// The age of the last count that an owner has reported for a target.
     pub(super) fn age(&self, now: Time, name: &str) -> Option<Duration> {
-        let held = self.held.get(name)?;
-        Some(now.since(held.since) + held.age_at_boot.unwrap_or_default())
+        Some(self.held.get(name)?.age(now))
     }
 
     pub(super) fn deadline(&self) -> Option<Time> {
@@ -148,7 +157,8 @@ impl Scheduler {
         let held = Held {
             streak,
             since: cx.now,
-            age_at_boot: Some(age),
+            age_then: age,
+            is_restored: true,
         };
         self.streaks.held.insert(Arc::clone(name), held);
         self.streaks.saved.insert(Arc::clone(name))
@@ -161,10 +171,21 @@ impl Scheduler {
             let is_current = streak.transition == cx.row(slot).transition();
             let active = &mut cx.active[slot.index()];
             let has_passed = active.passed.get().is_some();
-            if is_current && !has_passed && streak.failures > active.counters.failures {
+            let is_longer = !has_passed && streak.failures > active.counters.failures;
+            let is_ended =
+                !active.has_failed && streak.failures == 0 && active.counters.failures > 0;
+            if is_current && (is_longer || is_ended) {
                 active.counters = counters_of(&streak, active.counters.state, active.rule);
                 self.streak_changed(cx, slot);
             }
+        } else if let Some(held) = self.streaks.held.get_mut(&streak.target)
+            && held.streak == streak
+            && let Some((interval, _)) = slot.map(|it| cx.row(it).pace())
+            && interval > DELAY_MAX
+            && held.age(cx.now) < interval * 3 / 2
+        {
+            // A repetition keeps its age, or it would pass for the result of a later check.
+            held.is_restored = false;
         } else {
             self.remember_streak(cx.now, streak.clone());
             self.save_received_streak(cx, &streak);
@@ -193,15 +214,22 @@ impl Scheduler {
 
     /// The first counters of a target that is checked here from now on. If it `is_uncovered`, no other
     /// node has checked it while this one restarted.
-    pub(super) fn inherit_streak(&self, now: Time, row: &Row, is_uncovered: bool) -> Counters {
+    pub(super) fn inherit_streak(
+        &self,
+        cx: &Context<'_>,
+        row: &Row,
+        is_uncovered: bool,
+    ) -> Counters {
         let interval = row.pace().0;
         // The result of a check during the restart has not reached this node.
-        let is_latest = |age| age < interval || is_uncovered && is_valid(interval, age);
+        let has_lasted = |it: &Held| {
+            is_latest(cx, row, it.age(cx.now)) || is_uncovered && is_valid(interval, it.age_then)
+        };
         let held = self.streaks.held.get(row.name()).filter(|it| {
             // A streak counts from one particular status and is void after a transition.
             it.streak.transition == row.transition()
-                && is_valid(interval, now.since(it.since))
-                && it.age_at_boot.is_none_or(is_latest)
+                && is_valid(interval, cx.now.since(it.since))
+                && (!it.is_restored || has_lasted(it))
         });
         match held {
             Some(it) => counters_of(&it.streak, row.state(), row.scheduled().rule),
@@ -219,10 +247,16 @@ impl Scheduler {
         // The deciding check was made by a standby, or by an owner that got no further.
         let is_decided = failures.max(active.counters.failures) >= active.rule.fall;
         if is_decided && !is_at_rest && !row.is_outage() && active.interval > DELAY_MAX {
-            self.catch_up(cx.active, slot);
+            let at = active.last_start + REPEAT_AFTER;
+            if active.last_start != Time::ZERO && at > cx.now {
+                self.effects.push_back(Effect::Retry(slot, at));
+            } else {
+                self.catch_up(cx.active, slot);
+            }
         }
-        if !is_at_rest || self.streaks.saved.contains(row.name()) {
-            self.streak_changed(cx, slot);
+        match is_at_rest {
+            true => self.delete_streak(row.name()),
+            false => self.streak_changed(cx, slot),
         }
     }
 
@@ -243,7 +277,8 @@ impl Scheduler {
             let entry = Held {
                 streak,
                 since,
-                age_at_boot: None,
+                age_then: Duration::ZERO,
+                is_restored: false,
             };
             held.insert(Arc::clone(&entry.streak.target), entry);
         }
@@ -295,7 +330,7 @@ impl Scheduler {
             row.is_some_and(|row| !row.is_outage() && row.state() != State::Paused)
         };
         let mut current = (self.streaks.held.values())
-            .filter(|it| it.age_at_boot.is_none() && cx.now.since(it.since) < CURRENT_FOR)
+            .filter(|it| !it.is_restored && cx.now.since(it.since) < CURRENT_FOR)
             .map(|it| &it.streak);
         let mut failing = self.streaks.failing.iter();
         failing.any(|slot| is_failing(&cx.active[slot.index()]))
@@ -375,11 +410,16 @@ impl Scheduler {
                 return self.streaks.flushing.shrink_to_fit();
             };
             // The target may have been removed or handed over since it was marked.
-            if !std::mem::take(&mut cx.active[slot.index()].dirty) || !cx.owns(slot) {
+            let active = &mut cx.active[slot.index()];
+            let is_owner = active.role == Role::Owner;
+            if !std::mem::take(&mut active.dirty) || !(is_owner || active.owes_streak) {
                 continue;
             }
+            active.owes_streak &= active.in_flight;
             let (row, counters) = (cx.row(slot), cx.active[slot.index()].counters);
-            self.save_streak(cx, verdicts, row);
+            if is_owner {
+                self.save_streak(cx, verdicts, row);
+            }
             if !cx.is_alone {
                 let streak = streak_of(row.title(), row.transition(), counters);
                 // All standbys are lost together with the target's zone.

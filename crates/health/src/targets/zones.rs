@@ -14,6 +14,7 @@ use crate::cluster::Cluster;
 use crate::definition::{Definition, Locations, Zones, zone_check_name};
 use crate::outcome::Reason;
 use crate::row::Row;
+use crate::slice::Slice;
 use crate::status::{State, Status};
 
 /// The most members that an alert about a zone names.
@@ -29,6 +30,10 @@ pub(super) struct ZoneIndex {
     /// The zones with a live node; `None` until this node has caught up with the cluster.
     live: Option<BTreeSet<Arc<str>>>,
     are_members_old: bool,
+    /// The next target with `each: all` whose per-zone checks may not match `all`.
+    next_to_define: Option<Slot>,
+    /// The next restricted target whose mask may not match `live`.
+    next_to_mask: Option<Slot>,
     /// The real rows of masked targets.
     masked: BTreeMap<Slot, Row>,
 }
@@ -40,6 +45,15 @@ pub(crate) fn zone_check(target: &Definition, zone: &Arc<str>) -> Definition {
         from: Some(Locations::Only([Arc::clone(zone)].into())),
         ..target.clone()
     }
+}
+
+/// Moves a cursor past `next`, and returns that if the slice allows one more target.
+fn advance(cursor: &mut Option<Slot>, next: Option<Slot>, slice: &mut Slice) -> Option<Slot> {
+    if next.is_some() && !slice.take() {
+        return None;
+    }
+    *cursor = next.map(|slot| Slot(slot.0 + 1));
+    next
 }
 
 impl Targets {
@@ -61,7 +75,7 @@ impl Targets {
         self.zones.are_members_old = true;
     }
 
-    /// Whether the members have changed since [`Self::update_all_zones`].
+    /// Whether the members have changed since [`Self::update_zones`].
     pub(crate) const fn are_zones_old(&self) -> bool {
         self.zones.are_members_old
     }
@@ -102,25 +116,36 @@ impl Targets {
         Arc::clone(all)
     }
 
-    /// Follows a change of members. Returns the targets with `each: all` if their zones have changed.
-    pub(crate) fn update_all_zones(&mut self, cluster: &Cluster) -> BTreeSet<Slot> {
+    /// Follows a change of members, and begins a review of the targets that it concerns.
+    pub(crate) fn update_zones(&mut self, cluster: &Cluster) {
         self.zones.are_members_old = false;
         let before = self.zones.all.take();
-        match before == Some(self.all_zones(cluster)) {
-            true => BTreeSet::new(),
-            false => self.zones.everywhere.clone(),
+        if before != Some(self.all_zones(cluster)) {
+            self.zones.next_to_define = Some(Slot(0));
+        }
+        let eligible = cluster.ownership.members().filter(|it| it.supports_zones);
+        let live = Some(eligible.map(|it| Arc::clone(&it.zone)).collect());
+        if cluster.is_ready() && self.zones.live != live {
+            (self.zones.live, self.zones.next_to_mask) = (live, Some(Slot(0)));
         }
     }
 
-    /// Follows a change of members. Returns the targets whose masks may have to change.
-    pub(crate) fn update_live_zones(&mut self, cluster: &Cluster) -> Vec<Slot> {
-        let eligible = cluster.ownership.members().filter(|it| it.supports_zones);
-        let live = Some(eligible.map(|it| Arc::clone(&it.zone)).collect());
-        if !cluster.is_ready() || self.zones.live == live {
-            return Vec::new();
-        }
-        self.zones.live = live;
-        cluster.ownership.restricted().collect()
+    pub(crate) const fn is_reviewing_zones(&self) -> bool {
+        self.zones.next_to_define.is_some() || self.zones.next_to_mask.is_some()
+    }
+
+    /// The next target in this slice whose per-zone checks must follow the zones of `each: all`.
+    pub(crate) fn next_to_define(&mut self, cluster: &mut Cluster) -> Option<Slot> {
+        let index = &mut self.zones;
+        let next = index.everywhere.range(index.next_to_define?..).next();
+        advance(&mut index.next_to_define, next.copied(), &mut cluster.slice)
+    }
+
+    /// The next target in this slice whose mask may have to change.
+    pub(crate) fn next_to_mask(&mut self, cluster: &mut Cluster) -> Option<Slot> {
+        let cursor = &mut self.zones.next_to_mask;
+        let next = cluster.ownership.restricted_from((*cursor)?).next();
+        advance(cursor, next, &mut cluster.slice)
     }
 
     /// A target's zones, if none of them has a live node.

@@ -15,3 +15,4 @@ mod model;
 mod recency;
 mod scale;
 mod script;
+mod streaks;

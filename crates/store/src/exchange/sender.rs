@@ -19,6 +19,10 @@ use crate::{Defect, FlushId, OriginState, Output, Seen, Slot, Store};
 const WINDOW: u32 = 2 * CONFIRM_EVERY;
 /// The live dots in one part. A dot takes one to eight bytes.
 const LIVE_DOTS_MAX: usize = 16 << 10;
+/// The entries that one scan queues. A scan of millions would stall the caller.
+const SCAN_MAX: usize = 1 << 15;
+/// How many entries of one origin are sent in a row.
+const RUN: usize = 64;
 
 /// An outgoing exchange.
 #[derive(Clone, Debug)]
@@ -28,8 +32,9 @@ pub(super) struct Transfer {
     resets: bool,
     /// The entries that have not been sent yet.
     queue: VecDeque<(EntryId, Slot, u64)>,
-    /// The dots already scanned. Later arrivals are queued before the marker.
-    scanned: Vec<Seen>,
+    /// For each origin, the dots already scanned, and the entry at which the last scan stopped. Later
+    /// arrivals are queued before the marker.
+    scanned: Vec<(Seen, Option<EntryId>)>,
     /// The remaining parts, once the marker has been split, in the order of sending.
     tail: VecDeque<Vec<u8>>,
     /// The number of parts that the receiver has confirmed.
@@ -83,6 +88,12 @@ impl Transfer {
 }
 
 impl Store {
+    #[cfg(test)]
+    pub(crate) fn queued_for_transfers(&self) -> usize {
+        let transfers = self.peers.values().filter_map(|it| it.transfer.as_ref());
+        transfers.map(|it| it.queue.len()).sum()
+    }
+
     /// Starts to send everything that a peer lacks, in place of any earlier transfer.
     pub(super) fn start_transfer(&mut self, to: NodeId, exchange: u32, has: PeerVector) {
         let running = &mut self.peers.entry(to).or_default().transfer;
@@ -175,28 +186,31 @@ impl Store {
         !Defect::FloorIgnored.is_in(self.config.defect) && (0..).zip(&self.known).any(is_missed)
     }
 
-    /// Queues every live entry that the peer lacks and that no earlier scan has found.
+    /// Queues the oldest live entries that the peer lacks and that no earlier scan has found. If it
+    /// queues none, there are none.
     fn queue_missing(&self, transfer: &mut Transfer) {
-        let mut lists: VecDeque<Vec<(EntryId, Slot, u64)>> = VecDeque::new();
-        transfer.scanned.resize(self.known.len(), Seen::default());
+        (transfer.scanned).resize(self.known.len(), Default::default());
         let mut all = transfer.has.seen.iter().peekable();
-        for ((slot, known), scanned) in (0..).zip(&self.known).zip(&mut transfer.scanned) {
+        let mut origins = Vec::new();
+        for ((slot, known), scan) in (0..).zip(&self.known).zip(&mut transfer.scanned) {
             if let Some((_, has)) = all.next_if(|(of, _)| **of == slot) {
-                scanned.join(has);
+                scan.0.join(has);
             }
-            // Entries are listed newest first, so the scan ends at the oldest one that is missing.
-            let Some(oldest) = known.seen.first_not_in(scanned) else {
-                continue;
-            };
-            let mut found: Vec<(EntryId, Slot, u64)> = self
-                .table
-                .of_origin(slot)
+            let first = known.seen.first_not_in(&scan.0);
+            origins.extend(first.map(|first| (slot, &known.seen, first, scan)));
+        }
+        let share = (SCAN_MAX / origins.len().max(1)).max(RUN);
+        let mut lists: VecDeque<Vec<(EntryId, Slot, u64)>> = VecDeque::new();
+        for (slot, seen, first, (scanned, stopped_at)) in origins {
+            let mut missing = (self.table.since(slot, first, *stopped_at))
                 .map(|at| (at, slot, self.table.dot(at).1))
-                .take_while(|(_, _, seq)| *seq >= oldest)
-                .filter(|(_, _, seq)| !scanned.has(*seq))
-                .collect();
-            scanned.clone_from(&known.seen);
-            found.reverse();
+                .filter(|(_, _, seq)| !scanned.has(*seq));
+            let found = missing.by_ref().take(share).collect();
+            let next = missing.next();
+            drop(missing);
+            *stopped_at = next.map(|it| it.0);
+            let end = next.map_or(u64::MAX, |it| it.2 - 1);
+            (seen.ranges()).for_each(|(first, last)| scanned.add(first, last.min(end)));
             if Some(slot) == self.mine {
                 lists.push_front(found);
             } else {
@@ -204,7 +218,7 @@ impl Store {
             }
         }
         // Interleave the origins, so that none waits behind a long one.
-        let mut lists: VecDeque<_> = lists.iter().map(|list| list.chunks(64)).collect();
+        let mut lists: VecDeque<_> = lists.iter().map(|list| list.chunks(RUN)).collect();
         while let Some(mut list) = lists.pop_front() {
             if let Some(chunk) = list.next() {
                 transfer.queue.extend(chunk);

@@ -93,6 +93,24 @@ fn a_backlog_crosses_any_link_about_once_and_at_its_speed() {
 }
 
 #[test]
+fn a_large_backlog_is_scanned_in_parts_and_arrives_whole() {
+    for is_overwritten in [false, true] {
+        let mut cluster = backlog(link(20, 2_000), 80_000, 4, false);
+        let mut most = 0;
+        converge(&mut cluster, |cluster, step| {
+            let queued = cluster.store(1).queued_for_transfers();
+            // Includes the entry at which the first scan has stopped.
+            if is_overwritten && most == 0 && queued > 0 {
+                (32_700..32_800)
+                    .for_each(|n| cluster.put(1, &format!("{n:05}"), &step.to_string()));
+            }
+            most = most.max(queued);
+        });
+        assert!((1..=32_768).contains(&most), "{most}");
+    }
+}
+
+#[test]
 fn a_reset_whose_live_dots_exceed_a_message_is_complete_and_drops_only_deleted_entries() {
     let mut cluster = TestCluster::new(2, 1);
     cluster.put(1, "stale", "x");

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::cluster_view::Basis;
+use crate::definition::{DownIf, Locations};
 
 /// Nodes with slices of 2 targets, whose scans therefore visit 64 per tick. A verdict takes 30
 /// failures.
@@ -64,4 +65,47 @@ fn streaks_are_saved_a_slice_per_tick_and_all_at_shutdown() {
     }
     assert!(saved(node, now, Input::Stop) > 2);
     assert_eq!(saved(node, now, Input::Tick), 0);
+}
+
+/// Runs a node with slices of 2 targets through the loss and the arrival of a zone. Returns the final
+/// `measure`, and its largest change in one step.
+fn largest_step(from: &Locations, measure: fn(&Node) -> usize) -> (usize, usize) {
+    let file = (0..40).map(|i| {
+        let mut definition = Definition::clone(&target(&format!("t{i}"), 0));
+        definition.from = Some(from.clone());
+        Arc::new(definition)
+    });
+    let mut cluster = TestCluster::with_agents(3, file.collect(), |at, agent| {
+        (agent.slice, agent.zone) = (Some(2), ["eu", "eu", "us"][at]);
+    });
+    cluster.run(12);
+    cluster.kill(2);
+    let (mut last, mut largest) = (measure(cluster.node(0)), 0);
+    let mut observe = |cluster: &TestCluster| {
+        let next = measure(cluster.node(0));
+        (last, largest) = (next, largest.max(next.abs_diff(last)));
+    };
+    cluster.run_observed(15_000, &mut observe);
+    cluster.hosts[2].zone = "ap";
+    cluster.boot(2);
+    cluster.run_observed(15_000, &mut observe);
+    (last, largest)
+}
+
+#[test]
+fn the_targets_of_a_lost_zone_are_masked_a_slice_per_tick() {
+    let from = Locations::Only(Locations::zones(["us"]));
+    let (masked, step) = largest_step(&from, |node| node.shared.targets.masked().len());
+    assert_eq!(masked, 40);
+    assert!((1..=2).contains(&step), "{step}");
+}
+
+#[test]
+fn the_checks_of_a_new_zone_are_defined_a_slice_per_tick() {
+    let (defined, step) = largest_step(&Locations::Each(None, DownIf::Majority), |node| {
+        let rows = node.shared.targets.rows().iter();
+        rows.filter(|(_, row)| row.zone() == Some("ap")).count()
+    });
+    assert_eq!(defined, 40);
+    assert!((1..=2).contains(&step), "{step}");
 }

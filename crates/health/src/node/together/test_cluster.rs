@@ -370,6 +370,11 @@ impl TestCluster {
     }
 
     pub(super) fn run_ms(&mut self, ms: u64) {
+        self.run_observed(ms, &mut |_| {});
+    }
+
+    /// Calls `observe` after each step of any node.
+    pub(super) fn run_observed(&mut self, ms: u64, observe: &mut dyn FnMut(&Self)) {
         let end = Time(self.now().0 + ms * MS);
         while let Some(step) = self.world.step_until(end) {
             let at = step.host.expect("only nodes take steps here").index();
@@ -379,6 +384,7 @@ impl TestCluster {
             if let Happened::Called(reply) = step.what {
                 self.replied(at, reply);
             }
+            observe(self);
         }
     }
 

@@ -1,0 +1,73 @@
+//! A streak that a pass has ended is not continued after a restart or a handover.
+
+use sim::Cluster;
+
+use crate::script::parse;
+
+/// In each scenario, no target fails three checks in a row.
+#[track_caller]
+fn assert_no_outage(text: &str) {
+    let record = Cluster::new(&parse(text)).run();
+    let alerts = record.notifications.iter().flat_map(|it| &it.alerts);
+    let names = alerts
+        .map(|it| &*it.name)
+        .filter(|it| it.starts_with("web"));
+    assert_eq!(Vec::from_iter(names), [""; 0]);
+}
+
+#[test]
+fn a_standby_that_was_down_during_the_pass_does_not_use_its_saved_streak() {
+    assert_no_outage(
+        "end 430s
+        node n count=3
+        target web count=200 interval=60s timeout=10s
+        sink hook
+        130s..250s drop web*
+        320s..370s refuse web*
+        280s..286s kill n1
+        315s.. kill n2",
+    );
+}
+
+#[test]
+fn a_repetition_does_not_make_a_saved_streak_look_recent() {
+    assert_no_outage(
+        "end 1600s
+        node n count=3
+        target web count=900 interval=300s
+        sink hook
+        310s..910s refuse web*
+        1210s..1510s refuse web*
+        950s..951s kill n1
+        1100s..1108s kill n1
+        1200s.. kill n2",
+    );
+}
+
+#[test]
+fn an_owner_does_not_use_its_saved_streak_after_a_pass_on_another_node() {
+    assert_no_outage(
+        "end 430s
+        node n count=3
+        target web count=200 interval=60s timeout=10s
+        sink hook
+        130s..250s refuse web*
+        310s..370s refuse web*
+        280s..283s kill n1
+        300s..301s stop n2",
+    );
+}
+
+#[test]
+fn a_pass_during_a_handover_reaches_the_new_owner() {
+    assert_no_outage(
+        "end 430s
+        node n count=2
+        target web count=200 interval=60s
+        sink hook
+        130s..250s drop web*
+        310s..370s refuse web*
+        280s..288s kill n1
+        305s.. kill n2",
+    );
+}
