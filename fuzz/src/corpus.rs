@@ -5,9 +5,7 @@ use std::sync::Arc;
 
 use base::{Duration, NodeId, Origin, Time, Wall, Way};
 use health::ProbeSpec;
-use health::{
-    CheckResult, Config, Definition, Input, Key, Node, Output, Probed, Reason, Rule, Write,
-};
+use health::{CheckResult, Config, Definition, Input, Key, Node, Output, Probed, Reason, Write};
 use transport::{Body, Frame, Header, Keyring, Packet, Seal};
 
 /// One valid encoding.
@@ -31,18 +29,9 @@ pub(crate) fn definitions() -> Vec<Piece> {
 
 pub(crate) fn web() -> Definition {
     Definition {
-        name: "web".into(),
-        probe: ProbeSpec::http_get("http://127.0.0.1/"),
-        interval: Duration::from_secs(10),
-        timeout: Duration::from_secs(2),
-        rule: Rule::default(),
-        confirm: 2,
-        paused: false,
         labels: Box::new([("team".into(), "pay".into()), ("env".into(), "prod".into())]),
         group: Some("shop".into()),
-        alerting: None,
-        networks: None,
-        from: None,
+        ..Definition::new("web", ProbeSpec::http_get("http://127.0.0.1/"))
     }
 }
 

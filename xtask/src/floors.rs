@@ -17,6 +17,7 @@ const TESTKIT: &str = "roundsman-testkit";
 
 const BASE: &str = "roundsman-base";
 const HEALTH: &str = "roundsman-health";
+const MODEL: &str = "roundsman-model";
 const LINKS: &str = "roundsman-links";
 const READER: &str = "roundsman-config-reader";
 const NET: &str = "roundsman-net";
@@ -28,7 +29,7 @@ const CONFIG: &str = "roundsman-config";
 const IMPORT: &str = "roundsman-import";
 
 /// Each workspace package, with the workspace packages that it may import.
-const ARROWS: [(&str, &[&str]); 29] = [
+const ARROWS: [(&str, &[&str]); 30] = [
     (TESTKIT, &[]),
     (BASE, &[]),
     (WORLD, &[BASE]),
@@ -36,30 +37,32 @@ const ARROWS: [(&str, &[&str]); 29] = [
     ("roundsman-store", &[BASE]),
     ("roundsman-ownership", &[BASE]),
     (LINKS, &[BASE]),
+    (MODEL, &[BASE]),
     (
         HEALTH,
         &[
+            MODEL,
             "roundsman-membership",
             "roundsman-store",
             "roundsman-ownership",
             BASE,
         ],
     ),
-    (READER, &[HEALTH, BASE]),
-    (NET, &[READER, HEALTH, BASE]),
-    (PROBES, &[NET, READER, HEALTH, BASE]),
-    (NOTIFY, &[NET, READER, HEALTH, BASE]),
+    (READER, &[MODEL, BASE]),
+    (NET, &[READER, MODEL, BASE]),
+    (PROBES, &[NET, READER, MODEL, BASE]),
+    (NOTIFY, &[NET, READER, MODEL, BASE]),
     (TRANSPORT, &[NET, READER, LINKS, BASE]),
-    (DISCOVERY, &[PROBES, NET, READER, HEALTH, BASE]),
+    (DISCOVERY, &[PROBES, NET, READER, MODEL, BASE]),
     (
         CONFIG,
         &[
-            DISCOVERY, PROBES, NOTIFY, TRANSPORT, NET, READER, HEALTH, BASE,
+            DISCOVERY, PROBES, NOTIFY, TRANSPORT, NET, READER, MODEL, BASE,
         ],
     ),
     (
         IMPORT,
-        &[CONFIG, DISCOVERY, PROBES, NET, READER, HEALTH, BASE],
+        &[CONFIG, DISCOVERY, PROBES, NET, READER, MODEL, BASE],
     ),
     (
         "roundsman-agent",
@@ -153,7 +156,8 @@ const ARROWS: [(&str, &[&str]); 29] = [
 ];
 
 /// The pure crates, which have restricted dependencies and a restrictive `clippy.toml`.
-const CORES: [&str; 7] = [
+const CORES: [&str; 8] = [
+    MODEL,
     LINKS,
     WORLD,
     BASE,
@@ -165,13 +169,14 @@ const CORES: [&str; 7] = [
 const CORES_MAY_USE: [&str; 1] = ["thiserror"];
 
 /// Directories that need identical `clippy.toml` files: clippy reads only the nearest one.
-const PURE_FOLDERS: [&str; 9] = [
+const PURE_FOLDERS: [&str; 10] = [
     "crates/base",
     "crates/world",
     "crates/membership",
     "crates/store",
     "crates/ownership",
     "crates/links",
+    "crates/model",
     "crates/health",
     "crates/sim",
     "crates/sim-protocols",

@@ -12,7 +12,7 @@ use anyhow::{Result, bail};
 use base::{Duration, Time, Wall};
 use clap::Parser;
 use health::{
-    Check, CheckResult, Config, Definition, Input, Node, Output, ProbeSpec, Probed, Rule,
+    Check, CheckResult, Config, Definition, Input, Node, Output, ProbeSpec, Probed,
 };
 
 /// Outcomes per second of the pure core.
@@ -165,17 +165,8 @@ fn passed(check: Check) -> Probed {
 fn definition(index: u32) -> Arc<Definition> {
     let url = format!("http://{}/health", roundsman_bench::wire::address(index));
     Arc::new(Definition {
-        name: format!("t{index}").into(),
-        probe: ProbeSpec::http_get(&url),
         interval: INTERVAL,
-        timeout: Duration::from_secs(2),
-        rule: Rule::default(),
         confirm: 0,
-        paused: false,
-        labels: Box::default(),
-        group: None,
-        alerting: None,
-        networks: None,
-        from: None,
+        ..Definition::new(&format!("t{index}"), ProbeSpec::http_get(&url))
     })
 }

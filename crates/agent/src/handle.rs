@@ -24,7 +24,7 @@ use config::tls::ServerTls;
 use config::{Config, Metrics, ReadCredentials, Token};
 use config_reader::error::ConfigError;
 use config_reader::secret::Secret;
-use health::alerting::{self, AlertStatus, Kind, Patterns, Silence, Subject, Warning};
+use health::alerting::{self, AlertStatus, Kind, Patterns, Silence, Warning};
 use health::history::{LastRun, Slice};
 use health::notice::Change;
 use health::{
@@ -517,7 +517,10 @@ impl NodeHandle {
         // Windows select a per-zone check by the name of its target.
         let view = self.view.load();
         let target = row.zone().and_then(|_| view.get(split_zone(row.name()).0));
-        let subject = Subject::of_row(&target.unwrap_or(row).open(), now, probes::PROBE_KINDS);
+        let subject = target
+            .unwrap_or(row)
+            .open()
+            .subject(now, probes::PROBE_KINDS);
         let patterns = Patterns(notify::pattern_matches);
         open.any(|window| window.covers(&subject, Kind::Outage, now, patterns))
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use base::Wall;
-use health::{CheckResult, Definition, Locations, Outcome, Phase, Rule};
+use health::{CheckResult, Definition, Locations, Outcome, Phase};
 use net::guard::Trust;
 use probes::Probe;
 use probes::{Shared, prepare, probe_once};
@@ -57,18 +57,10 @@ fn from_url(url: &str, timeout: Duration) -> Result<Definition, Failure> {
         return refuse("--timeout must be greater than zero and at most 24h".to_owned());
     }
     Ok(Definition {
-        name: shown.into(),
-        probe: probe.spec(),
         interval: timeout.max(Definition::INTERVAL_MIN),
         timeout,
-        rule: Rule::default(),
         confirm: 0,
-        paused: false,
-        labels: Box::default(),
-        group: None,
-        alerting: None,
-        networks: None,
-        from: None,
+        ..Definition::new(&shown, probe.spec())
     })
 }
 

@@ -5,7 +5,7 @@
 
 use std::net::Ipv6Addr;
 
-use health::redact::HIDDEN;
+use model::redact::HIDDEN;
 use url::Url;
 
 use crate::expand::expand;

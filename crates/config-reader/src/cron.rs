@@ -7,10 +7,10 @@
 //! unlike cron(8), and its error messages differ.
 
 use base::Wall;
-use health::Schedule;
 use jiff::civil::Date;
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{Timestamp, ToSpan};
+use model::Schedule;
 
 /// A schedule: minutes, hours, days of the month, months and days of the week.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -181,7 +181,7 @@ impl Cron {
     }
 }
 
-/// The last run at or before `at` and the first run after it: the node's [`health::Calendar`].
+/// The last run at or before `at` and the first run after it: the node's [`model::Calendar`].
 pub fn runs_around(schedule: &Schedule, at: Wall) -> Option<(Wall, Wall)> {
     let cron: Cron = schedule.cron.parse().ok()?;
     let zone = TimeZone::get(&schedule.zone).ok()?;

@@ -394,7 +394,7 @@ impl<'a> Fields<'a> {
                 && !key.text.contains(':')
                 && nearest(&key.text, &self.known).is_none();
             let name = if is_fragment {
-                health::redact::HIDDEN
+                model::redact::HIDDEN
             } else {
                 &key.text
             };

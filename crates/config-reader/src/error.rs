@@ -5,7 +5,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use health::redact;
+use model::redact;
 
 /// The maximum number of errors to report. Further errors are only counted.
 pub const ERRORS_MAX: usize = 100;

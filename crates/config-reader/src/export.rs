@@ -1,7 +1,7 @@
 //! Builds the JSON form of a config, omitting default values.
 
 use base::Duration;
-use health::redact::{HIDDEN, hide};
+use model::redact::{HIDDEN, hide};
 use serde_json::{Map, Value};
 
 use crate::duration_text;

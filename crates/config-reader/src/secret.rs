@@ -9,7 +9,7 @@ mod redactor;
 use std::io::{self, Read};
 use std::{fmt, fs};
 
-use health::SecretSource;
+use model::SecretSource;
 use thiserror::Error;
 
 use crate::expand::{ExpandError, expand};

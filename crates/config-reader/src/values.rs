@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
-use health::SecretSource;
-use health::redact::HIDDEN;
 use ipnet::IpNet;
 use jiff::tz::TimeZone;
+use model::SecretSource;
+use model::redact::HIDDEN;
 
 use crate::check::PLACEHOLDER_ERROR;
 use crate::{Check, Decoder, Fields, Kind, Node, Position, Secret, quote};

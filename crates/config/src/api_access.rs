@@ -2,7 +2,7 @@
 
 use config_reader::values::secret;
 use config_reader::{Decoder, Fields, Kind, Node, Secret};
-use health::SecretSource;
+use model::SecretSource;
 
 use crate::tls::ServerTls;
 

@@ -7,7 +7,7 @@ use config_reader::decode::{self, unknown_key};
 use config_reader::source::TARGETS_MAX;
 use config_reader::yaml::{Container, Node as Tree, Reader, SyntaxError, duplicate_key};
 use config_reader::{ConfigError, Decoder, Position, encoding, quote};
-use health::section;
+use model::section;
 use probes::blackbox::modules;
 use probes::target;
 use probes::target::defaults::{self, Defaults};

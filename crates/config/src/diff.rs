@@ -4,9 +4,9 @@ mod secrets;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use health::Definition;
-use health::redact::{self, HIDDEN};
-use health::section::Item;
+use model::Definition;
+use model::redact::{self, HIDDEN};
+use model::section::Item;
 use probes::target::target_to_json;
 use serde::Serialize;
 use serde_json::{Value, json};

@@ -31,8 +31,8 @@ use std::sync::Arc;
 
 use config_reader::{ConfigError, Secret, process_env};
 use discovery::config::Discovery;
-use health::{Cause, Definition, Targets};
 use ipnet::IpNet;
+use model::{Cause, Definition, Targets};
 use notify::Alerting;
 use probes::blackbox::modules::Modules;
 use transport::{Address, Keyring};
@@ -218,10 +218,10 @@ impl Default for Config {
 impl Config {
     /// Returns the cluster-wide parts of the config. The targets are encoded and removed from it,
     /// which takes too long for the event loop.
-    pub fn take_file(&mut self, cause: Cause) -> health::File {
+    pub fn take_file(&mut self, cause: Cause) -> model::File {
         let definitions = std::mem::take(&mut self.targets);
         let encode = |written| Targets::new(&definitions, written);
-        health::File {
+        model::File {
             targets: self.targets_written.map(encode),
             cause,
             sections: self.shared.sections.clone(),

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use config_reader::warning::LISTED_MAX;
-use health::Definition;
-use health::alerting::{Graph, Kind, Matcher, Patterns, Sink};
+use model::Definition;
+use model::alerting::{Graph, Kind, Matcher, Patterns, Sink};
 use notify::{Alerting, SinkConfig, pattern_matches};
 
 use crate::Config;
@@ -248,7 +248,7 @@ fn standalone(config: &Config, warn: &mut dyn FnMut(String)) {
     );
     report(
         "'each' has no effect without 'cluster.listen' or --cluster-listen; remove it from",
-        &|it| matches!(it.from, Some(health::Locations::Each(None, _))),
+        &|it| matches!(it.from, Some(model::Locations::Each(None, _))),
     );
     // A file without a zone may be shared by nodes that get their cluster settings from flags.
     let zone = &node.zone;
@@ -296,7 +296,7 @@ fn abbreviate(names: &[&str]) -> String {
 fn covers(matcher: &Matcher, target: &Definition) -> bool {
     let selects = |kind| matcher.selects(target, kind, Patterns(pattern_matches));
     match &*matcher.name {
-        "alertname" => Kind::ALL.into_iter().any(selects),
+        "alertname" => Kind::ALL.iter().copied().any(selects),
         _ => selects(Kind::Outage),
     }
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use config_reader::values::check_node_name;
 use config_reader::yaml::{Container, Node as Tree, Reader, SyntaxError};
 use config_reader::{Decoder, narrow, network, quote};
-use health::ClusterConfig;
 use probes::target::defaults::{Defaults, defaults};
 use transport::{Address, Keyring, KeyringError};
 
@@ -32,8 +31,8 @@ pub fn host_name() -> Arc<str> {
 /// Applies the stricter length limits of a cluster, where every packet carries the name and zone.
 pub fn check_cluster_node(node: &Node) -> Result<(), String> {
     let bounded = [
-        ("name", &node.name, ClusterConfig::NAME_MAX),
-        ("zone", &node.zone, ClusterConfig::ZONE_MAX),
+        ("name", &node.name, model::NODE_NAME_MAX),
+        ("zone", &node.zone, model::ZONE_MAX),
     ];
     for (key, text, limit) in bounded {
         if text.len() > limit {
@@ -100,7 +99,7 @@ fn uplink_server(text: &str) -> Result<Arc<str>, String> {
             format!("invalid server '{text}' in 'uplink'; expected HOST or HOST:PORT")
         })?;
     match host {
-        net::Host::Ip(ip) if health::Scope::of(ip) != health::Scope::Local => {
+        net::Host::Ip(ip) if model::Scope::of(ip) != model::Scope::Local => {
             Ok(std::net::SocketAddr::new(ip, port).to_string().into())
         }
         net::Host::Name(name) if &*name != "localhost" => Ok(format!("{name}:{port}").into()),

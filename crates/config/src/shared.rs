@@ -15,7 +15,7 @@ use std::sync::Arc;
 use config_reader::expand::{Piece, Pieces, expand};
 use config_reader::{Decoder, Env, Key, Kind, Node, Position, escape};
 use discovery::config::Discovery;
-use health::section::{BYTES_MAX, Item, MAINTENANCE};
+use model::section::{BYTES_MAX, Item, MAINTENANCE};
 use notify::{MaintenanceWindow, SinkConfig};
 use probes::target::defaults::{self, Defaults};
 use serde::{Deserialize, Serialize};

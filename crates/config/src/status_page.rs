@@ -11,7 +11,7 @@ use std::sync::Arc;
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::secret::{SecretError, read_bounded};
 use config_reader::{Decoder, Node, quote};
-use health::section::Item;
+use model::section::Item;
 
 pub use labels::{GROUP_LABEL, LABEL, public_group, public_name};
 

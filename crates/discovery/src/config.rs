@@ -39,7 +39,7 @@ pub(crate) const SHARED: [&str; 10] = [
 ];
 
 /// Whether a discovered target has the restrictions of one that was created through the API.
-pub fn is_restricted(definition: &health::Definition) -> bool {
+pub fn is_restricted(definition: &model::Definition) -> bool {
     let mut labels = definition.labels.iter();
     labels.any(|(key, value)| (&**key, &**value) == RESTRICTED)
 }
@@ -52,7 +52,7 @@ pub struct Discovery {
     pub(crate) source: Source,
     /// How often the list is fetched.
     pub refresh: Duration,
-    /// `allow_targets`, in the form of [`health::Definition::networks`].
+    /// `allow_targets`, in the form of [`model::Definition::networks`].
     pub networks: Option<Arc<str>>,
     pub(crate) template: Template,
 }
@@ -60,7 +60,7 @@ pub struct Discovery {
 impl Discovery {
     /// The zones that `from` names. Only their nodes read the list, because the same path or URL may
     /// hold a different list elsewhere.
-    pub fn zones(&self) -> Option<&health::Zones> {
+    pub fn zones(&self) -> Option<&model::Zones> {
         self.template.defaults.zones()
     }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use health::redact::{self, HIDDEN, is_sensitive};
+use model::redact::{self, HIDDEN, is_sensitive};
 
 use crate::config::Template;
 use crate::source::ListedTarget;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use config_reader::{Decoder, Env, Key, Kind, Node, Position, quote};
-use health::Definition;
+use model::Definition;
 use probes::{Discovered, target};
 
 use crate::address::Address;

@@ -14,26 +14,19 @@ mod able;
 pub(crate) mod absences;
 mod batching;
 mod delivery;
-mod dependencies;
 mod dispatch;
 mod due;
 mod faults;
 mod key;
 mod long_pauses;
-mod matcher;
-mod message;
 mod outcome;
-mod plan;
-mod quiet;
 mod record;
 mod retention;
 mod retry;
 mod sender;
 mod silences;
-mod subject;
 #[cfg(test)]
 mod tests;
-mod warning;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
@@ -45,23 +38,14 @@ use ownership::Member;
 pub(crate) use able::Able;
 pub(crate) use absences::Absences;
 use delivery::{Alert, Delivery};
-pub use dependencies::Graph;
-pub use faults::Fault;
-pub(crate) use faults::{Faults, node_of_fault};
+pub(crate) use faults::Faults;
 pub(crate) use key::Key;
-pub(crate) use long_pauses::LongPauses;
-pub use matcher::{Matcher, Patterns, alert_name, label_name};
-pub use message::{Act, Answer, End, Item, Message};
-pub use plan::{Plan, Sink, Subscriptions};
-pub use quiet::{Quiet, Quieting, Silence};
+pub(crate) use long_pauses::{LongPauses, add_long_pause};
+pub(crate) use model::alerting::*;
 pub(crate) use record::DeliveryRecord;
 use retry::Retries;
 pub use sender::Failure;
 use silences::Silences;
-pub use subject::{Incident, Kind, Subject};
-pub(crate) use subject::{after, is_node, node_as_zone, node_id, zone_as_node};
-pub(crate) use warning::FLAPS_FOR;
-pub use warning::{STEPS, Warning};
 
 use crate::defect::Defect;
 use crate::status::State;
@@ -431,7 +415,7 @@ impl Alerts {
                 failure: failure.cloned(),
                 rejected: failures.get(sender::REJECTED).cloned(),
                 is_avoided: (delivery.sink.as_ref()).is_some_and(|sink| {
-                    sink.error(&self.avoided).is_some()
+                    self.avoided.error(sink).is_some()
                         || delivery.avoided_since.is_some()
                         || delivery.settled_at.max(self.backlog_until) > self.evaluated_at
                 }),
@@ -506,8 +490,7 @@ impl Alerts {
         let before = std::mem::replace(&mut self.avoided, servers);
         for delivery in self.deliveries.values_mut() {
             let sink = delivery.sink.as_ref();
-            if sink
-                .is_some_and(|it| it.error(&before).is_some() && it.error(&self.avoided).is_none())
+            if sink.is_some_and(|it| before.error(it).is_some() && self.avoided.error(it).is_none())
             {
                 delivery.retries = Retries::default();
             }

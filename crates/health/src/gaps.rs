@@ -11,6 +11,7 @@ use std::sync::Arc;
 use base::wire::{Reader, Writer};
 use base::{Duration, Slot, Time, Wall};
 
+pub(crate) use crate::alerts::NO_UPLINK;
 use crate::alerts::after;
 use crate::definition::Definition;
 use crate::outcome::{InconclusiveReason, Reason};
@@ -28,8 +29,6 @@ const ABSENCES_FOUND_WITHIN: Duration = Duration::from_secs(10);
 /// The maximum number of characters in a cause's detail.
 const DETAIL_MAX: usize = 200;
 
-/// The reason of a gap that this node's own uplink causes.
-pub(crate) const NO_UPLINK: &str = "no uplink";
 /// The key that records that the servers which prove this node's uplink have responded. Their hash
 /// is stored in place of a start time.
 pub(crate) const SERVERS_RESPONDED: &str = "servers responded";

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use base::{Duration, NodeId, Slot, Ticket, Time, Version, Wall, Way};
+use base::{Duration, NodeId, Slot, Version, Wall, Way};
 
 use crate::alerts::{self, AlertStatus, Fault, Message, Plan, Silence, Warning};
 use crate::cluster::LogEvent;
@@ -20,12 +20,13 @@ use crate::definition::Definition;
 use crate::definition::Source;
 use crate::file::File;
 use crate::heartbeat::Heartbeat;
+pub(crate) use crate::outcome::Check;
 pub use crate::outcome::Probed;
 use crate::outcome::{CheckResult, Outcome};
 use crate::owner_stats::{Missing, OwnerStats, RecentResults};
 use crate::pause::{Pause, Selector};
 use crate::section::{Changes, Section};
-pub use crate::status::Event;
+pub(crate) use crate::status::Event;
 use crate::uplink::Connection;
 use crate::view::View;
 
@@ -229,17 +230,6 @@ pub enum Answer {
     Accepted,
     /// The node is standalone, so it cannot drain or forget a member.
     NoCluster,
-}
-
-/// A probe to start.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Check {
-    /// Which target.
-    pub slot: Slot,
-    /// Comes back with the outcome.
-    pub ticket: Ticket,
-    /// When it was due; what passed since then is lag.
-    pub due: Time,
 }
 
 /// The number of a batch of writes.

@@ -15,9 +15,7 @@ mod commits;
 mod config_sync;
 mod context;
 mod defect;
-pub mod definition;
 mod event_log;
-mod file;
 mod gaps;
 mod heartbeat;
 pub mod history;
@@ -29,7 +27,6 @@ mod node;
 pub mod notice;
 mod origins;
 mod orphans;
-mod outcome;
 mod overall;
 mod owner_stats;
 mod pause;
@@ -39,17 +36,14 @@ mod push_targets;
 mod reach;
 mod record;
 mod recorder;
-pub mod redact;
 mod row;
 mod rows;
 mod saved;
 mod scheduler;
-pub mod section;
 mod slice;
 mod snapshot;
 mod staging;
 mod stats_requests;
-mod status;
 mod status_entry;
 mod targets;
 #[cfg(test)]
@@ -72,36 +66,24 @@ pub mod owners {
 pub use owner_stats::{CheckRecord, Explanation, Missing, OwnerStats, RecentResults};
 /// The types of alerts, sinks and silences.
 pub mod alerting {
-    pub use crate::alerts::{
-        Act, AlertStatus, Answer, End, Failure, Fault, Graph, Incident, Item, Kind, Matcher,
-        Message, Patterns, Plan, Quiet, Quieting, STEPS, Silence, Sink, Standing, Subject,
-        Subscriptions, Warning, alert_name, label_name,
-    };
+    pub use model::alerting::*;
+
+    pub use crate::alerts::{AlertStatus, Failure, Standing};
 }
 pub use cluster::{
     ClusterConfig, ClusterError, Dropped, LogEvent, WIRE, WIRE_OLDEST, format_votes,
 };
 pub use cluster_view::{Accusation, ClusterView, Freshness, MemberView, Vote, Votes};
 pub use defect::{Defect, HAS_DEFECTS};
-pub use definition::{
-    Alerting, Definition, DefinitionError, DownIf, Locations, ProbeKinds, ProbeSpec, Push, Rule,
-    Schedule, SecretSource, Source, Zones, check_name, codec, decode as decode_definition,
-    encode as encode_definition, get_source, probe_wire_version, put_source, split_zone,
-    zone_check_name,
-};
-pub use file::{Cause, File, Targets};
-pub use heartbeat::{Calendar, FIRST_HEARTBEAT, Heartbeat};
+pub use heartbeat::{FIRST_HEARTBEAT, Heartbeat};
 pub use input::{
-    Answer, Batch, Check, Diff, Event, Input, Key, Output, Probed, Record, Request, StatsQuery,
-    Write,
+    Answer, Batch, Diff, Input, Key, Output, Probed, Record, Request, StatsQuery, Write,
 };
+pub use model::*;
 pub use node::{Config, ConfigError, Node, Totals};
-pub use outcome::{CheckResult, InconclusiveReason, Outcome, Phase, Phases, Reason, TlsFallback};
 pub use pause::{Pause, Pauses, Selector};
 pub use reach::Reach;
 pub use record::count_on_under;
 pub use recorder::Recorder;
 pub use row::{OpenRow, Row};
-pub use status::{State, Status, Transition};
-pub use uplink::{Connection, Scope};
 pub use view::{Census, Counts, Flags, Group, Observer, Overview, Placement, Recency, View};

@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Wall, hash64};
 
+use crate::ProbeKinds;
+use crate::alerts::Subject;
 use crate::cluster_view::Votes;
 use crate::definition::Source;
 use crate::definition::{self, Definition, Locations};
@@ -60,6 +62,12 @@ impl std::ops::Deref for OpenRow {
 }
 
 impl OpenRow {
+    /// The subject of its alerts, without the warnings that its owner has found.
+    #[must_use]
+    pub fn subject(&self, now: Wall, probes: ProbeKinds) -> Subject {
+        Subject::of((&self.definition, &self.status), &[], now, probes)
+    }
+
     /// Builds a row from decoded parts.
     #[must_use]
     pub fn new(

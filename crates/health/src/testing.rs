@@ -2,25 +2,14 @@
 
 use std::sync::Arc;
 
-use base::Duration;
 
-use crate::definition::{Definition, ProbeSpec, Rule};
+use crate::definition::{Definition, ProbeSpec};
 
 /// A target with default settings and an interval of ten seconds.
 pub(crate) fn definition(name: &str) -> Arc<Definition> {
     Arc::new(Definition {
-        name: name.into(),
-        probe: ProbeSpec::http_get("http://127.0.0.1:8080/"),
-        interval: Duration::from_secs(10),
-        timeout: Duration::from_secs(2),
-        rule: Rule::default(),
         confirm: 0,
-        paused: false,
-        labels: Box::default(),
-        group: None,
-        alerting: None,
-        networks: None,
-        from: None,
+        ..Definition::new(name, ProbeSpec::http_get("http://127.0.0.1:8080/"))
     })
 }
 

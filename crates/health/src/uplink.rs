@@ -6,7 +6,7 @@
 //! [`Uplink::evaluate`]; `docs/internals/evidence.md` has the reasons. Does not know statuses or votes.
 
 mod hosts;
-mod scope;
+mod location;
 #[cfg(test)]
 mod tests;
 mod witnesses;
@@ -19,8 +19,8 @@ use base::{Duration, Slot, Time, hash64};
 
 pub(crate) use hosts::Host;
 use hosts::Hosts;
-pub(crate) use scope::Location;
-pub use scope::{Connection, Scope};
+pub(crate) use location::Location;
+pub(crate) use model::{Connection, Scope};
 pub(crate) use witnesses::{Avoided, Witness};
 use witnesses::{Rank, Tests, Witnesses};
 

@@ -44,7 +44,7 @@ impl Guard {
         }
     }
 
-    /// Denies everything except [`health::Definition::networks`].
+    /// Denies everything except [`model::Definition::networks`].
     pub fn only(networks: &str) -> Self {
         let allow = networks.split(' ').filter_map(|one| one.parse().ok());
         Self {

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use health::{Phase, Reason};
+use model::{Phase, Reason};
 use percent_encoding::percent_decode_str;
 use url::Url;
 

@@ -13,7 +13,7 @@ use std::pin::Pin;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use health::{CheckResult, InconclusiveReason, Phase};
+use model::{CheckResult, InconclusiveReason, Phase};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use config_reader::secret::Redactor;
-use health::{CheckResult, Outcome};
+use model::{CheckResult, Outcome};
 
 /// The size limit of the error text. With a step name and a trace id, a detail stays within the
 /// 1 KiB that nodes send to each other.

@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
-use health::{CheckResult, InconclusiveReason, Reason};
+use model::{CheckResult, InconclusiveReason, Reason};
 
 use crate::{Family, ProbeError, lock};
 use cache::{Cache, Cached};

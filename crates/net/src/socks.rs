@@ -5,7 +5,7 @@
 
 use std::net::IpAddr;
 
-use health::{Phase, Reason};
+use model::{Phase, Reason};
 
 use crate::{Endpoint, Host, ProbeError, Socket, io_error};
 

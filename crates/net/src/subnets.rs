@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use health::Scope;
 use ipnet::IpNet;
+use model::Scope;
 
 use crate::connect::source_towards;
 

@@ -23,7 +23,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use base::Wall;
 use config_reader::duration_text;
-use health::{Phase, Reason};
+use model::{Phase, Reason};
 use rustls::HandshakeKind;
 use rustls::client::Resumption;
 use rustls::pki_types::ServerName;

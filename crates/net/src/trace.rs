@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base::Wall;
-use health::{CheckResult, InconclusiveReason, Outcome, Phase, Phases, Reason, TlsFallback};
+use model::{CheckResult, InconclusiveReason, Outcome, Phase, Phases, Reason, TlsFallback};
 use rustix::io::Errno;
 
 use crate::remarks::Remarks;

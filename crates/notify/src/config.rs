@@ -8,7 +8,7 @@ use base::Duration;
 use config_reader::decode::{Decoder, one_of};
 use config_reader::error::quote;
 use config_reader::yaml::Node;
-use health::alerting::{Matcher, Sink, Subscriptions};
+use model::alerting::{Matcher, Sink, Subscriptions};
 
 use crate::SinkConfig;
 use crate::kind::Parser;

@@ -6,7 +6,7 @@ use base::Duration;
 use config_reader::decode::Decoder;
 use config_reader::error::Position;
 use config_reader::yaml::Node;
-use health::alerting::{Answer, Message, Sink};
+use model::alerting::{Answer, Message, Sink};
 use net::http_client::{HttpClient, Route};
 
 use crate::endpoint::Endpoint;
@@ -107,10 +107,10 @@ macro_rules! sink_kinds {
             /// reading files may block.
             pub async fn deliver(
                 &self,
-                message: &health::alerting::Message,
+                message: &model::alerting::Message,
                 origin: &crate::Origin,
                 client: &std::sync::Arc<net::http_client::HttpClient>,
-            ) -> health::alerting::Answer {
+            ) -> model::alerting::Answer {
                 let delivery = crate::kind::Delivery { message, origin, client };
                 match &self.0 { $(AnyKind::$variant(it) => it.send(delivery).await,)* }
             }

@@ -3,7 +3,7 @@
 //! Long details are shortened first, then targets are reduced to their names.
 
 use base::Wall;
-use health::alerting::{Item, Subject};
+use model::alerting::{Item, Subject};
 
 use crate::wording::{cause, distinct, has_reason, line, names};
 

@@ -22,7 +22,7 @@ mod tests;
 mod wording;
 
 use base::{Duration, Wall};
-use health::alerting::{Plan, Sink};
+use model::alerting::{Plan, Sink};
 
 pub use maintenance::MaintenanceWindow;
 pub use patterns::pattern_matches;

@@ -7,9 +7,9 @@ use config_reader::cron::Cron;
 use config_reader::decode::Decoder;
 use config_reader::values::zone;
 use config_reader::yaml::Node;
-use health::alerting::{Matcher, Quieting, Silence};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use model::alerting::{Matcher, Quieting, Silence};
 
 use crate::config::{matchers, name};
 

@@ -83,7 +83,7 @@ fn translate(mut rest: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use health::alerting::Matcher;
+    use model::alerting::Matcher;
 
     use super::*;
 

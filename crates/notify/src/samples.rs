@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use base::Wall;
-use health::State;
-use health::alerting::{Act, End, Item, Kind, Message, Subject};
+use model::State;
+use model::alerting::{Act, End, Item, Kind, Message, Subject};
 
 /// A test notification. Its key is derived from `now`, so each test is a separate incident.
 pub fn test_message(sink: &str, now: Wall) -> Message {

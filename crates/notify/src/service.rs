@@ -3,7 +3,7 @@
 use base::{Duration, Wall};
 use config_reader::secret::Secret;
 use config_reader::yaml::{self, Node};
-use health::alerting::{Act, Answer, Item, Kind, Message};
+use model::alerting::{Act, Answer, Item, Kind, Message};
 use net::http_client::HttpRequest;
 
 use crate::endpoint::{self, BAD_SINK, Endpoint, Keys, Response, UNKNOWN};

@@ -13,8 +13,8 @@ use base::Wall;
 use config_reader::decode::Decoder;
 use config_reader::error::ConfigError;
 use config_reader::yaml::Reader;
-use health::State;
-use health::alerting::{Act, Answer, End, Kind, Message, Subject};
+use model::State;
+use model::alerting::{Act, Answer, End, Kind, Message, Subject};
 use net::http_client::HttpClient;
 use serde_json::{Value, json};
 

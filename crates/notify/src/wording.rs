@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use base::{Duration, Wall};
 use config_reader::text::{encode_target, rfc3339};
-use health::alerting::{Act, End, Item, Kind, Message, Subject};
-use health::{Reason, State};
+use model::alerting::{Act, End, Fault, Item, Kind, Message, Subject};
+use model::{Reason, State};
 use serde_json::{Value, json};
 
 use crate::layout::{shortened, text};
@@ -112,11 +112,7 @@ pub(crate) fn state(item: &Item) -> &'static str {
             | Kind::Slow
             | Kind::Partial
             | Kind::LongPause
-            | Kind::Disk
-            | Kind::Discovery
-            | Kind::Secret
-            | Kind::Reload
-            | Kind::Overload,
+            | Kind::Fault(_),
         ) => "warning",
     }
 }
@@ -191,35 +187,15 @@ pub(crate) fn title(items: &[Item], now: Wall) -> String {
 /// The predicate of a title about several targets.
 fn predicate(item: &Item) -> &'static str {
     match (item.ended, item.kind) {
-        (Some((_, End::Well | End::Paused)), Kind::LongPause) => "no longer have a week-old pause",
+        (Some((_, End::Paused)), Kind::LongPause) => item.kind.predicate(true),
         (Some((_, End::Paused | End::Gone)), _) => "are no longer monitored",
-        (None, Kind::LongPause) => "have been paused for over a week",
-        (None, Kind::Disk) => "cannot write to disk",
-        (None, Kind::Discovery) => "cannot update discovered targets",
-        (None, Kind::Secret) => "cannot read a secret file",
-        (None, Kind::Reload) => "cannot reload the config",
-        (None, Kind::Overload) => "cannot keep up with the checks",
-        (Some(_), Kind::Disk) => "can write to disk again",
-        (Some(_), Kind::Discovery) => "no longer report a discovery failure",
-        (Some(_), Kind::Secret) => "can read all secret files again",
-        (Some(_), Kind::Reload) => "can load the config again",
-        (Some(_), Kind::Overload) => "can keep up with the checks again",
         (Some(_), _) if item.subject.is_zone => "are reachable again",
         (None, _) if item.subject.is_zone && item.times > 0 => "are still unreachable",
         (None, _) if item.subject.is_zone => "are unreachable",
         (None, Kind::Outage) if item.subject.is_unchecked => "cannot be checked",
-        (Some(_), Kind::Outage) => "are up again",
-        (Some(_), Kind::Flapping) => "stopped flapping",
-        (Some(_), Kind::Certificate) => "have new certificates",
-        (Some(_), Kind::Slow) => "are no longer slow",
-        (Some(_), Kind::Partial) => "are no longer reported down from any zone",
         (None, Kind::Outage) if item.subject.state == State::Unknown => "are failing (unconfirmed)",
         (None, Kind::Outage) if item.times > 0 => "are still down",
-        (None, Kind::Outage) => "are down",
-        (None, Kind::Flapping) => "are flapping",
-        (None, Kind::Certificate) => "have expiring certificates",
-        (None, Kind::Slow) => "are slow",
-        (None, Kind::Partial) => "are down from some zones",
+        (ended, kind) => kind.predicate(ended.is_some()),
     }
 }
 
@@ -303,10 +279,10 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
             (End::Well | End::Paused, Kind::LongPause) => {
                 format!("the pause of {name} was ended or replaced after {lasted}")
             }
-            (End::Well, Kind::Discovery) => {
+            (End::Well, Kind::Fault(Fault::Discovery)) => {
                 format!("node {name} no longer reports a discovery failure")
             }
-            (End::Well, Kind::Disk | Kind::Secret | Kind::Reload | Kind::Overload) => {
+            (End::Well, Kind::Fault(_)) => {
                 format!("node {name} {}", predicate(item))
             }
             (End::Gone, kind) if kind.is_fault() => {
@@ -351,7 +327,7 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
         Kind::Flapping => format!("{name} is {still}flapping{reminder}"),
         Kind::Partial => format!("{name} is {still}down from some zones{reminder}"),
         Kind::LongPause => format!("{name} has been paused for {lasted} without an expiry"),
-        Kind::Disk | Kind::Discovery | Kind::Secret | Kind::Reload | Kind::Overload => {
+        Kind::Fault(_) => {
             format!("node {name} {still}{}{reminder}", predicate(item))
         }
         Kind::Slow => match item.subject.slow {
@@ -379,13 +355,7 @@ pub(crate) fn has_reason(item: &Item) -> bool {
         && match item.kind {
             Kind::Flapping => is_down(item),
             Kind::Certificate | Kind::Slow | Kind::Partial => false,
-            Kind::Outage
-            | Kind::LongPause
-            | Kind::Disk
-            | Kind::Discovery
-            | Kind::Secret
-            | Kind::Reload
-            | Kind::Overload => true,
+            Kind::Outage | Kind::LongPause | Kind::Fault(_) => true,
         }
 }
 

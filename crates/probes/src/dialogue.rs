@@ -2,7 +2,7 @@
 
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::{Check, Decoder, Fields, Node, hide_sent, is_empty, sent_text};
-use health::redact::{HIDDEN, hide};
+use model::redact::{HIDDEN, hide};
 use net::lock;
 use serde_json::{Value, json};
 

@@ -13,7 +13,7 @@ use crate::{Discovered, Preparer, Run};
 pub(crate) trait ProbeKind: Sized {
     /// The key in a target, and the kind's name in the API.
     const NAME: &'static str;
-    /// The tags under which it is stored; see [`health::probe_wire_version`]. Tags never change.
+    /// The tags under which it is stored; see [`model::probe_wire_version`]. Tags never change.
     const TAGS: &'static [u64];
     /// Its keys for `roundsman schema`, from the `schema.yaml` in its folder.
     const SCHEMA: &'static str;
@@ -118,9 +118,9 @@ macro_rules! probe_kinds {
 
             /// The stored form.
             #[must_use]
-            pub fn spec(&self) -> health::ProbeSpec {
+            pub fn spec(&self) -> model::ProbeSpec {
                 match self {
-                    $(Self::$variant(it) => health::ProbeSpec::new(it.tag(), |w| it.encode(w)),)*
+                    $(Self::$variant(it) => model::ProbeSpec::new(it.tag(), |w| it.encode(w)),)*
                 }
             }
 

@@ -55,7 +55,7 @@ kind::probe_kinds! {
     Grpc(grpc::Grpc),
     HttpSteps(http_steps::HttpSteps),
     Exec(exec::Exec),
-    Push(health::Push),
+    Push(model::Push),
     WebSocket(websocket::WebSocket),
     Postgres(postgres::Postgres),
 }

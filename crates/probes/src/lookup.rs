@@ -1,12 +1,12 @@
 //! Finds a probe's kind by its stored tag or URL scheme.
 
 use base::wire::{DecodeError, Reader};
-use health::{Definition, ProbeKinds, ProbeSpec, redact};
+use model::{Definition, ProbeKinds, ProbeSpec, redact};
 
 use crate::kind::Entry;
 use crate::{KINDS, Probe};
 
-/// The table through which a [`health::Node`] validates and describes probes.
+/// The table through which a node validates and describes probes.
 pub const PROBE_KINDS: ProbeKinds = ProbeKinds {
     canonical: |spec| Some(Probe::decode(spec).ok()?.spec()),
     address: safe_address,

@@ -12,7 +12,7 @@ use std::time::Duration;
 use config_reader::files::read_with_timeout;
 use config_reader::secret::{self, Redactor};
 use config_reader::{expand, expand_env, process_env};
-use health::{Definition, SecretSource};
+use model::{Definition, SecretSource};
 use net::{
     Alpn, ConnectOptions, Endpoint, Family, Guard, Host, Tls, TlsOptions, TlsTarget, Trust,
     name_of, parse_address,
@@ -52,7 +52,7 @@ pub fn prepare(
     let probe = Probe::decode(&definition.probe);
     let probe = probe.map_err(|error| PrepareError(vec![error.to_string()]))?;
     let mut preparer = Preparer {
-        target: health::split_zone(&definition.name).0,
+        target: model::split_zone(&definition.name).0,
         is_trusted: matches!(trust, Trust::File),
         guard: match (definition.networks.as_deref(), trust) {
             (Some(networks), _) => Some(Arc::new(Guard::only(networks))),
@@ -170,7 +170,7 @@ impl Preparer<'_> {
         };
         let endpoint = parse_address(&text).or_else(with_port);
         if endpoint.is_none() {
-            let written = health::redact::url(written);
+            let written = model::redact::url(written);
             self.error(format!("invalid address {written:?}; use host:port"));
         }
         endpoint

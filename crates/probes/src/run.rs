@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use base::Slot;
 use config_reader::secret::ENVIRONMENT;
-use health::Outcome;
+use model::Outcome;
 use net::{ConnectOptions, Connector, ProbeError, Trace, resolver, tls};
 
 use crate::capacity::Capacity;

@@ -16,7 +16,7 @@ use config_reader::{
     ConfigError, Decoder, Fields, Node, Object, Position, duration_text, escape, one_of, put,
     put_if, quote,
 };
-use health::{Definition, DefinitionError, check_name};
+use model::{Definition, DefinitionError, check_name};
 use serde_json::{Value, json};
 
 use crate::{KINDS, Probe};

@@ -15,7 +15,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use base::{Slot, Time};
-use health::{Check, CheckResult, InconclusiveReason, Outcome};
+use model::{Check, CheckResult, InconclusiveReason, Outcome};
 use net::clock::Clock;
 use net::trace::{ProbeError, Trace};
 use tokio::runtime::{Builder, LocalOptions};

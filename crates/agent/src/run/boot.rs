@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError};
 use base::{Duration, NodeId, Origin};
 use config::{Config, DeferredTargets};
 use health::ProbeSpec;
-use health::{ClusterConfig, Definition, Node, Rule};
+use health::{ClusterConfig, Definition, Node};
 use net::clock::Clock;
 use probes::{Shared, Workers};
 use tokio::sync::watch;
@@ -273,18 +273,13 @@ fn transport(
 fn self_check(handle: &NodeHandle) -> Arc<Definition> {
     let address = handle.identity.address;
     Arc::new(Definition {
-        name: "roundsman itself".into(),
-        probe: ProbeSpec::http_get(&format!("http://{address}/healthz")),
         interval: Duration::from_secs(2),
         timeout: Duration::from_secs(1),
-        rule: Rule::default(),
         confirm: 0,
-        paused: false,
-        labels: Box::default(),
-        group: None,
-        alerting: None,
-        networks: None,
-        from: None,
+        ..Definition::new(
+            "roundsman itself",
+            ProbeSpec::http_get(&format!("http://{address}/healthz")),
+        )
     })
 }
 

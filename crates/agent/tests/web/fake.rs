@@ -11,7 +11,7 @@ use health::alerting::{AlertStatus, Silence};
 use health::notice::{Change, Ledger};
 use health::{
     Answer, CheckResult, Definition, Diff, Event, Explanation, InconclusiveReason, Missing,
-    OpenRow, Outcome, OwnerStats, Phases, Reason, Row, Rule, Source, State, Status, View,
+    OpenRow, Outcome, OwnerStats, Phases, Reason, Row, Source, State, Status, View,
 };
 use net::clock::Clock;
 use probes::Probe;
@@ -124,11 +124,6 @@ fn definition(n: u32, name: &str) -> Definition {
         "web", "web", "search", "web", "mail", "storage", "storage", "edge",
     ];
     Definition {
-        name: name.into(),
-        probe,
-        interval: Duration::from_secs(10),
-        timeout: Duration::from_secs(2),
-        rule: Rule::default(),
         confirm: 0,
         paused: n % 97 == 13,
         labels: Box::new([
@@ -139,9 +134,7 @@ fn definition(n: u32, name: &str) -> Definition {
             ),
         ]),
         group: (n % 53 != 7).then(|| groups[n as usize % 8].into()),
-        alerting: None,
-        networks: None,
-        from: None,
+        ..Definition::new(name, probe)
     }
 }
 

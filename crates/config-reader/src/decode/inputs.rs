@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use base::hash64;
-use health::SecretSource;
+use model::SecretSource;
 
 use super::Decoder;
 use crate::expand::{Piece, Pieces, expand};

@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
-use health::redact::{HIDDEN, is_harmless, is_sensitive, split_userinfo};
+use model::redact::{HIDDEN, is_harmless, is_sensitive, split_userinfo};
 use percent_encoding::percent_decode_str;
 
 use crate::expand::{Piece, Pieces};

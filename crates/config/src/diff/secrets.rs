@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 
 use base::wire::Reader;
-use health::redact::HIDDEN;
-use health::{Definition, ProbeSpec};
+use model::redact::HIDDEN;
+use model::{Definition, ProbeSpec};
 use probes::Probe;
 use probes::target::target_to_json;
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use health::Locations;
-use health::alerting::{Kind, Matcher, Patterns, label_name};
+use model::Locations;
+use model::alerting::{Kind, Matcher, Patterns, label_name};
 use notify::SinkConfig;
 use notify::config::listed_values;
 
@@ -76,11 +76,11 @@ pub(super) fn check(config: &Config, warn: &mut dyn FnMut(String)) {
 fn is_alert_name(name: &str) -> bool {
     let selects =
         |kind| Matcher::equal("alertname", name).holds(&example(), kind, Patterns::default());
-    OUTAGES.contains(&name) || Kind::ALL.into_iter().any(selects)
+    OUTAGES.contains(&name) || Kind::ALL.iter().copied().any(selects)
 }
 
-fn example() -> health::alerting::Subject {
-    health::alerting::Subject::example("", health::State::Down, "")
+fn example() -> model::alerting::Subject {
+    model::alerting::Subject::example("", model::State::Down, "")
 }
 
 /// The names that the targets of a config have.

@@ -272,7 +272,7 @@ fn credentials_reach_the_probe_but_no_name_label_or_error() {
             assert!(!shown.contains("MARKER"), "{shown}");
             let uses_them = defined
                 .values()
-                .any(|d| String::from_utf8_lossy(&health::encode_definition(d)).contains("MARKER"));
+                .any(|d| String::from_utf8_lossy(&model::encode_definition(d)).contains("MARKER"));
             assert_eq!(
                 uses_them,
                 is_valid && more.contains("http"),

@@ -19,8 +19,8 @@ fn every_released_probe_tag_keeps_its_bytes() {
 
     let mut lines = String::new();
     for target in &config.targets {
-        let bytes = health::encode_definition(target);
-        assert_eq!(health::decode_definition(&bytes).unwrap(), **target);
+        let bytes = model::encode_definition(target);
+        assert_eq!(model::decode_definition(&bytes).unwrap(), **target);
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         writeln!(lines, "{} {hex}", target.name).unwrap();
     }

@@ -35,8 +35,8 @@ fn every_form_survives_the_api_and_the_store() {
         assert_eq!(exported(&target), expected, "{from}");
         let body = target_to_json(&target).to_string();
         assert_eq!(parse_target("t", &body, &|_| None).unwrap(), target);
-        let bytes = health::encode_definition(&target);
-        assert_eq!(health::decode_definition(&bytes).unwrap(), target);
+        let bytes = model::encode_definition(&target);
+        assert_eq!(model::decode_definition(&bytes).unwrap(), target);
     }
 }
 
@@ -115,7 +115,7 @@ discover:
 #[test]
 fn zones_keep_their_bytes() {
     let hex = |from| -> String {
-        let bytes = health::encode_definition(&with_from(from));
+        let bytes = model::encode_definition(&with_from(from));
         bytes.iter().map(|byte| format!("{byte:02x}")).collect()
     };
     let forms = [
@@ -138,7 +138,7 @@ fn zones_keep_their_bytes() {
 #[test]
 fn a_release_without_zones_finds_no_probe() {
     for from in ["eu", "{ each: all }"] {
-        let bytes = health::encode_definition(&with_from(from));
+        let bytes = model::encode_definition(&with_from(from));
         // An older decoder skips the fields that it does not know.
         let (mut reader, mut known) = (Reader::new(&bytes), Writer::new());
         while let Some((tag, mut field)) = reader.field().unwrap() {
@@ -146,7 +146,7 @@ fn a_release_without_zones_finds_no_probe() {
                 known.field_bytes(tag, field.raw(field.left()).unwrap());
             }
         }
-        let error = health::decode_definition(&known.finish()).unwrap_err();
+        let error = model::decode_definition(&known.finish()).unwrap_err();
         assert!(error.to_string().contains("probe"), "{error}");
     }
 }

@@ -1,7 +1,7 @@
 //! A definition to JSON and back, and the bodies of PUT.
 
 use base::Duration;
-use health::{Alerting, Push, Rule, SecretSource};
+use model::{Alerting, Push, Rule, SecretSource};
 use net::options::{Close, Family};
 use net::tls::options::{Tls, TlsVersion};
 use probes::Probe;
@@ -343,10 +343,6 @@ fn definition() -> impl Strategy<Value = Definition> {
         let (paused, labels, group, alerting) = looks;
         let timeout = interval.as_micros() * u128::from(part) / 1_000;
         Definition {
-            networks: None,
-            from: None,
-            name: name.into(),
-            probe: probe.spec(),
             interval,
             timeout: Duration::from_micros(u64::try_from(timeout).unwrap().max(1)),
             rule,
@@ -355,6 +351,7 @@ fn definition() -> impl Strategy<Value = Definition> {
             labels: labels.into_iter().map(|(k, v)| (k.into(), v)).collect(),
             group,
             alerting,
+            ..Definition::new(&name, probe.spec())
         }
     })
 }

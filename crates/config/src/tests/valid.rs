@@ -1,7 +1,7 @@
 //! Valid configs and the values that they produce.
 
 use base::Duration;
-use health::{Rule, SecretSource};
+use model::{Rule, SecretSource};
 use net::options::{Close, Family};
 use net::tls::options::Tls;
 use probes::Probe;
@@ -127,20 +127,10 @@ fn token_file_is_read_and_redacted() {
 #[test]
 fn the_short_form_of_a_target_has_every_default() {
     let shop = target("  http: https://shop.example/healthz");
-    let expected = Definition {
-        name: "t".into(),
-        probe: Probe::Http(Box::new(Http::get("https://shop.example/healthz"))).spec(),
-        interval: Duration::from_secs(10),
-        timeout: Duration::from_secs(2),
-        rule: Rule::default(),
-        confirm: 2,
-        paused: false,
-        labels: Box::default(),
-        group: None,
-        alerting: None,
-        networks: None,
-        from: None,
-    };
+    let expected = Definition::new(
+        "t",
+        Probe::Http(Box::new(Http::get("https://shop.example/healthz"))).spec(),
+    );
     assert_eq!(shop, expected);
     let db = target("  tcp: '[::1]:80'");
     assert_eq!(

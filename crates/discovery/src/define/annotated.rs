@@ -1,7 +1,7 @@
 //! Builds the definitions of targets that Kubernetes annotations control.
 
 use config_reader::{Decoder, Env, Node};
-use health::Definition;
+use model::Definition;
 
 use super::{Address, Defined, Relabeling};
 use crate::config::{Discovery, MODULE, Probe, RESTRICTED};

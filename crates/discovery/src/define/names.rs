@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use config_reader::quote;
-use health::{Definition, encode_definition};
+use model::{Definition, encode_definition};
 
 /// The targets of a list by name.
 #[derive(Default)]
@@ -40,7 +40,7 @@ impl Named {
             *number += 1;
             number.to_string()
         });
-        let is_valid = |name: &String| health::check_name(name).is_ok();
+        let is_valid = |name: &String| model::check_name(name).is_ok();
         let with_suffix = |suffix: String| format!("{base} ({suffix})");
         let described = address.into_iter().chain(labels).map(with_suffix);
         let numbered = numbers.map(with_suffix).take_while(is_valid);

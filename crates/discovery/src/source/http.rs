@@ -4,9 +4,9 @@ use std::fmt;
 
 use base::Duration;
 use config_reader::{Check, Decoder, Fields, expand_env, process_env, secret};
-use health::SecretSource;
 use hyper::http::response::Parts;
 use hyper::{Method, header};
+use model::SecretSource;
 use net::http_client::{HttpClient, HttpRequest, Route, route};
 use probes::http::auth::{Auth, auth};
 use probes::http::config::{Pairs, headers};
@@ -147,7 +147,7 @@ impl HttpSd {
         let text =
             String::from_utf8(body).map_err(|_| "the response is not valid UTF-8".to_owned())?;
         // Relabeling can copy this label into names.
-        let url = without_credentials(&health::redact::url(&self.url));
+        let url = without_credentials(&model::redact::url(&self.url));
         let found = groups::in_json(&text)?.into_iter();
         Ok(Listing {
             found: found

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
 
-use super::subject::{Subject, node_id, zone_as_node};
+use super::{Subject, node_id, zone_as_node};
 use crate::gaps::GRACE_OF_RESUMED;
 
 /// How long an absence must last to be notified: long enough for a restart.

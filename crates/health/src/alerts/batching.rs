@@ -9,16 +9,16 @@ use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
 
+use super::Act;
+use super::Sink;
 use super::delivery::{Alert, Batch, Delivery, Priority};
 use super::due::{Due, Evaluation};
 use super::faults::GATHER;
-use super::message::Act;
-use super::plan::Sink;
 use super::retry::Retries;
 use super::sender::{FAILING, Failure, REJECTED, THROTTLED};
 use super::silences::Coverage;
-use super::subject::{Kind, after};
 use super::{Alerts, SLICE_EVERY};
+use super::{Kind, after};
 use crate::defect::Defect;
 
 /// The longest delay for batching.
@@ -51,7 +51,7 @@ impl Alerts {
     ) {
         delivery.queue.clear();
         delivery.outdated.clear();
-        if sink.error(&self.avoided).is_some() || sink.is_lossy(&self.avoided) {
+        if self.avoided.error(sink).is_some() || self.avoided.is_lossy(sink) {
             delivery.avoided_since.get_or_insert(now);
         } else if let Some(since) = delivery.avoided_since.take()
             && now.since(since) >= DISCONNECTION_MIN
@@ -59,7 +59,7 @@ impl Alerts {
             delivery.settled_at = now + BACKLOG;
         }
         // Over a lossy link, the incident may take any time to arrive.
-        if !sink.is_lossy(&self.avoided) {
+        if !self.avoided.is_lossy(sink) {
             let records = &delivery.records;
             delivery.awaited.retain(|id, until| {
                 let mut records = records.get(id).into_iter().flatten();
@@ -157,7 +157,7 @@ impl Alerts {
                 coverage == Coverage::Clear
             });
         }
-        if sink.is_lossy(&self.avoided) {
+        if self.avoided.is_lossy(sink) {
             due.alerts
                 .retain(|it| it.act != Act::Begins || !self.lacks_uplink(&it.id));
         }
@@ -184,7 +184,7 @@ impl Alerts {
     /// learn which alerts are due, so it must not wait for a request to fail.
     fn defer_to_peers(&mut self, sink: &Sink, delivery: &mut Delivery, (now, wall): (Time, Wall)) {
         let is_idle = delivery.attempts.is_empty() && delivery.failures.get(&self.me).is_none();
-        if is_idle && delivery.order.len() > 1 && sink.is_lossy(&self.avoided) {
+        if is_idle && delivery.order.len() > 1 && self.avoided.is_lossy(sink) {
             let failure = Failure {
                 at: delivery.failures.timestamp(wall),
                 why: "the connection loses packets".into(),
@@ -242,7 +242,7 @@ impl Alerts {
         }
         for node in [&*self.me, REJECTED, THROTTLED, FAILING].map(Arc::from) {
             let is_deferring = delivery.failures.get(&node).is_some_and(|it| it.is_partial);
-            if !(node == self.me && is_deferring && sink.is_lossy(&self.avoided)) {
+            if !(node == self.me && is_deferring && self.avoided.is_lossy(sink)) {
                 self.set_failure(sink, delivery, now, node, None);
             }
         }

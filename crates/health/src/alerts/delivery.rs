@@ -6,13 +6,13 @@ use std::sync::Arc;
 use base::wire::{Reader, Writer};
 use base::{Time, Wall};
 
+use super::Kind;
+use super::Sink;
 use super::due::Due;
-use super::message::{Act, Message};
-use super::plan::Sink;
 use super::record::DeliveryRecord;
 use super::retry::Retries;
 use super::sender::{Failure, Failures};
-use super::subject::Kind;
+use super::{Act, Message};
 
 /// One sink, as this node sees it.
 #[derive(Debug, Default)]

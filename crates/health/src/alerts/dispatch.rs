@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use base::{Duration, Time, Wall, hash64};
 
+use super::Sink;
 use super::delivery::{Alert, Attempt, Batch, Delivery, Priority};
-use super::message::{Act, Answer, End, Item, Message};
-use super::plan::Sink;
-use super::subject::{Kind, Subject};
+use super::{Act, Answer, End, Item, Message};
 use super::{Alerts, Output};
+use super::{Kind, Subject};
 use crate::defect::Defect;
 use crate::status::State;
 
@@ -46,7 +46,7 @@ impl Alerts {
         }
         if let Some(batch) = self.next_batch(sink, delivery, now) {
             // An attempt that succeeds as the uplink returns would carry outdated alerts.
-            if let Some(error) = sink.error(&self.avoided) {
+            if let Some(error) = self.avoided.error(sink) {
                 delivery.retries.started(&batch);
                 self.conclude(sink, delivery, (now, wall), &batch, &Answer::Refused(error));
                 self.is_dirty = true;

@@ -10,15 +10,15 @@ use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
 
+use super::Act;
+use super::Graph;
+use super::Sink;
 use super::delivery::{Alert, Delivery};
-use super::dependencies::Graph;
-use super::message::Act;
-use super::plan::Sink;
 use super::record::DeliveryRecord;
 use super::retry::Retry;
 use super::silences::{Coverage, Silences};
-use super::subject::{CERTAIN, Incident, Kind, PENDING, Subject, after, is_node};
-use super::warning::{FLAPS, STEPS};
+use super::{CERTAIN, Incident, Kind, PENDING, Subject, after, is_node};
+use super::{FLAPS, STEPS};
 use crate::defect::Defect;
 
 /// An outage of a flapping target is sent on its own once it has lasted this long.
@@ -153,15 +153,9 @@ impl Evaluation<'_> {
                     && !self.has_lasted(incident.began, FLAPPING_OUTAGE_MIN)
             }
             Kind::Flapping => !self.flaps(delivery, id, subject),
-            Kind::Certificate
-            | Kind::Slow
-            | Kind::Partial
-            | Kind::LongPause
-            | Kind::Disk
-            | Kind::Discovery
-            | Kind::Secret
-            | Kind::Reload
-            | Kind::Overload => false,
+            Kind::Certificate | Kind::Slow | Kind::Partial | Kind::LongPause | Kind::Fault(_) => {
+                false
+            }
         };
         if is_withheld {
             return None;
@@ -185,11 +179,7 @@ impl Evaluation<'_> {
             | Kind::Slow
             | Kind::Partial
             | Kind::LongPause
-            | Kind::Disk
-            | Kind::Discovery
-            | Kind::Secret
-            | Kind::Reload
-            | Kind::Overload => self.has_lasted(incident.began, delay),
+            | Kind::Fault(_) => self.has_lasted(incident.began, delay),
         };
         is_due.then(|| DeliveryRecord::new(incident, self.wall))
     }
@@ -352,11 +342,7 @@ impl Evaluation<'_> {
                 | Kind::Slow
                 | Kind::Partial
                 | Kind::LongPause
-                | Kind::Disk
-                | Kind::Discovery
-                | Kind::Secret
-                | Kind::Reload
-                | Kind::Overload => false,
+                | Kind::Fault(_) => false,
             }
     }
 }
@@ -391,10 +377,6 @@ const fn is_subscribed(sink: &Sink, subject: &Subject, incident: &Incident) -> b
         | Kind::Slow
         | Kind::Partial
         | Kind::LongPause
-        | Kind::Disk
-        | Kind::Discovery
-        | Kind::Secret
-        | Kind::Reload
-        | Kind::Overload => wants.warning,
+        | Kind::Fault(_) => wants.warning,
     }
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Time, Wall};
 
-use super::subject::{Incident, Kind, Subject};
+use super::{Fault, Incident, Kind, Subject, fault_id};
 use crate::status::State;
 
 /// How long a fault must last to raise a warning, and how long it must be absent to end one.
@@ -22,55 +22,6 @@ pub(super) const GATHER: Duration = Duration::from_secs(5);
 const ORPHAN_TTL: Duration = Duration::from_secs(60);
 /// The longest description, in bytes.
 const TEXT_MAX: usize = 2_000;
-/// The first character of a fault's subject id. No target name or node id begins with it.
-const PREFIX: char = '\u{3}';
-
-/// A part of a node that can fail while the node keeps running.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Fault {
-    /// The data directory cannot be written.
-    Disk,
-    /// A discovery list cannot be read or applied.
-    Discovery,
-    /// A secret file cannot be read.
-    Secret,
-    /// The config file was rejected, and the previous config remains in effect.
-    Reload,
-    /// The node cannot start all checks that are due.
-    Overload,
-}
-
-impl Fault {
-    /// All of them.
-    pub const ALL: [Self; 5] = [
-        Self::Disk,
-        Self::Discovery,
-        Self::Secret,
-        Self::Reload,
-        Self::Overload,
-    ];
-
-    /// The kind of its alerts.
-    #[must_use]
-    pub const fn kind(self) -> Kind {
-        match self {
-            Self::Disk => Kind::Disk,
-            Self::Discovery => Kind::Discovery,
-            Self::Secret => Kind::Secret,
-            Self::Reload => Kind::Reload,
-            Self::Overload => Kind::Overload,
-        }
-    }
-
-    fn id(self, node: &str) -> Arc<str> {
-        format!("{PREFIX}{node}/{}", self.kind().name()).into()
-    }
-}
-
-/// The node of a fault's subject id; `None` for any other id.
-pub(crate) fn node_of_fault(id: &str) -> Option<&str> {
-    Some(id.strip_prefix(PREFIX)?.rsplit_once('/')?.0)
-}
 
 /// One node's published faults, each with its start and description.
 type Entry = BTreeMap<Fault, (Wall, Arc<str>)>;
@@ -162,7 +113,7 @@ impl Faults {
             let _ = decode_into(&mut entry, value);
         }
         let before = self.entries.remove(node).unwrap_or_default();
-        let changed = Fault::ALL.into_iter();
+        let changed = Fault::ALL.iter().copied();
         let changed = changed.filter(|fault| before.get(fault) != entry.get(fault));
         let subjects = changed.map(|fault| {
             let subject = match entry.get(&fault) {
@@ -174,7 +125,7 @@ impl Faults {
                 ..subject
             };
             let subject = (!values.is_empty()).then(|| Arc::new(subject));
-            (fault.id(node), subject)
+            (fault_id(node, fault), subject)
         });
         let subjects = subjects.collect();
         if !values.is_empty() {
@@ -210,7 +161,7 @@ fn failing(node: &Arc<str>, fault: Fault, began: Wall, text: &Arc<str>) -> Subje
     Subject {
         state: State::Up,
         detail: Some(Arc::clone(text)),
-        incidents: [Incident::warning(fault.kind(), began)].into(),
+        incidents: [Incident::warning(Kind::Fault(fault), began)].into(),
         ..Subject::lost_node(node, began, "")
     }
 }
@@ -219,7 +170,7 @@ fn encode(entry: &Entry) -> Vec<u8> {
     let mut w = Writer::new();
     for (fault, (began, text)) in entry {
         w.field(1, |w| {
-            w.number(fault.kind() as u64);
+            w.number(Kind::Fault(*fault).number());
             w.signed(began.0);
             w.bytes(text.as_bytes());
         });
@@ -234,9 +185,7 @@ fn decode_into(entry: &mut Entry, value: &[u8]) -> Result<(), DecodeError> {
         if tag != 1 {
             continue;
         }
-        let number = field.number()?;
-        let mut known = Fault::ALL.into_iter();
-        if let Some(fault) = known.find(|fault| fault.kind() as u64 == number) {
+        if let Some(Kind::Fault(fault)) = Kind::from_number(field.number()?) {
             let read = (Wall(field.signed()?), Arc::from(field.text()?));
             let held = entry.entry(fault).or_insert_with(|| read.clone());
             *held = read.min(held.clone());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::{Duration, Wall};
 
-use super::subject::{Incident, Kind, Subject, after};
+use super::{Incident, Kind, Subject, after};
 use crate::pause::{Pause, Pauses};
 use crate::row::Row;
 
@@ -32,18 +32,20 @@ fn is_too_long(pause: &Pause, wall: Wall) -> bool {
     pause.until.is_none() && after(pause.since, TOO_LONG) <= wall
 }
 
-impl Subject {
-    /// Adds the warning about the oldest such pause that applies to the target.
-    pub(crate) fn with_long_pause(mut self, pauses: &Pauses, row: &Row, wall: Wall) -> Self {
-        let all = pauses.of(row).map(|(_, pause)| pause);
-        let old = all.filter(|pause| is_too_long(pause, wall));
-        if let Some(pause) = old.min_by_key(|pause| pause.since) {
-            let incident = Incident::warning(Kind::LongPause, pause.since);
-            self.incidents = self.incidents.into_iter().chain([incident]).collect();
-            let parts = [&*pause.by, &*pause.comment].into_iter();
-            let text = Vec::from_iter(parts.filter(|part| !part.is_empty())).join(": ");
-            self.detail = (!text.is_empty()).then(|| text.into());
-        }
-        self
+/// Adds the warning about the oldest such pause that applies to the target.
+pub(crate) fn add_long_pause(subject: &mut Subject, pauses: &Pauses, row: &Row, wall: Wall) {
+    let all = pauses.of(row).map(|(_, pause)| pause);
+    let old = all.filter(|pause| is_too_long(pause, wall));
+    if let Some(pause) = old.min_by_key(|pause| pause.since) {
+        let incident = Incident::warning(Kind::LongPause, pause.since);
+        subject.incidents = subject
+            .incidents
+            .iter()
+            .cloned()
+            .chain([incident])
+            .collect();
+        let parts = [&*pause.by, &*pause.comment].into_iter();
+        let text = Vec::from_iter(parts.filter(|part| !part.is_empty())).join(": ");
+        subject.detail = (!text.is_empty()).then(|| text.into());
     }
 }

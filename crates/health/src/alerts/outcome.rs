@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use base::{Time, Wall};
 
+use super::Sink;
 use super::delivery::{Alert, Batch, Delivery};
-use super::message::{Act, Answer};
-use super::plan::Sink;
 use super::record::DeliveryRecord;
 use super::retry::Diagnosis;
 use super::sender::{FAILING, Failure, REJECTED, THROTTLED};
+use super::{Act, Answer};
 use super::{Alerts, Key, Output};
 use crate::defect::Defect;
 

@@ -6,7 +6,7 @@
 use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
 
-use super::subject::{Incident, Kind};
+use super::{Incident, Kind};
 
 /// The delivery record of one incident.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,7 +63,7 @@ impl DeliveryRecord {
         let mut w = Writer::new();
         for record in all {
             w.field(1, |w| {
-                w.number(record.kind as u64);
+                w.number(record.kind.number());
                 w.signed(record.began.0);
                 w.number(u64::from(record.level));
                 // Older releases take 2 for undelivered, and send it again at once.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
 
-use super::subject::after;
+use super::after;
 use super::{Alerts, Key, Silence};
 use crate::defect::Defect;
 

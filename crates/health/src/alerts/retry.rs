@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 
 use base::{Duration, Time};
 
+use super::Sink;
 use super::delivery::{Alert, AlertKey, Batch, Priority};
-use super::message::{Act, Answer};
-use super::plan::Sink;
+use super::{Act, Answer};
 
 /// The first and the longest delay after temporary errors, and after permanent ones.
 const TEMPORARY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(1));

@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use base::Wall;
 
-use super::matcher::{Labels, Patterns};
-use super::quiet::{Quiet, Quieting, Silence};
-use super::subject::{Kind, Subject, after};
+use super::{Kind, Subject, after};
+use super::{Labels, Patterns};
+use super::{Quiet, Quieting, Silence};
 
 /// Index lookups and matcher evaluations per turn.
 pub(super) const BUDGET: usize = 50_000;

@@ -103,3 +103,7 @@ impl ClusterConfig {
         store::Config::lan(me, origin, self.seed ^ 0x5702e)
     }
 }
+
+// Config files are validated against the limits of `model`.
+const _: () = assert!(ClusterConfig::NAME_MAX == model::NODE_NAME_MAX);
+const _: () = assert!(ClusterConfig::ZONE_MAX == model::ZONE_MAX);

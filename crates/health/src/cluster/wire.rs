@@ -22,8 +22,8 @@ use super::packet::{AGE_MAX_MS, EXCEPTIONS_MAX, Watermark, fixed};
 use crate::clock::micros;
 use crate::cluster_view::Basis;
 
-/// The newest wire version that this build supports.
-pub const WIRE: u8 = 4;
+pub use model::WIRE;
+
 /// The newest version written in packets. Later ones only signal support for more probes.
 const PACKETS: u8 = 3;
 /// The oldest wire version that this build supports.

@@ -210,8 +210,8 @@ impl Incidents {
         let row = row?;
         let warnings = self.warnings.get(row.name());
         let warnings = warnings.map_or(&[][..], |warnings| warnings);
-        let subject = Subject::of(&row, warnings, wall, self.probes);
-        let subject = subject.with_long_pause(pauses, &row, wall);
+        let mut subject = Subject::of((&row.definition, &row.status), warnings, wall, self.probes);
+        alerts::add_long_pause(&mut subject, pauses, &row, wall);
         if row.is_outage() {
             // The target may have recovered while the uplink was lost.
             let is_reconnected =
@@ -258,7 +258,7 @@ impl Incidents {
                 .restored()
                 .filter(|_| cause.is_no_uplink())
                 .max(self.gaps.returned(slot));
-            let subject = subject.unchecked((since, floor), cause, zones);
+            let subject = subject.unchecked((since, floor), (cause.reason, cause.detail), zones);
             let Some(until) = restored.map(|at| at + wait).filter(|it| *it > now) else {
                 return Some(subject);
             };
@@ -290,7 +290,11 @@ impl Incidents {
         let cause =
             cause.or_else(|| is_lossy.then(|| Cause::of(InconclusiveReason::NothingAnswers, None)));
         let cause = cause.unwrap_or_else(Cause::no_result);
-        Some(subject.unchecked((wall, floor), cause, &[]).pending())
+        Some(
+            subject
+                .unchecked((wall, floor), (cause.reason, cause.detail), &[])
+                .pending(),
+        )
     }
 }
 

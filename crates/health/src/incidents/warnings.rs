@@ -11,7 +11,7 @@ use base::{Duration, Slot};
 
 use super::Incidents;
 use crate::active_checks::Role;
-use crate::alerts::{Key, Kind, Warning};
+use crate::alerts::{Key, Warning};
 use crate::clock::micros;
 use crate::context::Context;
 use crate::defect::Defect;
@@ -71,12 +71,17 @@ impl Incidents {
         let stored = self.warnings.get(cx.row(slot).name()).cloned();
         let stored = stored.as_deref().unwrap_or_default();
         let forgets = Defect::OwnerForgetsWarnings.is_in(cx.defect) && !active.was_heard;
-        let find = |kind| {
-            let mut all = stored.iter().filter(|_| !forgets);
-            all.find(|w| w.incident().kind == kind).cloned()
-        };
-        let certificate = self.certificate_warning(cx, probed, find(Kind::Certificate), valid_for);
-        let slow = self.latency_warning(cx, probed, find(Kind::Slow));
+        let (mut certificate, mut slow) = (None, None);
+        for warning in stored.iter().filter(|_| !forgets).cloned() {
+            match warning {
+                Warning::Certificate(..) => certificate = Some(warning),
+                Warning::Slow(..) => slow = Some(warning),
+                // Left from a time when the target had `each`.
+                Warning::Partial(_) => {}
+            }
+        }
+        let certificate = self.certificate_warning(cx, probed, certificate, valid_for);
+        let slow = self.latency_warning(cx, probed, slow);
         let warnings: Vec<Warning> = certificate.into_iter().chain(slow).collect();
         let is_stuck = Defect::WarningsNeverEnd.is_in(cx.defect) && warnings.is_empty();
         if warnings != stored && !is_stuck {

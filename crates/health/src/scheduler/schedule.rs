@@ -8,10 +8,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::{Duration, Slot, hash64};
+use base::{Duration, Slot};
 
 use super::Timing;
 use crate::clock::{NodeTime, micros};
+pub(crate) use crate::definition::phase;
 
 /// A check that is later than this is skipped: the process was stalled, not just busy.
 pub(super) const TOO_LATE: Duration = Duration::from_millis(100);
@@ -64,18 +65,6 @@ pub(super) enum Next {
     Due(Slot, NodeTime),
     /// This many due times were missed.
     Missed(u64),
-}
-
-/// The time between two groups of checks, and the fewest groups that an interval has.
-const GROUP_EVERY: Duration = Duration::from_millis(30);
-const GROUPS_MIN: u32 = 50;
-
-/// Where in its interval a target of this name is checked. All zones check a target at the same
-/// time, so that they notice an outage together.
-pub(crate) fn phase(name: &str, interval: Duration) -> u64 {
-    let phase = hash64(crate::split_zone(name).0.as_bytes()) % micros(interval);
-    // Waking the threads costs as much as several checks, so checks start in groups.
-    phase - phase % micros(GROUP_EVERY.min(interval / GROUPS_MIN)).max(1)
 }
 
 /// A target's first due time after `now`.

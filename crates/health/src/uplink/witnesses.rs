@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use base::{Duration, Time};
 
-use super::scope::{Connection, Location, Scope};
+use model::alerting::Sink;
+
+use super::{Connection, Location, Scope};
 
 /// The least time between two rounds of tests.
 const ROUND_EVERY: Duration = Duration::from_secs(1);
@@ -39,6 +41,18 @@ pub(crate) struct Avoided {
     /// Servers that some requests reach. They must not be notified of the gaps that the lossy link
     /// itself causes.
     pub(crate) lossy: BTreeSet<Arc<str>>,
+}
+
+impl Avoided {
+    /// Why a sink cannot be reached, if none of its servers can.
+    pub(crate) fn error(&self, sink: &Sink) -> Option<Arc<str>> {
+        let errors = sink.servers.iter().map(|it| self.unreachable.get(it));
+        errors.collect::<Option<Vec<_>>>()?.pop().cloned()
+    }
+
+    pub(crate) fn is_lossy(&self, sink: &Sink) -> bool {
+        sink.servers.iter().any(|it| self.lossy.contains(it))
+    }
 }
 
 /// A server or a set of peers whose response proves that the uplink works.

@@ -462,8 +462,11 @@ impl Verdicts {
         let partial = partial.or(begins.then_some(Warning::Partial(wall)));
         let is_waiting =
             is_partial && partial.is_none() || partial.is_some() && !zones.iter().any(is_failing);
-        let warnings = [first(Kind::Certificate), slow, partial];
-        let warnings: Vec<Warning> = warnings.into_iter().flatten().collect();
+        let warnings = Vec::from_iter(Kind::ALL.iter().filter_map(|kind| match kind {
+            Kind::Slow => slow.clone(),
+            Kind::Partial => partial.clone(),
+            kind => first(*kind),
+        }));
         if is_waiting {
             self.overalls.waiting.insert(slot);
         }

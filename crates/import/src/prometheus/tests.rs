@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use config::Config;
 use discovery::ListedTarget;
-use health::Definition;
+use model::Definition;
 use probes::target::target_to_json;
 use serde_json::{Value, json};
 

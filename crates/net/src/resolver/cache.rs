@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use health::Scope;
+use model::Scope;
 
 use super::history::LookupHistory;
 use super::servers::{Answer, Found, LookupError};

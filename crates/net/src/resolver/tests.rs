@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use health::{CheckResult, InconclusiveReason, Reason};
+use model::{CheckResult, InconclusiveReason, Reason};
 
 use super::Resolver;
 use super::fake::{Behavior, FakeDns, give};

@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use base::Wall;
-use health::Reason;
+use model::Reason;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use webpki::Error as PathError;
 use x509_parser::certificate::X509Certificate;

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use health::{Phase, Reason};
+use model::{Phase, Reason};
 use rustls::{AlertDescription as Alert, CertificateError, Error as TlsError, InvalidMessage};
 
 use super::certificate::CertificateProblem;

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
 use base::Wall;
-use health::{InconclusiveReason, Phase, Reason, TlsFallback};
+use model::{InconclusiveReason, Phase, Reason, TlsFallback};
 use openssl::error::ErrorStack;
 use openssl::pkey::{Id, PKey};
 use openssl::ssl::{

@@ -5,7 +5,7 @@ use config_reader::secret::read_bounded;
 use config_reader::{
     Check, Decoder, Fields, Kind, Node, Object, choice_name, put, put_if, put_some,
 };
-use health::codec::{put_flag, put_pair};
+use model::codec::{put_flag, put_pair};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base::{Duration, Wall};
 use config_reader::text::rfc3339;
 use config_reader::yaml::{Kind, Node};
-use health::alerting::{Act, Answer, Item, alert_name, label_name};
+use model::alerting::{Act, Answer, Item, alert_name, label_name};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 

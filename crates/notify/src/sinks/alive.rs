@@ -3,8 +3,8 @@
 use base::Duration;
 use config_reader::decode::Decoder;
 use config_reader::yaml::Node;
-use health::alerting::Answer;
 use hyper::Method;
+use model::alerting::Answer;
 
 use crate::config::NO_STATES;
 use crate::endpoint::{self, BAD_SINK, Endpoint, Response, THROTTLED};

@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use base::Duration;
 use config_reader::yaml::{Kind, Node};
-use health::alerting::Answer;
+use model::alerting::Answer;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::Command;
@@ -137,8 +137,7 @@ impl Exec {
         }
         for (name, value) in std::env::vars_os() {
             let name = name.to_string_lossy().to_lowercase();
-            if health::redact::is_sensitive(&name) || name.contains("hook") || name.contains("url")
-            {
+            if model::redact::is_sensitive(&name) || name.contains("hook") || name.contains("url") {
                 secrets.add(&value.to_string_lossy());
             }
         }

@@ -2,7 +2,7 @@
 
 use config_reader::decode::is_empty;
 use config_reader::yaml::{Kind, Node};
-use health::alerting::Answer;
+use model::alerting::Answer;
 use serde_json::Value;
 
 use crate::endpoint::{self, Endpoint};

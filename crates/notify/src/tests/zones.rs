@@ -1,6 +1,6 @@
 //! Notifications about zones, and about targets that are checked from several zones.
 
-use health::alerting::Item;
+use model::alerting::Item;
 
 use super::*;
 use crate::samples::{item, message, overall, zone};

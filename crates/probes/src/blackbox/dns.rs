@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use health::Phase;
 use hickory_proto::op::{Message, Query};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
+use model::Phase;
 use net::resolver::exchange::{over_udp, request};
 use net::{Alpn, ProbeError, Trace};
 use regex::bytes::Regex;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use health::Reason;
+use model::Reason;
 use net::{Alpn, Endpoint, Trace, to_base64};
 
 use super::modules::GrpcModule;

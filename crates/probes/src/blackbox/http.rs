@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config_reader::secret;
-use health::Phase;
+use model::Phase;
 use net::proxy::{Proxy, basic};
 use net::{Alpn, Endpoint, Host, Trace, endpoint_of};
 use url::Url;

@@ -7,7 +7,7 @@ use std::io::{Read, Write};
 use std::time::Duration;
 
 use config_reader::yaml::Reader;
-use health::CheckResult;
+use model::CheckResult;
 use net::Resolver;
 use net::resolver::fake::FakeDns;
 

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use health::Reason;
+use model::Reason;
 use net::{
     Alpn, ConnectOptions, Endpoint, Host, Local, ProbeError, Socket, Trace, connect_and_upgrade,
     parse_address,

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use health::Phase;
+use model::Phase;
 use net::{Alpn, Trace, endpoint_of};
 use url::Url;
 

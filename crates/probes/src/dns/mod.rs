@@ -13,8 +13,8 @@ use base::wire::{DecodeError, Reader, Writer};
 use config_reader::{
     Check, Decoder, Kind, Node, Object, choice_name, put, put_if, put_object, put_some, quote,
 };
-use health::codec::put_flag;
 use hickory_proto::rr::RecordType;
+use model::codec::put_flag;
 use net::{
     ConnectOptions, FAMILIES, Family, ProbeError, Tls, choice_number, get_choice, get_family,
     get_tls, options, parse_tls, put_tls, tls_json,

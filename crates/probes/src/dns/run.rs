@@ -4,9 +4,9 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Instant;
 
-use health::{Phase, Reason};
 use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::{RData, RecordType};
+use model::{Phase, Reason};
 use net::connect::connect;
 use net::resolver::exchange::{is_response_to, request, send};
 use net::{Host, ProbeError, allowed, io_error};

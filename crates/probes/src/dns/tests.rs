@@ -3,7 +3,7 @@
 use std::net::UdpSocket;
 use std::time::Duration;
 
-use health::{Outcome, Phase, Reason};
+use model::{Outcome, Phase, Reason};
 use net::resolver::fake::FakeDns;
 
 use super::{Dns, Transport};

@@ -6,8 +6,8 @@ mod tests;
 
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::{Check, Decoder, Kind, Node, Object, put, put_if};
-use health::codec::put_flag;
-use health::redact::{self, HIDDEN, hide};
+use model::codec::put_flag;
+use model::redact::{self, HIDDEN, hide};
 use net::{ConnectOptions, ProbeError};
 use serde_json::json;
 

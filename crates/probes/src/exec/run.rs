@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use health::{InconclusiveReason, Phase, Reason};
+use model::{InconclusiveReason, Phase, Reason};
 use net::{ProbeError, lock};
 use rustix::process::{
     Pid, Resource, Signal, WaitOptions, getrlimit, kill_process_group, waitpgid,
@@ -101,7 +101,7 @@ pub(crate) async fn run(run: &Run<'_>, exec: &PreparedExec) -> Result<(), ProbeE
             let program = exec
                 .command
                 .first()
-                .map_or("", |first| health::redact::program(first));
+                .map_or("", |first| model::redact::program(first));
             unable(&format!("cannot run '{program}': {error}"))
         })?;
     let group = Group(child.id(), programs);

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use health::{CheckResult, InconclusiveReason, Outcome, Phase, Reason};
+use model::{CheckResult, InconclusiveReason, Outcome, Phase, Reason};
 use net::guard::{Guard, Trust};
 
 use super::Exec;

@@ -7,7 +7,7 @@ pub(crate) mod tests;
 use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::{Check, Decoder, Kind, Node, Object, choice_name, put, put_if};
-use health::codec::{get_span, put_span};
+use model::codec::{get_span, put_span};
 use net::{
     Alpn, ConnectOptions, FAMILIES, Family, ProbeError, Tls, choice_number, get_family, get_tls,
     has_port, options, parse_address, put_tls, tls_or_not,

@@ -3,9 +3,9 @@
 //! The request and the response have one field each, so they are encoded without a Protobuf library.
 
 use h2::client::SendRequest;
-use health::{InconclusiveReason, Phase, Reason};
 use hyper::body::Bytes;
 use hyper::{HeaderMap, Request, StatusCode};
+use model::{InconclusiveReason, Phase, Reason};
 use net::connect::connect;
 use net::{Endpoint, Host, ProbeError, Socket};
 

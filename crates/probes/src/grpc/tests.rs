@@ -5,9 +5,9 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use health::{Outcome, Reason};
 use hyper::body::Bytes;
 use hyper::{HeaderMap, Response};
+use model::{Outcome, Reason};
 
 use super::Grpc;
 use crate::Probe;

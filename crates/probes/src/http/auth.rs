@@ -2,8 +2,8 @@
 
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::{Check, Decoder, Node, values};
-use health::redact::hide;
-use health::{SecretSource, get_source, put_source};
+use model::redact::hide;
+use model::{SecretSource, get_source, put_source};
 use serde_json::{Value, json};
 
 use super::oauth2::OAuth2;

@@ -1,7 +1,7 @@
 //! The stored form of the `http` probe.
 
 use base::wire::{DecodeError, Reader, Writer};
-use health::codec::{get_span, put_flag, put_pair, put_span};
+use model::codec::{get_span, put_flag, put_pair, put_span};
 use net::{Close, FAMILIES, choice_number, get_choice, get_family, get_tls, put_tls};
 
 use super::auth::{get_auth, put_auth};

@@ -8,7 +8,7 @@ use config_reader::{
     Check, Decoder, Fields, Kind, Node, Position, is_token, narrow, quantity, quote, quote_key,
     sent_text,
 };
-use health::redact::HIDDEN;
+use model::redact::HIDDEN;
 use net::{options, parse_tls};
 
 use super::Http;

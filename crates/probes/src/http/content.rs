@@ -7,8 +7,8 @@ use std::io::{self, Read};
 
 use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
 use flate2::read::{DeflateDecoder, MultiGzDecoder, ZlibDecoder};
-use health::Reason;
 use httparse::Header;
+use model::Reason;
 use net::ProbeError;
 
 /// A body is compressed once, or twice by a careless proxy. More suggests a decompression bomb.

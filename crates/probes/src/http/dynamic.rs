@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use health::{InconclusiveReason, Reason, SecretSource};
+use model::{InconclusiveReason, Reason, SecretSource};
 use net::proxy::basic;
 use net::{ProbeError, lock};
 

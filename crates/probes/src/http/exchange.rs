@@ -2,7 +2,7 @@
 //!
 //! Native checks, redirects, `/probe` and OAuth token requests all use this module.
 
-use health::Phase;
+use model::Phase;
 use net::proxy::proxied_request;
 use net::{Endpoint, ProbeError, Socket, io_error};
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
-use health::Reason;
+use model::Reason;
 use net::ProbeError;
 
 use super::json::{self, JsonCheck};

@@ -5,7 +5,7 @@ use config_reader::secret::is_public_header as is_public;
 use config_reader::{
     Object, choice_name, hide_sent, put, put_duration, put_if, put_object, put_some,
 };
-use health::redact::{self, HIDDEN, hide, is_sensitive};
+use model::redact::{self, HIDDEN, hide, is_sensitive};
 use net::{put_connection, tls_json};
 use serde_json::{Value, json};
 

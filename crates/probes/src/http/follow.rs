@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use health::Reason;
+use model::Reason;
 use net::connect::connect;
 use net::{Alpn, Endpoint, Host, ProbeError, TlsOptions, TlsTarget, name_of};
 use url::Url;

@@ -5,9 +5,9 @@
 use std::pin::pin;
 
 use h2::client::SendRequest;
-use health::{InconclusiveReason, Phase, Reason};
 use hyper::Version;
 use hyper::body::Bytes;
+use model::{InconclusiveReason, Phase, Reason};
 use net::draining::Draining;
 use net::{ProbeError, Socket, io_error};
 use tokio::io::{AsyncRead, AsyncWrite};

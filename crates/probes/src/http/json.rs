@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::time::Instant;
 
-use health::Reason;
+use model::Reason;
 use net::ProbeError;
 use serde_json::Value;
 

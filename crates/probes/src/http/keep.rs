@@ -6,7 +6,7 @@
 use std::future::Future;
 use std::pin::{Pin, pin};
 
-use health::{Phase, Reason};
+use model::{Phase, Reason};
 use net::{ProbeError, tls};
 use tokio::time::timeout;
 

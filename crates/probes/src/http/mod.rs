@@ -28,7 +28,7 @@ pub(crate) mod tests;
 use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::{Decoder, Node, Object};
-use health::{Reason, SecretSource, redact};
+use model::{Reason, SecretSource, redact};
 use net::{Close, ConnectOptions, Family, ProbeError, Tls};
 
 use auth::Auth;

@@ -9,9 +9,9 @@ use config_reader::export::pair;
 use config_reader::{
     Check, Decoder, Node, Object, escape, put, put_object, quote, sent_text, values,
 };
-use health::codec::put_pair;
-use health::redact::{self, hide};
-use health::{SecretSource, get_source, put_source};
+use model::codec::put_pair;
+use model::redact::{self, hide};
+use model::{SecretSource, get_source, put_source};
 use net::{Tls, get_tls, parse_tls, put_tls, tls_json};
 use serde_json::{Value, json};
 

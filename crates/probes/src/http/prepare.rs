@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use config_reader::is_token;
-use health::SecretSource;
+use model::SecretSource;
 use net::proxy::{Proxy, basic};
 use net::{Alpn, ConnectOptions, Resolver, Tls, endpoint_of, lock, options};
 use url::Url;
@@ -143,7 +143,7 @@ impl Preparer<'_> {
     pub(super) fn url(&mut self, text: &str) -> Option<Url> {
         let expanded = self.expanded(text)?;
         // Errors quote the unexpanded text, because the expanded text may contain a secret.
-        let text = health::redact::url(text);
+        let text = model::redact::url(text);
         match Url::parse(&expanded) {
             Ok(url) if !matches!(url.scheme(), "http" | "https") => {
                 self.fail(format!("URL {text:?} must start with http:// or https://"))

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use health::Reason;
+use model::Reason;
 use net::{Endpoint, ProbeError, endpoint_of};
 use url::Url;
 
@@ -186,7 +186,7 @@ pub(crate) fn redacted(url: &Url) -> String {
         "{}://{}{}",
         url.scheme(),
         authority(url),
-        health::redact::parameters(url.path())
+        model::redact::parameters(url.path())
     )
 }
 

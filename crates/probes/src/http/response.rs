@@ -12,8 +12,8 @@ mod tests;
 use std::borrow::Cow;
 use std::mem;
 
-use health::Reason;
 use httparse::Status;
+use model::Reason;
 use net::ProbeError;
 
 use super::content::Content;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use health::{InconclusiveReason, Reason};
+use model::{InconclusiveReason, Reason};
 use net::connect::connect;
 use net::{ProbeError, Socket};
 

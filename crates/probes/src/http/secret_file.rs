@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use config_reader::secret::read_file;
-use health::SecretSource;
+use model::SecretSource;
 use net::lock;
 
 use crate::{Preparer, Run};

@@ -14,7 +14,7 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::sync::{Arc, Mutex, mpsc};
 
-use health::{Phase, Reason, SecretSource};
+use model::{Phase, Reason, SecretSource};
 use net::guard::{Guard, Trust};
 use net::tls::options::Tls;
 use socket2::SockRef;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use health::Reason;
+use model::Reason;
 use net::{ProbeError, lock};
 use serde_json::Value;
 

@@ -11,7 +11,7 @@ mod tests;
 
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::{Decoder, Node, Object};
-use health::codec::put_flag;
+use model::codec::put_flag;
 use net::{ConnectOptions, ProbeError};
 
 use crate::http::Http;

@@ -9,7 +9,7 @@ use std::sync::{Arc, LazyLock};
 
 use config_reader::text::encode_segment;
 use config_reader::{Object, quote};
-use health::{InconclusiveReason, Reason, SecretSource};
+use model::{InconclusiveReason, Reason, SecretSource};
 use net::ProbeError;
 use regex::{Captures, Regex};
 use serde_json::Value;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use health::{Outcome, Reason};
+use model::{Outcome, Reason};
 use net::guard::{Guard, Trust};
 use serde_json::{Value, json};
 

@@ -8,7 +8,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use health::{InconclusiveReason, Phase, Reason};
+use model::{InconclusiveReason, Phase, Reason};
 use net::{ProbeError, each_address};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use health::CheckResult;
+use model::CheckResult;
 use net::resolver::fake::FakeDns;
 
 use super::Icmp;

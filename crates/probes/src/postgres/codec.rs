@@ -1,8 +1,8 @@
 //! The stored form of the `postgres` probe.
 
 use base::wire::{DecodeError, Reader, Writer};
-use health::codec::{get_span, put_flag, put_span};
-use health::{get_source, put_source};
+use model::codec::{get_span, put_flag, put_span};
+use model::{get_source, put_source};
 use net::{FAMILIES, choice_number, get_choice, get_family, get_tls, put_tls};
 
 use super::Postgres;

@@ -5,8 +5,8 @@ use config_reader::values::secret_source;
 use config_reader::{
     Check, Decoder, Kind, Node, Object, choice_name, put, put_if, put_object, put_some,
 };
-use health::SecretSource;
-use health::redact::{self, hide};
+use model::SecretSource;
+use model::redact::{self, hide};
 use net::{FAMILIES, Tls, options, parse_tls};
 
 use super::expect::Expect;

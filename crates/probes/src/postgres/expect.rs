@@ -1,7 +1,7 @@
 //! Conditions on the result of a query.
 
 use config_reader::{Check, Decoder, Node, Object, put, put_some};
-use health::Reason;
+use model::Reason;
 use net::{ProbeError, lock};
 use tokio_postgres::SimpleQueryMessage;
 

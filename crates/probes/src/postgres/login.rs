@@ -2,7 +2,7 @@
 
 use config_reader::check::PLACEHOLDER_ERROR;
 use config_reader::{choice_name, one_of};
-use health::redact::HIDDEN;
+use model::redact::HIDDEN;
 use net::{Endpoint, Host, NameRule, Tls, parse_address};
 use percent_encoding::percent_decode_str;
 use tokio_postgres::Config;

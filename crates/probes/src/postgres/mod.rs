@@ -12,7 +12,7 @@ mod tests;
 use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::{Decoder, Node, Object, escape};
-use health::SecretSource;
+use model::SecretSource;
 use net::{Alpn, Close, ConnectOptions, Family, ProbeError, Tls, TlsOptions};
 
 use crate::{Discovered, Preparer, ProbeKind, Run};

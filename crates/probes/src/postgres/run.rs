@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use health::{Phase, Reason};
+use model::{Phase, Reason};
 use net::{Connector, Endpoint, Host, ProbeError, Socket, Trace};
 use tokio::time::timeout;
 use tokio_postgres::{CancelToken, Client, Config, Connection, Error, SimpleQueryMessage};

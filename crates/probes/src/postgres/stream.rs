@@ -7,7 +7,7 @@ use std::io;
 use std::pin::Pin;
 use std::task::{self, Context, Poll};
 
-use health::{Phase, Reason};
+use model::{Phase, Reason};
 use net::connect::{connect, connect_and_offer_upgrade};
 use net::{Connector, Endpoint, ProbeError, Socket, io_error};
 use ring::digest::{self, SHA256, SHA384, SHA512};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use config_reader::Decoder;
 use config_reader::yaml::Reader;
-use health::{Outcome, Phase, Reason};
+use model::{Outcome, Phase, Reason};
 use serde_json::json;
 
 use super::Postgres;
@@ -19,7 +19,7 @@ use crate::{Probe, ProbeKind, safe_address};
 
 const LOGGED_IN: &[u8] = b"R\0\0\0\x08\0\0\0\0Z\0\0\0\x05I";
 
-fn parse(settings: &str) -> Result<health::Definition, String> {
+fn parse(settings: &str) -> Result<model::Definition, String> {
     let parsed = parse_target("t", &format!("postgres: {settings}"), &|_| None);
     parsed.map_err(|errors| errors[0].message.clone())
 }

@@ -4,10 +4,10 @@ use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::cron::Cron;
 use config_reader::{Decoder, Fields, Kind, Node, Object, duration_text, put, values};
-use health::redact::hide;
-use health::{Push, Schedule, SecretSource};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use model::redact::hide;
+use model::{Push, Schedule, SecretSource};
 use net::{ConnectOptions, ProbeError};
 
 use crate::prepare::NO_CONNECTION;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use config_reader::{Decoder, Fields, Object, escape, put, put_duration, put_object};
-use health::{Alerting, check_name};
+use model::{Alerting, check_name};
 
 /// Returns `None` if neither key is set.
 pub(crate) fn read(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Box<Alerting>> {

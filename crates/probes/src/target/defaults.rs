@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::Duration;
 use config_reader::{Decoder, Fields, Node, Position, narrow, quantity, quote};
-use health::{Definition, Locations, Rule, Zones};
+use model::{Definition, Locations, Rule, Zones};
 
 use super::locations;
 

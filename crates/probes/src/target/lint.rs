@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use base::{Duration, Wall};
 use config_reader::cron::runs_around;
 use config_reader::warning::foreign_placeholder;
-use health::{Definition, DownIf, Locations, SecretSource};
+use model::{Definition, DownIf, Locations, SecretSource};
 use net::{Family, Host, endpoint_of};
 
 use crate::Probe;

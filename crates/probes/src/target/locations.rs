@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use config_reader::values::check_node_name;
 use config_reader::{Decoder, Fields, Kind, Node, Position, escape, quote};
-use health::{ClusterConfig, DownIf, Locations, Zones};
+use model::{DownIf, Locations, Zones};
 use serde_json::{Value, json};
 
 /// The value of `from` that cancels a default.
@@ -102,7 +102,7 @@ fn zones(decoder: &mut Decoder<'_>, key: &str, node: Node<'_>) -> Option<Zones> 
 
 fn check_zone(name: &str, earlier: &[Arc<str>]) -> Result<(), String> {
     check_node_name(name)?;
-    let (bytes, limit) = (name.len(), ClusterConfig::ZONE_MAX);
+    let (bytes, limit) = (name.len(), model::ZONE_MAX);
     if bytes > limit {
         return Err(format!(
             "the zone has {bytes} bytes (limit: {limit}); shorten it"

@@ -10,7 +10,7 @@ use base::wire::{DecodeError, Reader, Writer};
 use config_reader::{
     Check, Decoder, Fields, Kind, Node, Object, choice_name, put, put_duration, put_some,
 };
-use health::codec::{get_span, put_flag, put_span};
+use model::codec::{get_span, put_flag, put_span};
 use net::{
     Alpn, Close, ConnectOptions, FAMILIES, Family, ProbeError, Tls, choice_number, get_choice,
     get_family, get_tls, has_port, options, put_tls, tls_json, tls_or_not,

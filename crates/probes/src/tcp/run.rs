@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::fmt::Display;
 
-use health::{Phase, Reason};
+use model::{Phase, Reason};
 use net::connect::connect;
 use net::{ProbeError, Socket, io_error};
 

@@ -4,7 +4,7 @@
 
 use std::net::IpAddr;
 
-use health::{Phase, Reason};
+use model::{Phase, Reason};
 use net::{ProbeError, Socket, TlsTarget, connect_and_upgrade, io_error};
 
 use super::StartTls;

@@ -4,7 +4,7 @@ mod starttls;
 
 use std::io::{BufRead, BufReader, Write};
 
-use health::Reason;
+use model::Reason;
 
 use super::Tcp;
 use crate::dialogue::Step;
@@ -14,7 +14,7 @@ fn expect(pattern: &str) -> Step {
     Step::Expect(pattern.into())
 }
 
-fn converse(greeting: &'static str, steps: &[Step]) -> health::Outcome {
+fn converse(greeting: &'static str, steps: &[Step]) -> model::Outcome {
     let address = serve(move |mut stream| {
         let _ = stream.write_all(greeting.as_bytes());
         let mut line = String::new();

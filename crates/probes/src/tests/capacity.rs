@@ -5,7 +5,7 @@ use std::io::Write;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-use health::{CheckResult, InconclusiveReason, Phase, Reason};
+use model::{CheckResult, InconclusiveReason, Phase, Reason};
 use net::trace::Trace;
 
 use super::servers::{closed_port, get, ok, prepared, read_request, respond_with, serve};

@@ -3,8 +3,8 @@
 use base::Duration;
 use base::Rng;
 use base::wire::{DecodeError, Writer};
-use health::definition::{Push, Schedule, SecretSource};
-use health::{
+use model::definition::{Push, Schedule, SecretSource};
+use model::{
     Alerting, Definition, ProbeSpec, Rule, decode_definition as decode, encode_definition as encode,
 };
 use net::options::Close;
@@ -225,9 +225,6 @@ fn probe(rng: &mut Rng) -> Probe {
 fn definition(rng: &mut Rng) -> Definition {
     Definition {
         networks: Some("10.0.0.0/8 fd00::/8".into()),
-        from: None,
-        name: text(rng).into(),
-        probe: probe(rng).spec(),
         interval: Duration::from_micros(rng.word() >> 20),
         timeout: Duration::from_micros(rng.word() >> 20),
         rule: Rule {
@@ -246,6 +243,7 @@ fn definition(rng: &mut Rng) -> Definition {
                 depends_on: list(rng, |rng| text(rng).into()),
             })
         }),
+        ..Definition::new(&text(rng), probe(rng).spec())
     }
 }
 
@@ -316,7 +314,7 @@ fn registered_tags_are_unique_and_belong_to_a_wire_version_of_this_build() {
     let mut seen = std::collections::BTreeSet::new();
     for tag in KINDS.iter().flat_map(|kind| kind.tags) {
         assert!(seen.insert(tag), "{tag} is registered twice");
-        let since = health::probe_wire_version(*tag);
-        assert!(since.is_some_and(|wire| wire <= health::WIRE), "{tag}");
+        let since = model::probe_wire_version(*tag);
+        assert!(since.is_some_and(|wire| wire <= model::WIRE), "{tag}");
     }
 }

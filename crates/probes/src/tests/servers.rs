@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use config_reader::Decoder;
 use config_reader::yaml::Reader;
-use health::{CheckResult, Definition, Outcome, Reason, Rule};
+use model::{CheckResult, Definition, Outcome, Reason};
 use net::guard::Trust;
 use net::lock;
 
@@ -77,18 +77,8 @@ pub(crate) fn closed_port() -> SocketAddr {
 
 pub(crate) fn define(probe: Probe) -> Definition {
     Definition {
-        name: "shop".into(),
-        probe: probe.spec(),
-        interval: Duration::from_secs(10),
         timeout: Duration::from_secs(5),
-        rule: Rule::default(),
-        confirm: 2,
-        paused: false,
-        labels: Box::default(),
-        group: None,
-        alerting: None,
-        networks: None,
-        from: None,
+        ..Definition::new("shop", probe.spec())
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use base::{Slot, Ticket, Time};
-use health::{Check, CheckResult, Reason};
+use model::{Check, CheckResult, Reason};
 use net::clock::Clock;
 
 use super::servers::{closed_port, get, ok, prepared, respond_with};

@@ -5,7 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use health::{Phase, Reason};
+use model::{Phase, Reason};
 use net::resolver::exchange::open_udp;
 use net::{ProbeError, each_address};
 use tokio::net::UdpSocket;

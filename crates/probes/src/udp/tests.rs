@@ -4,7 +4,7 @@ use std::net::{SocketAddr, UdpSocket};
 use std::thread;
 use std::time::Duration;
 
-use health::{CheckResult, Outcome, Phase, Reason};
+use model::{CheckResult, Outcome, Phase, Reason};
 use net::options::Family;
 use net::resolver::fake::FakeDns;
 

@@ -1,6 +1,6 @@
 //! The WebSocket check.
 
-use health::{Phase, Reason};
+use model::{Phase, Reason};
 use net::trace::ProbeError;
 
 use super::session::{Received, Session};

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 
-use health::{Phase, Reason};
+use model::{Phase, Reason};
 use net::connect::{Socket, connect, io_error};
 use net::{Close, ProbeError};
 use tungstenite::error::ProtocolError;

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use health::{Outcome, Phase, Reason};
+use model::{Outcome, Phase, Reason};
 use rustls::{ServerConnection, StreamOwned};
 use serde_json::json;
 use tungstenite::handshake::server::{Request, Response};
@@ -17,7 +17,7 @@ use crate::tests::servers::{
     assert_failed, assert_passed, closed_port, ok, respond_with, run_probe, serve,
 };
 
-fn parse(settings: &str) -> Result<health::Definition, String> {
+fn parse(settings: &str) -> Result<model::Definition, String> {
     let parsed = parse_target("t", &format!("websocket: {settings}"), &|_| None);
     parsed.map_err(|errors| errors[0].message.clone())
 }

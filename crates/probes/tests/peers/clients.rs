@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use health::{CheckResult, Definition, Rule};
+use model::{CheckResult, Definition};
 use net::guard::Trust;
 use net::tls::options::Tls;
 use roundsman_probes::Probe;
@@ -59,18 +59,9 @@ pub(crate) fn roundsman(fixture: &Fixture) -> Vec<Results> {
             };
         }
         let definition = Definition {
-            name: "it".into(),
-            probe: Probe::Http(Box::new(http)).spec(),
-            interval: Duration::from_secs(10),
             timeout: TIMEOUT,
-            rule: Rule::default(),
             confirm: 0,
-            paused: false,
-            labels: Box::default(),
-            group: None,
-            alerting: None,
-            networks: None,
-            from: None,
+            ..Definition::new("it", Probe::Http(Box::new(http)).spec())
         };
         let prepared = prepare(&definition, Trust::File, &shared).expect("the definition is good");
         let outcome = runtime.block_on(probe_once(&prepared, &shared, TIMEOUT));

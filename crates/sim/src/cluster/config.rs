@@ -59,8 +59,6 @@ pub fn definition(name: &Arc<str>, target: &Target, edition: u32) -> Definition 
         ..Alerting::default()
     };
     Definition {
-        name: Arc::clone(name),
-        probe: probe(name, target),
         interval: target.interval,
         timeout: target.timeout,
         rule: Rule {
@@ -71,10 +69,9 @@ pub fn definition(name: &Arc<str>, target: &Target, edition: u32) -> Definition 
         confirm: target.confirm,
         paused: target.paused,
         labels: edition.into_iter().chain(team).collect(),
-        group: None,
         alerting: (alerting != Alerting::default()).then(|| Box::new(alerting)),
-        networks: None,
         from: locations(target),
+        ..Definition::new(name, probe(name, target))
     }
 }
 

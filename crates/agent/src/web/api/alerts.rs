@@ -99,7 +99,8 @@ pub(crate) fn warnings(handle: &NodeHandle, row: &OpenRow) -> Vec<Value> {
     let now = handle.clock.wall();
     let mut all: Vec<Value> = Vec::new();
     let mut add = |kind: Kind, text: String| all.push(json!({ "kind": kind.name(), "text": text }));
-    if Subject::of_row(row, now, probes::PROBE_KINDS)
+    if row
+        .subject(now, probes::PROBE_KINDS)
         .incident(Kind::Flapping)
         .is_some()
     {
@@ -138,7 +139,7 @@ pub(crate) fn quiet(handle: &NodeHandle, row: &OpenRow) -> Option<Value> {
     if !row.status.is_outage() && !board.quiet.is_any_active(now) {
         return None;
     }
-    let subject = Subject::of_row(row, now, probes::PROBE_KINDS);
+    let subject = row.subject(now, probes::PROBE_KINDS);
     match board.quiet.over(&subject, Kind::Outage, now) {
         Some(silence) => Some(suppression_json(silence)),
         None => dependency_json(handle, row, &subject),
@@ -250,7 +251,7 @@ pub(crate) async fn acknowledge_outage(
     let now = handle.clock.wall();
     let row = handle.view.load().get(name).map(health::Row::open);
     let row = row.ok_or_else(|| Problem::no_target(name))?;
-    let subject = Subject::of_row(&row, now, probes::PROBE_KINDS);
+    let subject = row.subject(now, probes::PROBE_KINDS);
     let Some(outage) = subject.incident(Kind::Outage) else {
         let state = handle.state(&row, handle.clock.now()).name();
         let detail = format!("'{name}' is {state}: there is no outage to acknowledge");

@@ -56,24 +56,17 @@ impl Freshness {
 #[cfg(test)]
 mod tests {
     use base::{Slot, Version, Wall};
-    use health::{Definition, OpenRow, Rule, Source, Status};
+    use health::{Definition, OpenRow, Source, Status};
 
     use super::*;
 
     fn row(n: u32) -> OpenRow {
         let definition = Definition {
-            name: format!("t{n:05}").into(),
-            probe: health::ProbeSpec::http_get("http://db.example/"),
-            interval: Duration::from_secs(10),
-            timeout: Duration::from_secs(2),
-            rule: Rule::default(),
             confirm: 0,
-            paused: false,
-            labels: Box::default(),
-            group: None,
-            alerting: None,
-            networks: None,
-            from: None,
+            ..Definition::new(
+                &format!("t{n:05}"),
+                health::ProbeSpec::http_get("http://db.example/"),
+            )
         };
         let status = Status::new(Wall(0));
         OpenRow::new(

@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use base::{Duration, Wall};
 use config_reader::text::{parse_rfc3339, rfc3339};
-use health::alerting::{Kind, Matcher, Patterns, Quieting, Silence, Subject};
+use health::alerting::{Kind, Matcher, Patterns, Quieting, Silence};
 use notify::patterns::{self, PATTERNS_MAX};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -158,7 +158,7 @@ fn has_recovered(handle: &NodeHandle, silence: &Silence) -> bool {
     let row = target.and_then(|matcher| view.get(&matcher.value));
     row.is_none_or(|row| {
         let now = handle.clock.wall();
-        let subject = Subject::of_row(&row.open(), now, probes::PROBE_KINDS);
+        let subject = row.open().subject(now, probes::PROBE_KINDS);
         !silence.covers(&subject, Kind::Outage, now, Patterns::default())
     })
 }

@@ -5,8 +5,8 @@ use std::net::Ipv6Addr;
 
 use config_reader::values::secret_source;
 use config_reader::{Check, Decoder, Fields, Node, expand_env, process_env, secret};
-use health::SecretSource;
 use hyper::Method;
+use model::SecretSource;
 use net::Tls;
 use net::http_client::route::proxy_of;
 use net::http_client::{HttpClient, HttpRequest, Proxy, Route, StreamedBody};

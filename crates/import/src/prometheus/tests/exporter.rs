@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use discovery::address::url_query;
-use health::CheckResult;
+use model::CheckResult;
 use probes::{Shared, prepare, probe_once};
 use serde_json::{Value, json};
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use discovery::relabel::Labels;
-use health::Definition;
+use model::Definition;
 use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value, json};
 use url::Url;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use config_reader::yaml::binary;
 use config_reader::{Decoder, Fields, Kind, Node, Position, is_empty, pattern, quote};
-use health::redact::{self, is_sensitive};
+use model::redact::{self, is_sensitive};
 use regex::bytes::Regex;
 
 use super::is_bare;

@@ -9,7 +9,7 @@ use std::cell::{Cell, RefCell};
 use std::time::Instant;
 
 use config_reader::regexes;
-use health::Reason;
+use model::Reason;
 use net::ProbeError;
 use regex::bytes::Regex;
 use serde_json::Value;

@@ -6,7 +6,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use health::{Phase, Reason, SecretSource};
+use model::{Phase, Reason, SecretSource};
 use net::{Alpn, ConnectOptions, Family, ProbeError, Trace, endpoint_of, lock};
 use tokio::time::timeout;
 

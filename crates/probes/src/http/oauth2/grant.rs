@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use config_reader::secret::Redactor;
-use health::Reason;
+use model::Reason;
 use net::ProbeError;
 use net::connect::connect;
 use net::proxy::basic;

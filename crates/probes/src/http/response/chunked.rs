@@ -1,6 +1,6 @@
 //! Decodes a chunked body (RFC 9112, section 7.1).
 
-use health::Reason;
+use model::Reason;
 use net::ProbeError;
 
 use super::head::not_http;

@@ -1,7 +1,7 @@
 //! Validates the head of a response and reads its framing headers.
 
-use health::Reason;
 use httparse::{Header, ParserConfig};
+use model::Reason;
 use net::ProbeError;
 
 /// The headers that determine where a response ends.

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::time::{Duration, Instant};
 
-use health::{CheckResult, Phase, Reason};
+use model::{CheckResult, Phase, Reason};
 use net::proxy::basic;
 use serde_json::json;
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, SystemTime};
 
-use health::{CheckResult, Outcome, Reason};
+use model::{CheckResult, Outcome, Reason};
 use net::http_client::{HttpClient, HttpRequest, Route};
 use net::tls::options::{Tls, TlsVersion};
 use openssl::bn::BigNum;

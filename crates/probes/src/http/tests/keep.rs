@@ -4,7 +4,7 @@ use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use health::{CheckResult, Phase};
+use model::{CheckResult, Phase};
 
 use crate::Finished;
 use crate::http::Http;

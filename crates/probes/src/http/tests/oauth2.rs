@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 
-use health::{CheckResult, Phase, Reason};
+use model::{CheckResult, Phase, Reason};
 use net::guard::{Guard, Trust};
 use serde_json::json;
 
@@ -132,7 +132,7 @@ fn a_failure_of_the_endpoint_is_named_and_reveals_no_secret() {
 }
 
 /// Checks 100 targets with the same credentials at once, on two threads.
-fn crowd(api: &Recorder, tokens: &Recorder, timeout: Duration) -> Vec<health::Outcome> {
+fn crowd(api: &Recorder, tokens: &Recorder, timeout: Duration) -> Vec<model::Outcome> {
     let crew = Crew::of(2);
     let yaml = config(api.address, tokens.address, SECRET, "");
     let job = |slot| Job {
@@ -185,7 +185,7 @@ fn a_short_timeout_does_not_fail_a_check_with_a_longer_one() {
 }
 
 /// Checks until the endpoint has received a second request.
-fn until_refreshed(target: &Target, tokens: &Recorder) -> health::Outcome {
+fn until_refreshed(target: &Target, tokens: &Recorder) -> model::Outcome {
     let deadline = Instant::now() + Duration::from_secs(60);
     loop {
         let outcome = target.check();

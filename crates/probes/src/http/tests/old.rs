@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use health::{Outcome, Reason};
+use model::{Outcome, Reason};
 use net::tls::options::Tls;
 use tempfile::TempDir;
 

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::thread;
 
-use health::Reason;
+use model::Reason;
 use net::guard::{Guard, Trust};
 
 use super::secure::{Authority, serve_tls, server};

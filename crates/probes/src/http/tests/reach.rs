@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 use std::time::Duration;
 
-use health::{CheckResult, Reason};
+use model::{CheckResult, Reason};
 use net::resolver::fake::FakeDns;
 
 use crate::http::Http;
@@ -13,7 +13,7 @@ use crate::tests::servers::{
 use crate::{Probe, Shared};
 
 /// Checks `shop.test` on a port that is open only at `served`.
-fn check(addresses: &[&str], served: &str) -> health::Outcome {
+fn check(addresses: &[&str], served: &str) -> model::Outcome {
     let listener = TcpListener::bind(format!("{served}:0")).unwrap();
     let port = listener.local_addr().unwrap().port();
     std::thread::spawn(move || {

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::thread;
 use std::time::Duration;
 
-use health::{Phase, Reason};
+use model::{Phase, Reason};
 use net::tls::options::Tls;
 use socket2::{Domain, Socket, Type};
 
@@ -13,7 +13,7 @@ use crate::Probe;
 use crate::http::Http;
 use crate::tests::servers::{assert_failed, read_request, run_probe, serve};
 
-fn check_briefly(url: &str) -> health::Outcome {
+fn check_briefly(url: &str) -> model::Outcome {
     let mut http = Http::get(url);
     http.tls = Tls {
         verify: false,

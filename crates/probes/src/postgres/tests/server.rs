@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
-use health::{CheckResult, Outcome, Phase, Reason};
+use model::{CheckResult, Outcome, Phase, Reason};
 use openssl::x509::X509;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;

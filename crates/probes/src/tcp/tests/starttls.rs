@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 
-use health::{Outcome, Reason};
+use model::{Outcome, Reason};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
 use crate::Probe;

@@ -1,7 +1,7 @@
 //! Shows a target's warnings, and the silences that suppress its alerts, with their authors.
 
 use config::Role;
-use health::alerting::{Kind, Patterns, Quieting, Silence, Subject};
+use health::alerting::{Kind, Patterns, Quieting, Silence};
 use maud::{Markup, html};
 
 use super::parts;
@@ -14,7 +14,7 @@ const SHOWN: usize = 20;
 pub(super) fn notes(viewer: &Viewer, details: &TargetDetails) -> Markup {
     let (handle, row, now) = (&*viewer.app.handle, &details.row, details.wall);
     let board = handle.board.load();
-    let subject = Subject::of_row(row, now, probes::PROBE_KINDS);
+    let subject = row.subject(now, probes::PROBE_KINDS);
     let patterns = Patterns(notify::pattern_matches);
     let silences = board.quiet.silences.values();
     let silences = silences.filter(|it| it.covers(&subject, Kind::Outage, now, patterns));

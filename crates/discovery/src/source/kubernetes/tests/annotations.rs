@@ -45,7 +45,7 @@ fn define(keys: &str, objects: &[Value]) -> Defined {
 fn probes(keys: &str, object: Value) -> Vec<String> {
     let defined = define(keys, &[object]);
     assert_eq!(defined.errors, [""; 0]);
-    let show = |target: &health::Definition| {
+    let show = |target: &model::Definition| {
         assert!(is_restricted(target));
         let probe = Probe::of(target);
         format!("{} {} {}", target.name, probe.kind(), probe.address())

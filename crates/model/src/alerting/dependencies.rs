@@ -21,13 +21,14 @@ impl Graph {
     }
 
     /// Keeps the edges for which `keeps` returns true, given the target and its dependency.
-    pub(super) fn retain(&mut self, keeps: impl Fn(usize, usize) -> bool) {
+    pub fn retain(&mut self, keeps: impl Fn(usize, usize) -> bool) {
         for (node, parents) in self.0.iter_mut().enumerate() {
             parents.retain(|parent| keeps(node, *parent));
         }
     }
 
-    pub(super) fn parents(&self, node: usize) -> &[usize] {
+    /// The nodes that a node depends on.
+    pub fn parents(&self, node: usize) -> &[usize] {
         &self.0[node]
     }
 
@@ -41,7 +42,7 @@ impl Graph {
 
     /// The strongly connected components, dependencies first. This is Tarjan's algorithm with an
     /// explicit stack, because a chain can be as long as the list of targets.
-    pub(super) fn components(&self) -> Vec<Vec<usize>> {
+    pub fn components(&self) -> Vec<Vec<usize>> {
         const DONE: Option<usize> = Some(usize::MAX);
         // For each visited node, the lowest position in `open` that it reaches.
         let mut lowest = vec![None; self.0.len()];

@@ -7,12 +7,10 @@ use std::sync::Arc;
 
 use base::{Duration, Wall};
 
-use super::faults::node_of_fault;
+use super::kind::{Fault, Kind};
 use super::warning::{FLAPS_FOR, Warning, flaps};
-use crate::definition::ProbeKinds;
-use crate::gaps::{self, Cause};
+use crate::definition::{Definition, ProbeKinds};
 use crate::outcome::Reason;
-use crate::row::OpenRow;
 use crate::status::{State, Status, Transition};
 
 /// A target or node that alerts are about.
@@ -49,15 +47,15 @@ pub struct Subject {
     /// Its open incidents, worst first.
     pub incidents: Box<[Incident]>,
     /// Targets that fail from the same cause are detected within this: an interval plus a probe.
-    pub(crate) falls_in: Duration,
+    pub falls_in: Duration,
     /// How long it takes to be up again once it is reachable.
-    pub(crate) rises_in: Duration,
+    pub rises_in: Duration,
     /// When it went down, while it flaps.
-    pub(crate) downs: Box<[Wall]>,
+    pub downs: Box<[Wall]>,
     /// When it stops flapping unless it changes again.
-    pub(crate) look_at: Option<Wall>,
+    pub look_at: Option<Wall>,
     /// Its definition was deleted.
-    pub(crate) is_gone: bool,
+    pub is_gone: bool,
 }
 
 /// An outage or a warning.
@@ -70,12 +68,12 @@ pub struct Incident {
     /// Severity. A rise is sent as a new message.
     pub level: u8,
     /// Delivery records of this kind that began earlier belong to another incident.
-    pub(crate) floor: Wall,
+    pub floor: Wall,
 }
 
 impl Incident {
     /// A warning that lasts until its cause ends, even if its start is revised meanwhile.
-    pub(super) const fn warning(kind: Kind, began: Wall) -> Self {
+    pub const fn warning(kind: Kind, began: Wall) -> Self {
         Self {
             kind,
             began,
@@ -85,97 +83,23 @@ impl Incident {
     }
 }
 
-/// The kinds of incidents. Their numbers are stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Kind {
-    /// A target is down or cannot be checked, or a node is missing.
-    Outage = 1,
-    /// A target goes down repeatedly.
-    Flapping = 2,
-    /// A certificate expires soon.
-    Certificate = 3,
-    /// A target's latency exceeds `warn.latency`.
-    Slow = 4,
-    /// It is down from some zones, but from too few to be down overall.
-    Partial = 5,
-    /// It has been paused for a week, without an expiry.
-    LongPause = 6,
-    /// A node cannot write to its disk.
-    Disk = 7,
-    /// A node cannot read or apply a discovery list.
-    Discovery = 8,
-    /// A node cannot read a secret file.
-    Secret = 9,
-    /// A node has rejected its changed config file.
-    Reload = 10,
-    /// A node cannot keep up with its checks.
-    Overload = 11,
-}
-
-impl Kind {
-    /// All kinds.
-    pub const ALL: [Self; 11] = [
-        Self::Outage,
-        Self::Flapping,
-        Self::Certificate,
-        Self::Slow,
-        Self::Partial,
-        Self::LongPause,
-        Self::Disk,
-        Self::Discovery,
-        Self::Secret,
-        Self::Reload,
-        Self::Overload,
-    ];
-
-    /// Its name in messages and labels.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Outage => "outage",
-            Self::Flapping => "flapping",
-            Self::Certificate => "certificate",
-            Self::Slow => "slow",
-            Self::Partial => "partial",
-            Self::LongPause => "pause",
-            Self::Disk => "disk",
-            Self::Discovery => "discovery",
-            Self::Secret => "secret",
-            Self::Reload => "reload",
-            Self::Overload => "overload",
-        }
-    }
-
-    /// Whether it is a fault of a node's own operation.
-    #[must_use]
-    pub const fn is_fault(self) -> bool {
-        matches!(
-            self,
-            Self::Disk | Self::Discovery | Self::Secret | Self::Reload | Self::Overload
-        )
-    }
-
-    pub(crate) fn from_number(number: u64) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| *kind as u64 == number)
-    }
-}
-
 /// The level of an incident that is neither notified nor ended until there is evidence.
-pub(crate) const PENDING: u8 = 0;
-/// The levels of an unconfirmed and of a confirmed outage.
-pub(crate) const UNCERTAIN: u8 = 1;
-pub(crate) const CERTAIN: u8 = 2;
+pub const PENDING: u8 = 0;
+/// The level of an unconfirmed outage.
+pub const UNCERTAIN: u8 = 1;
+/// The level of a confirmed outage.
+pub const CERTAIN: u8 = 2;
+/// The reason of a gap that this node's own uplink causes.
+pub const NO_UPLINK: &str = "no uplink";
 
 impl Subject {
-    /// The subject for a target's row, without the warnings that its owner has found.
-    #[must_use]
-    pub fn of_row(row: &OpenRow, now: Wall, probes: ProbeKinds) -> Self {
-        Self::of(row, &[], now, probes)
-    }
-
-    /// The subject for a target's row and warnings.
-    pub(crate) fn of(row: &OpenRow, warnings: &[Warning], now: Wall, probes: ProbeKinds) -> Self {
-        let (definition, status) = (&row.definition, &row.status);
+    /// The subject for a target, with the warnings that its owner has found.
+    pub fn of(
+        (definition, status): (&Definition, &Status),
+        warnings: &[Warning],
+        now: Wall,
+        probes: ProbeKinds,
+    ) -> Self {
         let alerting = definition.alerting.as_deref();
         let mut incidents: Vec<Incident> = outage(status).into_iter().collect();
         let downs = flaps(&status.recent, now).unwrap_or_default();
@@ -221,10 +145,10 @@ impl Subject {
 
     /// This target, which no node has been able to check since `began`. The incidents of `zones`
     /// explain that to the sinks that receive them.
-    pub(crate) fn unchecked(
+    pub fn unchecked(
         self,
         (began, floor): (Wall, Wall),
-        cause: Cause,
+        (reason, detail): (Arc<str>, Option<Arc<str>>),
         zones: &[Arc<str>],
     ) -> Self {
         let outage = Incident {
@@ -239,8 +163,8 @@ impl Subject {
             is_overall: false,
             state: State::Unknown,
             since: outage.began,
-            reason: cause.reason,
-            detail: cause.detail,
+            reason,
+            detail,
             depends_on: self.depends_on.into_iter().chain(zones).collect(),
             incidents: [outage].into_iter().chain(self.incidents).collect(),
             ..self
@@ -248,7 +172,7 @@ impl Subject {
     }
 
     /// This target while the zone in which its outage `began` has not seen it recover.
-    pub(crate) fn still_down(self, began: Wall, reason: Reason) -> Self {
+    pub fn still_down(self, began: Wall, reason: Reason) -> Self {
         let outage = Incident {
             level: PENDING,
             ..Incident::warning(Kind::Outage, began)
@@ -263,7 +187,7 @@ impl Subject {
     }
 
     /// This subject while its outage is [`PENDING`].
-    pub(crate) fn pending(mut self) -> Self {
+    pub fn pending(mut self) -> Self {
         let outages = self
             .incidents
             .iter_mut()
@@ -273,7 +197,7 @@ impl Subject {
     }
 
     /// Lets an outage continue the gap that preceded it, so that the `after` of sinks does not restart.
-    pub(crate) fn continuing(mut self, began: Option<Wall>) -> Self {
+    pub fn continuing(mut self, began: Option<Wall>) -> Self {
         for outage in self
             .incidents
             .iter_mut()
@@ -286,8 +210,8 @@ impl Subject {
     }
 
     /// Whether a lost uplink keeps it from being checked.
-    pub(super) fn lacks_uplink(&self) -> bool {
-        self.is_unchecked && *self.reason == *gaps::NO_UPLINK
+    pub fn lacks_uplink(&self) -> bool {
+        self.is_unchecked && *self.reason == *NO_UPLINK
     }
 
     /// The targets that it depends on.
@@ -296,7 +220,7 @@ impl Subject {
     }
 
     /// A node that has been missing since `since`.
-    pub(crate) fn lost_node(name: &Arc<str>, since: Wall, why: &str) -> Self {
+    pub fn lost_node(name: &Arc<str>, since: Wall, why: &str) -> Self {
         let incident = Incident {
             kind: Kind::Outage,
             began: since,
@@ -329,7 +253,7 @@ impl Subject {
     }
 
     /// A node that has returned.
-    pub(crate) fn returned_node(name: &Arc<str>, now: Wall) -> Self {
+    pub fn returned_node(name: &Arc<str>, now: Wall) -> Self {
         Self {
             state: State::Up,
             incidents: Box::default(),
@@ -348,7 +272,7 @@ impl Subject {
     }
 
     /// This subject after its definition was deleted.
-    pub(crate) fn gone(self, now: Wall) -> Self {
+    pub fn gone(self, now: Wall) -> Self {
         Self {
             incidents: Box::default(),
             since: now,
@@ -359,7 +283,7 @@ impl Subject {
     }
 
     /// A deleted subject, of which only a delivery record with this ID is left.
-    pub(crate) fn forgotten(id: &Arc<str>, now: Wall) -> Self {
+    pub fn forgotten(id: &Arc<str>, now: Wall) -> Self {
         if let Some(node) = node_of_fault(id) {
             return Self::returned_node(&node.into(), now);
         }
@@ -379,29 +303,40 @@ impl Subject {
 }
 
 /// A node's subject id. The prefix is a control character, which no target name contains.
-pub(crate) fn node_id(name: &str) -> Arc<str> {
+pub fn node_id(name: &str) -> Arc<str> {
     format!("\u{1}{name}").into()
 }
 
 const ZONE: char = '\u{2}';
+const FAULT: char = '\u{3}';
+
+/// The subject id of a node's fault.
+pub fn fault_id(node: &str, fault: Fault) -> Arc<str> {
+    format!("{FAULT}{node}/{}", Kind::Fault(fault).name()).into()
+}
+
+/// The node of a fault's subject id; `None` for any other id.
+pub fn node_of_fault(id: &str) -> Option<&str> {
+    Some(id.strip_prefix(FAULT)?.rsplit_once('/')?.0)
+}
 
 /// The name under which a zone takes the place of its nodes in alerts.
-pub(crate) fn zone_as_node(zone: &str) -> Arc<str> {
+pub fn zone_as_node(zone: &str) -> Arc<str> {
     format!("{ZONE}{zone}").into()
 }
 
 /// The inverse of [`zone_as_node`].
-pub(crate) fn node_as_zone(name: &str) -> Option<&str> {
+pub fn node_as_zone(name: &str) -> Option<&str> {
     name.strip_prefix(ZONE)
 }
 
 /// Whether a record is of a node.
-pub(crate) fn is_node(id: &str) -> bool {
+pub fn is_node(id: &str) -> bool {
     id.starts_with('\u{1}')
 }
 
 /// Adds a duration to a wall-clock time.
-pub(crate) fn after(at: Wall, span: Duration) -> Wall {
+pub fn after(at: Wall, span: Duration) -> Wall {
     Wall(at.0.saturating_add(i64::try_from(span.as_millis()).unwrap_or(i64::MAX)))
 }
 
@@ -410,7 +345,7 @@ pub(crate) fn after(at: Wall, span: Duration) -> Wall {
 const TOGETHER: i64 = 10 * 60_000;
 
 /// The current outage, if any. It spans all consecutive `down` and unconfirmed statuses.
-pub(super) fn outage(status: &Status) -> Option<Incident> {
+pub fn outage(status: &Status) -> Option<Incident> {
     let is_out = |t: &Transition| match t.to {
         State::Down => true,
         State::Unknown => t.reason != Reason::None,

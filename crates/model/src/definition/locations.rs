@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
-pub use ownership::Zones;
 
 use super::DefinitionError;
-use crate::cluster::ClusterConfig;
+use crate::ZONE_MAX;
+
+/// Names of zones, sorted.
+pub type Zones = Arc<[Arc<str>]>;
 
 /// Where a target is checked from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,7 +71,7 @@ impl Locations {
 
     pub(super) fn check(&self) -> Result<(), DefinitionError> {
         let is_name = |zone: &Arc<str>| {
-            (1..=ClusterConfig::ZONE_MAX).contains(&zone.len()) && !zone.contains(char::is_control)
+            (1..=ZONE_MAX).contains(&zone.len()) && !zone.contains(char::is_control)
         };
         let is_valid = self.named().is_none_or(|zones| {
             (1..=Self::ZONES_MAX).contains(&zones.len())
@@ -126,6 +128,7 @@ pub fn split_zone(name: &str) -> (&str, Option<&str>) {
     }
 }
 
-pub(crate) fn is_zone_check(name: &str) -> bool {
+/// Whether this is the name of a check from one zone.
+pub fn is_zone_check(name: &str) -> bool {
     name.contains(SEPARATOR)
 }

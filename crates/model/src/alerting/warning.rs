@@ -9,7 +9,8 @@ use std::sync::Arc;
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Wall};
 
-use super::subject::{Incident, Kind};
+use super::kind::Kind;
+use super::subject::Incident;
 use crate::status::{State, Transition};
 
 /// A warning that a target's owner has found.
@@ -27,13 +28,13 @@ pub enum Warning {
 pub const STEPS: [u64; 4] = [14, 7, 3, 1];
 
 /// How many times a target goes down within [`FLAPS_FOR`] before it is called flapping.
-pub(super) const FLAPS: usize = 3;
+pub const FLAPS: usize = 3;
 /// Flapping ends after this long without a change of state.
-pub(crate) const FLAPS_FOR: Duration = Duration::from_mins(10);
+pub const FLAPS_FOR: Duration = Duration::from_mins(10);
 
 impl Warning {
     /// Decodes concurrent values. One side of a partition must not end the other's warning.
-    pub(crate) fn merge(values: &[Vec<u8>]) -> Option<Arc<[Self]>> {
+    pub fn merge(values: &[Vec<u8>]) -> Option<Arc<[Self]>> {
         let mut all = BTreeMap::new();
         for value in values.iter().filter_map(|it| Self::decode_all(it).ok()) {
             all.extend(value.iter().map(|it| (it.incident().kind, it.clone())));
@@ -51,7 +52,8 @@ impl Warning {
         is_soon.then_some(Self::Certificate(ends, passed))
     }
 
-    pub(crate) fn incident(&self) -> Incident {
+    /// The incident that it causes.
+    pub fn incident(&self) -> Incident {
         match *self {
             Self::Certificate(ends, passed) => Incident {
                 kind: Kind::Certificate,
@@ -59,19 +61,13 @@ impl Warning {
                 level: passed + 1,
                 floor: ends,
             },
-            Self::Slow(since, ..) | Self::Partial(since) => Incident {
-                kind: match self {
-                    Self::Partial(_) => Kind::Partial,
-                    _ => Kind::Slow,
-                },
-                began: since,
-                level: 1,
-                floor: Wall(i64::MIN),
-            },
+            Self::Slow(since, ..) => Incident::warning(Kind::Slow, since),
+            Self::Partial(since) => Incident::warning(Kind::Partial, since),
         }
     }
 
-    pub(crate) fn encode_all(warnings: &[Self]) -> Vec<u8> {
+    /// Encodes the warnings of one target for the store.
+    pub fn encode_all(warnings: &[Self]) -> Vec<u8> {
         let mut w = Writer::new();
         for warning in warnings {
             match warning {
@@ -92,7 +88,8 @@ impl Warning {
         w.finish()
     }
 
-    pub(crate) fn decode_all(bytes: &[u8]) -> Result<Arc<[Self]>, DecodeError> {
+    /// The inverse of [`Self::encode_all`]. Skips kinds that this release does not know.
+    pub fn decode_all(bytes: &[u8]) -> Result<Arc<[Self]>, DecodeError> {
         let (mut r, mut warnings) = (Reader::new(bytes), Vec::new());
         while let Some((tag, mut field)) = r.field()? {
             match tag {
@@ -115,7 +112,7 @@ impl Warning {
 }
 
 /// The times at which a target went down, if it is flapping.
-pub(crate) fn flaps(recent: &[Transition], now: Wall) -> Option<Vec<Wall>> {
+pub fn flaps(recent: &[Transition], now: Wall) -> Option<Vec<Wall>> {
     let window = i64::try_from(FLAPS_FOR.as_millis()).expect("minutes");
     let last = recent.last()?;
     let (mut downs, mut is_same_outage) = (Vec::new(), false);

@@ -106,12 +106,12 @@ fn get_probe((tag, mut field): (u64, Reader<'_>)) -> Result<Option<ProbeSpec>, D
 }
 
 /// The zones in a valid encoded definition.
-pub(crate) fn locations_in(bytes: &[u8]) -> Option<Locations> {
+pub fn locations_in(bytes: &[u8]) -> Option<Locations> {
     Locations::get(locations_field(bytes)?).ok()
 }
 
 /// Whether a valid encoded definition has `each`.
-pub(crate) fn is_overall_in(bytes: &[u8]) -> bool {
+pub fn is_overall_in(bytes: &[u8]) -> bool {
     let first = locations_field(bytes).and_then(|mut from| from.field().ok()?);
     first.is_some_and(|(tag, _)| tag == 1)
 }
@@ -123,14 +123,14 @@ fn locations_field(bytes: &[u8]) -> Option<Reader<'_>> {
 }
 
 /// The name in a valid encoded definition.
-pub(crate) fn name_in(bytes: &[u8]) -> &str {
+pub fn name_in(bytes: &[u8]) -> &str {
     let name = fields_in(bytes).find(|(tag, _)| *tag == 1);
     let name = name.and_then(|(_, field)| field.rest_text().ok());
     name.expect("a valid definition has a name")
 }
 
 /// The interval and timeout in a valid encoded definition.
-pub(crate) fn pace_in(bytes: &[u8]) -> (Duration, Duration) {
+pub fn pace_in(bytes: &[u8]) -> (Duration, Duration) {
     let mut pace = (INTERVAL, TIMEOUT);
     for (tag, field) in fields_in(bytes) {
         match tag {
@@ -143,19 +143,19 @@ pub(crate) fn pace_in(bytes: &[u8]) -> (Duration, Duration) {
 }
 
 /// The group in a valid encoded definition.
-pub(crate) fn group_in(bytes: &[u8]) -> Option<&str> {
+pub fn group_in(bytes: &[u8]) -> Option<&str> {
     let (_, field) = fields_in(bytes).find(|(tag, _)| *tag == 10)?;
     field.rest_text().ok()
 }
 
 /// The labels in a valid encoded definition.
-pub(crate) fn labels_in(bytes: &[u8]) -> impl Iterator<Item = (&str, &str)> {
+pub fn labels_in(bytes: &[u8]) -> impl Iterator<Item = (&str, &str)> {
     let labels = fields_in(bytes).filter(|(tag, _)| *tag == 9);
     labels.filter_map(|(_, mut field)| Some((field.text().ok()?, field.text().ok()?)))
 }
 
 /// The probe's tag in a valid encoded definition.
-pub(crate) fn probe_tag_in(bytes: &[u8]) -> u64 {
+pub fn probe_tag_in(bytes: &[u8]) -> u64 {
     let tag = fields_in(bytes).find_map(|(tag, mut field)| match tag {
         RESTRICTED_PROBE => Some(field.field().ok()??.0),
         tag => is_probe_tag(tag).then_some(tag),
@@ -164,7 +164,7 @@ pub(crate) fn probe_tag_in(bytes: &[u8]) -> u64 {
 }
 
 /// Whether a valid encoded definition is paused.
-pub(crate) fn is_paused_in(bytes: &[u8]) -> bool {
+pub fn is_paused_in(bytes: &[u8]) -> bool {
     fields_in(bytes).any(|(tag, _)| tag == 8)
 }
 

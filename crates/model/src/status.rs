@@ -154,7 +154,7 @@ pub struct Event {
     pub transition: Transition,
     /// The detail of the outcome that caused it.
     pub detail: Option<Arc<str>>,
-    /// The node that declared the outage without any other vote; see [`crate::Votes`].
+    /// The node that declared the outage without any other vote.
     pub seen_only_by: Option<Arc<str>>,
 }
 

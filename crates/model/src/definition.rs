@@ -6,6 +6,7 @@
 mod alerting;
 pub mod codec;
 mod locations;
+mod phase;
 mod probe;
 mod push;
 pub mod secret;
@@ -17,10 +18,11 @@ use thiserror::Error;
 
 pub use alerting::Alerting;
 pub use codec::{decode, encode};
-pub(crate) use codec::{group_in, is_paused_in, labels_in, name_in, pace_in, probe_tag_in};
-pub(crate) use codec::{is_overall_in, locations_in};
-pub(crate) use locations::is_zone_check;
+pub use codec::{group_in, is_paused_in, labels_in, name_in, pace_in, probe_tag_in};
+pub use codec::{is_overall_in, locations_in};
+pub use locations::is_zone_check;
 pub use locations::{DownIf, Locations, Zones, split_zone, zone_check_name};
+pub use phase::phase;
 pub use probe::{ProbeKinds, ProbeSpec, probe_wire_version};
 pub use push::{Push, Schedule};
 pub use secret::{SecretSource, get_source, put_source};
@@ -57,14 +59,33 @@ pub struct Definition {
 
 impl Rule {
     /// How long failures can follow a passed check while a target with this interval is still up.
-    pub(crate) fn verdict_time(self, interval: Duration) -> Duration {
+    pub fn verdict_time(self, interval: Duration) -> Duration {
         interval * u32::from(self.of.max(self.fall))
     }
 }
 
 impl Definition {
+    /// A target with the default settings.
+    #[must_use]
+    pub fn new(name: &str, probe: ProbeSpec) -> Self {
+        Self {
+            name: name.into(),
+            probe,
+            interval: Duration::from_secs(10),
+            timeout: Duration::from_secs(2),
+            rule: Rule::default(),
+            confirm: 2,
+            paused: false,
+            labels: Box::default(),
+            group: None,
+            alerting: None,
+            networks: None,
+            from: None,
+        }
+    }
+
     /// How long failures can follow a passed check while the target is still up.
-    pub(crate) fn verdict_time(&self) -> Duration {
+    pub fn verdict_time(&self) -> Duration {
         self.rule.verdict_time(self.interval)
     }
 

@@ -10,12 +10,11 @@ use std::sync::Arc;
 
 use base::hash64;
 
-use crate::definition::{self, Definition};
-use crate::scheduler::phase;
+use crate::definition::{self, Definition, phase};
 use crate::section::Item;
 
 /// The name of the part that consists of `defaults` and `targets`.
-pub(crate) const TARGETS: &str = "targets";
+pub const TARGETS: &str = "targets";
 
 /// A config file, as it was read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -52,8 +51,10 @@ struct Encoded {
 
 /// An order of the targets of a file.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Order {
+pub enum Order {
+    /// As in the file.
     File,
+    /// By name.
     Name,
     /// By interval and phase. Targets that are defined in this order get adjacent slots.
     Schedule,
@@ -100,17 +101,17 @@ impl Targets {
     }
 
     /// The sum of the hashes of the encoded definitions.
-    pub(crate) fn sum(&self) -> u64 {
+    pub fn sum(&self) -> u64 {
         self.encoded.sum
     }
 
     /// The total size of the encoded definitions.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.encoded.bytes.len()
     }
 
     /// The name and the encoded definition at a position in `order`.
-    pub(crate) fn get(&self, order: Order, position: usize) -> Option<(&str, &[u8])> {
+    pub fn get(&self, order: Order, position: usize) -> Option<(&str, &[u8])> {
         let at = match order {
             Order::File => (position < self.count()).then_some(position)?,
             Order::Name => *self.encoded.by_name.get(position)?,
@@ -120,7 +121,8 @@ impl Targets {
         Some((definition::name_in(entry), entry))
     }
 
-    pub(crate) fn contains(&self, name: &str) -> bool {
+    /// Whether a target has this name.
+    pub fn contains(&self, name: &str) -> bool {
         let name_at = |&at: &usize| definition::name_in(self.entry(at));
         let by_name = &self.encoded.by_name;
         by_name.binary_search_by_key(&name, name_at).is_ok()
@@ -140,7 +142,7 @@ impl fmt::Debug for Targets {
 }
 
 /// Decodes an entry of [`Targets`].
-pub(crate) fn decode_entry(entry: &[u8]) -> Arc<Definition> {
+pub fn decode_entry(entry: &[u8]) -> Arc<Definition> {
     Arc::new(definition::decode(entry).expect("this process has encoded it"))
 }
 
@@ -155,7 +157,7 @@ pub enum Cause {
     /// The file changed on disk. Like [`Self::Requested`], unless this node's previous file was not in
     /// effect: the node may then be receiving versions that the cluster has already replaced.
     Changed,
-    /// The node has requested it with [`crate::Output::ReadFile`].
+    /// The node has requested it.
     Wanted,
 }
 

@@ -90,12 +90,13 @@ pub struct ProbeKinds {
 }
 
 impl ProbeKinds {
-    pub(crate) fn is_valid(self, probe: &ProbeSpec) -> bool {
+    /// Whether this release can decode the probe.
+    pub fn is_valid(self, probe: &ProbeSpec) -> bool {
         (self.canonical)(probe).is_some()
     }
 
     /// Whether two probes are equal, even if different releases encoded them.
-    pub(crate) fn are_equal(self, a: &ProbeSpec, b: &ProbeSpec) -> bool {
+    pub fn are_equal(self, a: &ProbeSpec, b: &ProbeSpec) -> bool {
         a == b || (self.canonical)(a).is_some_and(|a| Some(a) == (self.canonical)(b))
     }
 }

@@ -10,8 +10,9 @@ use std::sync::Arc;
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Wall};
 
+use super::kind::Kind;
 use super::matcher::{Matcher, Patterns};
-use super::subject::{Kind, Subject};
+use super::subject::Subject;
 use super::warning::FLAPS_FOR;
 
 /// Suppresses the alerts of matching targets for a time.
@@ -84,7 +85,7 @@ impl Silence {
 
     /// Encodes it for the store.
     #[must_use]
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
         for matcher in &self.of {
             w.field(1, |w| {
@@ -104,7 +105,8 @@ impl Silence {
         w.finish()
     }
 
-    pub(crate) fn decode(id: Arc<str>, bytes: &[u8]) -> Result<Self, DecodeError> {
+    /// The inverse of [`Self::encode`].
+    pub fn decode(id: Arc<str>, bytes: &[u8]) -> Result<Self, DecodeError> {
         let (mut r, mut of) = (Reader::new(bytes), Vec::new());
         let mut silence = Self {
             id,
@@ -149,7 +151,8 @@ pub struct Quiet {
     pub silences: BTreeMap<Arc<str>, Arc<Silence>>,
     /// The windows that are open or come next.
     pub windows: Vec<Arc<Silence>>,
-    pub(crate) patterns: Patterns,
+    /// Evaluates the regular expressions of their matchers.
+    pub patterns: Patterns,
 }
 
 impl Quiet {
@@ -169,7 +172,7 @@ impl Quiet {
     }
 
     /// When the next of them begins or ends.
-    pub(crate) fn next(&self, now: Wall) -> Option<Wall> {
+    pub fn next(&self, now: Wall) -> Option<Wall> {
         let all = self.silences.values().chain(&self.windows);
         all.flat_map(|silence| [silence.from, silence.until])
             .filter(|at| *at > now)

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use super::subject::{Kind, Subject};
+use super::kind::Kind;
+use super::subject::Subject;
 use crate::definition::Definition;
 
 /// A condition on a label, as in Alertmanager.
@@ -63,23 +64,7 @@ pub const fn alert_name(subject: &Subject, kind: Kind) -> &'static str {
     match subject {
         Subject { is_zone: true, .. } => "ZoneUnreachable",
         Subject { is_node: true, .. } if !kind.is_fault() => "NodeDown",
-        _ => target_alert_name(kind),
-    }
-}
-
-const fn target_alert_name(kind: Kind) -> &'static str {
-    match kind {
-        Kind::Partial => "TargetDownFromSomeZones",
-        Kind::Outage => "TargetDown",
-        Kind::Flapping => "TargetFlapping",
-        Kind::Certificate => "CertificateEndsSoon",
-        Kind::Slow => "TargetSlow",
-        Kind::LongPause => "TargetPausedTooLong",
-        Kind::Disk => "DiskFailing",
-        Kind::Discovery => "DiscoveryFailing",
-        Kind::Secret => "SecretUnreadable",
-        Kind::Reload => "ReloadFailed",
-        Kind::Overload => "NodeOverloaded",
+        _ => kind.alert_name(),
     }
 }
 
@@ -110,7 +95,7 @@ impl Matcher {
             own: &target.labels,
             is_node: false,
             is_zone: false,
-            alert_name: target_alert_name(kind),
+            alert_name: kind.alert_name(),
         };
         self.matches(labels, patterns)
     }
@@ -180,8 +165,8 @@ fn longest_literal(pattern: &str) -> Option<&str> {
 }
 
 /// The labels of an alert.
-#[derive(Clone, Copy)]
-pub(super) struct Labels<'a> {
+#[derive(Clone, Copy, Debug)]
+pub struct Labels<'a> {
     name: &'a str,
     group: Option<&'a str>,
     own: &'a [(Arc<str>, Arc<str>)],
@@ -191,7 +176,8 @@ pub(super) struct Labels<'a> {
 }
 
 impl<'a> Labels<'a> {
-    pub(super) fn of(subject: &'a Subject, kind: Kind) -> Self {
+    /// The labels of one incident of a subject.
+    pub fn of(subject: &'a Subject, kind: Kind) -> Self {
         Self {
             name: &subject.name,
             group: subject.group.as_deref(),
@@ -204,7 +190,7 @@ impl<'a> Labels<'a> {
 
     /// The value of a label. There are two if the target's own label has a built-in name, so that
     /// neither hides the other.
-    pub(super) fn values(self, label: &str) -> impl Iterator<Item = &'a str> {
+    pub fn values(self, label: &str) -> impl Iterator<Item = &'a str> {
         let exact = self.own.iter().find(|(name, _)| **name == *label);
         let own = exact.or_else(|| {
             self.own

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use base::Wall;
 
-use super::subject::{Kind, Subject};
+use super::kind::Kind;
+use super::subject::Subject;
 
 /// One message to one sink.
 #[derive(Clone, Debug, PartialEq, Eq)]

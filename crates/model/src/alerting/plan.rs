@@ -9,7 +9,6 @@ use base::Duration;
 
 use super::matcher::Matcher;
 use super::quiet::Silence;
-use crate::uplink::Avoided;
 
 /// The `alerts` and `maintenance` of the config in effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,16 +49,6 @@ pub struct Sink {
 impl Sink {
     /// The longest name in bytes. It must fit into a store key together with a target's name.
     pub const NAME_MAX: usize = 100;
-
-    /// Why the sink cannot be reached, if none of its servers can.
-    pub(super) fn error(&self, avoided: &Avoided) -> Option<Arc<str>> {
-        let errors = self.servers.iter().map(|it| avoided.unreachable.get(it));
-        errors.collect::<Option<Vec<_>>>()?.pop().cloned()
-    }
-
-    pub(super) fn is_lossy(&self, avoided: &Avoided) -> bool {
-        self.servers.iter().any(|it| avoided.lossy.contains(it))
-    }
 
     /// A sink that receives everything at once.
     #[must_use]

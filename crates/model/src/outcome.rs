@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use base::{Duration, Slot, Ticket, Wall};
+use base::{Duration, Slot, Ticket, Time, Wall};
 
 /// The result of one probe, with its timings and details.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -495,6 +495,17 @@ pub struct Probed {
     pub cert_expiry: Option<Wall>,
     /// Values that explain the result.
     pub detail: Option<Arc<str>>,
+}
+
+/// A probe to start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Check {
+    /// Which target.
+    pub slot: Slot,
+    /// Comes back with the outcome.
+    pub ticket: Ticket,
+    /// When it was due; what passed since then is lag.
+    pub due: Time,
 }
 
 #[cfg(test)]

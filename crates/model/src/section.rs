@@ -101,7 +101,7 @@ fn differing(one: &[Item], other: &[Item]) -> BTreeSet<Arc<str>> {
 }
 
 /// The order of the items makes no difference.
-pub(crate) fn encode(items: &[Item]) -> Vec<u8> {
+pub fn encode(items: &[Item]) -> Vec<u8> {
     let mut w = Writer::new();
     let items = BTreeSet::from_iter(items);
     w.number(items.len() as u64);
@@ -112,7 +112,8 @@ pub(crate) fn encode(items: &[Item]) -> Vec<u8> {
     w.finish()
 }
 
-pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<Item>, DecodeError> {
+/// The inverse of [`encode`].
+pub fn decode(bytes: &[u8]) -> Result<Vec<Item>, DecodeError> {
     let mut r = Reader::new(bytes);
     let mut items = Vec::new();
     for _ in 0..r.number()? {

@@ -1,0 +1,22 @@
+//! The types of alerts, sinks and silences.
+
+mod dependencies;
+mod kind;
+mod matcher;
+mod message;
+mod plan;
+mod quiet;
+mod subject;
+mod warning;
+
+pub use dependencies::Graph;
+pub use kind::{Fault, Kind};
+pub use matcher::{Labels, Matcher, Patterns, alert_name, label_name};
+pub use message::{Act, Answer, End, Item, Message};
+pub use plan::{Plan, Sink, Subscriptions};
+pub use quiet::{Quiet, Quieting, Silence};
+pub use subject::{
+    CERTAIN, Incident, NO_UPLINK, PENDING, Subject, UNCERTAIN, after, fault_id, is_node,
+    node_as_zone, node_id, node_of_fault, outage, zone_as_node,
+};
+pub use warning::{FLAPS, FLAPS_FOR, STEPS, Warning, flaps};

@@ -1,0 +1,144 @@
+//! The kinds of incidents, with everything that is the same for all incidents of a kind.
+//!
+//! A new fault of a node needs a row in the table and a call that reports it. Every match on a
+//! target's kinds is exhaustive, so the compiler lists the places that a new one needs.
+
+/// One row of the table.
+struct Row {
+    number: u8,
+    name: &'static str,
+    alert_name: &'static str,
+    begins: &'static str,
+    ends: &'static str,
+}
+
+/// Declares the enums together with their lists and rows, so that none can be incomplete.
+macro_rules! kinds {
+    (
+        targets { $($(#[$doc:meta])* $kind:ident $row:tt,)* }
+        nodes { $($(#[$fault_doc:meta])* $fault:ident $fault_row:tt,)* }
+    ) => {
+        /// The kind of an incident.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum Kind {
+            $($(#[$doc])* $kind,)*
+            /// A part of a node has failed.
+            Fault(Fault),
+        }
+
+        /// A part of a node that can fail while the node keeps running.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum Fault {
+            $($(#[$fault_doc])* $fault,)*
+        }
+
+        impl Fault {
+            /// All faults.
+            pub const ALL: &[Self] = &[$(Self::$fault,)*];
+        }
+
+        impl Kind {
+            /// All kinds.
+            pub const ALL: &[Self] = &[$(Self::$kind,)* $(Self::Fault(Fault::$fault),)*];
+
+            const fn row(self) -> Row {
+                let (number, name, alert_name, begins, ends) = match self {
+                    $(Self::$kind => $row,)*
+                    $(Self::Fault(Fault::$fault) => $fault_row,)*
+                };
+                Row { number, name, alert_name, begins, ends }
+            }
+        }
+    };
+}
+
+// The stored number, the name, the name in Alertmanager, and the predicates for its beginning and end.
+kinds! {
+    targets {
+        /// A target is down or cannot be checked, or a node is missing.
+        Outage(1, "outage", "TargetDown", "are down", "are up again"),
+        /// A target goes down repeatedly.
+        Flapping(2, "flapping", "TargetFlapping", "are flapping", "stopped flapping"),
+        /// A certificate expires soon.
+        Certificate(3, "certificate", "CertificateEndsSoon",
+            "have expiring certificates", "have new certificates"),
+        /// A target's latency exceeds `warn.latency`.
+        Slow(4, "slow", "TargetSlow", "are slow", "are no longer slow"),
+        /// A target is down from some zones, but from too few to be down overall.
+        Partial(5, "partial", "TargetDownFromSomeZones",
+            "are down from some zones", "are no longer reported down from any zone"),
+        /// A target has been paused for a week, without an expiry.
+        LongPause(6, "pause", "TargetPausedTooLong",
+            "have been paused for over a week", "no longer have a week-old pause"),
+    }
+    nodes {
+        /// The data directory cannot be written.
+        Disk(7, "disk", "DiskFailing", "cannot write to disk", "can write to disk again"),
+        /// A discovery list cannot be read or applied.
+        Discovery(8, "discovery", "DiscoveryFailing",
+            "cannot update discovered targets", "no longer report a discovery failure"),
+        /// A secret file cannot be read.
+        Secret(9, "secret", "SecretUnreadable",
+            "cannot read a secret file", "can read all secret files again"),
+        /// The config file was rejected, and the previous config remains in effect.
+        Reload(10, "reload", "ReloadFailed", "cannot reload the config", "can load the config again"),
+        /// The node cannot start all checks that are due.
+        Overload(11, "overload", "NodeOverloaded",
+            "cannot keep up with the checks", "can keep up with the checks again"),
+    }
+}
+
+impl Kind {
+    /// Its name in messages and labels.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        self.row().name
+    }
+
+    /// Its name in Alertmanager. Missing nodes and zones have their own; see [`super::alert_name`].
+    pub const fn alert_name(self) -> &'static str {
+        self.row().alert_name
+    }
+
+    /// What a title says about several subjects whose incidents have begun, or have ended.
+    #[must_use]
+    pub const fn predicate(self, has_ended: bool) -> &'static str {
+        match has_ended {
+            true => self.row().ends,
+            false => self.row().begins,
+        }
+    }
+
+    /// Whether it is a fault of a node's own operation.
+    #[must_use]
+    pub const fn is_fault(self) -> bool {
+        matches!(self, Self::Fault(_))
+    }
+
+    /// Its number in stored records.
+    #[must_use]
+    pub fn number(self) -> u64 {
+        self.row().number.into()
+    }
+
+    /// The inverse of [`Self::number`].
+    #[must_use]
+    pub fn from_number(number: u64) -> Option<Self> {
+        Self::ALL.iter().copied().find(|it| it.number() == number)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn no_two_kinds_share_a_number_or_a_name() {
+        let labels =
+            |it: &Kind| [&it.number().to_string(), it.name(), it.alert_name()].map(String::from);
+        let distinct = BTreeSet::from_iter(Kind::ALL.iter().flat_map(labels));
+        assert_eq!(distinct.len(), Kind::ALL.len() * 3);
+    }
+}

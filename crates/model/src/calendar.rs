@@ -1,0 +1,101 @@
+//! When the heartbeats of a job with a schedule are due. The caller evaluates cron expressions.
+
+use base::{Duration, Wall};
+
+use crate::definition::{Push, Schedule};
+
+/// The most that a heartbeat may precede its scheduled run, because the job's clock may be ahead.
+const EARLY_MAX: Duration = Duration::from_mins(2);
+/// Clocks that are set correctly can still differ by this much.
+const EARLY_MIN: Duration = Duration::from_secs(3);
+
+/// A pure function that returns the last run of a schedule at or before a time, and the first run
+/// after it. It returns `None` if the schedule has no runs or its time zone is unknown.
+#[derive(Clone, Copy, Debug)]
+pub struct Calendar(pub fn(&Schedule, Wall) -> Option<(Wall, Wall)>);
+
+impl Default for Calendar {
+    fn default() -> Self {
+        Self(|_, _| None)
+    }
+}
+
+/// Function addresses cannot be compared reliably, and a process has only one calendar.
+impl PartialEq for Calendar {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Calendar {}
+
+impl Calendar {
+    /// The time from a heartbeat at `at` until the next one is due, without the grace period.
+    #[must_use]
+    pub fn due_after(self, push: &Push, at: Wall) -> Option<Duration> {
+        let Some(schedule) = &push.schedule else {
+            return Some(push.every);
+        };
+        let (previous, mut next) = self.0(schedule, at)?;
+        // The tolerance shrinks with the gap between runs, so that a slow or late run is not
+        // mistaken for an early start of the next.
+        let idle = between(previous, next).saturating_sub(push.grace);
+        if between(at, next) <= (idle / 20).clamp(EARLY_MIN.min(idle / 2), EARLY_MAX) {
+            next = self.0(schedule, next)?.1;
+        }
+        Some(between(at, next))
+    }
+
+    /// How long after its scheduled time a heartbeat at `at` has arrived; zero unless it was
+    /// within the grace period.
+    #[must_use]
+    pub fn delay_of(self, push: &Push, at: Wall) -> Duration {
+        let run = push.schedule.as_ref().and_then(|it| self.0(it, at));
+        let delay = run.map(|(run, _)| between(run, at));
+        delay.filter(|it| *it <= push.grace).unwrap_or_default()
+    }
+}
+
+/// The time from `from` to `until`; zero if `until` is earlier.
+#[must_use]
+pub fn between(from: Wall, until: Wall) -> Duration {
+    Duration::from_millis(u64::try_from(until.0.saturating_sub(from.0)).unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Seconds until the next heartbeat is due, for runs every `period` seconds.
+    fn due_after(period: i64, grace: u64, at: i64) -> u64 {
+        let calendar = Calendar(|schedule, at| {
+            let period = schedule.cron.parse::<i64>().ok()? * 1_000;
+            let previous = at.0 - at.0 % period;
+            Some((Wall(previous), Wall(previous + period)))
+        });
+        let (cron, zone) = (period.to_string().into(), "UTC".into());
+        let push = Push {
+            schedule: Some(Box::new(Schedule { cron, zone })),
+            grace: Duration::from_secs(grace),
+            ..Push::every(Duration::ZERO)
+        };
+        let due = calendar.due_after(&push, Wall(at * 1_000));
+        due.expect("a next run").as_secs()
+    }
+
+    #[test]
+    fn the_heartbeat_of_one_run_does_not_count_for_the_next() {
+        assert_eq!(due_after(60, 5, 1), 59);
+        assert_eq!(due_after(60, 5, 55), 5, "a late run");
+        assert_eq!(due_after(60, 60, 59), 1, "a slow run within its grace");
+        assert_eq!(due_after(300, 30, 200), 100);
+    }
+
+    #[test]
+    fn a_job_whose_clock_is_slightly_ahead_is_on_time() {
+        assert_eq!(due_after(60, 5, 59), 61);
+        assert_eq!(due_after(60, 45, 57), 63);
+        assert_eq!(due_after(3_600, 360, 3_490), 3_710);
+        assert_eq!(due_after(86_400, 3_600, 86_100), 300);
+    }
+}

@@ -1,0 +1,36 @@
+//! The types that a node shares with the crates that perform its I/O: definitions of targets, results
+//! of checks, statuses and alerts.
+//!
+//! Probes, sinks and config parsers depend on this crate, so a change of the node does not affect them.
+//! Start reading at [`Definition`]. Does not know how a status is decided or an alert is sent.
+
+pub mod alerting;
+mod calendar;
+pub mod definition;
+pub mod file;
+pub mod outcome;
+pub mod redact;
+mod scope;
+pub mod section;
+pub mod status;
+
+pub use calendar::{Calendar, between};
+pub use definition::{
+    Alerting, Definition, DefinitionError, DownIf, Locations, ProbeKinds, ProbeSpec, Push, Rule,
+    Schedule, SecretSource, Source, Zones, check_name, codec, decode as decode_definition,
+    encode as encode_definition, get_source, probe_wire_version, put_source, split_zone,
+    zone_check_name,
+};
+pub use file::{Cause, File, Targets};
+pub use outcome::{
+    Check, CheckResult, InconclusiveReason, Outcome, Phase, Phases, Reason, TlsFallback,
+};
+pub use scope::{Connection, Scope};
+pub use status::{Event, State, Status, Transition};
+
+/// The newest wire version that this build supports.
+pub const WIRE: u8 = 4;
+/// The maximum length of a cluster member's name, in bytes.
+pub const NODE_NAME_MAX: usize = 128;
+/// The maximum length of a zone name, in bytes.
+pub const ZONE_MAX: usize = 64;
