@@ -146,7 +146,7 @@ impl Harness {
             State::Down => [Incident {
                 kind: Kind::Outage,
                 began: wall,
-                level: subject::CERTAIN,
+                level: CERTAIN,
                 floor: wall,
             }]
             .into(),
@@ -570,7 +570,7 @@ fn an_outage_whose_start_time_changes_is_not_sent_again() {
     let now = harness.wall();
     for at in [now.0, now.0 + 900, now.0 - 400] {
         harness.set_state_with("web", State::Down, |subject| {
-            subject.incidents = subject::outage(&outage(at)).into_iter().collect();
+            subject.incidents = model::alerting::outage(&outage(at)).into_iter().collect();
         });
         harness.run_minutes(1);
     }
@@ -598,11 +598,11 @@ fn an_outage_that_both_sides_of_a_partition_have_sent_is_not_sent_again() {
         is_ending: false,
     };
     let key = Key::Delivery("oncall".into(), "web".into());
-    let sides = [record(0, subject::UNCERTAIN), record(300, subject::CERTAIN)];
+    let sides = [record(0, UNCERTAIN), record(300, CERTAIN)];
     harness.handle(Input::Stored(key, vec![DeliveryRecord::encode_all(&sides)]));
     // For this target, only the side without a quorum has sent an alert.
     let key = Key::Delivery("oncall".into(), "db".into());
-    let side = DeliveryRecord::encode_all(&[record(0, subject::UNCERTAIN)]);
+    let side = DeliveryRecord::encode_all(&[record(0, UNCERTAIN)]);
     harness.handle(Input::Stored(key, vec![side]));
     harness.set_state("web", State::Down);
     harness.set_state("db", State::Down);

@@ -378,7 +378,7 @@ fn a_record_that_arrives_before_its_outage_causes_no_recovery_for_a_target_with_
     let incident = |kind, began| Incident {
         kind,
         began,
-        level: subject::CERTAIN,
+        level: CERTAIN,
         floor: began,
     };
     let slow = incident(Kind::Slow, harness.wall());
