@@ -18,6 +18,7 @@ const TESTKIT: &str = "roundsman-testkit";
 const BASE: &str = "roundsman-base";
 const HEALTH: &str = "roundsman-health";
 const MODEL: &str = "roundsman-model";
+const API: &str = "roundsman-api";
 const LINKS: &str = "roundsman-links";
 const READER: &str = "roundsman-config-reader";
 const NET: &str = "roundsman-net";
@@ -29,7 +30,7 @@ const CONFIG: &str = "roundsman-config";
 const IMPORT: &str = "roundsman-import";
 
 /// Each workspace package, with the workspace packages that it may import.
-const ARROWS: [(&str, &[&str]); 30] = [
+const ARROWS: [(&str, &[&str]); 31] = [
     (TESTKIT, &[]),
     (BASE, &[]),
     (WORLD, &[BASE]),
@@ -48,6 +49,7 @@ const ARROWS: [(&str, &[&str]); 30] = [
             BASE,
         ],
     ),
+    (API, &[MODEL]),
     (READER, &[MODEL, BASE]),
     (NET, &[READER, MODEL, BASE]),
     (PROBES, &[NET, READER, MODEL, BASE]),
@@ -57,7 +59,7 @@ const ARROWS: [(&str, &[&str]); 30] = [
     (
         CONFIG,
         &[
-            DISCOVERY, PROBES, NOTIFY, TRANSPORT, NET, READER, MODEL, BASE,
+            API, DISCOVERY, PROBES, NOTIFY, TRANSPORT, NET, READER, MODEL, BASE,
         ],
     ),
     (
@@ -67,7 +69,7 @@ const ARROWS: [(&str, &[&str]); 30] = [
     (
         "roundsman-agent",
         &[
-            CONFIG, DISCOVERY, PROBES, NOTIFY, TRANSPORT, NET, READER, HEALTH, BASE,
+            API, CONFIG, DISCOVERY, PROBES, NOTIFY, TRANSPORT, NET, READER, HEALTH, BASE,
         ],
     ),
     ("roundsman-sim", &[HEALTH, LINKS, WORLD, BASE]),
@@ -86,7 +88,7 @@ const ARROWS: [(&str, &[&str]); 30] = [
     (
         "roundsman",
         &[
-            IMPORT,
+            API, IMPORT,
             CONFIG,
             PROBES,
             TRANSPORT,

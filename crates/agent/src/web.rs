@@ -4,6 +4,7 @@ pub mod api;
 mod auth;
 mod link;
 mod loading;
+mod route;
 mod server;
 mod ui;
 
@@ -31,19 +32,19 @@ pub fn router(handle: Arc<NodeHandle>) -> Router {
 /// The paths of the API and the UI.
 #[must_use]
 pub fn paths() -> Vec<&'static str> {
-    let pages = ui::routes().into_iter().map(|(path, _)| path);
-    api::paths().into_iter().chain(pages).collect()
+    [api::paths(), route::paths(&ui::routes())].concat()
 }
 
 fn router_with(handle: Arc<NodeHandle>, streams: usize) -> Router {
     let app = Arc::new(AppState::new(handle, streams));
     let admit = |route: Route| from_fn_with_state((Arc::clone(&app), route), auth::admit);
     let mut router = Router::new();
-    for (path, methods) in api::routes() {
-        router = router.route(path, methods.route_layer(admit(Route::Api(path))));
-    }
-    for (path, methods) in ui::routes() {
-        router = router.route(path, methods.route_layer(admit(Route::Page(path))));
+    for it in api::routes().into_iter().chain(ui::routes()) {
+        let route = match it.operation {
+            Some(_) => Route::Api(it.path, it.role),
+            None => Route::Page(it.role),
+        };
+        router = router.route(it.path, it.handler.route_layer(admit(route)));
     }
     router
         .fallback(not_found.layer(admit(Route::Unknown)))

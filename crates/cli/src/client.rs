@@ -8,8 +8,10 @@ use std::fs;
 use std::io::{self, BufReader};
 use std::time::Duration;
 
+use api::{Problem, ValidationError};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::de::DeserializeOwned;
+use serde::Serialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 use thiserror::Error;
 use ureq::http::{Response, StatusCode};
@@ -20,7 +22,7 @@ use ureq::{Agent, Body, BodyReader, RequestBuilder};
 
 use crate::arguments::NodeAddress;
 use crate::failure::Failure;
-use crate::table::{items, plain, prefixed};
+use crate::table::{plain, prefixed};
 
 /// Maximum response size in bytes. A page of targets is much smaller.
 const RESPONSE_MAX: u64 = 256 << 20;
@@ -130,16 +132,20 @@ impl Client {
         }
     }
 
-    pub(crate) fn get(&self, path: &str) -> Result<Value, RequestError> {
+    pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RequestError> {
         let request = || self.http.get(format!("{}{path}", self.base));
         self.document(self.read(request))
     }
 
-    /// Like [`Self::get`], but decodes into `T`, which is much cheaper for large documents.
-    pub(crate) fn get_as<T: DeserializeOwned>(&self, path: &str) -> Result<T, RequestError> {
-        let request = || self.http.get(format!("{}{path}", self.base));
-        let text = self.body(&mut self.accepted(self.read(request))?)?;
-        serde_json::from_str(&text).map_err(|error| self.not_a_node(error))
+    /// Prints the response as it is, including the fields of a newer release.
+    pub(crate) fn print(&self, path: &str) -> Result<(), Failure> {
+        crate::out::json(&self.get::<Value>(path)?);
+        Ok(())
+    }
+
+    /// Decodes a response that is also needed as it is.
+    pub(crate) fn decode<T: DeserializeOwned>(&self, document: &Value) -> Result<T, RequestError> {
+        T::deserialize(document).map_err(|error| self.not_a_node(error))
     }
 
     /// Sends a read request without the token, and repeats it with the token after a 401.
@@ -154,7 +160,7 @@ impl Client {
         }
     }
 
-    pub(crate) fn post(&self, path: &str) -> Result<Value, RequestError> {
+    pub(crate) fn post(&self, path: &str) -> Result<IgnoredAny, RequestError> {
         let request = self.http.post(format!("{}{path}", self.base));
         self.document(self.with_token(request).send_empty())
     }
@@ -166,13 +172,17 @@ impl Client {
         self.document(self.with_token(request).send_empty())
     }
 
-    pub(crate) fn post_json(&self, path: &str, body: &Value) -> Result<Value, RequestError> {
+    pub(crate) fn post_json<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<T, RequestError> {
         let request = self.http.post(format!("{}{path}", self.base));
         self.document(self.with_token(request).send_json(body))
     }
 
     /// Like [`Self::post_json`], for a large body that takes long to process.
-    pub(crate) fn upload(&self, path: &str, body: &Value) -> Result<Value, RequestError> {
+    pub(crate) fn upload(&self, path: &str, body: &impl Serialize) -> Result<Value, RequestError> {
         // Without `Expect`, a node that rejects the token resets the connection during the upload.
         let request = self.http.post(format!("{}{path}", self.base));
         let request = request.header("Expect", "100-continue").config();
@@ -180,7 +190,7 @@ impl Client {
         self.document(self.with_token(request).send_json(body))
     }
 
-    pub(crate) fn delete(&self, path: &str) -> Result<Value, RequestError> {
+    pub(crate) fn delete(&self, path: &str) -> Result<IgnoredAny, RequestError> {
         let request = self.http.delete(format!("{}{path}", self.base));
         self.document(self.with_token(request).call())
     }
@@ -214,13 +224,11 @@ impl Client {
         }
     }
 
-    fn document(&self, result: HttpResult) -> Result<Value, RequestError> {
+    fn document<T: DeserializeOwned>(&self, result: HttpResult) -> Result<T, RequestError> {
         let mut response = self.accepted(result)?;
         let text = self.body(&mut response)?;
-        if text.is_empty() {
-            return Ok(Value::Null);
-        }
-        serde_json::from_str(&text).map_err(|error| self.not_a_node(error))
+        let text = if text.is_empty() { "null" } else { &text };
+        serde_json::from_str(text).map_err(|error| self.not_a_node(error))
     }
 
     /// Returns the response if its status is 2xx, and an error otherwise.
@@ -231,9 +239,9 @@ impl Client {
         }
         let status = response.status();
         let text = self.body(&mut response)?;
-        match serde_json::from_str::<Value>(&text) {
+        match serde_json::from_str::<Problem>(&text) {
             Ok(_) if status == StatusCode::UNAUTHORIZED => Err(self.unauthorized()),
-            Ok(problem) if problem["title"].is_string() => {
+            Ok(problem) if !problem.title.is_empty() => {
                 Err(read_problem(status.as_u16(), &problem))
             }
             _ => Err(self.not_a_node(format!("status {status}"))),
@@ -322,32 +330,32 @@ pub(crate) fn query(pairs: &[(&str, &str)]) -> String {
 }
 
 /// Reads `application/problem+json`.
-fn read_problem(status: u16, problem: &Value) -> RequestError {
-    let text = |key| plain(problem[key].as_str().unwrap_or_default());
-    let errors = items(&problem["errors"]).iter().map(error_line);
+fn read_problem(status: u16, problem: &Problem) -> RequestError {
+    let (errors, detail) = (
+        problem.errors.iter().map(error_line),
+        plain(&problem.detail),
+    );
     RequestError::Problem {
         status,
-        title: text("title"),
-        detail: text("detail"),
-        errors: errors.filter(|line| *line != text("detail")).collect(),
+        title: plain(&problem.title),
+        errors: errors.filter(|line| *line != detail).collect(),
+        detail,
     }
 }
 
 /// Formats an error as `file:line:column: message`, omitting unknown parts.
-pub(crate) fn error_line(error: &Value) -> String {
-    let message = error.as_str().or(error["message"].as_str());
-    let message = message.map_or_else(|| error.to_string(), str::to_owned);
+pub(crate) fn error_line(error: &ValidationError) -> String {
     let location: String = [
-        error["file"].as_str().map(str::to_owned),
-        error["line"].as_u64().map(|line| line.to_string()),
-        error["column"].as_u64().map(|column| column.to_string()),
+        error.file.clone(),
+        error.line.map(|line| line.to_string()),
+        error.column.map(|column| column.to_string()),
     ]
     .into_iter()
     .flatten()
     .map(|part| part + ":")
     .collect();
     let gap = if location.is_empty() { "" } else { " " };
-    plain(&format!("{location}{gap}{message}"))
+    plain(&format!("{location}{gap}{}", error.message))
 }
 
 /// Loads the system's root certificates or `SSL_CERT_FILE`, but only if a URL uses HTTPS.
@@ -434,7 +442,7 @@ mod tests {
             "errors": [{"file": "a.yaml", "line": 3, "column": 5, "message": "no"}, {"message": "x"}],
         });
         assert_eq!(
-            read_problem(422, &problem).to_string(),
+            read_problem(422, &serde_json::from_value(problem).unwrap()).to_string(),
             "Unprocessable Content: 2 errors\na.yaml:3:5: no\nx"
         );
     }

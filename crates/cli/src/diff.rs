@@ -4,13 +4,14 @@ mod probe;
 
 use std::process::ExitCode;
 
+use api::{Change, ConfigDiff, ConfigFile, DiffRequest};
 use serde_json::{Value, json};
 
 use crate::arguments::Diff;
 use crate::client::{Client, RequestError, error_line};
 use crate::failure::Failure;
 use crate::out;
-use crate::table::{cut, items, plain, scalar, text, thousands};
+use crate::table::{cut, plain, scalar, text, thousands};
 
 const REFUSED: u8 = 2;
 const DIFFERENT: u8 = 3;
@@ -20,25 +21,30 @@ const VALUE_MAX: usize = 200;
 
 pub(crate) fn diff(node: &Client, options: &Diff) -> Result<ExitCode, Failure> {
     let files = config::read(&options.config).map_err(Failure::Config)?;
-    let body = files
+    let copies = files
         .iter()
-        .map(|(name, text)| json!({ "name": name, "text": text }));
-    let body = json!({ "files": body.collect::<Value>() });
-    let mut report = match node.upload("/v1/config/diff", &body) {
+        .cloned()
+        .map(|(name, text)| ConfigFile { name, text });
+    let body = DiffRequest {
+        files: copies.collect(),
+    };
+    let mut document = match node.upload("/v1/config/diff", &body) {
         Err(RequestError::Problem { status: 404, .. }) => {
             let text = "the node does not support `diff`; upgrade it";
             return Err(Failure::Other(text.to_owned()));
         }
         result => result?,
     };
-    if !report["changes"].is_array() {
+    if !document["changes"].is_array() {
         let text = "unexpected response; check that --api is the address of a roundsman node";
         return Err(Failure::Other(text.to_owned()));
     }
-    let has = |key: &str| !items(&report[key]).is_empty();
+    let report: ConfigDiff = node.decode(&document)?;
     let mut status = match () {
-        () if has("errors") => REFUSED,
-        () if has("changes") || has("restart") || has("unknown_variables") => DIFFERENT,
+        () if !report.errors.is_empty() => REFUSED,
+        () if report.changes.len() + report.restart.len() + report.unknown_variables.len() > 0 => {
+            DIFFERENT
+        }
         () => 0,
     };
     if !options.json {
@@ -50,41 +56,40 @@ pub(crate) fn diff(node: &Client, options: &Diff) -> Result<ExitCode, Failure> {
             status = CHECK_FAILS;
         }
         match options.json {
-            true => report["probes"] = json!({ "from": &*config::host_name(), "items": trials }),
+            true => document["probes"] = json!({ "from": &*config::host_name(), "items": trials }),
             false => probe::print(&trials),
         }
     }
     if options.json {
         // The values are needed only to run the checks, and one in `send_hex` may be a secret.
-        report.as_object_mut().map(|it| it.remove("variables"));
-        out::json(&report);
+        document.as_object_mut().map(|it| it.remove("variables"));
+        out::json(&document);
     }
     Ok(ExitCode::from(status))
 }
 
-fn print(report: &Value, status: u8) {
-    let (node, changes) = (text(report, "node"), items(&report["changes"]));
+fn print(report: &ConfigDiff, status: u8) {
+    let (node, changes) = (plain(&report.node), &report.changes);
     let mut lines: Vec<String> = changes.iter().flat_map(change_lines).collect();
-    let list = |key: &str| {
-        let names: Vec<String> = items(&report[key]).iter().map(scalar).collect();
-        (!names.is_empty()).then(|| plain(&names.join(", ")))
-    };
-    lines.extend(list("restart").map(|keys| format!("! restart of '{node}' required: {keys}")));
-    let unknown = list("unknown_variables").filter(|_| status != REFUSED);
+    let list = |names: &[String]| (!names.is_empty()).then(|| plain(&names.join(", ")));
+    lines.extend(
+        list(&report.restart).map(|keys| format!("! restart of '{node}' required: {keys}")),
+    );
+    let unknown = Vec::from_iter(report.unknown_variables.clone());
+    let unknown = list(&unknown).filter(|_| status != REFUSED);
     lines.extend(unknown.map(|names| {
         format!(
             "! compared with stand-ins, because the node does not reveal these variables: {names}"
         )
     }));
-    let notes = items(&report["notes"]).iter();
-    lines.extend(notes.map(|note| format!("! {}", plain(&scalar(note)))));
+    lines.extend(report.notes.iter().map(|note| format!("! {}", plain(note))));
     let count = |kind: &str| {
-        let is_counted = |it: &&Value| it["section"] == "targets" && it["change"] == kind;
+        let is_counted = |it: &&Change| it.section == "targets" && it.change == kind;
         let count = changes.iter().filter(is_counted).count();
         format!("{} {kind}", thousands(count as u64))
     };
     let counts = ["added", "changed", "removed"].map(count).join(", ");
-    let unchanged = thousands(report["unchanged"].as_u64().unwrap_or_default());
+    let unchanged = thousands(report.unchanged as u64);
     if status == 0 {
         lines.push(format!("no differences; targets: {unchanged} unchanged"));
     } else if status != REFUSED || !changes.is_empty() {
@@ -94,24 +99,24 @@ fn print(report: &Value, status: u8) {
         out::print_line(lines.join("\n"));
     }
     if status == REFUSED {
-        let errors = items(&report["errors"]).iter();
+        let errors = report.errors.iter();
         errors.map(error_line).for_each(out::eprint_line);
         out::eprint_line(format!("roundsman: node '{node}' would refuse this config"));
     }
 }
 
-fn change_lines(change: &Value) -> Vec<String> {
-    let sign = match change["change"].as_str() {
-        Some("added") => '+',
-        Some("removed") => '-',
+fn change_lines(change: &Change) -> Vec<String> {
+    let sign = match &*change.change {
+        "added" => '+',
+        "removed" => '-',
         _ => '~',
     };
-    let subject = match (text(change, "section"), text(change, "name")) {
+    let subject = match (plain(&change.section), text(change.name.as_deref())) {
         (section, name) if section == "targets" => name,
         (section, name) if name.is_empty() => format!("{section}:"),
         (section, name) => format!("{section}: {name}"),
     };
-    let collision = match change["collision"].as_str() {
+    let collision = match change.collision.as_deref() {
         Some("overrides_api") => " (overrides the target that was created through the API)",
         Some("overrides_discovered") => " (overrides a discovered target)",
         Some(_) => " (the API or discovered target with this name applies again)",
@@ -121,9 +126,9 @@ fn change_lines(change: &Value) -> Vec<String> {
         Value::Null => "(not set)".to_owned(),
         value => cut(&plain(&scalar(value)), VALUE_MAX),
     };
-    let keys = items(&change["keys"]).iter().map(|key| {
-        let (name, old, new) = (text(key, "key"), value(&key["old"]), value(&key["new"]));
-        match key["old"] == key["new"] {
+    let keys = change.keys.iter().map(|key| {
+        let (name, old, new) = (plain(&key.key), value(&key.old), value(&key.new));
+        match key.old == key.new {
             true => format!("    {name}: {old} (hidden value changed)"),
             false => format!("    {name}: {old} -> {new}"),
         }

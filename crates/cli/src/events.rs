@@ -4,13 +4,14 @@ use std::io::BufRead;
 use std::thread;
 use std::time::Duration;
 
+use api::{EventTransition, Transition};
 use serde_json::{Value, json};
 
 use crate::arguments::Events;
 use crate::client::{Client, Lines, RequestError};
 use crate::failure::Failure;
 use crate::out;
-use crate::table::{prefixed, text};
+use crate::table::{plain, prefixed, text};
 
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 /// Maximum line length in bytes.
@@ -135,33 +136,21 @@ impl Received {
 
     /// The human-readable form.
     fn line(&self) -> String {
-        let document = self.document();
-        let nested = &document["transition"];
-        let part = |key: &str| match text(&document, key) {
-            empty if empty.is_empty() && nested.is_object() => text(nested, key),
-            found => found,
-        };
-        let target = match part("target") {
-            empty if empty.is_empty() => part("name"),
-            found => found,
-        };
-        if target.is_empty() {
-            let summary = match self.kind.as_str() {
-                "gap" => "some changes were missed".to_owned(),
-                kind => kind.to_owned(),
-            };
-            let detail = part("detail");
-            return format!("-- {summary} {detail}").trim_end().to_owned();
-        }
-        let error = part("error");
-        let reasons = match error.is_empty() {
-            true => vec![part("reason").replace('_', " "), part("detail")],
-            false => vec![error],
-        };
-        let why: Vec<String> = reasons.into_iter().filter(|why| !why.is_empty()).collect();
-        let why = prefixed(": ", &why.join(", "));
-        let (at, from, to) = (part("at"), part("from"), part("to"));
-        format!("{at}  {target}  {from} -> {to}{why}")
+        let event: EventTransition = serde_json::from_str(&self.content).unwrap_or_default();
+        let Transition {
+            at,
+            from,
+            to,
+            reason,
+            error,
+            ..
+        } = event.transition;
+        let why = error.unwrap_or_else(|| text(reason.as_deref()).replace('_', " "));
+        plain(&match (event.target.as_str(), self.kind.as_str()) {
+            ("", "gap") => "-- some changes were missed".to_owned(),
+            ("", kind) => format!("-- {kind}"),
+            (target, _) => format!("{at}  {target}  {from} -> {to}{}", prefixed(": ", &why)),
+        })
     }
 }
 
@@ -177,9 +166,9 @@ mod tests {
 
     #[test]
     fn each_event_is_one_line_and_comments_are_none() {
-        let stream = ": hello\n\nid: o-7\nevent: transition\ndata: {\"target\":\"web\",\"at\":\"T\",\ndata: \"from\":\"up\",\"to\":\"down\",\"reason\":\"timeout_connect\",\"detail\":\"x\"}\n\n";
+        let stream = ": hello\n\nid: o-7\nevent: transition\ndata: {\"target\":\"web\",\"at\":\"T\",\ndata: \"from\":\"up\",\"to\":\"down\",\"reason\":\"timeout_connect\"}\n\n";
         let (lines, last) = received(stream);
-        assert_eq!(lines, ["T  web  up -> down: timeout connect, x"]);
+        assert_eq!(lines, ["T  web  up -> down: timeout connect"]);
         assert_eq!(last.as_deref(), Some("o-7"));
     }
 

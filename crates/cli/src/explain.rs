@@ -2,50 +2,54 @@
 
 use std::time::Duration;
 
+use api::{Checks, Counters, Explanation, Last, Outcome, Status, Transition, Vote, Zone};
 use serde_json::Value;
 
 use crate::client::{Client, segment};
 use crate::failure::Failure;
 use crate::out;
-use crate::table::{ago, from_zone, items, millis, pad, plain, prefixed, rows, scalar, span, text};
+use crate::table::{ago, from_zone, millis, pad, plain, prefixed, rows, scalar, span, text};
 
 /// Prints the node's explanation for `target`.
 pub(crate) fn explain(node: &Client, target: &str, json: bool) -> Result<(), Failure> {
-    let document = node.get(&format!("/v1/targets/{}/explain", segment(target)))?;
+    let path = format!("/v1/targets/{}/explain", segment(target));
     if json {
-        out::json(&document);
-    } else {
-        details(&document).iter().for_each(out::print_line);
+        return node.print(&path);
+    }
+    for line in details(&node.get(&path)?) {
+        out::print_line(plain(&line));
     }
     Ok(())
 }
 
-fn details(document: &Value) -> Vec<String> {
-    let target = &document["target"];
-    let mut lines = headline(&text(target, "name"), target);
-    lines.extend(document["locations"].as_str().map(plain));
-    if target["state"] == "paused" {
-        lines.push(text(document, "why"));
+fn details(explanation: &Explanation) -> Vec<String> {
+    let Explanation { target, checks, .. } = explanation;
+    let mut lines = headline(&target.name, &target.status, target.inconclusive.as_deref());
+    lines.extend(explanation.locations.clone());
+    if *target.status.state == *"paused" {
+        lines.push(checks.why.clone());
     }
-    let quiet = text(&document["quiet"], "text");
-    if !quiet.is_empty() {
-        lines.push(format!("notifications suppressed: {quiet}"));
-    }
-    let warnings = document["warnings"].as_array().into_iter().flatten();
-    lines.extend(warnings.map(|warning| format!("warning: {}", text(warning, "text"))));
-    lines.extend(progress(document, target));
-    let (zones, mut definition) = (items(&target["zones"]), Vec::new());
+    let quiet = explanation.quiet.iter();
+    lines.extend(quiet.map(|it| format!("notifications suppressed: {}", it.text)));
+    let warnings = explanation.warnings.iter();
+    lines.extend(warnings.map(|it| format!("warning: {}", it.text)));
+    lines.extend(progress(
+        checks,
+        &target.status,
+        explanation.zones.is_some(),
+    ));
+    let (zones, mut definition) = (target.zones.as_deref().unwrap_or_default(), Vec::new());
     section(&mut lines, "zones", zone_table(zones));
-    results(&mut lines, document);
-    for checks in items(&document["zones"]) {
-        if let Some(zone) = zones.iter().find(|zone| zone["zone"] == checks["zone"]) {
-            let mut body = headline(&text(target, "name"), zone);
-            body.extend(progress(checks, zone));
-            results(&mut body, checks);
-            section(&mut lines, &from_zone(&text(zone, "zone")), body);
+    results(&mut lines, checks);
+    for of_zone in explanation.zones.iter().flatten() {
+        if let Some(zone) = zones.iter().find(|zone| zone.zone == of_zone.zone) {
+            let mut body = headline(&target.name, &zone.status, None);
+            body.extend(progress(&of_zone.checks, &zone.status, false));
+            results(&mut body, &of_zone.checks);
+            section(&mut lines, &from_zone(&zone.zone), body);
         }
     }
-    flatten("", &document["definition"], &mut definition);
+    flatten("", &explanation.definition, &mut definition);
     section(&mut lines, "definition", definition);
     lines
 }
@@ -64,21 +68,17 @@ fn section(lines: &mut Vec<String>, title: &str, body: Vec<String>) {
     }
 }
 
-fn zone_table(zones: &[Value]) -> Vec<String> {
-    let cells = |zone: &Value| {
+fn zone_table(zones: &[Zone]) -> Vec<String> {
+    let cells = |Zone { zone, status, .. }: &Zone| {
         let or_dash = |cell: Option<String>| cell.unwrap_or_else(|| "-".to_owned());
-        let stale = if zone["stale"] == true {
-            " (stale)"
-        } else {
-            ""
-        };
+        let stale = if status.stale { " (stale)" } else { "" };
         [
-            from_zone(&text(zone, "zone")),
-            text(zone, "state") + stale,
-            or_dash(zone["since"].as_str().and_then(ago).map(span)),
-            or_dash(zone["latency_ms"].as_f64().map(millis)),
-            or_dash(zone["owner"].as_str().map(plain)),
-            text(zone, "error"),
+            from_zone(zone),
+            format!("{}{stale}", status.state),
+            or_dash(ago(&status.since).map(span)),
+            or_dash(status.latency_ms.map(millis)),
+            or_dash(status.owner.clone()),
+            text(status.error.as_deref()),
         ]
     };
     let cells: Vec<[String; 6]> = zones.iter().map(cells).collect();
@@ -90,14 +90,12 @@ fn zone_table(zones: &[Value]) -> Vec<String> {
 }
 
 /// The counters and the schedule of a target or of one of its zones.
-fn progress(checks: &Value, status: &Value) -> Vec<String> {
-    let mut lines = counters(&checks["counters"], &status["state"]);
-    lines.extend(next(checks));
-    if checks["partial"] == true && status["reason"] != "no_live_node" {
-        let why = match text(checks, "missing") {
-            why if why.is_empty() => "the owner is unreachable".to_owned(),
-            why => why,
-        };
+fn progress(checks: &Checks, status: &Status, is_overall: bool) -> Vec<String> {
+    let mut lines = counters(&checks.counters, &status.state);
+    lines.extend(next(checks, is_overall));
+    if checks.provider.partial && status.reason.as_deref() != Some("no_live_node") {
+        let why = checks.provider.missing.as_deref();
+        let why = why.unwrap_or("the owner is unreachable");
         lines.push(format!(
             "{why}; showing only the data available from other nodes"
         ));
@@ -106,178 +104,143 @@ fn progress(checks: &Value, status: &Value) -> Vec<String> {
 }
 
 /// Appends the results and decisions of a target or of one of its zones.
-fn results(lines: &mut Vec<String>, checks: &Value) {
-    section(lines, "last check", last(&checks["last"]));
-    let mut each = |title, key: &str, line: fn(&Value) -> String| {
-        section(lines, title, items(&checks[key]).iter().map(line).collect());
-    };
-    each("recent checks", "recent", recent);
-    each("transitions", "transitions", transition);
-    each("votes", "votes", vote);
-    each("reported as unreachable", "accused", accused);
+fn results(lines: &mut Vec<String>, checks: &Checks) {
+    let accused = checks.accused.iter();
+    let accused = accused.map(|it| format!("{}  {}, reported by {}", it.at, it.member, it.by));
+    for (title, body) in [
+        ("last check", checks.last.iter().flat_map(last).collect()),
+        ("recent checks", checks.recent.iter().map(recent).collect()),
+        (
+            "transitions",
+            checks.transitions.iter().map(transition).collect(),
+        ),
+        ("votes", checks.votes.iter().map(vote).collect()),
+        ("reported as unreachable", accused.collect()),
+    ] {
+        section(lines, title, body);
+    }
+}
+
+/// A reason's code with spaces, or "" if there is none.
+fn words(reason: Option<&str>) -> String {
+    text(reason).replace('_', " ")
 }
 
 /// "shop is down since …, for 3m20s: status 503".
-fn headline(name: &str, target: &Value) -> Vec<String> {
-    let state = text(target, "state");
-    let mut line = format!("{name} is {state}");
-    if let Some(since) = target["since"].as_str() {
-        line += &format!(" since {}", plain(since));
-        line += &ago(since).map_or_else(String::new, |ago| format!(", for {}", span(ago)));
-    }
-    // Prefer the error message to the reason code.
-    let why = match text(target, "error") {
-        error if error.is_empty() => text(target, "reason").replace('_', " "),
-        error => error,
-    };
+fn headline(name: &str, status: &Status, inconclusive: Option<&str>) -> Vec<String> {
+    let mut line = format!("{name} is {}", status.state) + &prefixed(" since ", &status.since);
+    line.extend(ago(&status.since).map(|ago| format!(", for {}", span(ago))));
+    let why = status.error.clone();
+    let why = why.unwrap_or_else(|| words(status.reason.as_deref()));
     let mut lines = vec![line + &prefixed(": ", &why)];
-    let inconclusive = text(target, "doubt");
-    if !inconclusive.is_empty() {
-        lines.push(format!("the last check was inconclusive: {inconclusive}"));
-    }
-    if target["stale"] == Value::Bool(true) {
+    lines.extend(inconclusive.map(|it| format!("the last check was inconclusive: {it}")));
+    if status.stale {
         lines.push("stale: the next check result is overdue".to_owned());
     }
     lines
 }
 
 /// Progress towards each state that the target is not in.
-fn counters(counters: &Value, state: &Value) -> Vec<String> {
-    let number = |key: &str| counters[key].as_u64();
-    let mut lines = Vec::new();
-    if let (Some(failures), Some(fall)) = (number("failures"), number("fall")) {
-        let window = match number("of") {
-            Some(of) if of > fall => format!("within the last {of} checks"),
-            _ => "in a row".to_owned(),
-        };
-        if state != "down" {
-            lines.push(format!(
-                "{failures} of {fall} failures {window} needed to mark it as down"
-            ));
-        }
-    }
-    if let (Some(successes), Some(rise)) = (number("successes"), number("rise"))
-        && state != "up"
-    {
-        lines.push(format!(
-            "{successes} of {rise} successes in a row needed to mark it as up"
-        ));
-    }
-    lines
+fn counters(counters: &Counters, state: &str) -> Vec<String> {
+    let Counters { fall, of, rise, .. } = counters;
+    let window = match of > fall {
+        true => format!("within the last {of} checks"),
+        false => "in a row".to_owned(),
+    };
+    let failures = counters.failures.filter(|_| state != "down");
+    let failures =
+        failures.map(|n| format!("{n} of {fall} failures {window} needed to mark it as down"));
+    let successes = counters.successes.filter(|_| state != "up");
+    let successes =
+        successes.map(|n| format!("{n} of {rise} successes in a row needed to mark it as up"));
+    failures.into_iter().chain(successes).collect()
 }
 
-fn next(document: &Value) -> Vec<String> {
+fn next(checks: &Checks, is_overall: bool) -> Vec<String> {
     let mut lines = Vec::new();
-    let owner = text(document, "owner");
-    if !owner.is_empty() {
-        let others: Vec<String> = items(&document["order"])
-            .iter()
-            .filter_map(Value::as_str)
-            .map(plain)
-            .filter(|name| *name != owner)
-            .collect();
+    if let Some(owner) = &checks.owner {
+        let others = Vec::from_iter(checks.order.iter().filter(|it| *it != owner).cloned());
         let then = prefixed(", then ", &others.join(", "));
-        let verb = match document["zones"].is_array() {
-            true => "evaluated",
-            false => "checked",
-        };
+        let verb = if is_overall { "evaluated" } else { "checked" };
         lines.push(format!("{verb} by {owner}{then}"));
     }
-    let unable = items(&document["unable"]);
-    for name in unable.iter().filter_map(Value::as_str).map(plain) {
+    for name in &checks.unable {
         lines.push(format!(
             "not checked by {name}: that node cannot probe the target or was outvoted"
         ));
     }
-    if document["in_flight"] == Value::Bool(true) {
+    if checks.in_flight == Some(true) {
         lines.push("a check is in progress".to_owned());
-    } else if let Some(due) = document["next_due_in_ms"].as_f64() {
-        lines.push(format!("next check in {}", wait(due)));
+    } else if let Some(due) = checks.next_due_in_ms {
+        lines.push(format!(
+            "next check in {}",
+            wait(Duration::from_millis(due))
+        ));
     }
     lines
 }
 
 /// "850 ms", "3m20s".
-fn wait(ms: f64) -> String {
-    match Duration::try_from_secs_f64(ms.max(0.0) / 1_000.0) {
-        Ok(long) if long >= Duration::from_secs(10) => span(long),
-        _ => millis(ms.max(0.0)),
+fn wait(time: Duration) -> String {
+    match time >= Duration::from_secs(10) {
+        true => span(time),
+        false => millis(time.as_secs_f64() * 1_000.0),
     }
 }
 
-fn last(last: &Value) -> Vec<String> {
-    if !last.is_object() {
-        return Vec::new();
+fn last(last: &Last) -> Vec<String> {
+    let mut lines = vec![recent(&last.outcome)];
+    lines.extend(last.detail.clone().filter(|it| !it.is_empty()));
+    let api::Phases {
+        resolve,
+        connect,
+        tls,
+        processing,
+        transfer,
+    } = last.phases_ms;
+    let phases = health::Phase::ALL
+        .into_iter()
+        .zip([resolve, connect, tls, processing, transfer]);
+    for (phase, ms) in phases.filter(|(_, ms)| *ms > 0.0) {
+        lines.push(format!("{} {:>9}", pad(phase.name(), 11), millis(ms)));
     }
-    let mut lines = vec![recent(last)];
-    let detail = text(last, "detail");
-    if !detail.is_empty() {
-        lines.push(detail);
-    }
-    for phase in health::Phase::ALL.map(health::Phase::name) {
-        if let Some(ms) = last["phases_ms"][phase].as_f64().filter(|ms| *ms > 0.0) {
-            lines.push(format!("{} {:>9}", pad(phase, 11), millis(ms)));
-        }
-    }
-    for (key, title) in [
-        ("address", "address"),
-        ("http_status", "status"),
-        ("cert_expires", "certificate expires"),
-    ] {
-        let value = text(last, key);
-        if !value.is_empty() {
-            lines.push(format!("{title} {value}"));
-        }
-    }
-    if let tls @ Value::Object(_) = &last["tls_fallback"] {
-        let (version, cipher) = (text(tls, "version"), text(tls, "cipher"));
-        lines.push(format!("fallback OpenSSL, {version}, {cipher}"));
+    lines.extend(last.address.iter().map(|it| format!("address {it}")));
+    lines.extend(last.http_status.map(|it| format!("status {it}")));
+    lines.extend(
+        last.cert_expires
+            .iter()
+            .map(|it| format!("certificate expires {it}")),
+    );
+    if let Some(tls) = &last.tls_fallback {
+        lines.push(format!("fallback OpenSSL, {}, {}", tls.version, tls.cipher));
     }
     lines
 }
 
-fn recent(check: &Value) -> String {
-    let mut line = format!("{}  {}", text(check, "at"), text(check, "result"));
-    let reason = text(check, "reason").replace('_', " ");
-    line += &prefixed(": ", &reason);
-    if let Some(ms) = check["latency_ms"].as_f64() {
-        line += &format!("  {}", millis(ms));
-    }
-    line
+fn recent(check: &Outcome) -> String {
+    let (reason, latency) = (
+        prefixed(": ", &words(check.reason.as_deref())),
+        millis(check.latency_ms),
+    );
+    format!("{}  {}{reason}  {latency}", check.at, check.result)
 }
 
 /// "n1 failed", "n2 did not respond".
-fn vote(vote: &Value) -> String {
-    let result = match vote["passed"].as_bool() {
+fn vote(vote: &Vote) -> String {
+    let result = match vote.passed {
         Some(true) => "passed",
         Some(false) => "failed",
         None => "did not respond",
     };
-    format!("{} {result}", text(vote, "node"))
+    format!("{} {result}", vote.node)
 }
 
-/// "2026-01-02T03:04:05Z  n2, reported by n1".
-fn accused(report: &Value) -> String {
-    let part = |key| text(report, key);
+fn transition(it: &Transition) -> String {
+    let reason = prefixed("  ", &words(it.reason.as_deref()));
     format!(
-        "{}  {}, reported by {}",
-        part("at"),
-        part("member"),
-        part("by")
+        "#{}  {}  {} -> {}{reason}",
+        it.number, it.at, it.from, it.to
     )
-}
-
-fn transition(transition: &Value) -> String {
-    let part = |key| text(transition, key);
-    let reason = part("reason").replace('_', " ");
-    let line = format!(
-        "#{}  {}  {} -> {}  {reason}",
-        part("number"),
-        part("at"),
-        part("from"),
-        part("to")
-    );
-    line.trim_end().to_owned()
 }
 
 /// Formats a JSON value as `path: value` lines.

@@ -1,43 +1,38 @@
 //! `members`: lists the cluster's nodes as seen by one node.
 
-use serde_json::Value;
+use api::{Member, Members};
 
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::out;
-use crate::table::{rows, text};
+use crate::table::{plain, rows};
 
 pub(crate) fn members(node: &Client, json: bool) -> Result<(), Failure> {
-    let document = node.get("/v1/members")?;
     if json {
-        out::json(&document);
-        return Ok(());
+        return node.print("/v1/members");
     }
-    let items = document["items"].as_array().map_or(&[][..], Vec::as_slice);
+    let members: Members = node.get("/v1/members")?;
+    let items = &members.items;
     let cells: Vec<[String; 9]> = items.iter().map(row).collect();
-    let differs = |member: &&Value| member["file_in_effect"] == false && member["state"] == "alive";
-    let differing: Vec<String> = items
-        .iter()
-        .filter(differs)
-        .map(|m| text(m, "name"))
-        .collect();
+    let differs = |it: &&Member| it.file_in_effect == Some(false) && it.state == "alive";
+    let differing = Vec::from_iter(items.iter().filter(differs).map(|it| plain(&it.name)));
     let headings = [
         "NAME", "STATE", "ADDRESS", "ZONE", "WEIGHT", "OWNED", "VERSION", "LINK", "RTT",
     ];
     for line in rows(headings, &cells, out::columns()) {
         out::print_line(line);
     }
-    let in_zones = items.iter().filter(|m| m["zone_checks"].as_u64() > Some(0));
-    let counts = in_zones.map(|m| format!("{} on {}", text(m, "zone_checks"), text(m, "name")));
+    let in_zones = items.iter().filter(|m| m.zone_checks > 0);
+    let counts = in_zones.map(|m| format!("{} on {}", m.zone_checks, plain(&m.name)));
     let counts = counts.collect::<Vec<_>>().join(", ");
     if !counts.is_empty() {
         out::print_line(format!("per-zone checks, in addition to OWNED: {counts}"));
     }
-    if document["joined"] == false {
+    if members.joined == Some(false) {
         out::print_line("this node has not joined its cluster and runs alone");
     }
-    for failure in document["join_failures"].as_array().into_iter().flatten() {
-        out::print_line(format!("cannot join {}", text(failure, "message")));
+    for failure in &members.join_failures {
+        out::print_line(format!("cannot join {}", plain(&failure.message)));
     }
     if !differing.is_empty() {
         out::print_line(format!(
@@ -49,17 +44,23 @@ pub(crate) fn members(node: &Client, json: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-fn row(member: &Value) -> [String; 9] {
-    let link = &member["link"];
-    let keys = [
-        "name", "state", "address", "zone", "weight", "owned", "version", "link", "rtt",
+fn row(member: &Member) -> [String; 9] {
+    let link = member.link.clone().unwrap_or_default();
+    let cells = [
+        &member.name,
+        &member.state,
+        &member.address,
+        &member.zone,
+        &member.weight.to_string(),
+        &member.owned.to_string(),
+        &member.version,
+        &link
+            .via
+            .map_or(link.transport, |via| format!("relay via {via}")),
+        &link
+            .rtt_ms
+            .map(|ms| format!("{ms:.1}ms"))
+            .unwrap_or_default(),
     ];
-    keys.map(
-        |key| match (key, link["via"].is_string(), link["rtt_ms"].as_f64()) {
-            ("link", true, _) => format!("relay via {}", text(link, "via")),
-            ("link", false, _) => text(link, "transport"),
-            ("rtt", _, Some(rtt_ms)) => format!("{rtt_ms:.1}ms"),
-            _ => text(member, key),
-        },
-    )
+    cells.map(|cell| plain(cell))
 }

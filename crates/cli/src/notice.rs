@@ -1,14 +1,14 @@
 //! `notice`: post, update, list and delete the incident notices of the public page.
 
+use api::{Notice, NoticeDraft, Notices};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use health::notice::Progress;
-use serde_json::json;
 
 use crate::client::{Client, segment};
 use crate::failure::Failure;
 use crate::out;
-use crate::table::{items, plain, text};
+use crate::table::plain;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NoticeCommand {
@@ -59,26 +59,28 @@ pub(crate) struct Content {
 
 pub(crate) fn notice(node: &Client, command: &NoticeCommand) -> Result<(), Failure> {
     let post = |path: &str, title: Option<&String>, update: &Content| {
-        let services = (!update.service.is_empty()).then_some(&update.service);
-        let body = json!({
-            "title": title, "text": update.text, "state": update.state, "services": services,
-        });
-        node.post_json(path, &body)
+        let body = NoticeDraft {
+            title: title.cloned(),
+            text: update.text.clone(),
+            state: update.state.as_ref().map(Into::into),
+            services: (!update.service.is_empty()).then(|| update.service.clone()),
+        };
+        node.post_json::<Notice>(path, &body)
     };
     match command {
         NoticeCommand::Post { title, update } => {
-            out::print_line(text(&post("/v1/notices", Some(title), update)?, "id"));
+            out::print_line(plain(&post("/v1/notices", Some(title), update)?.id));
         }
         NoticeCommand::Update { id, title, update } => {
             let path = format!("/v1/notices/{}/updates", segment(id));
-            let state = text(&post(&path, title.as_ref(), update)?, "state");
+            let state = plain(&post(&path, title.as_ref(), update)?.state);
             out::print_line(format!("updated notice {} ({state})", plain(id)));
         }
-        NoticeCommand::List { json: true } => out::json(&node.get("/v1/notices")?),
+        NoticeCommand::List { json: true } => node.print("/v1/notices")?,
         NoticeCommand::List { json: false } => {
-            for notice in items(&node.get("/v1/notices")?["items"]) {
-                let fields = ["id", "state", "updated_at", "title"].map(|key| text(notice, key));
-                out::print_line(fields.join("  "));
+            for it in node.get::<Notices>("/v1/notices")?.items {
+                let fields: [&str; 4] = [&it.id, &it.state, &it.updated_at, &it.title];
+                out::print_line(plain(&fields.join("  ")));
             }
         }
         NoticeCommand::Delete { id } => {

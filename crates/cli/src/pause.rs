@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use api::{PauseRequest, PauseResult, Pauses};
 use clap::Args;
-use serde_json::{Value, json};
 
 use crate::arguments::pair;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::out;
-use crate::table::{items, plain, prefixed, scalar, text};
+use crate::table::{plain, prefixed, text};
 
 /// The targets to pause or resume.
 #[derive(Debug, Args)]
@@ -44,23 +44,28 @@ pub(crate) struct Pause {
 }
 
 impl Selection {
-    fn to_json(&self) -> Result<Value, Failure> {
+    fn request(&self) -> Result<api::Selection, Failure> {
         let labels = BTreeMap::from_iter(self.label.iter().cloned());
         if labels.len() < self.label.len() {
             let message = "a target must match every --label, so each key may appear only once";
             return Err(Failure::Input(message.to_owned()));
         }
-        Ok(json!({ "targets": self.target, "labels": labels }))
+        let targets = self.target.iter().cloned().collect();
+        Ok(api::Selection { targets, labels })
     }
 }
 
 pub(crate) fn pause(node: &Client, pause: &Pause) -> Result<(), Failure> {
-    let mut body = pause.selection.to_json()?;
-    body["duration"] = json!(pause.span.map(|span| format!("{}s", span.as_secs())));
-    body["by"] = json!(pause.by.clone().or_else(|| std::env::var("USER").ok()));
-    body["comment"] = json!(pause.why);
-    let response = node.post_json("/v1/pauses", &body)?;
-    let until = response["until"].as_str();
+    let api::Selection { targets, labels } = pause.selection.request()?;
+    let body = PauseRequest {
+        targets,
+        labels,
+        duration: pause.span.map(|span| format!("{}s", span.as_secs())),
+        by: pause.by.clone().or_else(|| std::env::var("USER").ok()),
+        comment: pause.why.clone(),
+    };
+    let response: PauseResult = node.post_json("/v1/pauses", &body)?;
+    let until = response.until.iter().flatten().next().map(|it| &**it);
     out::print_line(format!(
         "paused {} until {}",
         count(&response),
@@ -70,8 +75,8 @@ pub(crate) fn pause(node: &Client, pause: &Pause) -> Result<(), Failure> {
 }
 
 pub(crate) fn resume(node: &Client, selection: &Selection) -> Result<(), Failure> {
-    let response = node.post_json("/v1/resume", &selection.to_json()?)?;
-    let remaining = Vec::from_iter(items(&response["still_paused"]).iter().map(scalar));
+    let response: PauseResult = node.post_json("/v1/resume", &selection.request()?)?;
+    let remaining = response.still_paused.as_deref().unwrap_or_default();
     if !remaining.is_empty() {
         let message = format!("not all targets were resumed: {}", remaining.join("; "));
         return Err(Failure::Other(plain(&message)));
@@ -81,31 +86,28 @@ pub(crate) fn resume(node: &Client, selection: &Selection) -> Result<(), Failure
 }
 
 pub(crate) fn list(node: &Client, json: bool) -> Result<(), Failure> {
-    let pauses = node.get("/v1/pauses")?;
     if json {
-        out::json(&pauses);
-        return Ok(());
+        return node.print("/v1/pauses");
     }
-    for pause in items(&pauses["items"]) {
-        let labels = pause["labels"].as_object().into_iter().flatten();
-        let labels = labels.map(|(key, value)| format!("{key}={}", scalar(value)));
-        let except = Vec::from_iter(items(&pause["except"]).iter().map(scalar));
-        out::print_line(format!(
+    for pause in node.get::<Pauses>("/v1/pauses")?.items {
+        let labels = pause.labels.iter().flatten();
+        let labels = labels.map(|(key, value)| format!("{key}={value}"));
+        out::print_line(plain(&format!(
             "{}{}{}  since {}{}{}{}",
-            text(pause, "target"),
-            plain(&Vec::from_iter(labels).join(" ")),
-            prefixed(" except ", &plain(&except.join(", "))),
-            text(pause, "since"),
-            prefixed("  until ", &text(pause, "until")),
-            prefixed("  by ", &text(pause, "by")),
-            prefixed(": ", &text(pause, "comment")),
-        ));
+            text(pause.target.as_deref()),
+            Vec::from_iter(labels).join(" "),
+            prefixed(" except ", &pause.except.join(", ")),
+            pause.since,
+            prefixed("  until ", &text(pause.until.as_deref())),
+            prefixed("  by ", &pause.by),
+            prefixed(": ", &pause.comment),
+        )));
     }
     Ok(())
 }
 
-fn count(response: &Value) -> String {
-    match response["targets"].as_u64().unwrap_or_default() {
+fn count(response: &PauseResult) -> String {
+    match response.targets {
         1 => "1 target".to_owned(),
         many => format!("{many} targets"),
     }

@@ -1,14 +1,15 @@
 //! `silence`, `ack` and `alert`: control notifications.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
-use serde_json::{Value, json};
+use api::{Acknowledgement, Alerts, Matcher, PostedSilence, SilenceId};
 
 use crate::arguments::{Ack, AlertCommand, Silence, SilenceCommand};
 use crate::client::{Client, segment};
 use crate::failure::Failure;
 use crate::out;
-use crate::table::{items, plain, prefixed, text};
+use crate::table::{plain, prefixed};
 
 /// Creates, lists or ends silences.
 pub(crate) fn silence(node: &Client, silence: &Silence) -> Result<(), Failure> {
@@ -21,37 +22,42 @@ pub(crate) fn silence(node: &Client, silence: &Silence) -> Result<(), Failure> {
         }
         None => {}
     }
-    let labels = silence.label.iter().map(|(key, value)| matcher(key, value));
+    let labels = silence
+        .label
+        .iter()
+        .map(|(key, value)| Matcher::equal(key, value));
     let target = match &silence.target[..] {
         [] => None,
-        [only] => Some(matcher("target", only)),
+        [only] => Some(Matcher::equal("target", only)),
         several => {
             let any = several.iter().map(|name| escaped(name)).collect::<Vec<_>>();
-            let mut matcher = matcher("target", &any.join("|"));
-            matcher["isRegex"] = true.into();
-            Some(matcher)
+            Some(Matcher {
+                is_regex: true,
+                ..Matcher::equal("target", &any.join("|"))
+            })
         }
     };
-    let matchers: Vec<Value> = target.into_iter().chain(labels).collect();
+    let matchers: Vec<Matcher> = target.into_iter().chain(labels).collect();
     let (Some(span), false) = (silence.span, matchers.is_empty()) else {
         let message = "a silence requires a target or --label, and a duration; for example: \
                  roundsman silence TARGET --for 2h --why TEXT";
         return Err(Failure::Input(message.to_owned()));
     };
     let from = silence.from.unwrap_or_else(SystemTime::now);
-    let body = json!({
-        "matchers": matchers,
-        "startsAt": time(from),
-        "endsAt": time(from + span),
-        "createdBy": silence.by.clone().unwrap_or_else(current_user),
-        "comment": silence.why.clone().unwrap_or_default(),
-    });
-    let response = node.post_json("/api/v2/silences", &body)?;
-    let id = text(&response, "silenceID");
+    let body = PostedSilence {
+        id: None,
+        matchers,
+        starts_at: time(from).into(),
+        ends_at: time(from + span).into(),
+        created_by: silence.by.clone().unwrap_or_else(current_user),
+        comment: silence.why.clone().unwrap_or_default(),
+    };
+    let response: SilenceId = node.post_json("/api/v2/silences", &body)?;
+    let id = plain(&response.id);
     let until = time(from + span);
     let since = silence.from.map(|from| format!(" from {}", time(from)));
     let since = since.unwrap_or_default();
-    let of = match response["targets"].as_u64() {
+    let of = match response.targets {
         Some(0) => " (no target currently matches; check the spelling)".to_owned(),
         Some(many) if many > 1 => format!(" for {many} targets"),
         _ => String::new(),
@@ -75,10 +81,6 @@ fn escaped(text: &str) -> String {
     pattern
 }
 
-fn matcher(name: &str, value: &str) -> Value {
-    json!({ "name": name, "value": value, "isRegex": false, "isEqual": true })
-}
-
 fn time(at: SystemTime) -> String {
     humantime::format_rfc3339_seconds(at).to_string()
 }
@@ -89,56 +91,51 @@ fn current_user() -> String {
 }
 
 fn list(node: &Client, json: bool) -> Result<(), Failure> {
-    let board = node.get("/v1/alerts")?;
     if json {
-        out::json(&board);
-        return Ok(());
+        return node.print("/v1/alerts");
     }
-    for silence in items(&board["silences"]) {
-        let state = text(&silence["status"], "state");
-        if state == "expired" {
-            continue;
-        }
-        let of = items(&silence["matchers"]).iter().map(|m| {
-            let sign = match (m["isEqual"] == true, m["isRegex"] == true) {
+    let alerts: Alerts = node.get("/v1/alerts")?;
+    for silence in alerts
+        .silences
+        .0
+        .iter()
+        .filter(|it| it.status.state != "expired")
+    {
+        let of = silence.matchers.iter().map(|m| {
+            let sign = match (m.is_equal, m.is_regex) {
                 (true, false) => "=",
                 (true, true) => "=~",
                 (false, false) => "!=",
                 (false, true) => "!~",
             };
-            format!("{}{sign}{}", text(m, "name"), text(m, "value"))
+            format!("{}{sign}{}", m.name, m.value)
         });
-        let why = prefixed(": ", &text(silence, "comment"));
-        out::print_line(format!(
-            "{}  {state}  {}  until {}  by {}{why}",
-            text(silence, "id"),
+        out::print_line(plain(&format!(
+            "{}  {}  {}  until {}  by {}{}",
+            silence.id,
+            silence.status.state,
             of.collect::<Vec<_>>().join(" "),
-            text(silence, "endsAt"),
-            text(silence, "createdBy"),
-        ));
+            silence.ends_at,
+            silence.created_by,
+            prefixed(": ", &silence.comment),
+        )));
     }
-    let mut named = Vec::new();
-    for window in items(&board["windows"]) {
-        let part = |key| text(window, key);
-        // Show only the current or next occurrence of each window; `validate` shows more.
-        if named.contains(&part("id")) {
-            continue;
-        }
-        named.push(part("id"));
-        out::print_line(format!(
-            "{}  window  {} to {}",
-            part("id"),
-            part("from"),
-            part("until")
-        ));
+    let mut named = BTreeSet::new();
+    // Show only the current or next occurrence of each window; `validate` shows more.
+    for window in alerts.windows.iter().filter(|it| named.insert(&it.id)) {
+        let until = window.until.as_deref().unwrap_or_default();
+        let line = format!("{}  window  {} to {until}", window.id, window.from);
+        out::print_line(plain(&line));
     }
     Ok(())
 }
 
 pub(crate) fn ack(node: &Client, ack: &Ack) -> Result<(), Failure> {
-    let by = ack.by.clone().unwrap_or_else(current_user);
-    let body = json!({ "by": by, "why": ack.why.clone().unwrap_or_default() });
-    node.post_json(&format!("/v1/targets/{}/ack", segment(&ack.target)), &body)?;
+    let body = Acknowledgement {
+        by: ack.by.clone().unwrap_or_else(current_user),
+        why: ack.why.clone().unwrap_or_default(),
+    };
+    node.post_json::<SilenceId>(&format!("/v1/targets/{}/ack", segment(&ack.target)), &body)?;
     let name = plain(&ack.target);
     out::print_line(format!(
         "acknowledged {name}: no further notifications will be sent until it recovers"

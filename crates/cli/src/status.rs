@@ -29,7 +29,8 @@ struct Listing<T> {
     next: Option<String>,
 }
 
-/// The fields of a target that the table and the exit status need.
+/// The fields of [`api::Target`] that the table and the exit status need. A million targets with all
+/// fields would take a gigabyte.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Target {
@@ -43,7 +44,7 @@ struct Target {
     latency_ms: Option<f64>,
     error: Option<String>,
     doubt: Option<String>,
-    quiet: Value,
+    quiet: Option<Box<api::Suppression>>,
     /// With `each`, the target from each zone. These have a `zone` instead of a `name`.
     zones: Vec<Self>,
     zone: Option<String>,
@@ -121,7 +122,7 @@ fn selectors(status: &Status) -> Vec<(&str, &str)> {
 fn selects_nothing(node: &Client, status: &Status) -> Result<bool, Failure> {
     let mut pairs = selectors(status);
     pairs.push(("limit", "1"));
-    let page: Listing<IgnoredAny> = node.get_as(&format!("/v1/targets{}", query(&pairs)))?;
+    let page: Listing<IgnoredAny> = node.get(&format!("/v1/targets{}", query(&pairs)))?;
     Ok(page.items.is_empty())
 }
 
@@ -134,7 +135,7 @@ fn fetch<T: DeserializeOwned>(node: &Client, status: &Status) -> Result<Listing<
     let get = |cursor: Option<&str>| {
         let mut pairs = pairs.clone();
         pairs.extend(cursor.map(|cursor| ("cursor", cursor)));
-        node.get_as::<Listing<T>>(&format!("/v1/targets{}", query(&pairs)))
+        node.get::<Listing<T>>(&format!("/v1/targets{}", query(&pairs)))
     };
     let mut listing = get(None)?;
     while listing.next.is_some() {
@@ -226,7 +227,7 @@ impl Row {
                 format!("{age}; {error}")
             };
         }
-        let quiet = match target.quiet["kind"].as_str() {
+        let quiet = match target.quiet.as_ref().map(|it| &*it.kind) {
             None => "",
             Some("window") => "in maintenance",
             Some("acknowledgement") => "acknowledged",

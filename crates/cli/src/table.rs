@@ -101,17 +101,9 @@ pub(crate) fn from_zone(zone: &str) -> String {
     }
 }
 
-/// The sanitized text at `key`, or "" if the key is missing.
-pub(crate) fn text(document: &Value, key: &str) -> String {
-    match &document[key] {
-        Value::Null => String::new(),
-        other => plain(&scalar(other)),
-    }
-}
-
-/// The elements of an array; empty for any other value.
-pub(crate) fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
+/// The sanitized text, or "" if there is none.
+pub(crate) fn text(text: Option<&str>) -> String {
+    plain(text.unwrap_or_default())
 }
 
 /// A string without its quotes, or any other value as JSON.

@@ -3,19 +3,20 @@
 use std::time::Duration;
 
 use agent::storage::history::format_percent;
+use api::UptimeList;
 use serde_json::{Value, json};
 
 use crate::arguments::Uptime;
 use crate::client::{Client, query, segment};
 use crate::failure::Failure;
 use crate::out;
-use crate::table::{from_zone, items, millis, rows, span, text};
+use crate::table::{from_zone, millis, plain, rows, span};
 
 /// Number of targets per request.
 const PAGE: &str = "400";
 
 pub(crate) fn uptime(node: &Client, arguments: &Uptime) -> Result<(), Failure> {
-    let mut items = match arguments.targets.is_empty() {
+    let items = match arguments.targets.is_empty() {
         true => all(node, arguments)?,
         false => named(node, arguments)?,
     };
@@ -23,7 +24,8 @@ pub(crate) fn uptime(node: &Client, arguments: &Uptime) -> Result<(), Failure> {
         out::json(&json!({ "items": items }));
         return Ok(());
     }
-    let percent = |item: &Value| item["uptime_percent"].as_f64().unwrap_or(f64::INFINITY);
+    let mut items: Vec<api::Uptime> = node.decode(&items.into())?;
+    let percent = |item: &api::Uptime| item.figures.uptime_percent.unwrap_or(f64::INFINITY);
     items.sort_by(|a, b| percent(a).total_cmp(&percent(b)));
     let cells: Vec<[String; 8]> = items.iter().flat_map(with_zones).map(line).collect();
     let headings = [
@@ -35,8 +37,8 @@ pub(crate) fn uptime(node: &Client, arguments: &Uptime) -> Result<(), Failure> {
     Ok(())
 }
 
-fn with_zones(item: &Value) -> impl Iterator<Item = &Value> {
-    std::iter::once(item).chain(items(&item["zones"]))
+fn with_zones(item: &api::Uptime) -> impl Iterator<Item = &api::Uptime> {
+    std::iter::once(item).chain(item.zones.iter().flatten())
 }
 
 fn named(node: &Client, arguments: &Uptime) -> Result<Vec<Value>, Failure> {
@@ -60,50 +62,40 @@ fn all(node: &Client, arguments: &Uptime) -> Result<Vec<Value>, Failure> {
     loop {
         let mut parameters = pairs.clone();
         parameters.extend(cursor.as_deref().map(|cursor| ("cursor", cursor)));
-        let mut page = node.get(&format!("/v1/uptime{}", query(&parameters)))?;
-        if page["silent"][0].is_string() && !is_partial {
+        let page: UptimeList<Value> = node.get(&format!("/v1/uptime{}", query(&parameters)))?;
+        if !page.silent.is_empty() && !is_partial {
             is_partial = true;
-            let silent = page["silent"].as_array().into_iter().flatten();
-            let silent: Vec<&str> = silent.filter_map(Value::as_str).collect();
-            let silent = silent.join(", ");
+            let silent = plain(&page.silent.join(", "));
             out::eprint_line(format!(
                 "{silent} did not respond in time; rows marked partial may lack data"
             ));
         }
-        if let Value::Array(more) = page["items"].take() {
-            items.extend(more);
-        }
-        let next = page["next"].as_str().map(str::to_owned);
-        if next.is_none() || next == cursor {
+        items.extend(page.items);
+        if page.next.is_none() || page.next == cursor {
             return Ok(items);
         }
-        cursor = next;
+        cursor = page.next;
     }
 }
 
-fn line(item: &Value) -> [String; 8] {
-    let nothing = || "-".to_owned();
-    let long = |ms: &Value| Duration::from_millis(ms.as_u64().unwrap_or(0));
-    let latency = &item["latency_ms"];
-    let time = |key: &str| latency[key].as_f64().map_or_else(nothing, millis);
-    let percent = item["uptime_percent"].as_f64();
-    let mark = if item["partial"] == true {
-        " (partial)"
-    } else {
-        ""
-    };
-    let apdex = item["apdex"].as_f64();
+fn line(item: &api::Uptime) -> [String; 8] {
+    let (figures, nothing) = (&item.figures, || "-".to_owned());
+    let time = |ms: Option<f64>| ms.map_or_else(nothing, millis);
+    let mark = if item.partial { " (partial)" } else { "" };
     [
-        match item["zone"].as_str() {
+        match &item.zone {
             Some(zone) => format!("  {}", from_zone(zone)),
-            None => text(item, "target"),
+            None => plain(&item.target),
         },
-        percent.map_or_else(nothing, format_percent) + mark,
-        span(long(&item["down_ms"])),
-        span(long(&item["up_ms"]) + long(&item["down_ms"])),
-        time("p50"),
-        time("p95"),
-        time("p99"),
-        apdex.map_or_else(nothing, |apdex| format!("{apdex:.2}")),
+        figures.uptime_percent.map_or_else(nothing, format_percent) + mark,
+        span(Duration::from_millis(figures.down_ms)),
+        span(Duration::from_millis(
+            figures.up_ms.saturating_add(figures.down_ms),
+        )),
+        time(figures.latency_ms.p50),
+        time(figures.latency_ms.p95),
+        time(figures.latency_ms.p99),
+        item.apdex
+            .map_or_else(nothing, |apdex| format!("{apdex:.2}")),
     ]
 }

@@ -4,27 +4,16 @@ mod secrets;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use api::KeyChange;
 use model::Definition;
 use model::redact::{self, HIDDEN};
 use model::section::Item;
 use probes::target::target_to_json;
-use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::shared::{STATUS_PAGE, Tree};
 use crate::status_page::StatusPage;
 use crate::{Config, Outline};
-
-/// A key with a different value.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct KeyChange {
-    /// The path of the key, such as `http.expect.status`.
-    pub key: String,
-    /// The current value; null if the key is not set.
-    pub old: Value,
-    /// The new value. It equals `old` if only a hidden part differs.
-    pub new: Value,
-}
 
 /// Values by the paths of their keys.
 type Leaves = BTreeMap<String, Value>;

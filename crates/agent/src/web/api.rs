@@ -1,7 +1,7 @@
 //! The HTTP API: JSON resources, Prometheus metrics and server-sent events.
 //!
 //! Reads use the node's published state. Writes and `explain` go through the driver's queue. Start
-//! reading at `routes`. `openapi.json` describes every route, and `tests/web` checks it.
+//! reading at `routes.rs`. The `api` crate defines the requests and responses.
 
 pub(crate) mod access;
 pub(crate) mod alerts;
@@ -24,6 +24,7 @@ mod problem;
 pub(crate) mod published;
 mod push;
 mod query;
+mod routes;
 pub(crate) mod session;
 pub(crate) mod silences;
 mod target;
@@ -35,7 +36,8 @@ pub(crate) mod zones;
 
 use std::sync::Arc;
 
-use axum::routing::{MethodRouter, get, post};
+use base::Wall;
+use config_reader::text::rfc3339;
 use health::Overview;
 use tokio::sync::Semaphore;
 
@@ -50,12 +52,11 @@ pub(crate) use filter::Filter;
 pub(crate) use overview::Freshness;
 pub(crate) use problem::{ErrorText, Problem};
 pub(crate) use query::Query;
+pub(super) use routes::routes;
+pub use routes::{OPENAPI, paths};
 pub(crate) use target::order;
 
-/// The description of the API, OpenAPI 3.1.
-pub const OPENAPI: &str = include_str!("api/openapi.json");
-
-type JsonResult = Result<axum::Json<serde_json::Value>, Problem>;
+type JsonResult<T> = Result<axum::Json<T>, Problem>;
 
 #[derive(Debug)]
 pub(crate) struct AppState {
@@ -90,57 +91,17 @@ impl AppState {
     }
 }
 
-/// Every route of the API by its path, as `openapi.json` names it.
-pub(crate) fn routes() -> Vec<(&'static str, MethodRouter<Arc<AppState>>)> {
-    vec![
-        ("/v1/targets", get(targets::list)),
-        (
-            "/v1/targets/{name}",
-            get(targets::one).put(writes::put).delete(writes::delete),
-        ),
-        ("/v1/targets/{name}/history", get(detail::history)),
-        ("/v1/targets/{name}/explain", get(detail::explain)),
-        ("/v1/push/{name}", get(push::push).post(push::push)),
-        ("/v1/targets/{name}/uptime", get(uptime::one)),
-        ("/v1/targets/{name}/badge.svg", get(badge::badge)),
-        ("/v1/pauses", get(pauses::list).post(pauses::post)),
-        ("/v1/resume", post(pauses::end)),
-        ("/v1/uptime", get(uptime::list)),
-        ("/v1/summary", get(node::summary)),
-        ("/v1/config", get(node::config)),
-        ("/v1/config/diff", post(diff::diff)),
-        ("/v1/members", get(node::members)),
-        ("/v1/members/{name}/forget", post(writes::forget)),
-        ("/v1/drain", post(writes::drain)),
-        ("/v1/leave", post(writes::leave)),
-        ("/v1/events", get(events::stream)),
-        ("/v1/backup", get(backup::backup)),
-        ("/v1/alerts", get(alerts::board)),
-        ("/v1/alerts/{name}/test", post(alerts::test)),
-        ("/v1/targets/{name}/ack", post(alerts::acknowledge)),
-        ("/v1/notices", get(notices::list).post(notices::create)),
-        (
-            "/v1/notices/{name}",
-            get(notices::one).delete(notices::delete),
-        ),
-        ("/v1/notices/{name}/updates", post(notices::update)),
-        ("/api/v2/silences", get(silences::list).post(silences::put)),
-        (
-            "/api/v2/silence/{name}",
-            get(silences::one).delete(silences::end),
-        ),
-        ("/-/reload", post(writes::reload)),
-        ("/-/healthy", get(probe::healthy)),
-        ("/metrics", get(metrics::exposition)),
-        ("/healthz", get(liveness::healthz)),
-        ("/readyz", get(liveness::readyz)),
-        ("/probe", get(probe::probe).post(probe::probe)),
-        ("/openapi.json", get(node::openapi)),
-    ]
+fn time(at: Wall) -> api::Time {
+    rfc3339(at).into()
 }
 
-/// The paths of the API, excluding the UI.
-#[must_use]
-pub fn paths() -> Vec<&'static str> {
-    routes().into_iter().map(|(path, _)| path).collect()
+fn strings<'a>(names: impl IntoIterator<Item = &'a Arc<str>>) -> Vec<String> {
+    names.into_iter().map(ToString::to_string).collect()
+}
+
+fn labels(pairs: &[(Arc<str>, Arc<str>)]) -> api::Labels {
+    let pairs = pairs.iter();
+    pairs
+        .map(|(key, value)| (key.to_string(), value.to_string()))
+        .collect()
 }

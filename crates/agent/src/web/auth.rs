@@ -1,9 +1,7 @@
-//! The middleware that authorizes every request. [`roles`] lists the role of each route.
+//! The middleware that authorizes every request. The tables of routes give their roles.
 //!
 //! A bearer token is valid everywhere. A browser attaches Basic credentials and cookies by itself,
 //! so the former authorize only reads, and the latter only reads and the web UI's own forms.
-
-mod roles;
 
 use std::sync::Arc;
 
@@ -21,11 +19,11 @@ use super::ui::{self, Form, Viewer};
 use super::{accepts_html, loading};
 use crate::handle::{NodeHandle, Settings};
 
-/// The route that a request has matched.
+/// The route that a request has matched, with the role that it requires.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Route {
-    Api(&'static str),
-    Page(&'static str),
+    Api(&'static str, Option<Role>),
+    Page(Option<Role>),
     /// An unknown path or method.
     Unknown,
 }
@@ -40,8 +38,8 @@ pub(super) async fn admit(
     let accepts_session = match route {
         Route::Page(_) => true,
         // Any link could start a probe.
-        Route::Api("/probe") => false,
-        Route::Api(path) => is_read && roles::required(&Method::GET, path) <= Some(Role::Read),
+        Route::Api("/probe", _) => false,
+        Route::Api(_, role) => is_read && role <= Some(Role::Read),
         Route::Unknown => is_read,
     };
     let mut caller = Caller::of(&settings, request.headers());
@@ -49,7 +47,7 @@ pub(super) async fn admit(
         caller = caller.with(app.sessions.find(&app.handle, request.headers()));
     }
     let viewer = Viewer { app, caller };
-    let is_page = accepts_html(&request) && !matches!(route, Route::Api(_));
+    let is_page = accepts_html(&request) && !matches!(route, Route::Api(..));
     let role = required(&viewer.app.handle, route, &request);
     if let Some(role) = role.filter(|role| !viewer.may(*role)) {
         let problem = refusal(&settings, &viewer.caller, role, request.headers());
@@ -69,11 +67,11 @@ pub(super) async fn admit(
 }
 
 fn required(handle: &NodeHandle, route: Route, request: &Request) -> Option<Role> {
-    let (Route::Api(path) | Route::Page(path)) = route else {
+    let (Route::Api(_, role) | Route::Page(role)) = route else {
         return Some(Role::Read);
     };
     let is_open = is_public_file(handle, request.uri().path());
-    roles::required(request.method(), path).filter(|role| *role > Role::Read || !is_open)
+    role.filter(|role| *role > Role::Read || !is_open)
 }
 
 /// Whether `path` is an asset or the badge of a public target.

@@ -27,17 +27,16 @@ mod viewer;
 mod wall;
 mod warnings;
 
-use std::sync::Arc;
-
 use axum::Extension;
 use axum::body::Body;
+use axum::handler::Handler as _;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodRouter, get, post};
 use maud::{Markup, html};
 
 use crate::handle::NodeHandle;
-use crate::web::api::{AppState, Problem};
+use crate::web::api::Problem;
+use crate::web::route::{Route, routes};
 
 pub(crate) use assets::is_asset;
 pub(crate) use form::Form;
@@ -49,40 +48,35 @@ const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; \
     img-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'self'; \
     frame-ancestors 'none'";
 
-pub(crate) fn routes() -> Vec<(&'static str, MethodRouter<Arc<AppState>>)> {
-    vec![
-        ("/", get(overview::show)),
-        ("/targets/{name}", get(detail::show)),
-        ("/targets/{name}/silence", post(actions::silence)),
-        ("/targets/{name}/acknowledge", post(actions::acknowledge)),
-        ("/targets/{name}/end-silence", post(actions::end_silence)),
-        ("/notices", get(notices::index).post(notices::create)),
-        ("/notices/{name}", get(notices::show).post(notices::update)),
-        ("/notices/{name}/delete", post(notices::delete)),
-        ("/targets/{name}/pause", post(actions::pause)),
-        ("/targets/{name}/resume", post(actions::resume)),
-        ("/new-target", get(editor::new).post(editor::create)),
-        (
-            "/targets/{name}/edit",
-            get(editor::edit).post(editor::update),
-        ),
-        (
-            "/targets/{name}/delete",
-            get(editor::confirm).post(editor::delete),
-        ),
-        ("/sign-in", get(sign_in::show).post(sign_in::submit)),
-        ("/sign-out", post(sign_in::sign_out)),
-        (
-            "/status",
-            get(public::show).layer(Extension(public::PublicPage::default())),
-        ),
-        (
-            FEED,
-            get(public::atom).layer(Extension(public::PublicFeed::default())),
-        ),
-        (LOGO, get(public::logo)),
-        ("/static/{file}", get(assets::serve)),
-    ]
+pub(super) fn routes() -> Vec<Route> {
+    routes! {
+        GET    "/"                             READ    overview::show,
+        GET    "/targets/{name}"               READ    detail::show,
+        POST   "/targets/{name}/silence"       OPERATE actions::silence,
+        POST   "/targets/{name}/acknowledge"   OPERATE actions::acknowledge,
+        POST   "/targets/{name}/end-silence"   OPERATE actions::end_silence,
+        POST   "/targets/{name}/pause"         OPERATE actions::pause,
+        POST   "/targets/{name}/resume"        OPERATE actions::resume,
+        GET    "/notices"                      OPERATE notices::index,
+        POST   "/notices"                      OPERATE notices::create,
+        GET    "/notices/{name}"               OPERATE notices::show,
+        POST   "/notices/{name}"               OPERATE notices::update,
+        POST   "/notices/{name}/delete"        OPERATE notices::delete,
+        GET    "/new-target"                   ADMIN   editor::new,
+        POST   "/new-target"                   ADMIN   editor::create,
+        GET    "/targets/{name}/edit"          ADMIN   editor::edit,
+        POST   "/targets/{name}/edit"          ADMIN   editor::update,
+        GET    "/targets/{name}/delete"        ADMIN   editor::confirm,
+        POST   "/targets/{name}/delete"        ADMIN   editor::delete,
+        GET    "/sign-in"                      OPEN    sign_in::show,
+        POST   "/sign-in"                      OPEN    sign_in::submit,
+        POST   "/sign-out"                     READ    sign_in::sign_out,
+        GET    "/status"                       OPEN    public::show.layer(Extension(public::PublicPage::default())),
+        GET    FEED                            OPEN    public::atom.layer(Extension(public::PublicFeed::default())),
+        GET    LOGO                            OPEN    public::logo,
+        // The files that exist are open.
+        GET    "/static/{file}"                READ    assets::serve,
+    }
 }
 
 /// The 404 page.

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tower::ServiceExt;
 
 pub(crate) static DOCUMENT: LazyLock<Value> =
-    LazyLock::new(|| serde_json::from_str(api::OPENAPI).expect("openapi.json is JSON"));
+    LazyLock::new(|| serde_json::from_str(&api::OPENAPI).expect("openapi.json is JSON"));
 
 static VALIDATORS: LazyLock<Mutex<BTreeMap<String, Arc<Validator>>>> =
     LazyLock::new(Mutex::default);

@@ -7,17 +7,17 @@ use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use api::ConfigDiff;
 use config::PartialConfig;
 use health::{CheckResult, Definition};
 use net::guard::Trust;
 use probes::{Probe, Shared, prepare, probe_once};
 use serde::Serialize;
-use serde_json::Value;
 use tokio::task::{JoinSet, LocalSet};
 
 use crate::failure::Failure;
 use crate::out;
-use crate::table::{items, plain, prefixed, thousands};
+use crate::table::{plain, prefixed, thousands};
 
 /// The maximum number of checks in progress. It fits the usual limit of 1,024 file descriptors.
 const CONCURRENCY: usize = 128;
@@ -42,19 +42,19 @@ impl Trial {
 }
 
 /// Runs the checks that `report` lists as affected.
-pub(super) fn run(files: &[(String, String)], report: &Value) -> Result<Vec<Trial>, Failure> {
-    if !items(&report["unknown_variables"]).is_empty() {
+pub(super) fn run(files: &[(String, String)], report: &ConfigDiff) -> Result<Vec<Trial>, Failure> {
+    if !report.unknown_variables.is_empty() {
         let text = "cannot run the checks, because their settings contain stand-ins; give the new \
              variables defaults, as in ${NAME:-default}";
         return Err(Failure::Other(text.to_owned()));
     }
     // The node's values yield the same names and timeouts as in its report.
-    let env = |name: &str| report["variables"][name].as_str().map(str::to_owned);
+    let env = |name: &str| report.variables.get(name).cloned();
     let new = PartialConfig::parse(files, &env, &|_| false).map_err(Failure::Config)?;
-    let changes = items(&report["changes"]).iter();
+    let changes = report.changes.iter();
     let states: HashMap<&str, Option<&str>> = changes
-        .filter(|it| it["affects_check"] == true)
-        .filter_map(|it| Some((it["name"].as_str()?, it["state"].as_str())))
+        .filter(|it| it.affects_check == Some(true))
+        .filter_map(|it| Some((it.name.as_deref()?, it.state.as_deref())))
         .collect();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

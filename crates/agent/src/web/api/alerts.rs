@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::{Accepted, Acknowledgement, Alerts, SilenceId, Silences, Suppression};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
@@ -13,12 +14,10 @@ use health::alerting::{Answer, Kind, Matcher, Quieting, Silence, Standing, Subje
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use notify::format_duration;
-use serde::Deserialize;
-use serde_json::{Value, json};
 
 use super::extract::read_body;
-use super::silences::{fresh_id, store, to_json};
-use super::{App, Authorized, JsonResult, Name, NoQuery, Problem};
+use super::silences::{describe, fresh_id, store};
+use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, time};
 use crate::handle::NodeHandle;
 
 /// How long an acknowledgement lasts, so that a forgotten outage is notified again.
@@ -31,7 +30,7 @@ const OPENINGS: usize = 3;
 const ANCESTORS_MAX: usize = 100;
 
 /// `GET /v1/alerts`.
-pub(super) async fn board(State(app): App, _: NoQuery) -> JsonResult {
+pub(super) async fn board(State(app): App, _: NoQuery) -> JsonResult<Alerts> {
     let (board, now) = (app.handle.board.load(), app.handle.clock.wall());
     let mut named: BTreeMap<&str, usize> = BTreeMap::new();
     let windows = board.quiet.windows.iter().filter(|window| {
@@ -40,26 +39,26 @@ pub(super) async fn board(State(app): App, _: NoQuery) -> JsonResult {
         window.until > now && *count <= OPENINGS
     });
     let silences = board.quiet.silences.values();
-    Ok(Json(json!({
-        "sinks": board.sinks.iter().map(sink_json).collect::<Vec<Value>>(),
-        "windows": windows.map(|window| suppression_json(window)).collect::<Vec<Value>>(),
-        "silences": silences.map(|silence| to_json(&app.handle, silence)).collect::<Vec<Value>>(),
-    })))
+    Ok(Json(Alerts {
+        sinks: board.sinks.iter().map(sink).collect(),
+        windows: windows.map(|window| suppression(window)).collect(),
+        silences: Silences(silences.map(|it| describe(&app.handle, it)).collect()),
+    }))
 }
 
-fn sink_json(sink: &Standing) -> Value {
+fn sink(sink: &Standing) -> api::Sink {
     let failure = sink.failure.as_ref();
-    json!({
-        "name": &*sink.name,
-        "sender": sink.sender.as_deref(),
-        "failing_since": failure.map(|failure| rfc3339(failure.at)),
-        "failure": failure.map(|failure| &*failure.why),
-        "rejected": sink.rejected.as_ref().map(|rejected| &*rejected.why),
-    })
+    api::Sink {
+        name: sink.name.to_string(),
+        sender: sink.sender.as_deref().map(String::from),
+        failing_since: failure.map(|failure| time(failure.at)),
+        failure: failure.map(|failure| failure.why.to_string()),
+        rejected: sink.rejected.as_ref().map(|it| it.why.to_string()),
+    }
 }
 
 /// Describes a silence, acknowledgement or window. A window's end is shown in its time zone.
-fn suppression_json(silence: &Silence) -> Value {
+fn suppression(silence: &Silence) -> Suppression {
     let (kind, zone) = match &silence.kind {
         Quieting::Silence => ("silence", None),
         Quieting::Acknowledgement(_) => ("acknowledgement", None),
@@ -73,15 +72,15 @@ fn suppression_json(silence: &Silence) -> Value {
         }
         _ => format!("in {kind} {} until {until}", silence.id),
     };
-    json!({
-        "id": &*silence.id,
-        "kind": kind,
-        "from": rfc3339(silence.from),
-        "until": rfc3339(silence.until),
-        "by": &*silence.by,
-        "why": &*silence.why,
-        "text": what,
-    })
+    Suppression {
+        id: silence.id.to_string(),
+        kind: kind.into(),
+        from: time(silence.from),
+        until: Some(time(silence.until)),
+        by: silence.by.to_string(),
+        why: silence.why.to_string(),
+        text: what,
+    }
 }
 
 /// "06:40 Europe/Berlin".
@@ -95,10 +94,15 @@ fn moment(at: Wall, zone: Option<&str>) -> String {
 }
 
 /// A target's warnings, which are independent of its state.
-pub(crate) fn warnings(handle: &NodeHandle, row: &OpenRow) -> Vec<Value> {
+pub(crate) fn warnings(handle: &NodeHandle, row: &OpenRow) -> Vec<api::Warning> {
     let now = handle.clock.wall();
-    let mut all: Vec<Value> = Vec::new();
-    let mut add = |kind: Kind, text: String| all.push(json!({ "kind": kind.name(), "text": text }));
+    let mut all = Vec::new();
+    let mut add = |kind: Kind, text: String| {
+        all.push(api::Warning {
+            kind: kind.name().into(),
+            text,
+        })
+    };
     if row
         .subject(now, probes::PROBE_KINDS)
         .incident(Kind::Flapping)
@@ -133,7 +137,7 @@ pub(crate) fn warnings(handle: &NodeHandle, row: &OpenRow) -> Vec<Value> {
 }
 
 /// Why a target's alerts are currently suppressed, if they are.
-pub(crate) fn quiet(handle: &NodeHandle, row: &OpenRow) -> Option<Value> {
+pub(crate) fn quiet(handle: &NodeHandle, row: &OpenRow) -> Option<Suppression> {
     let now = handle.clock.wall();
     let board = handle.board.load();
     if !row.status.is_outage() && !board.quiet.is_any_active(now) {
@@ -141,23 +145,23 @@ pub(crate) fn quiet(handle: &NodeHandle, row: &OpenRow) -> Option<Value> {
     }
     let subject = row.subject(now, probes::PROBE_KINDS);
     match board.quiet.over(&subject, Kind::Outage, now) {
-        Some(silence) => Some(suppression_json(silence)),
-        None => dependency_json(handle, row, &subject),
+        Some(silence) => Some(suppression(silence)),
+        None => dependency(handle, row, &subject),
     }
 }
 
 /// A short label for the result of [`quiet`].
-pub(crate) fn suppression_label(quiet: &Value) -> &'static str {
-    match quiet["kind"].as_str() {
-        Some("window") => "in maintenance",
-        Some("acknowledgement") => "acknowledged",
-        Some("dependency") => "dependent",
+pub(crate) fn suppression_label(quiet: &Suppression) -> &'static str {
+    match quiet.kind.as_str() {
+        "window" => "in maintenance",
+        "acknowledgement" => "acknowledged",
+        "dependency" => "dependent",
         _ => "silenced",
     }
 }
 
 /// Describes the suppression of an outage whose dependency is also down.
-fn dependency_json(handle: &NodeHandle, row: &OpenRow, subject: &Subject) -> Option<Value> {
+fn dependency(handle: &NodeHandle, row: &OpenRow, subject: &Subject) -> Option<Suppression> {
     subject.incident(Kind::Outage)?;
     let view = handle.view.load();
     let mut parents = subject.depends_on.iter().filter_map(|name| view.get(name));
@@ -178,15 +182,13 @@ fn dependency_json(handle: &NodeHandle, row: &OpenRow, subject: &Subject) -> Opt
     };
     let parent = parents.find(|parent| parent.is_outage() && !is_in_cycle(parent))?;
     let name = parent.name();
-    Some(json!({
-        "id": name,
-        "kind": "dependency",
-        "from": rfc3339(parent.since()),
-        "until": null,
-        "by": "",
-        "why": "",
-        "text": format!("depends on {name}, which is down"),
-    }))
+    Some(Suppression {
+        id: name.into(),
+        kind: "dependency".into(),
+        from: time(parent.since()),
+        text: format!("depends on {name}, which is down"),
+        ..Suppression::default()
+    })
 }
 
 /// `POST /v1/alerts/{name}/test`.
@@ -195,14 +197,16 @@ pub(super) async fn test(
     _: Authorized,
     Name(name): Name,
     _: NoQuery,
-) -> JsonResult {
+) -> JsonResult<Accepted> {
     let failed = |why: &str| {
         let detail = format!("delivery to '{name}' failed: {why}");
         Err(Problem::new(StatusCode::BAD_GATEWAY, detail))
     };
     match app.handle.test_alert(&name).await? {
         None => Err(Problem::not_found(format!("there is no sink '{name}'"))),
-        Some(Answer::Delivered) => Ok(Json(json!({ "status": "heard" }))),
+        Some(Answer::Delivered) => Ok(Json(Accepted {
+            status: "heard".into(),
+        })),
         Some(
             Answer::Refused(why)
             | Answer::Lost(why)
@@ -213,13 +217,6 @@ pub(super) async fn test(
     }
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Acknowledgement {
-    by: String,
-    why: String,
-}
-
 /// `POST /v1/targets/{name}/ack`.
 pub(super) async fn acknowledge(
     State(app): App,
@@ -227,7 +224,7 @@ pub(super) async fn acknowledge(
     Name(name): Name,
     _: NoQuery,
     body: Body,
-) -> JsonResult {
+) -> JsonResult<SilenceId> {
     let handle = &*app.handle;
     let body = read_body(body).await?;
     let given: Result<Acknowledgement, _> = match body.trim() {
@@ -247,7 +244,7 @@ pub(crate) async fn acknowledge_outage(
     name: &str,
     by: &str,
     why: &str,
-) -> JsonResult {
+) -> JsonResult<SilenceId> {
     let now = handle.clock.wall();
     let row = handle.view.load().get(name).map(health::Row::open);
     let row = row.ok_or_else(|| Problem::no_target(name))?;

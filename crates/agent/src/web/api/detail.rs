@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::{Checks, Counters, History, Last, Phases, Provider, TlsFallback, ZoneExplanation};
 use axum::Json;
 use axum::extract::State;
 use base::{Time, Wall};
@@ -10,12 +11,11 @@ use health::{
     CheckRecord, CheckResult, Explanation, Missing, OpenRow, Phase, Row, State as Condition,
     Transition,
 };
-use serde_json::{Value, json};
 
 use super::failure::{code, failure};
-use super::target::{Target, ballots, order};
+use super::target::{self, order};
 use super::zones::{locations_text, selected};
-use super::{App, JsonResult, Name, NoQuery, Problem, Query};
+use super::{App, JsonResult, Name, NoQuery, Problem, Query, strings, time};
 use crate::handle::{NodeHandle, OwnerStatsResult, latency};
 use crate::telemetry::statistics::Reading;
 
@@ -31,16 +31,16 @@ impl Change {
         failure(self.transition.reason, self.detail.as_deref())
     }
 
-    fn to_json(&self) -> Value {
+    pub(super) fn describe(&self) -> api::Transition {
         let transition = &self.transition;
-        json!({
-            "number": transition.number,
-            "at": rfc3339(transition.at),
-            "from": transition.from.name(),
-            "to": transition.to.name(),
-            "reason": code(transition.reason),
-            "error": self.error(),
-        })
+        api::Transition {
+            number: transition.number,
+            at: time(transition.at),
+            from: transition.from.name().into(),
+            to: transition.to.name().into(),
+            reason: code(transition.reason),
+            error: self.error(),
+        }
     }
 }
 
@@ -78,36 +78,46 @@ pub(crate) fn transitions(handle: &NodeHandle, row: &OpenRow) -> Vec<Change> {
 }
 
 /// `GET /v1/targets/{name}/history`.
-pub(super) async fn history(State(app): App, Name(name): Name, query: Query) -> JsonResult {
+pub(super) async fn history(
+    State(app): App,
+    Name(name): Name,
+    query: Query,
+) -> JsonResult<History> {
     query.allow(&["since", "zone"], &[])?;
     let expected = "an RFC 3339 time such as 2026-01-31T12:00:00Z";
     let since = query.parse("since", expected, parse_rfc3339)?;
     let handle = &*app.handle;
     let view = handle.view.load_full();
     let row = &selected(&view, &name, &query)?.open();
-    let transitions: Vec<Value> = transitions(handle, row)
+    let transitions = transitions(handle, row)
         .iter()
         .filter(|change| since.is_none_or(|since| change.transition.at >= since))
-        .map(Change::to_json)
+        .map(Change::describe)
         .collect();
     let (by, recent) = match outcomes(handle, row).await {
         Err(Missing::NoTarget) => return Err(Problem::no_target(&name)),
         Err(why) => (Err(why), Vec::new()),
         Ok((by, recent)) => (Ok(by), recent),
     };
-    let outcomes: Vec<Value> = recent
+    let outcomes = recent
         .iter()
         .filter(|record| since.is_none_or(|since| record.at >= since))
-        .map(record_to_json)
+        .map(outcome)
         .collect();
-    Ok(Json(json!({
-        "target": name,
-        "transitions": transitions,
-        "outcomes": outcomes,
-        "by": by.as_deref().ok(),
-        "partial": by.is_err(),
-        "missing": by.as_ref().err().map(missing),
-    })))
+    Ok(Json(History {
+        target: name,
+        transitions,
+        outcomes,
+        provider: provider(by.as_deref()),
+    }))
+}
+
+fn provider(by: Result<&str, &Missing>) -> Provider {
+    Provider {
+        by: by.ok().map(String::from),
+        partial: by.is_err(),
+        missing: by.err().map(missing),
+    }
 }
 
 /// Returns the owner's name and its recent results for a target.
@@ -138,17 +148,21 @@ pub(crate) fn missing(why: &Missing) -> String {
     }
 }
 
-fn record_to_json(record: &CheckRecord) -> Value {
-    json!({
-        "at": rfc3339(record.at),
-        "result": result_name(record.result),
-        "reason": result_code(record.result),
-        "latency_ms": millis(record.latency),
-    })
+fn outcome(record: &CheckRecord) -> api::Outcome {
+    api::Outcome {
+        at: time(record.at),
+        result: result_name(record.result).into(),
+        reason: result_code(record.result),
+        latency_ms: millis(record.latency),
+    }
 }
 
 /// `GET /v1/targets/{name}/explain`.
-pub(super) async fn explain(State(app): App, Name(name): Name, _: NoQuery) -> JsonResult {
+pub(super) async fn explain(
+    State(app): App,
+    Name(name): Name,
+    _: NoQuery,
+) -> JsonResult<api::Explanation> {
     let handle = &*app.handle;
     let view = handle.view.load_full();
     let row = view.get(&name).ok_or_else(|| Problem::no_target(&name))?;
@@ -173,16 +187,21 @@ pub(super) async fn explain(State(app): App, Name(name): Name, _: NoQuery) -> Js
     let mut zones = Vec::new();
     for (zone, task) in tasks {
         if let Ok(Some(details)) = task.await {
-            let mut json = details.checks_to_json(handle);
-            json["zone"] = zone.into();
-            zones.push(json);
+            let (zone, checks) = (zone.into(), details.checks(handle));
+            zones.push(ZoneExplanation { zone, checks });
         }
     }
-    let mut json = details.to_json(handle);
-    if row.is_overall() {
-        json["zones"] = zones.into();
-    }
-    Ok(Json(json))
+    let row = &details.row;
+    Ok(Json(api::Explanation {
+        target: target::with_reading(handle, row, &details.reading, details.now),
+        checks: details.checks(handle),
+        quiet: super::alerts::quiet(handle, row),
+        warnings: super::alerts::warnings(handle, row),
+        definition: probes::target::target_to_json(&row.definition),
+        shadowed: row.shadowed(),
+        locations: row.definition.from.as_ref().map(locations_text),
+        zones: row.is_overall().then_some(zones),
+    }))
 }
 
 /// A snapshot of everything known about one target.
@@ -238,67 +257,60 @@ impl TargetDetails {
         })
     }
 
-    fn to_json(&self, handle: &NodeHandle) -> Value {
-        let mut all = self.checks_to_json(handle);
-        all["target"] = json!(Target::read(handle, &self.row, &self.reading, self.now));
-        all["quiet"] = json!(super::alerts::quiet(handle, &self.row));
-        all["warnings"] = super::alerts::warnings(handle, &self.row).into();
-        all["definition"] = json!(probes::target::target_to_json(&self.row.definition));
-        all["shadowed"] = self.row.shadowed().into();
-        if let Some(from) = &self.row.definition.from {
-            all["locations"] = locations_text(from).into();
-        }
-        all
-    }
-
-    /// The fields that a target and a per-zone check have in common.
-    fn checks_to_json(&self, handle: &NodeHandle) -> Value {
+    fn checks(&self, handle: &NodeHandle) -> Checks {
         let (rule, counters) = (self.row.definition.rule, self.counters.as_ref());
         let next_due = counters.and_then(|c| c.next_due);
-        let next_due = next_due.map(|at| whole_millis(at.since(self.now)));
-        let recent: Vec<Value> = self.recent.iter().map(record_to_json).collect();
-        let accused: Vec<Value> = self.accusations.iter().map(Accusation::to_json).collect();
-        let changes: Vec<Value> = self.changes.iter().map(Change::to_json).collect();
-        json!({
-            "owner": order(handle, &self.row).first(),
-            "order": order(handle, &self.row),
-            "unable": self.unable.iter().map(|name| &**name).collect::<Vec<&str>>(),
-            "counters": {
-                "failures": counters.map(|c| c.failures),
-                "fall": rule.fall,
-                "of": rule.of,
-                "successes": counters.map(|c| c.successes),
-                "rise": rule.rise,
+        let order = order(handle, &self.row);
+        let accused = self.accusations.iter().map(|it| api::Accusation {
+            member: it.member.to_string(),
+            by: it.by.to_string(),
+            at: time(it.at),
+        });
+        Checks {
+            why: self.why(),
+            owner: order.first().cloned(),
+            order,
+            unable: strings(&self.unable),
+            counters: Counters {
+                failures: counters.map(|c| c.failures),
+                fall: rule.fall,
+                of: rule.of,
+                successes: counters.map(|c| c.successes),
+                rise: rule.rise,
             },
-            "in_flight": counters.map(|c| c.in_flight),
-            "next_due_in_ms": next_due,
-            "last": self.last_to_json(),
-            "recent": recent,
-            "transitions": changes,
-            "votes": ballots(&self.row),
-            "accused": accused,
-            "why": self.why(),
-            "by": self.by.as_ref().ok(),
-            "partial": self.by.is_err(),
-            "missing": self.by.as_ref().err().map(missing),
-        })
+            in_flight: counters.map(|c| c.in_flight),
+            next_due_in_ms: next_due.map(|at| whole_millis(at.since(self.now))),
+            last: self.last(),
+            recent: self.recent.iter().map(outcome).collect(),
+            transitions: self.changes.iter().map(Change::describe).collect(),
+            votes: target::votes(&self.row),
+            accused: accused.collect(),
+            provider: provider(self.by.as_deref()),
+        }
     }
 
-    fn last_to_json(&self) -> Option<Value> {
-        let (reading, last) = (&self.reading, self.reading.last?);
-        let phases = Phase::ALL.map(|phase| (phase.name(), millis(reading.phases.get(phase))));
-        Some(json!({
-            "at": rfc3339(last.at),
-            "result": result_name(last.result),
-            "reason": result_code(last.result),
-            "detail": reading.detail.as_deref(),
-            "latency_ms": millis(last.latency),
-            "phases_ms": Value::from_iter(phases),
-            "address": reading.address.map(|address| address.to_string()),
-            "http_status": reading.http_status,
-            "cert_expires": reading.cert_expiry.map(rfc3339),
-            "tls_fallback": reading.tls_fallback.as_ref().map(|tls| json!({"version": tls.version, "cipher": tls.cipher})),
-        }))
+    fn last(&self) -> Option<Last> {
+        let reading = &self.reading;
+        let [resolve, connect, tls, processing, transfer] =
+            Phase::ALL.map(|phase| millis(reading.phases.get(phase)));
+        Some(Last {
+            outcome: outcome(&reading.last?),
+            detail: reading.detail.as_deref().map(String::from),
+            phases_ms: Phases {
+                resolve,
+                connect,
+                tls,
+                processing,
+                transfer,
+            },
+            address: reading.address.map(|address| address.to_string()),
+            http_status: reading.http_status,
+            cert_expires: reading.cert_expiry.map(time),
+            tls_fallback: reading.tls_fallback.as_ref().map(|tls| TlsFallback {
+                version: tls.version.to_string(),
+                cipher: tls.cipher.to_string(),
+            }),
+        })
     }
 
     pub(crate) fn why(&self) -> String {
@@ -425,12 +437,6 @@ pub(crate) struct Accusation {
     pub(crate) at: Wall,
     /// The member has responded since.
     pub(crate) is_back: bool,
-}
-
-impl Accusation {
-    fn to_json(&self) -> Value {
-        json!({ "member": &*self.member, "by": &*self.by, "at": rfc3339(self.at) })
-    }
 }
 
 /// The reports about nodes in the target's ownership order and about members that are not alive.

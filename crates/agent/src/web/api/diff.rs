@@ -4,9 +4,10 @@
 //! the values of only those variables that the node's own config already reveals. Other variables
 //! and files are replaced with stand-ins, and the node reports only whether they exist.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
+use api::{Change, ConfigDiff, DiffRequest};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
@@ -22,12 +23,11 @@ use config_reader::stand_in::{Input, Unchecked};
 use config_reader::{ConfigError, Position, expand_env, process_env};
 use health::section::{Item, MAINTENANCE};
 use health::{Definition, Row, Source, View};
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::Semaphore;
 
 use super::extract::read_large_body;
-use super::problem::ValidationError;
+use super::problem::located;
 use super::{App, Authorized, NoQuery, Problem};
 use crate::handle::running::{Running, too_new};
 use crate::handle::{NodeHandle, found_by};
@@ -41,54 +41,15 @@ const LOGO_FILE: &str = "logo_file";
 /// A comparison needs as much memory as a reload, so requests take turns.
 static TURN: Semaphore = Semaphore::const_new(1);
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Request {
-    files: Vec<File>,
-}
+/// The response while it is being assembled.
+struct Report(ConfigDiff);
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct File {
-    name: String,
-    text: String,
-}
-
-#[derive(Default, Serialize)]
-struct Report {
-    node: String,
-    errors: Vec<ValidationError>,
-    changes: Vec<Change>,
-    unchanged: usize,
-    restart: Vec<&'static str>,
-    notes: Vec<String>,
-    variables: BTreeMap<String, String>,
-    unknown_variables: BTreeSet<String>,
-}
-
-#[derive(Default, Serialize)]
-struct Change {
-    section: &'static str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    name: Option<String>,
-    change: &'static str,
-    keys: Vec<KeyChange>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    state: Option<&'static str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    affects_check: Option<bool>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    collision: Option<&'static str>,
-}
-
-impl Change {
-    fn new(section: &'static str, name: &str, change: &'static str) -> Self {
-        Self {
-            section,
-            name: Some(name.to_owned()),
-            change,
-            ..Self::default()
-        }
+fn change(section: &str, name: Option<&str>, change: &str) -> Change {
+    Change {
+        section: section.into(),
+        name: name.map(String::from),
+        change: change.into(),
+        ..Change::default()
     }
 }
 
@@ -104,7 +65,7 @@ pub(super) async fn diff(
     let respond = move || {
         // The work continues if the client disconnects.
         let _turn = turn;
-        let Ok(Request { files }) = serde_json::from_str(&body) else {
+        let Ok(DiffRequest { files }) = serde_json::from_str(&body) else {
             let expected = r#"the body must be {"files": [{"name": NAME, "text": YAML}]}"#;
             return Problem::bad_request(expected).into_response();
         };
@@ -112,7 +73,7 @@ pub(super) async fn diff(
         let files: Vec<_> = files.into_iter().map(|it| (it.name, it.text)).collect();
         match files.is_empty() {
             true => Problem::bad_request("'files' must not be empty").into_response(),
-            false => Json(compare(&handle, &files)).into_response(),
+            false => Json(compare(&handle, &files).0).into_response(),
         }
     };
     let failed = |_| {
@@ -127,10 +88,10 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
         handle.applied.running.load_full(),
         handle.settings.load_full(),
     );
-    let mut report = Report {
+    let mut report = Report(ConfigDiff {
         node: handle.identity.name.to_string(),
-        ..Report::default()
-    };
+        ..ConfigDiff::default()
+    });
     let env = |name: &str| process_env(name).filter(|_| running.file.outline.is_public(name));
     // Errors would quote the content of any other file.
     let is_own = |path: &str| {
@@ -144,7 +105,7 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
     let new = match parsed {
         Ok(new) => new,
         Err(errors) => {
-            report.errors = errors.iter().map(ValidationError::of).collect();
+            report.0.errors = errors.iter().map(located).collect();
             return report;
         }
     };
@@ -152,7 +113,7 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
     let mut errors = Vec::new();
     let mut refusal = too_new(&view, &config.targets);
     if is_for_another_member(&running, &view, config) {
-        report.notes.push(format!(
+        report.0.notes.push(format!(
             "the file belongs to node '{}', so only the cluster-wide sections were compared",
             config.node.name
         ));
@@ -165,7 +126,7 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
         }
     }
     errors.extend(refusal.map(|why| ConfigError::new(&*files[0].0, Position::START, why)));
-    report.errors = errors.iter().map(ValidationError::of).collect();
+    report.0.errors = errors.iter().map(located).collect();
 
     for section in [ALERTS, MAINTENANCE, DISCOVER] {
         report.items(section, &running, config);
@@ -174,7 +135,7 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
     report.targets(handle, &running, &view, &new);
     let variables = config.outline.variables(&TARGET_SECTIONS);
     let variables = variables.filter_map(|name| Some((name.to_owned(), env(name)?)));
-    report.variables = variables.collect();
+    report.0.variables = variables.collect();
     report
 }
 
@@ -214,20 +175,20 @@ impl Report {
             .is_none_or(|it| Some(it) == running.file.targets_written);
         let changes = changes.filter(|(section, _)| is_own || *section != "defaults");
         let changes = changes.filter(|(section, _)| *section != STATUS_PAGE);
-        self.changes.extend(changes.map(|(section, keys)| Change {
-            section,
-            change: "changed",
+        self.0.changes.extend(changes.map(|(section, keys)| Change {
             keys,
-            ..Change::default()
+            ..change(section, None, "changed")
         }));
         let settings = handle.settings.load();
         if let (Some(old), Some(new)) = (&settings.modules, &config.probe_modules)
             && old != new
         {
-            let change = Change::new("probe_modules", &new.file, "changed");
-            self.changes.push(change);
+            self.0
+                .changes
+                .push(change("probe_modules", Some(&new.file), "changed"));
         }
-        self.restart = running.fixed.pending(&handle.identity, config);
+        let restart = running.fixed.pending(&handle.identity, config);
+        self.0.restart = restart.into_iter().map(String::from).collect();
         let listen = running
             .fixed
             .listen
@@ -236,11 +197,11 @@ impl Report {
         if listen.is_some_and(|it| !it.is_loopback()) && config.cluster.keyring.is_plain() {
             let note = "the node would not start with this file, because 'cluster.listen' is not \
                  a loopback address and 'cluster.key_file' is not set";
-            self.notes.push(note.to_owned());
+            self.0.notes.push(note.to_owned());
         }
         if !running.has_file {
             let note = "the node runs without a config file; restart it with this file to apply it";
-            self.notes.push(note.to_owned());
+            self.0.notes.push(note.to_owned());
         }
     }
 
@@ -254,14 +215,14 @@ impl Report {
         let [old, new]: [BTreeSet<&Item>; 2] =
             [&current.items[..], config.shared.items(section)].map(BTreeSet::from_iter);
         let mut removed: Vec<&Item> = old.difference(&new).copied().collect();
-        let before = self.changes.len();
+        let before = self.0.changes.len();
         for item in new.difference(&old) {
             let at = removed.iter().position(|old| old.name == item.name);
-            self.changes.push(match at.map(|at| removed.remove(at)) {
-                None => Change::new(section, &item.name, "added"),
+            self.0.changes.push(match at.map(|at| removed.remove(at)) {
+                None => change(section, Some(&item.name), "added"),
                 Some(old) => Change {
                     keys: diff::item(old, item),
-                    ..Change::new(section, &item.name, "changed")
+                    ..change(section, Some(&item.name), "changed")
                 },
             });
         }
@@ -269,13 +230,13 @@ impl Report {
         removed.retain(|item| !current.unrelated.contains(&item.name));
         let removed = removed
             .iter()
-            .map(|it| Change::new(section, &it.name, "removed"));
-        self.changes.extend(removed);
-        if self.changes.len() == before {
+            .map(|it| change(section, Some(&it.name), "removed"));
+        self.0.changes.extend(removed);
+        if self.0.changes.len() == before {
             return;
         }
         if is_omitted && current.nodes.len() > 1 {
-            self.notes.push(format!(
+            self.0.notes.push(format!(
                 "'{section}' stays in effect until no node's file has it; to remove its items \
                  immediately, write `{section}: []`"
             ));
@@ -296,11 +257,9 @@ impl Report {
             keys.extend(logo_change(handle.status_page.load().logo.as_ref(), config));
         }
         if !keys.is_empty() && (config.shared.has(section) || own.shared.has(section)) {
-            self.changes.push(Change {
-                section,
-                change: "changed",
+            self.0.changes.push(Change {
                 keys,
-                ..Change::default()
+                ..change(section, None, "changed")
             });
         }
     }
@@ -316,38 +275,38 @@ impl Report {
         let written = new.config.targets_written;
         // As in a reload, equal text is the same config even if its variables differ between nodes.
         if written.is_none() || written == running.targets_written {
-            self.unchanged = in_file().count();
-            if written.is_none() && running.file.targets_written.is_some() && self.unchanged > 0 {
+            self.0.unchanged = in_file().count();
+            if written.is_none() && running.file.targets_written.is_some() && self.0.unchanged > 0 {
                 let note = "the file has no 'targets', so the current targets stay; to remove \
                      them, write `targets: []`";
-                self.notes.push(note.to_owned());
+                self.0.notes.push(note.to_owned());
             }
             return;
         }
         let unknown = new.stand_ins_in(&TARGET_SECTIONS);
-        self.unknown_variables = unknown.map(str::to_owned).collect();
-        let before = self.changes.len();
+        self.0.unknown_variables = unknown.map(str::to_owned).collect();
+        let before = self.0.changes.len();
         for target in &new.config.targets {
             match target_change(handle, view.get(&target.name), target) {
-                Some(change) => self.changes.push(change),
-                None => self.unchanged += 1,
+                Some(change) => self.0.changes.push(change),
+                None => self.0.unchanged += 1,
             }
         }
         let names: HashSet<&str> = new.config.targets.iter().map(|it| &*it.name).collect();
         let removed = in_file().filter(|row| !names.contains(row.name()));
-        self.changes.extend(removed.map(|row| Change {
-            state: Some(handle.state(row, handle.clock.now()).name()),
-            collision: row.shadowed().then_some("restores_api"),
-            ..Change::new("targets", row.name(), "removed")
+        self.0.changes.extend(removed.map(|row| Change {
+            state: Some(handle.state(row, handle.clock.now()).name().into()),
+            collision: row.shadowed().then(|| "restores_api".into()),
+            ..change("targets", Some(row.name()), "removed")
         }));
         let is_read = running.targets_written.is_some() && written == running.file.targets_written;
-        if self.changes.len() > before && is_read {
+        if self.0.changes.len() > before && is_read {
             self.needs_force("targets");
         }
     }
 
     fn needs_force(&mut self, section: &str) {
-        self.notes.push(format!(
+        self.0.notes.push(format!(
             "the node has already read this version of '{section}', but another version is in \
              effect; use `roundsman reload --force` to apply it"
         ));
@@ -381,7 +340,7 @@ fn logo_change(current: Option<&Logo>, config: &Config) -> Option<KeyChange> {
 fn target_change(handle: &NodeHandle, row: Option<&Row>, new: &Definition) -> Option<Change> {
     let added = || Change {
         affects_check: Some(true),
-        ..Change::new("targets", &new.name, "added")
+        ..change("targets", Some(&new.name), "added")
     };
     let Some(row) = row else {
         return Some(added());
@@ -396,11 +355,11 @@ fn target_change(handle: &NodeHandle, row: Option<&Row>, new: &Definition) -> Op
     let is_same_check = (&old.probe, old.timeout, &old.from, old.paused)
         == (&new.probe, new.timeout, &new.from, new.paused);
     Some(Change {
-        change: collision.map_or("changed", |_| "added"),
+        change: collision.map_or("changed", |_| "added").into(),
         keys: diff::target(&old, new),
-        state: Some(handle.state(row, handle.clock.now()).name()),
+        state: Some(handle.state(row, handle.clock.now()).name().into()),
         affects_check: Some(collision.is_some() || !is_same_check),
-        collision,
+        collision: collision.map(String::from),
         ..added()
     })
 }

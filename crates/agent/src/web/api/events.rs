@@ -6,21 +6,20 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use api::{EventGap, EventTransition};
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use base::{Duration, Version};
-use config_reader::text::rfc3339;
 use health::Event;
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::failure::{code, failure, with_sole_voter};
-use super::target::Labels;
-use super::{App, Problem, Query};
+use super::failure::with_sole_voter;
+use super::{App, Change, Problem, Query, labels};
 use crate::handle::NodeHandle;
 use crate::handle::events::parse_id;
 
@@ -118,7 +117,10 @@ async fn catch_up(
     let batch = handle.events.after(position);
     if batch.gap {
         let after = position.map(|id| id.to_string());
-        let body = json!({ "after": after, "kept": batch.events.len() });
+        let body = json!(EventGap {
+            after,
+            kept: batch.events.len()
+        });
         // If events follow, their ids advance the client's position.
         let is_last = batch.events.is_empty();
         let id = is_last.then(|| format!("id: {}\n", batch.newest));
@@ -140,17 +142,17 @@ fn transition(handle: &NodeHandle, id: Version, event: &Event) -> Bytes {
     let view = handle.view.load();
     let definition = view.get(&event.target).map(|row| row.definition());
     let definition = definition.as_deref();
-    let change = &event.transition;
-    let body = json!({
-        "target": &*event.target,
-        "number": change.number,
-        "at": rfc3339(change.at),
-        "from": change.from.name(),
-        "to": change.to.name(),
-        "reason": code(change.reason),
-        "error": with_sole_voter(failure(change.reason, event.detail.as_deref()), event.seen_only_by.as_deref()),
-        "group": definition.and_then(|d| d.group.as_deref()),
-        "labels": definition.map_or(Labels(&[]), |d| Labels(&d.labels)),
+    let change = Change {
+        transition: event.transition,
+        detail: event.detail.clone(),
+    };
+    let mut transition = change.describe();
+    transition.error = with_sole_voter(transition.error, event.seen_only_by.as_deref());
+    let body = json!(EventTransition {
+        target: event.target.to_string(),
+        transition,
+        group: definition.and_then(|it| it.group.as_deref().map(String::from)),
+        labels: definition.map(|it| labels(&it.labels)).unwrap_or_default(),
     });
     format!("id: {id}\nevent: transition\ndata: {body}\n\n").into()
 }

@@ -3,23 +3,21 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use api::{NoticeDraft, NoticeUpdate, Notices};
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use config_reader::text::rfc3339;
 use config_reader::{one_of, quote};
 use health::Answer;
 use health::notice::{Change, Notice, OPEN_MAX, Progress, UPDATES_MAX, Update};
-use serde::Deserialize;
-use serde_json::{Value, json};
 
 use super::access::Caller;
 use super::extract::read_body;
 use super::published::public_name;
 use super::silences::fresh_id;
-use super::{App, Authorized, JsonResult, Name, NoQuery, Problem};
+use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, strings, time};
 use crate::handle::{NodeHandle, NodeRequest};
 
 /// In characters.
@@ -28,74 +26,61 @@ const TITLE_MAX: usize = 200;
 const TEXT_MAX: usize = 4_096;
 const SERVICES_MAX: usize = 50;
 
-/// A new notice or an update, as submitted. In an update, an absent field keeps its value.
-#[derive(Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Draft {
-    pub(crate) title: Option<String>,
-    #[serde(default)]
-    pub(crate) text: String,
-    pub(crate) state: Option<String>,
-    pub(crate) services: Option<Vec<String>>,
-}
-
-/// The invalid fields of a [`Draft`], each with its error.
+/// The invalid fields of a [`NoticeDraft`], each with its error.
 pub(crate) type FieldErrors = Vec<(&'static str, String)>;
 
-impl Draft {
-    /// Returns the next update of `notice`, or the first update of a new one.
-    pub(crate) fn validate(
-        &self,
-        handle: &NodeHandle,
-        notice: Option<&Notice>,
-        by: &str,
-    ) -> Result<Update, FieldErrors> {
-        let mut errors = FieldErrors::new();
-        let title = self.title.as_deref().map(str::trim);
-        let is_title = |title: &str| {
-            (1..=TITLE_MAX).contains(&title.chars().count()) && !title.contains(['\r', '\n'])
-        };
-        if !title.map_or(notice.is_some(), is_title) {
-            let error = format!("'title' must be one line of 1 to {TITLE_MAX} characters");
-            errors.push(("title", error));
-        }
-        let text = self.text.trim().replace("\r\n", "\n").replace('\r', "\n");
-        if text.is_empty() {
-            errors.push(("text", "'text' must not be empty".to_owned()));
-        } else if text.len() > TEXT_MAX {
-            let error = format!("'text' has {} bytes (limit: {TEXT_MAX})", text.len());
-            errors.push(("text", error));
-        }
-        let progress = match &self.state {
-            Some(state) => Progress::ALL.into_iter().find(|p| p.name() == state),
-            None => Some(notice.map(|n| n.latest().progress).unwrap_or_default()),
-        };
-        if progress.is_none() {
-            let states = one_of(&Progress::ALL.map(Progress::name));
-            errors.push(("state", format!("'state' must be {states}")));
-        }
-        let services = self.services.as_ref().map(|names| {
-            let names = BTreeSet::from_iter(names.iter().map(|name| name.trim()));
-            errors.extend(services_error(handle, notice, &names).map(|error| ("services", error)));
-            names.into_iter().map(Arc::from).collect::<Vec<Arc<str>>>()
-        });
-        if !errors.is_empty() {
-            return Err(errors);
-        }
-        let random = || getrandom::u64().expect("the kernel has randomness").max(1);
-        // An unchanged field is left out, so that it cannot undo a concurrent change.
-        Ok(Update {
-            id: notice.map_or(Update::FIRST, |_| random()),
-            progress: progress.unwrap_or_default(),
-            text: text.into(),
-            by: by.into(),
-            title: title
-                .filter(|title| notice.is_none_or(|n| n.title() != *title))
-                .map(Arc::from),
-            services: services.filter(|names| notice.is_none_or(|n| n.services() != names)),
-            ..Update::default()
-        })
+/// Returns the next update of `notice`, or the first update of a new one.
+pub(crate) fn validate(
+    draft: &NoticeDraft,
+    handle: &NodeHandle,
+    notice: Option<&Notice>,
+    by: &str,
+) -> Result<Update, FieldErrors> {
+    let mut errors = FieldErrors::new();
+    let title = draft.title.as_deref().map(str::trim);
+    let is_title = |title: &str| {
+        (1..=TITLE_MAX).contains(&title.chars().count()) && !title.contains(['\r', '\n'])
+    };
+    if !title.map_or(notice.is_some(), is_title) {
+        let error = format!("'title' must be one line of 1 to {TITLE_MAX} characters");
+        errors.push(("title", error));
     }
+    let text = draft.text.trim().replace("\r\n", "\n").replace('\r', "\n");
+    if text.is_empty() {
+        errors.push(("text", "'text' must not be empty".to_owned()));
+    } else if text.len() > TEXT_MAX {
+        let error = format!("'text' has {} bytes (limit: {TEXT_MAX})", text.len());
+        errors.push(("text", error));
+    }
+    let progress = match &draft.state {
+        Some(state) => Progress::ALL.into_iter().find(|p| p.name() == &**state),
+        None => Some(notice.map(|n| n.latest().progress).unwrap_or_default()),
+    };
+    if progress.is_none() {
+        let states = one_of(&Progress::ALL.map(Progress::name));
+        errors.push(("state", format!("'state' must be {states}")));
+    }
+    let services = draft.services.as_ref().map(|names| {
+        let names = BTreeSet::from_iter(names.iter().map(|name| name.trim()));
+        errors.extend(services_error(handle, notice, &names).map(|error| ("services", error)));
+        names.into_iter().map(Arc::from).collect::<Vec<Arc<str>>>()
+    });
+    if !errors.is_empty() {
+        return Err(errors);
+    }
+    let random = || getrandom::u64().expect("the kernel has randomness").max(1);
+    // An unchanged field is left out, so that it cannot undo a concurrent change.
+    Ok(Update {
+        id: notice.map_or(Update::FIRST, |_| random()),
+        progress: progress.unwrap_or_default(),
+        text: text.into(),
+        by: by.into(),
+        title: title
+            .filter(|title| notice.is_none_or(|n| n.title() != *title))
+            .map(Arc::from),
+        services: services.filter(|names| notice.is_none_or(|n| n.services() != names)),
+        ..Update::default()
+    })
 }
 
 /// Only public names are accepted, so that a typo or a private target's name is never published.
@@ -179,24 +164,22 @@ pub(crate) async fn remove(handle: &NodeHandle, id: &str, by: &str) -> Result<()
     Ok(())
 }
 
-fn to_json(notice: &Notice, shows_authors: bool) -> Value {
-    let updates = notice.updates().iter().map(|update| {
-        json!({
-            "at": rfc3339(update.at),
-            "state": update.progress.name(),
-            "text": &*update.text,
-            "by": shows_authors.then_some(&*update.by),
-        })
+fn describe(notice: &Notice, shows_authors: bool) -> api::Notice {
+    let updates = notice.updates().iter().map(|update| NoticeUpdate {
+        at: time(update.at),
+        state: update.progress.name().into(),
+        text: update.text.to_string(),
+        by: shows_authors.then(|| update.by.to_string()),
     });
-    json!({
-        "id": &*notice.id,
-        "title": notice.title(),
-        "state": notice.latest().progress.name(),
-        "services": Value::from_iter(notice.services().iter().map(|name| &**name)),
-        "created_at": rfc3339(notice.created()),
-        "updated_at": rfc3339(notice.updated()),
-        "updates": updates.collect::<Value>(),
-    })
+    api::Notice {
+        id: notice.id.to_string(),
+        title: notice.title().into(),
+        state: notice.latest().progress.name().into(),
+        services: strings(notice.services()),
+        created_at: time(notice.created()),
+        updated_at: time(notice.updated()),
+        updates: updates.collect(),
+    }
 }
 
 /// `GET /v1/notices`.
@@ -204,11 +187,13 @@ pub(super) async fn list(
     State(app): App,
     Extension(caller): Extension<Caller>,
     _: NoQuery,
-) -> JsonResult {
+) -> JsonResult<Notices> {
     let has_token = caller.token.is_some();
     let view = app.handle.view.load();
-    let items = view.notices.iter().map(|n| to_json(n, has_token));
-    Ok(Json(json!({ "items": items.collect::<Value>() })))
+    let items = view.notices.iter().map(|n| describe(n, has_token));
+    Ok(Json(Notices {
+        items: items.collect(),
+    }))
 }
 
 /// `GET /v1/notices/{id}`.
@@ -217,9 +202,9 @@ pub(super) async fn one(
     Extension(caller): Extension<Caller>,
     Name(id): Name,
     _: NoQuery,
-) -> JsonResult {
+) -> JsonResult<api::Notice> {
     let notice = find(&app.handle, &id)?;
-    Ok(Json(to_json(&notice, caller.token.is_some())))
+    Ok(Json(describe(&notice, caller.token.is_some())))
 }
 
 /// `POST /v1/notices`.
@@ -255,15 +240,14 @@ async fn submit(
     by: &str,
     body: Body,
 ) -> Result<Response, Problem> {
-    let draft: Draft = serde_json::from_str(&read_body(body).await?)
+    let draft: NoticeDraft = serde_json::from_str(&read_body(body).await?)
         .map_err(|why| Problem::bad_request(format!("invalid notice: {why}")))?;
     let notice = id.map(|id| find(handle, id)).transpose()?;
-    let update = draft
-        .validate(handle, notice.as_ref(), by)
+    let update = validate(&draft, handle, notice.as_ref(), by)
         .map_err(|errors| Problem::refused(errors.into_iter().map(|(_, e)| e).collect()))?;
     let id = post(handle, notice.as_ref(), update).await?;
     let location = [(header::LOCATION, format!("/v1/notices/{id}"))];
-    let body = Json(to_json(&find(handle, &id)?, true));
+    let body = Json(describe(&find(handle, &id)?, true));
     Ok((StatusCode::CREATED, location, body).into_response())
 }
 

@@ -1,8 +1,9 @@
 //! Pauses and resumes targets from any source, on all nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use api::{PauseRequest, PauseResult};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
@@ -10,11 +11,9 @@ use axum::http::StatusCode;
 use base::{Duration, Version, Wall};
 use config_reader::text::rfc3339;
 use health::{Answer, Pause, Pauses, Row, Selector, View};
-use serde::Deserialize;
-use serde_json::{Value, json};
 
 use super::extract::read_body;
-use super::{App, Authorized, JsonResult, NoQuery, Problem, token};
+use super::{App, Authorized, JsonResult, NoQuery, Problem, labels, strings, time, token};
 use crate::handle::{NodeHandle, NodeRequest};
 
 const TEXT_MAX: usize = 4 << 10;
@@ -23,50 +22,41 @@ const LISTED_MAX: usize = 100;
 /// How long a response waits for the owners to write the new states.
 const STATE_WAIT: Duration = Duration::from_secs(1);
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Posted {
-    #[serde(default)]
-    targets: BTreeSet<String>,
-    #[serde(default)]
-    labels: BTreeMap<String, String>,
-    duration: Option<String>,
-    by: Option<String>,
-    comment: Option<String>,
+async fn read(body: Body) -> Result<PauseRequest, Problem> {
+    serde_json::from_str(&read_body(body).await?)
+        .map_err(|why| Problem::bad_request(format!("invalid request: {why}")))
 }
 
-impl Posted {
-    async fn read(body: Body) -> Result<Self, Problem> {
-        serde_json::from_str(&read_body(body).await?)
-            .map_err(|why| Problem::bad_request(format!("invalid request: {why}")))
+fn selectors(request: &PauseRequest) -> Result<Vec<Selector>, Problem> {
+    let labels = request.labels.iter();
+    let labels = labels.map(|(key, value)| (key.as_str().into(), value.as_str().into()));
+    let names = request.targets.iter();
+    let selectors = match (request.targets.is_empty(), request.labels.is_empty()) {
+        (true, false) => vec![Selector::Labels(labels.collect())],
+        (false, true) => Vec::from_iter(names.map(|it| Selector::Name(it.as_str().into()))),
+        _ => return Err(Problem::bad_request("specify either 'targets' or 'labels'")),
+    };
+    for name in &request.targets {
+        health::check_name(name).map_err(|why| Problem::bad_request(why.to_string()))?;
     }
-
-    fn selectors(&self) -> Result<Vec<Selector>, Problem> {
-        let labels = self.labels.iter();
-        let labels = labels.map(|(key, value)| (key.as_str().into(), value.as_str().into()));
-        let names = self.targets.iter();
-        let selectors = match (self.targets.is_empty(), self.labels.is_empty()) {
-            (true, false) => vec![Selector::Labels(labels.collect())],
-            (false, true) => Vec::from_iter(names.map(|it| Selector::Name(it.as_str().into()))),
-            _ => return Err(Problem::bad_request("specify either 'targets' or 'labels'")),
-        };
-        for name in &self.targets {
-            health::check_name(name).map_err(|why| Problem::bad_request(why.to_string()))?;
-        }
-        if !selectors.iter().all(Selector::is_valid) {
-            return Err(Problem::bad_request(
-                "'labels' is too long (limit: about 1,000 bytes in all)",
-            ));
-        }
-        Ok(selectors)
+    if !selectors.iter().all(Selector::is_valid) {
+        return Err(Problem::bad_request(
+            "'labels' is too long (limit: about 1,000 bytes in all)",
+        ));
     }
+    Ok(selectors)
 }
 
 /// `GET /v1/pauses`.
-pub(super) async fn list(State(app): App, _: NoQuery) -> JsonResult {
+pub(super) async fn list(State(app): App, _: NoQuery) -> JsonResult<api::Pauses> {
     let view = app.handle.view.load();
-    let items = view.pauses().iter().map(|(of, pause)| to_json(of, pause));
-    Ok(Json(json!({ "items": Value::from_iter(items) })))
+    let items = view
+        .pauses()
+        .iter()
+        .map(|(of, pause)| describe_pause(of, pause));
+    Ok(Json(api::Pauses {
+        items: items.collect(),
+    }))
 }
 
 /// `POST /v1/pauses`.
@@ -75,24 +65,29 @@ pub(super) async fn post(
     caller: Authorized,
     _: NoQuery,
     body: Body,
-) -> JsonResult {
-    let posted = Posted::read(body).await?;
+) -> JsonResult<PauseResult> {
+    let posted = read(body).await?;
     let duration = posted.duration.as_deref().map(duration).transpose()?;
     let by = &caller.author(&app.handle, posted.by.as_deref().unwrap_or_default());
     let comment = posted.comment.as_deref().unwrap_or_default();
-    let result = pause(&app.handle, posted.selectors()?, duration, by, comment).await?;
+    let result = pause(&app.handle, selectors(&posted)?, duration, by, comment).await?;
     Ok(Json(result))
 }
 
 /// `POST /v1/resume`.
-pub(super) async fn end(State(app): App, _: Authorized, _: NoQuery, body: Body) -> JsonResult {
-    let posted = Posted::read(body).await?;
+pub(super) async fn end(
+    State(app): App,
+    _: Authorized,
+    _: NoQuery,
+    body: Body,
+) -> JsonResult<PauseResult> {
+    let posted = read(body).await?;
     if posted.duration.is_some() || posted.by.is_some() || posted.comment.is_some() {
         return Err(Problem::bad_request(
             "only 'targets' and 'labels' apply to resuming",
         ));
     }
-    Ok(Json(resume(&app.handle, posted.selectors()?).await?))
+    Ok(Json(resume(&app.handle, selectors(&posted)?).await?))
 }
 
 /// Parses the duration of a pause, such as `2h`.
@@ -114,7 +109,7 @@ pub(crate) async fn pause(
     duration: Option<Duration>,
     by: &str,
     comment: &str,
-) -> Result<Value, Problem> {
+) -> Result<PauseResult, Problem> {
     if by.len().max(comment.len()) > TEXT_MAX {
         return Err(Problem::bad_request(
             "the author or the comment is too long (limit: 4 KiB)",
@@ -153,7 +148,7 @@ pub(crate) async fn pause(
         "targets paused"
     );
     let mut result = outcome(handle, &selectors, version).await;
-    result["until"] = until.into();
+    result.until = Some(until.map(api::Time::from));
     Ok(result)
 }
 
@@ -161,7 +156,7 @@ pub(crate) async fn pause(
 pub(crate) async fn resume(
     handle: &NodeHandle,
     selectors: Vec<Selector>,
-) -> Result<Value, Problem> {
+) -> Result<PauseResult, Problem> {
     let view = handle.view.load_full();
     // A pause outlives its target, and can then still be removed.
     let is_known = |of: &Selector| {
@@ -190,7 +185,7 @@ pub(crate) async fn resume(
     tracing::info!(event = "targets_resumed", targets, "targets resumed");
     let mut result = outcome(handle, &selectors, version).await;
     let view = handle.view.load_full();
-    result["still_paused"] = still_paused(&view, &selectors).take(LISTED_MAX).collect();
+    result.still_paused = Some(still_paused(&view, &selectors).take(LISTED_MAX).collect());
     Ok(result)
 }
 
@@ -206,7 +201,7 @@ pub(super) async fn forget(handle: &NodeHandle, name: &str) {
 }
 
 /// Waits briefly until the selected targets show their new state, and counts them.
-async fn outcome(handle: &NodeHandle, selectors: &[Selector], version: Version) -> Value {
+async fn outcome(handle: &NodeHandle, selectors: &[Selector], version: Version) -> PauseResult {
     let deadline = handle.clock.now() + STATE_WAIT;
     let view = handle.view.load_full();
     let sample = Vec::from_iter(selected(&view, selectors).take(LISTED_MAX).map(Row::name));
@@ -215,10 +210,11 @@ async fn outcome(handle: &NodeHandle, selectors: &[Selector], version: Version) 
     while !sample.iter().all(is_shown) && handle.clock.now() < deadline {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    json!({
-        "version": token::token(handle, version),
-        "targets": selected(&view, selectors).count(),
-    })
+    PauseResult {
+        version: token::token(handle, version),
+        targets: selected(&view, selectors).count(),
+        ..PauseResult::default()
+    }
 }
 
 fn rows<'a>(view: &'a View, selector: &'a Selector) -> impl Iterator<Item = &'a Row> {
@@ -288,25 +284,22 @@ pub(crate) fn cause(view: &View, row: &Row) -> String {
 }
 
 /// The `pause` field of a target.
-pub(super) fn of_target(view: &View, row: &Row) -> Option<Value> {
-    longest(view, row).map(|(selector, pause)| to_json(selector, pause))
+pub(super) fn of_target(view: &View, row: &Row) -> Option<api::Pause> {
+    longest(view, row).map(|(selector, pause)| describe_pause(selector, pause))
 }
 
-fn to_json(selector: &Selector, pause: &Pause) -> Value {
+fn describe_pause(selector: &Selector, pause: &Pause) -> api::Pause {
     let (target, labels) = match selector {
-        Selector::Name(name) => (Some(&**name), None),
-        Selector::Labels(labels) => {
-            let pairs = labels.iter().map(|(key, value)| (&**key, &**value));
-            (None, Some(Value::from_iter(pairs)))
-        }
+        Selector::Name(name) => (Some(name.to_string()), None),
+        Selector::Labels(pairs) => (None, Some(labels(&Vec::from_iter(pairs.clone())))),
     };
-    json!({
-        "target": target,
-        "labels": labels,
-        "except": Value::from_iter(pause.except.iter().map(|name| &**name)),
-        "since": rfc3339(pause.since),
-        "until": pause.until.map(rfc3339),
-        "by": &*pause.by,
-        "comment": &*pause.comment,
-    })
+    api::Pause {
+        target,
+        labels,
+        except: strings(&pause.except),
+        since: time(pause.since),
+        until: pause.until.map(time),
+        by: pause.by.to_string(),
+        comment: pause.comment.to_string(),
+    }
 }

@@ -1,12 +1,11 @@
 //! Error responses in the `application/problem+json` format (RFC 9457).
 
+use api::{Missing, ValidationError};
 use axum::http::StatusCode;
 use axum::http::header::{self, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use config_reader::error::ConfigError;
-use serde::Serialize;
 
-use super::token::Missing;
 use crate::handle::RequestError;
 
 /// Why a request failed. Unless the detail states otherwise, nothing was changed.
@@ -20,30 +19,9 @@ pub(crate) struct Problem {
     header: Option<(&'static str, &'static str)>,
 }
 
-#[derive(Debug, Serialize)]
-pub(super) struct ValidationError {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    file: Option<String>,
-    line: Option<u32>,
-    column: Option<u32>,
-    message: String,
-}
-
 /// A response extension with the problem's detail, for middleware that reformats errors.
 #[derive(Clone, Debug)]
 pub(crate) struct ErrorText(pub(crate) String);
-
-#[derive(Serialize)]
-struct Body<'a> {
-    r#type: &'static str,
-    title: &'static str,
-    status: u16,
-    detail: &'a str,
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    errors: &'a [ValidationError],
-    #[serde(skip_serializing_if = "Option::is_none")]
-    missing: Option<&'a Missing>,
-}
 
 impl Problem {
     pub(crate) fn new(status: StatusCode, detail: impl Into<String>) -> Self {
@@ -76,21 +54,19 @@ impl Problem {
     pub(crate) fn invalid_body(errors: &[ConfigError]) -> Self {
         Self::validation(errors.iter().map(|error| ValidationError {
             file: None,
-            ..ValidationError::of(error)
+            ..located(error)
         }))
     }
 
     pub(crate) fn invalid_config(errors: &[ConfigError]) -> Self {
-        Self::validation(errors.iter().map(ValidationError::of))
+        Self::validation(errors.iter().map(located))
     }
 
     /// The node rejected the definition.
     pub(crate) fn refused(messages: Vec<String>) -> Self {
         Self::validation(messages.into_iter().map(|message| ValidationError {
-            file: None,
-            line: None,
-            column: None,
             message,
+            ..ValidationError::default()
         }))
     }
 
@@ -134,14 +110,12 @@ impl Problem {
     }
 }
 
-impl ValidationError {
-    pub(super) fn of(error: &ConfigError) -> Self {
-        Self {
-            file: Some(error.file.to_string()),
-            line: Some(error.line),
-            column: Some(error.column),
-            message: error.message.clone(),
-        }
+pub(super) fn located(error: &ConfigError) -> ValidationError {
+    ValidationError {
+        file: Some(error.file.to_string()),
+        line: Some(error.line),
+        column: Some(error.column),
+        message: error.message.clone(),
     }
 }
 
@@ -158,13 +132,13 @@ impl From<RequestError> for Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let body = Body {
-            r#type: "about:blank",
-            title: self.status.canonical_reason().unwrap_or("Error"),
+        let body = api::Problem {
+            r#type: "about:blank".into(),
+            title: self.status.canonical_reason().unwrap_or("Error").into(),
             status: self.status.as_u16(),
-            detail: &self.detail,
-            errors: &self.errors,
-            missing: self.missing.as_deref(),
+            detail: self.detail,
+            errors: self.errors,
+            missing: self.missing.map(|it| *it),
         };
         let text = serde_json::to_string(&body).expect("plain text and numbers serialize");
         let kind = HeaderValue::from_static("application/problem+json");
@@ -173,7 +147,7 @@ impl IntoResponse for Problem {
             let value = HeaderValue::from_static(value);
             response.headers_mut().insert(name, value);
         }
-        response.extensions_mut().insert(ErrorText(self.detail));
+        response.extensions_mut().insert(ErrorText(body.detail));
         response
     }
 }

@@ -7,6 +7,7 @@ mod excerpt;
 mod fields;
 mod report;
 
+use api::HeartbeatAccepted;
 use axum::Json;
 use axum::body::{Body, BodyDataStream};
 use axum::extract::State;
@@ -16,7 +17,6 @@ use config::Role;
 use config_reader::expand::expand;
 use config_reader::secret;
 use health::{Answer, SecretSource, Source};
-use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 use tokio_stream::StreamExt as _;
 
@@ -40,7 +40,7 @@ pub(super) async fn push(
     query: Query,
     headers: HeaderMap,
     body: Body,
-) -> JsonResult {
+) -> JsonResult<HeartbeatAccepted> {
     let handle = &*app.handle;
     let (token, source) = expected(handle, &name, &headers)?;
     let given = query.get("token").or_else(|| bearer_token(&headers));
@@ -55,8 +55,10 @@ pub(super) async fn push(
     }
     match handle.heartbeat(&name, heartbeat).await {
         Ok(Answer::NotFound) => Err(Problem::no_target(&name)),
-        Ok(_) if warnings.is_empty() => Ok(Json(json!({ "status": "heard" }))),
-        Ok(_) => Ok(Json(json!({ "status": "heard", "warnings": warnings }))),
+        Ok(_) => Ok(Json(HeartbeatAccepted {
+            status: "heard".into(),
+            warnings,
+        })),
         Err(RequestError::Disk) => {
             let detail = "the heartbeat was accepted, but the store file cannot be written (disk full?), so a restart may lose it";
             Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail).with("retry-after", "1"))

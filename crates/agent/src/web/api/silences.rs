@@ -2,56 +2,26 @@
 
 use std::sync::Arc;
 
+use api::{PostedSilence, SilenceId, SilenceStatus, Silences};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
 use base::{Duration, Wall};
-use config_reader::text::{parse_rfc3339, rfc3339};
+use config_reader::text::parse_rfc3339;
 use health::alerting::{Kind, Matcher, Patterns, Quieting, Silence};
 use notify::patterns::{self, PATTERNS_MAX};
-use serde::Deserialize;
-use serde_json::{Value, json};
 
 use super::extract::read_body;
-use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, Query};
+use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, Query, time};
 use crate::handle::{NodeHandle, NodeRequest};
 
 const MATCHERS_MAX: usize = 100;
 /// The longest text field, in bytes.
 const TEXT_MAX: usize = 4_096;
 
-#[derive(Debug, Deserialize)]
-struct Posted {
-    id: Option<String>,
-    matchers: Vec<PostedMatcher>,
-    #[serde(rename = "startsAt")]
-    starts_at: String,
-    #[serde(rename = "endsAt")]
-    ends_at: String,
-    #[serde(rename = "createdBy", default)]
-    created_by: String,
-    #[serde(default)]
-    comment: String,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct PostedMatcher {
-    name: String,
-    value: String,
-    #[serde(default)]
-    is_regex: bool,
-    #[serde(default = "yes")]
-    is_equal: bool,
-}
-
-const fn yes() -> bool {
-    true
-}
-
 /// `GET /api/v2/silences`.
-pub(super) async fn list(State(app): App, query: Query) -> JsonResult {
+pub(super) async fn list(State(app): App, query: Query) -> JsonResult<Silences> {
     query.allow(&[], &["filter"])?;
     let filters = query
         .all("filter")
@@ -63,8 +33,8 @@ pub(super) async fn list(State(app): App, query: Query) -> JsonResult {
     let fits = |silence: &&Arc<Silence>| filters.iter().all(|m| silence.of.contains(m));
     let listed = silences
         .filter(fits)
-        .map(|silence| to_json(&app.handle, silence));
-    Ok(Json(listed.collect()))
+        .map(|silence| describe(&app.handle, silence));
+    Ok(Json(Silences(listed.collect())))
 }
 
 /// Parses a filter: a name, one of `=`, `!=`, `=~` and `!~`, and a value. Quotes are optional.
@@ -124,28 +94,25 @@ fn check_pattern(matcher: &Matcher) -> Result<(), Problem> {
 }
 
 /// Formats a silence as Alertmanager does.
-pub(super) fn to_json(handle: &NodeHandle, silence: &Silence) -> Value {
+pub(super) fn describe(handle: &NodeHandle, silence: &Silence) -> api::Silence {
     let now = handle.clock.wall();
     let state = match silence {
         over if over.until <= now || has_recovered(handle, over) => "expired",
         later if later.from > now => "pending",
         _ => "active",
     };
-    let matcher = |m: &Matcher| {
-        json!({
-            "name": &*m.name, "value": &*m.value, "isRegex": m.is_regex, "isEqual": m.is_equal,
-        })
-    };
-    json!({
-        "id": &*silence.id,
-        "status": { "state": state },
-        "matchers": silence.of.iter().map(matcher).collect::<Vec<Value>>(),
-        "startsAt": rfc3339(silence.from),
-        "endsAt": rfc3339(silence.until),
-        "updatedAt": rfc3339(silence.updated),
-        "createdBy": &*silence.by,
-        "comment": &*silence.why,
-    })
+    api::Silence {
+        id: silence.id.to_string(),
+        status: SilenceStatus {
+            state: state.into(),
+        },
+        matchers: silence.of.iter().map(api::Matcher::from).collect(),
+        starts_at: time(silence.from),
+        ends_at: time(silence.until),
+        updated_at: time(silence.updated),
+        created_by: silence.by.to_string(),
+        comment: silence.why.to_string(),
+    }
 }
 
 /// Whether this is an acknowledgement whose outage has ended.
@@ -164,9 +131,14 @@ fn has_recovered(handle: &NodeHandle, silence: &Silence) -> bool {
 }
 
 /// `POST /api/v2/silences`.
-pub(super) async fn put(State(app): App, token: Authorized, _: NoQuery, body: Body) -> JsonResult {
+pub(super) async fn put(
+    State(app): App,
+    token: Authorized,
+    _: NoQuery,
+    body: Body,
+) -> JsonResult<SilenceId> {
     let body = read_body(body).await?;
-    let mut posted: Posted = serde_json::from_str(&body)
+    let mut posted: PostedSilence = serde_json::from_str(&body)
         .map_err(|why| Problem::bad_request(format!("invalid silence: {why}")))?;
     posted.created_by = token.author(&app.handle, &posted.created_by);
     // Compiling patterns and matching every target takes too long for a request thread.
@@ -177,7 +149,7 @@ pub(super) async fn put(State(app): App, token: Authorized, _: NoQuery, body: Bo
         .await
         .map_err(|why| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, why.to_string()))??;
     let Json(mut answer) = store(&app.handle, silence).await?;
-    answer["targets"] = count.into();
+    answer.targets = Some(count);
     Ok(Json(answer))
 }
 
@@ -189,16 +161,11 @@ pub(crate) async fn silence_target(
     by: &str,
     why: &str,
 ) -> Result<(), Problem> {
-    let posted = Posted {
+    let posted = PostedSilence {
         id: None,
-        matchers: vec![PostedMatcher {
-            name: "target".to_owned(),
-            value: name.to_owned(),
-            is_regex: false,
-            is_equal: true,
-        }],
-        starts_at: rfc3339(handle.clock.wall()),
-        ends_at: rfc3339(until),
+        matchers: vec![api::Matcher::equal("target", name)],
+        starts_at: time(handle.clock.wall()),
+        ends_at: time(until),
         created_by: by.to_owned(),
         comment: why.to_owned(),
     };
@@ -220,7 +187,7 @@ fn covered(handle: &NodeHandle, silence: &Silence) -> usize {
 }
 
 /// Stores a silence on this node and one other.
-pub(super) async fn store(handle: &NodeHandle, silence: Silence) -> JsonResult {
+pub(super) async fn store(handle: &NodeHandle, silence: Silence) -> JsonResult<SilenceId> {
     let id = Arc::clone(&silence.id);
     tracing::info!(
         event = "silence_set",
@@ -230,7 +197,10 @@ pub(super) async fn store(handle: &NodeHandle, silence: Silence) -> JsonResult {
         "silence set"
     );
     save(handle, silence).await?;
-    Ok(Json(json!({ "silenceID": &*id })))
+    Ok(Json(SilenceId {
+        id: id.to_string(),
+        targets: None,
+    }))
 }
 
 /// Stores a silence and waits until it is visible, so that a client can read its own write.
@@ -248,7 +218,7 @@ async fn save(handle: &NodeHandle, silence: Silence) -> Result<(), Problem> {
     Ok(())
 }
 
-fn silence(handle: &NodeHandle, posted: Posted) -> Result<Silence, Problem> {
+fn silence(handle: &NodeHandle, posted: PostedSilence) -> Result<Silence, Problem> {
     let now = handle.clock.wall();
     let time = |key: &str, text: &str| {
         let wrong = || {
@@ -321,21 +291,10 @@ fn silence(handle: &NodeHandle, posted: Posted) -> Result<Silence, Problem> {
     })
 }
 
-fn is_too_long(posted: &Posted) -> bool {
+fn is_too_long(posted: &PostedSilence) -> bool {
     let texts = posted.matchers.iter().flat_map(|m| [&m.name, &m.value]);
     let mut texts = texts.chain([&posted.created_by, &posted.comment]);
     posted.matchers.len() > MATCHERS_MAX || texts.any(|text| text.len() > TEXT_MAX)
-}
-
-impl From<PostedMatcher> for Matcher {
-    fn from(posted: PostedMatcher) -> Self {
-        Self {
-            name: posted.name.into(),
-            value: posted.value.into(),
-            is_regex: posted.is_regex,
-            is_equal: posted.is_equal,
-        }
-    }
 }
 
 /// Returns a random id in Alertmanager's UUID format.
@@ -354,9 +313,9 @@ fn find(handle: &NodeHandle, id: &str) -> Result<Arc<Silence>, Problem> {
 }
 
 /// `GET /api/v2/silence/{id}`.
-pub(super) async fn one(State(app): App, Name(id): Name, _: NoQuery) -> JsonResult {
+pub(super) async fn one(State(app): App, Name(id): Name, _: NoQuery) -> JsonResult<api::Silence> {
     let silence = find(&app.handle, &id)?;
-    Ok(Json(to_json(&app.handle, &silence)))
+    Ok(Json(describe(&app.handle, &silence)))
 }
 
 /// `DELETE /api/v2/silence/{id}`: expires the silence, which stays readable for a few days.

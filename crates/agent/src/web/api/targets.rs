@@ -1,5 +1,6 @@
 //! Reading targets: one, or page by page.
 
+use api::{Coverage, TargetList};
 use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -7,10 +8,8 @@ use base::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use health::{OpenRow, Reach, Row, View};
-use serde::Serialize;
 
-use super::target::Target;
-use super::{App, Filter, Freshness, Name, Problem, Query, token};
+use super::{App, Filter, Freshness, Name, Problem, Query, target, token};
 use crate::handle::NodeHandle;
 use crate::handle::latency;
 
@@ -20,24 +19,6 @@ const LIMIT_MAX: usize = 1_000;
 const WAIT: Duration = Duration::from_secs(5);
 const WAIT_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-
-#[derive(Serialize)]
-struct List<'a> {
-    version: String,
-    coverage: Coverage,
-    items: Vec<Target<'a>>,
-    next: Option<String>,
-}
-
-#[derive(Serialize)]
-struct Coverage {
-    targets: usize,
-    fresh: usize,
-    stale: usize,
-    unowned: usize,
-    members_seen: usize,
-    members_known: usize,
-}
 
 /// `GET /v1/targets`.
 pub(super) async fn list(State(app): App, query: Query) -> Result<Response, Problem> {
@@ -60,8 +41,8 @@ pub(super) async fn list(State(app): App, query: Query) -> Result<Response, Prob
     let targets = view.len();
     let stale = overview.stale.min(targets);
     let (members_seen, members_known) = token::members(&view);
-    let list = List {
-        version: token::token(handle, view.version),
+    let list = TargetList {
+        version: token::token(handle, view.version).into(),
         coverage: Coverage {
             targets,
             fresh: targets - stale,
@@ -72,7 +53,7 @@ pub(super) async fn list(State(app): App, query: Query) -> Result<Response, Prob
         },
         items: rows
             .iter()
-            .map(|row| Target::of(handle, row, now))
+            .map(|row| target::of(handle, row, now))
             .collect(),
         next,
     };
@@ -193,5 +174,5 @@ pub(super) async fn one(
     let view = handle.view.load_full();
     let row = view.get(&name).ok_or_else(|| Problem::no_target(&name))?;
     latency::refresh(handle, &view, &[row], latency_timeout(&query)).await;
-    Ok(Json(Target::of(handle, &row.open(), handle.clock.now())).into_response())
+    Ok(Json(target::of(handle, &row.open(), handle.clock.now())).into_response())
 }

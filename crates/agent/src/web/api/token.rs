@@ -4,6 +4,7 @@
 //! token of another cluster from a write that has not arrived yet. A token that no node can have
 //! issued is rejected without waiting.
 
+use api::Missing;
 use axum::http::StatusCode;
 use base::{Duration, Version, hash64};
 use health::{Reach, View};
@@ -16,17 +17,6 @@ use crate::handle::events::parse_id;
 const LENGTH_MAX: usize = 42;
 /// The largest plausible distance between a write and the last one received from its origin.
 const AHEAD_MAX: u64 = 1 << 32;
-
-/// Describes a version that did not arrive in time.
-#[derive(Debug, serde::Serialize)]
-pub(super) struct Missing {
-    version: String,
-    /// The last write of the same origin that this node has applied, or `null`.
-    seen: Option<u64>,
-    /// The number of reachable members, including this node.
-    members_seen: usize,
-    members_known: usize,
-}
 
 /// Formats a version for clients.
 pub(super) fn token(handle: &NodeHandle, version: Version) -> String {

@@ -1,16 +1,16 @@
 //! Uptime and response times over the last hour to the last year, of one target or of many.
 
+use api::{Latencies, UptimeList, UptimeOfOne, UptimePeriod};
 use axum::Json;
 use axum::extract::State;
 use base::{Duration, Wall};
-use config_reader::text::{millis, rfc3339, whole_millis};
+use config_reader::text::{millis, whole_millis};
 use health::history::{Cell, Ring, Sum, TargetHistory};
 use health::{Row, split_zone};
-use serde_json::{Value, json};
 
 use super::targets::Page;
 use super::zones::{Histories, recall, selected};
-use super::{App, Filter, JsonResult, Name, Problem, Query};
+use super::{App, Filter, JsonResult, Name, Problem, Query, strings, time};
 use crate::handle::NodeHandle;
 use crate::storage::history::{Uptime, cell_percent, slice};
 
@@ -21,7 +21,11 @@ const MOST: Duration = Duration::from_hours(366 * 24);
 const LEAST: Duration = Duration::from_mins(5);
 
 /// `GET /v1/targets/{name}/uptime`.
-pub(super) async fn one(State(app): App, Name(name): Name, query: Query) -> JsonResult {
+pub(super) async fn one(
+    State(app): App,
+    Name(name): Name,
+    query: Query,
+) -> JsonResult<UptimeOfOne> {
     query.allow(&["over", "periods", "zone"], &[])?;
     let (over, over_text) = (over(&query)?, over_text(&query));
     let with_periods = query.flag("periods", false)?;
@@ -32,16 +36,15 @@ pub(super) async fn one(State(app): App, Name(name): Name, query: Query) -> Json
     let slices = vec![slice(over, now)];
     let (histories, silent) = recall(handle, &view, &[row], slices).await;
     let history = histories.into_iter().next().unwrap_or_default();
-    let mut answer = with_zones(row, &history, (over_text, over), now);
-    answer["silent"] = silent.iter().map(|name| &**name).collect();
-    if with_periods {
-        answer["periods"] = periods(&history.periods);
-    }
-    Ok(Json(answer))
+    Ok(Json(UptimeOfOne {
+        uptime: with_zones(row, &history, (over_text, over), now),
+        periods: with_periods.then(|| periods(&history.periods)),
+        silent: strings(&silent),
+    }))
 }
 
 /// `GET /v1/uptime`: page by page, as the list of targets.
-pub(super) async fn list(State(app): App, query: Query) -> JsonResult {
+pub(super) async fn list(State(app): App, query: Query) -> JsonResult<UptimeList> {
     let known = [&Filter::ONCE[..], &["limit", "cursor", "over"]].concat();
     query.allow(&known, &Filter::REPEATED)?;
     let (over, over_text) = (over(&query)?, over_text(&query));
@@ -54,14 +57,13 @@ pub(super) async fn list(State(app): App, query: Query) -> JsonResult {
     let (histories, silent) = recall(handle, &view, &rows, slices).await;
     let items = rows.iter().zip(&histories);
     let items = items.map(|(row, history)| with_zones(row, history, (over_text, over), now));
-    let items: Vec<Value> = items.collect();
-    let is_partial = items.iter().any(|item| item["partial"] == true);
-    Ok(Json(json!({
-        "items": items,
-        "next": next,
-        "partial": is_partial,
-        "silent": silent.iter().map(|name| &**name).collect::<Value>(),
-    })))
+    let items = Vec::from_iter(items);
+    Ok(Json(UptimeList {
+        partial: items.iter().any(|item| item.partial),
+        items,
+        next,
+        silent: strings(&silent),
+    }))
 }
 
 /// The requested window; one day by default.
@@ -79,67 +81,67 @@ fn over_text(query: &Query) -> &str {
     query.get("over").unwrap_or("24h")
 }
 
-fn with_zones(row: &Row, history: &Histories<'_>, over: (&str, Duration), now: Wall) -> Value {
-    let mut json = to_json(row, &history.periods, over, now);
-    if row.is_overall() {
-        let zones = history.zones.iter();
-        json["zones"] = zones
-            .map(|(_, row, periods)| to_json(row, periods, over, now))
-            .collect();
+fn with_zones(
+    row: &Row,
+    history: &Histories<'_>,
+    over: (&str, Duration),
+    now: Wall,
+) -> api::Uptime {
+    let zones = history.zones.iter();
+    let zones = zones.map(|(_, row, periods)| describe(row, periods, over, now));
+    api::Uptime {
+        zones: row.is_overall().then(|| zones.collect()),
+        ..describe(row, &history.periods, over, now)
     }
-    json
 }
 
-fn to_json(
+fn describe(
     row: &Row,
     periods: &TargetHistory,
     (over_text, over): (&str, Duration),
     now: Wall,
-) -> Value {
+) -> api::Uptime {
     let uptime = Uptime::of(periods, over, now);
     let (target, zone) = split_zone(row.name());
-    let mut json = json!({
-        "target": target,
-        "over": over_text,
-        "from": rfc3339(uptime.from),
-        "until": rfc3339(uptime.until),
-        "uptime_percent": uptime.percent(),
-        "up_ms": whole_millis(uptime.up()),
-        "down_ms": whole_millis(uptime.down()),
-        "unseen_ms": whole_millis(uptime.unseen()),
-        "latency_ms": latencies(|rank| uptime.latency(rank)),
-        "apdex": uptime.apdex(),
-        "partial": uptime.is_partial(),
-    });
-    if let Some(zone) = zone {
-        json["zone"] = zone.into();
+    api::Uptime {
+        target: target.into(),
+        over: over_text.into(),
+        figures: UptimePeriod {
+            from: time(uptime.from),
+            until: time(uptime.until),
+            uptime_percent: uptime.percent(),
+            up_ms: whole_millis(uptime.up()),
+            down_ms: whole_millis(uptime.down()),
+            latency_ms: latencies(|rank| uptime.latency(rank)),
+        },
+        unseen_ms: whole_millis(uptime.unseen()),
+        apdex: uptime.apdex(),
+        partial: uptime.is_partial(),
+        zone: zone.map(String::from),
+        zones: None,
     }
-    json
 }
 
-fn latencies(of: impl Fn(u64) -> Option<Duration>) -> Value {
-    let at = |rank| of(rank).map(millis);
-    json!({ "p50": at(50), "p95": at(95), "p99": at(99), "max": at(100) })
+fn latencies(of: impl Fn(u64) -> Option<Duration>) -> Latencies {
+    let [p50, p95, p99, max] = [50, 95, 99, 100].map(|rank| of(rank).map(millis));
+    Latencies { p50, p95, p99, max }
 }
 
 /// The periods, oldest first, without those that have no data.
-fn periods(periods: &TargetHistory) -> Value {
+fn periods(periods: &TargetHistory) -> Vec<UptimePeriod> {
     let one = |((ring, period), cell): (&(Ring, u32), &Cell)| {
         let sum = Sum::of([*cell]);
-        json!({
-            "from": rfc3339(ring.start(*period)),
-            "until": rfc3339(ring.start(period + 1)),
-            "uptime_percent": cell_percent(cell),
-            "up_ms": cell.up_ms,
-            "down_ms": cell.down_ms,
-            "latency_ms": latencies(|rank| sum.latency(rank).map(Duration::from_micros)),
-        })
+        UptimePeriod {
+            from: time(ring.start(*period)),
+            until: time(ring.start(period + 1)),
+            uptime_percent: cell_percent(cell),
+            up_ms: cell.up_ms.into(),
+            down_ms: cell.down_ms.into(),
+            latency_ms: latencies(|rank| sum.latency(rank).map(Duration::from_micros)),
+        }
     };
-    periods
-        .iter()
-        .filter(|(_, cell)| !cell.is_empty())
-        .map(one)
-        .collect()
+    let known = periods.iter().filter(|(_, cell)| !cell.is_empty());
+    known.map(one).collect()
 }
 
 /// The uptime of one target over the last `over`.

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use api::{Accepted, Reloaded, SectionChanges, Written};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
@@ -13,11 +14,9 @@ use base::Version;
 use config_reader::text::encode_target;
 use discovery::config::FOUND_BY;
 use health::{Answer, Definition, Row};
-use serde_json::{Value, json};
 
 use super::extract::read_body;
-use super::target::Target;
-use super::{App, Authorized, Name, NoQuery, Problem, Query, token};
+use super::{App, Authorized, Name, NoQuery, Problem, Query, strings, target, token};
 use crate::handle::{NodeHandle, NodeRequest, found_by};
 
 /// The header that carries a deletion's version, because that response has no body.
@@ -89,13 +88,13 @@ pub(crate) fn reject_discovered(handle: &NodeHandle, name: &str) -> Result<(), P
     }
 }
 
-fn written(handle: &NodeHandle, name: &str, version: Version) -> Value {
+fn written(handle: &NodeHandle, name: &str, version: Version) -> Written {
     let view = handle.view.load_full();
     let row = view.get(name).map(Row::open);
-    let target = row
-        .as_ref()
-        .map(|row| Target::of(handle, row, handle.clock.now()));
-    json!({ "version": token::token(handle, version), "target": target })
+    Written {
+        version: token::token(handle, version).into(),
+        target: row.map(|row| target::of(handle, &row, handle.clock.now())),
+    }
 }
 
 /// `DELETE /v1/targets/{name}`.
@@ -166,7 +165,13 @@ fn accepted(what: &str, answer: Answer, name: &str) -> Result<Response, Problem>
                 what,
                 "membership change requested through the API"
             );
-            Ok((StatusCode::ACCEPTED, Json(json!({ "status": what }))).into_response())
+            Ok((
+                StatusCode::ACCEPTED,
+                Json(Accepted {
+                    status: what.into(),
+                }),
+            )
+                .into_response())
         }
     }
 }
@@ -181,24 +186,24 @@ pub(super) async fn reload(
     let is_forced = query.flag("force", false)?;
     let diff = app.handle.reload(is_forced).await?;
     let diff = diff.map_err(|errors| Problem::invalid_config(&errors))?;
-    let names = |names: &[Arc<str>]| Value::from_iter(names.iter().map(|name| &**name));
-    let sections = diff.sections.iter().map(|(section, changes)| {
-        json!({
-            "section": &**section,
-            "added": names(&changes.added),
-            "changed": names(&changes.changed),
-            "removed": names(&changes.removed),
-            "differing": names(&changes.differing),
-        })
-    });
-    let body = json!({
-        "sections": sections.collect::<Value>(),
-        "added": names(&diff.added),
-        "changed": names(&diff.changed),
-        "removed": names(&diff.removed),
-        "unchanged": diff.unchanged,
-        "warnings": **app.handle.applied.config_warnings.load(),
-    });
+    let sections = diff
+        .sections
+        .iter()
+        .map(|(section, changes)| SectionChanges {
+            section: section.to_string(),
+            added: strings(&changes.added),
+            changed: strings(&changes.changed),
+            removed: strings(&changes.removed),
+            differing: strings(&changes.differing),
+        });
+    let body = Reloaded {
+        sections: sections.collect(),
+        added: strings(&diff.added),
+        changed: strings(&diff.changed),
+        removed: strings(&diff.removed),
+        unchanged: diff.unchanged,
+        warnings: app.handle.applied.config_warnings.load().to_vec(),
+    };
     Ok((StatusCode::ACCEPTED, Json(body)).into_response())
 }
 

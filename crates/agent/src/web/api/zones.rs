@@ -2,55 +2,39 @@
 
 use std::sync::Arc;
 
+use api::{Each, Status, Zone};
 use base::Time;
-use config_reader::text::{millis, rfc3339, whole_millis};
+use config_reader::text::{millis, whole_millis};
 use health::history::{Slice, TargetHistory};
 use health::{DownIf, Locations, MemberView, Overview, Row, View};
-use serde::Serialize;
-use serde_json::{Value, json};
 
 use super::failure::{code, error_of};
 use super::target::order;
-use super::{Problem, Query};
+use super::{Problem, Query, strings, time};
 use crate::handle::{NodeHandle, latency};
 use crate::telemetry::statistics::Reading;
 
-/// A target with `each`, as one zone sees it.
-#[derive(Debug, Serialize)]
-pub(crate) struct Zone {
-    zone: String,
-    state: &'static str,
-    since: String,
-    reason: Option<String>,
-    detail: Option<String>,
-    error: Option<String>,
-    owner: Option<String>,
-    age_ms: Option<u64>,
-    stale: bool,
-    latency_ms: Option<f64>,
-}
-
-impl Zone {
-    /// Describes each zone of `row`; `None` without `each`.
-    pub(super) fn all(handle: &NodeHandle, row: &Row, now: Time) -> Option<Vec<Self>> {
-        let view = row.is_overall().then(|| handle.view.load())?;
-        let zones = view.zone_rows(row).map(|(zone, row)| {
-            let status = handle.status(row, now);
-            Self {
-                zone: zone.to_owned(),
-                state: status.state.name(),
-                since: rfc3339(status.since),
+/// Describes each zone of `row`; `None` without `each`.
+pub(super) fn all(handle: &NodeHandle, row: &Row, now: Time) -> Option<Vec<Zone>> {
+    let view = row.is_overall().then(|| handle.view.load())?;
+    let zones = view.zone_rows(row).map(|(zone, row)| {
+        let status = handle.status(row, now);
+        Zone {
+            zone: zone.to_owned(),
+            status: Status {
+                state: status.state.name().into(),
+                since: time(status.since),
                 reason: code(status.reason),
-                detail: status.detail.as_deref().map(str::to_owned),
                 error: zone_error(handle, row),
                 owner: order(handle, row).into_iter().next(),
                 age_ms: handle.age(row, now).map(whole_millis),
                 stale: handle.is_stale(row, now),
                 latency_ms: latency::last_known(handle, row).map(millis),
-            }
-        });
-        Some(zones.collect())
-    }
+            },
+            detail: status.detail.as_deref().map(str::to_owned),
+        }
+    });
+    Some(zones.collect())
 }
 
 /// The error of a per-zone check. Only its owner's statistics describe it.
@@ -62,14 +46,15 @@ pub(crate) fn zone_error(handle: &NodeHandle, row: &Row) -> Option<String> {
 }
 
 /// `from` in the form of the config file.
-pub(super) fn locations_json(from: &Locations) -> Value {
-    let names = |zones: &[Arc<str>]| zones.iter().map(|zone| &**zone).collect::<Value>();
-    let zones = from
-        .named()
-        .map_or_else(|| "all".into(), |zones| names(zones));
+pub(super) fn locations(from: &Locations) -> api::Locations {
     match from {
-        Locations::Only(_) => zones,
-        Locations::Each(_, down_if) => json!({ "each": zones, "down_if": down_if.name() }),
+        Locations::Only(zones) => api::Locations::Only(strings(&**zones)),
+        Locations::Each(zones, down_if) => api::Locations::Each {
+            each: zones
+                .as_deref()
+                .map_or(Each::All, |it| Each::Named(strings(it))),
+            down_if: down_if.name().into(),
+        },
     }
 }
 

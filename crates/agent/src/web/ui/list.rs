@@ -107,7 +107,7 @@ fn line(
                 (parts::status(&status))
                 @if handle.is_stale(row, now) { " " span.badge.stale { (parts::shape("stale")) "stale" } }
                 @if let Some(quiet) = suppression(handle, row) {
-                    " " span.badge title=(quiet["text"].as_str().unwrap_or_default()) { (suppression_label(&quiet)) }
+                    " " span.badge title=(quiet.text) { (suppression_label(&quiet)) }
                 }
             }
             th scope="row" {

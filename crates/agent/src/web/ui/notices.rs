@@ -10,7 +10,7 @@ use super::form::Field;
 use super::public::notice::{article, label};
 use super::{Form, Viewer};
 use crate::web::api::Name;
-use crate::web::api::notices::{self, Draft};
+use crate::web::api::notices;
 use crate::web::api::published::public_name;
 
 const PATH: &str = "/notices";
@@ -138,14 +138,14 @@ async fn publish(viewer: &Viewer, notice: Option<&Notice>, form: &mut Form) -> O
         "" => form.get(STATE.name),
         _ => Progress::Resolved.name(),
     };
-    let draft = Draft {
+    let draft = api::NoticeDraft {
         title: Some(form.get(TITLE.name).to_owned()),
         text: form.get(TEXT.name).to_owned(),
-        state: Some(state.to_owned()),
+        state: Some(state.into()),
         services: Some(form.checked(SERVICE).map(str::to_owned).collect()),
     };
     let handle = &*viewer.app.handle;
-    match draft.validate(handle, notice, viewer.author()) {
+    match notices::validate(&draft, handle, notice, viewer.author()) {
         Ok(update) => match notices::post(handle, notice, update).await {
             Ok(id) => return Some(viewer.redirect(&format!("{PATH}/{id}"))),
             Err(problem) => form.reject("", &problem),

@@ -18,16 +18,16 @@ pub(super) fn notes(viewer: &Viewer, details: &TargetDetails) -> Markup {
     let patterns = Patterns(notify::pattern_matches);
     let silences = board.quiet.silences.values();
     let silences = silences.filter(|it| it.covers(&subject, Kind::Outage, now, patterns));
-    let other = suppression(handle, row)
-        .filter(|it| matches!(it["kind"].as_str(), Some("window" | "dependency")));
+    let other =
+        suppression(handle, row).filter(|it| matches!(it.kind.as_str(), "window" | "dependency"));
     html! {
         ul.notes aria-label="Alerts" {
             @for warning in warnings(handle, row) {
-                li.unknown { "Warning: " (warning["text"].as_str().unwrap_or_default()) }
+                li.unknown { "Warning: " (warning.text) }
             }
             @for silence in silences.take(SHOWN) { (one(viewer, row.name(), silence)) }
             @if let Some(other) = other {
-                li { "Alerts are suppressed: " (other["text"].as_str().unwrap_or_default()) }
+                li { "Alerts are suppressed: " (other.text) }
             }
         }
     }

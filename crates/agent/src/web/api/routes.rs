@@ -1,0 +1,83 @@
+//! The routes of the API, and the OpenAPI document that describes them.
+
+use std::sync::LazyLock;
+
+use api::openapi::{Access, document};
+use config::Role;
+
+use super::{
+    alerts, backup, badge, detail, diff, events, liveness, metrics, node, notices, pauses, probe,
+    push, silences, targets, uptime, writes,
+};
+use crate::web::route::{self, Route, routes};
+
+pub(in crate::web) fn routes() -> Vec<Route> {
+    routes! {
+        GET    "/v1/targets"                   READ    targets::list => list_targets,
+        GET    "/v1/targets/{name}"            READ    targets::one => get_target,
+        PUT    "/v1/targets/{name}"            ADMIN   writes::put => put_target,
+        DELETE "/v1/targets/{name}"            ADMIN   writes::delete => delete_target,
+        GET    "/v1/targets/{name}/history"    READ    detail::history => history,
+        GET    "/v1/targets/{name}/explain"    READ    detail::explain => explain,
+        GET    "/v1/targets/{name}/uptime"     READ    uptime::one => get_uptime,
+        // The badges of public targets are open.
+        GET    "/v1/targets/{name}/badge.svg"  READ    badge::badge => badge,
+        POST   "/v1/targets/{name}/ack"        OPERATE alerts::acknowledge => acknowledge,
+        // The handler checks the target's own token.
+        GET    "/v1/push/{name}"               OPEN    push::push => push_by_get,
+        POST   "/v1/push/{name}"               OPEN    push::push => push,
+        GET    "/v1/pauses"                    READ    pauses::list => list_pauses,
+        POST   "/v1/pauses"                    OPERATE pauses::post => pause,
+        POST   "/v1/resume"                    OPERATE pauses::end => resume,
+        GET    "/v1/uptime"                    READ    uptime::list => list_uptime,
+        GET    "/v1/summary"                   READ    node::summary => summary,
+        GET    "/v1/config"                    READ    node::config => config,
+        POST   "/v1/config/diff"               ADMIN   diff::diff => diff,
+        GET    "/v1/members"                   READ    node::members => members,
+        POST   "/v1/members/{name}/forget"     ADMIN   writes::forget => forget,
+        POST   "/v1/drain"                     ADMIN   writes::drain => drain,
+        POST   "/v1/leave"                     ADMIN   writes::leave => leave,
+        GET    "/v1/events"                    READ    events::stream => events,
+        GET    "/v1/backup"                    ADMIN   backup::backup => backup,
+        GET    "/v1/alerts"                    READ    alerts::board => alerts,
+        POST   "/v1/alerts/{name}/test"        OPERATE alerts::test => test_alert,
+        GET    "/v1/notices"                   READ    notices::list => list_notices,
+        POST   "/v1/notices"                   OPERATE notices::create => post_notice,
+        GET    "/v1/notices/{name}"            READ    notices::one => get_notice,
+        DELETE "/v1/notices/{name}"            OPERATE notices::delete => delete_notice,
+        POST   "/v1/notices/{name}/updates"    OPERATE notices::update => update_notice,
+        GET    "/api/v2/silences"              READ    silences::list => list_silences,
+        POST   "/api/v2/silences"              OPERATE silences::put => post_silence,
+        GET    "/api/v2/silence/{name}"        READ    silences::one => get_silence,
+        DELETE "/api/v2/silence/{name}"        OPERATE silences::end => end_silence,
+        POST   "/-/reload"                     ADMIN   writes::reload => reload,
+        GET    "/-/healthy"                    OPEN    probe::healthy => exporter_liveness,
+        GET    "/metrics"                      READ    metrics::exposition => metrics,
+        GET    "/healthz"                      OPEN    liveness::healthz => liveness,
+        GET    "/readyz"                       OPEN    liveness::readyz => readiness,
+        GET    "/probe"                        READ    probe::probe => get_probe,
+        POST   "/probe"                        READ    probe::probe => post_probe,
+        GET    "/openapi.json"                 READ    node::openapi => openapi,
+    }
+}
+
+/// The paths of the API, excluding the UI.
+#[must_use]
+pub fn paths() -> Vec<&'static str> {
+    route::paths(&routes())
+}
+
+/// The description of the API, OpenAPI 3.1.
+pub static OPENAPI: LazyLock<String> = LazyLock::new(|| {
+    let routes = routes();
+    let described = routes.iter().filter_map(|it| {
+        let access = match it.role {
+            None => Access::Open,
+            Some(Role::Read) => Access::Read,
+            Some(Role::Operate | Role::Admin) => Access::Token,
+        };
+        Some((it.method.as_str(), it.path, access, it.operation?()))
+    });
+    let probes = Vec::from_iter(probes::Probe::kinds());
+    format!("{:#}\n", document(described, &probes))
+});

@@ -1,0 +1,222 @@
+//! The results and state changes of a target: `history`, `explain` and the event stream.
+
+use model::alerting::Kind;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::{CheckResult, Labels, State, Suppression, Target, Time, Vote};
+
+/// A change of state.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct Transition {
+    /// Counts from 1; a gap means that some are no longer known.
+    pub number: u32,
+    pub at: Time,
+    pub from: State,
+    pub to: State,
+    /// A stable code, such as refused or timeout_connect.
+    pub reason: Option<String>,
+    /// The reason as a message.
+    pub error: Option<String>,
+}
+
+/// The result of one check.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct Outcome {
+    pub at: Time,
+    pub result: CheckResult,
+    /// A stable code, such as refused or timeout_connect.
+    pub reason: Option<String>,
+    pub latency_ms: f64,
+}
+
+/// The details of the last result.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct Last {
+    #[serde(flatten)]
+    pub outcome: Outcome,
+    /// The error detail of this check.
+    pub detail: Option<String>,
+    pub phases_ms: Phases,
+    /// The address that was probed.
+    pub address: Option<String>,
+    pub http_status: Option<u16>,
+    /// The TLS version and cipher suite, if the check needed the OpenSSL fallback.
+    pub tls_fallback: Option<TlsFallback>,
+    /// The earliest expiry time in the certificate chain.
+    pub cert_expires: Option<Time>,
+}
+
+/// The duration of each phase; 0 if the phase did not occur.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct Phases {
+    pub resolve: f64,
+    pub connect: f64,
+    pub tls: f64,
+    pub processing: f64,
+    pub transfer: f64,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct TlsFallback {
+    pub version: String,
+    pub cipher: String,
+}
+
+/// A target's state changes and recent results.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct History {
+    pub target: String,
+    /// Oldest first.
+    pub transitions: Vec<Transition>,
+    /// The owner's last results (at most 24), oldest first. Any node can be queried. They are lost when
+    /// the owner restarts.
+    pub outcomes: Vec<Outcome>,
+    #[serde(flatten)]
+    pub provider: Provider,
+}
+
+// Whether a response includes the part that only the owner has.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct Provider {
+    /// The owner that provided the counters and results; null when partial.
+    pub by: Option<String>,
+    /// The owner did not respond within 500 ms, so its counters and results are missing. Always false on
+    /// a standalone node.
+    pub partial: bool,
+    /// Why the response is partial.
+    pub missing: Option<String>,
+}
+
+/// The explanation of a target's state.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct Explanation {
+    pub target: Target,
+    #[serde(flatten)]
+    pub checks: Checks,
+    /// Why the target's alerts are currently suppressed.
+    pub quiet: Option<Suppression>,
+    /// Warnings that are independent of the target's state.
+    pub warnings: Vec<Warning>,
+    /// The definition as in the config file, without secrets.
+    #[schemars(extend("type" = "object"))]
+    pub definition: Value,
+    /// The API defines a target with the same name, which the config file overrides.
+    pub shadowed: bool,
+    /// The zones that check the target, and the rule that combines them, as text. Present only with from.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub locations: Option<String>,
+    /// The checks from each zone. Present only with from.each. The target itself then has no counters,
+    /// last or recent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub zones: Option<Vec<ZoneExplanation>>,
+}
+
+/// The checks of a target from one zone.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct ZoneExplanation {
+    /// Empty in a cluster where no node has a zone.
+    pub zone: String,
+    #[serde(flatten)]
+    pub checks: Checks,
+}
+
+// The fields that the explanations of a target and of one zone have in common.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct Checks {
+    /// The explanation in one sentence.
+    pub why: String,
+    pub owner: Option<String>,
+    /// The ownership order, starting with the owner.
+    pub order: Vec<String>,
+    /// Nodes that are temporarily excluded from the order because they cannot probe the target or were
+    /// outvoted on it.
+    pub unable: Vec<String>,
+    pub counters: Counters,
+    /// A check is running; null when partial.
+    pub in_flight: Option<bool>,
+    /// Null when paused or partial.
+    pub next_due_in_ms: Option<u64>,
+    pub last: Option<Last>,
+    pub recent: Vec<Outcome>,
+    pub transitions: Vec<Transition>,
+    /// The votes of the owner and other nodes in the last decision.
+    pub votes: Vec<Vote>,
+    /// Recent reports of unresponsive members that can explain a change of owner: nodes in the target's
+    /// order, and nodes that are not alive. Oldest first. Each node keeps at most 64 reports.
+    pub accused: Vec<Accusation>,
+    #[serde(flatten)]
+    pub provider: Provider,
+}
+
+/// The progress towards the next state change.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct Counters {
+    /// The consecutive count; null when partial.
+    pub failures: Option<u16>,
+    /// The number of failures that mark the target down.
+    pub fall: u16,
+    /// The number of recent checks in which failures are counted. If equal to fall, the failures must be
+    /// consecutive.
+    pub of: u16,
+    /// The consecutive count; null when partial.
+    pub successes: Option<u16>,
+    /// The number of consecutive successes that mark the target up.
+    pub rise: u16,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct Accusation {
+    /// The member that did not respond.
+    pub member: String,
+    /// The node that reported it.
+    pub by: String,
+    /// When the queried node received the report.
+    pub at: Time,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct Warning {
+    #[schemars(extend("enum" = warning_kinds()))]
+    pub kind: String,
+    pub text: String,
+}
+
+fn warning_kinds() -> Vec<&'static str> {
+    let is_listed = |it: &&Kind| !matches!(it, Kind::Outage | Kind::LongPause | Kind::Fault(_));
+    Vec::from_iter(Kind::ALL.iter().filter(is_listed).map(|it| it.name()))
+}
+
+/// The data of an event named transition; its id is ORIGIN-NUMBER.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct EventTransition {
+    pub target: String,
+    #[serde(flatten)]
+    pub transition: Transition,
+    pub group: Option<String>,
+    pub labels: Labels,
+}
+
+/// The data of an event named gap: changes after the given id are no longer known.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct EventGap {
+    pub after: Option<String>,
+    /// The number of events that follow.
+    pub kept: usize,
+}

@@ -1,0 +1,34 @@
+//! The requests and responses of the HTTP API, for both the server and the CLI.
+//!
+//! The comments on types and fields are their descriptions in `/openapi.json`. Start reading at
+//! [`operations`]. Does not know paths, roles or handlers, which are in the agent's table of routes.
+//!
+//! The CLI may talk to an older or a newer node. A response therefore has a default for every field,
+//! and a name from a fixed list is a string.
+
+#![expect(
+    missing_docs,
+    reason = "comments are published, so a field whose name says it all has none"
+)]
+
+mod alerts;
+mod checks;
+mod config;
+mod node;
+mod notices;
+pub mod openapi;
+pub mod operations;
+mod pauses;
+mod targets;
+mod text;
+mod uptime;
+
+pub use alerts::*;
+pub use checks::*;
+pub use config::*;
+pub use node::*;
+pub use notices::*;
+pub use pauses::*;
+pub use targets::*;
+pub use text::*;
+pub use uptime::*;

@@ -1,0 +1,53 @@
+//! Incident notices of the public page.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{NoticeState, Time};
+
+/// A new notice, which requires a title, or an update. In an update, an absent field keeps its value.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(deny_unknown_fields)]
+#[schemars(extend("required" = ["text"]))]
+pub struct NoticeDraft {
+    #[schemars(length(min = 1, max = 200))]
+    pub title: Option<String>,
+    /// Plain text of up to 4,096 bytes.
+    #[serde(default)]
+    #[schemars(length(min = 1))]
+    pub text: String,
+    pub state: Option<NoticeState>,
+    /// Public names, as /status shows them.
+    #[schemars(length(max = 50))]
+    pub services: Option<Vec<String>>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct Notices {
+    pub items: Vec<Notice>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct Notice {
+    pub id: String,
+    pub title: String,
+    pub state: NoticeState,
+    pub services: Vec<String>,
+    pub created_at: Time,
+    /// Increases with every update.
+    pub updated_at: Time,
+    /// Oldest first.
+    pub updates: Vec<NoticeUpdate>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct NoticeUpdate {
+    pub at: Time,
+    pub state: NoticeState,
+    pub text: String,
+    /// The name of the author's token; null if the request has no token.
+    pub by: Option<String>,
+}

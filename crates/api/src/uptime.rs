@@ -1,0 +1,84 @@
+//! Uptime and response times.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Time;
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct Uptime {
+    pub target: String,
+    /// The requested window.
+    pub over: String,
+    #[serde(flatten)]
+    pub figures: UptimePeriod,
+    /// Time that was paused, in maintenance, unowned or inconclusive. It counts as neither up nor down.
+    pub unseen_ms: u64,
+    /// 1 if every check passed within warn.latency (default: 500 ms). A check that took up to four times
+    /// as long counts half.
+    pub apdex: Option<f64>,
+    /// Data of this window is missing: the target went unchecked, a replica did not respond, is still
+    /// copying or has a damaged file, or an outage was not recorded in full.
+    pub partial: bool,
+    /// Present if the figures are those of one zone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
+    /// The figures of each zone. Present only with from.each. The target's latency and apdex then use
+    /// the slowest zone of each period.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub zones: Option<Vec<Self>>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct UptimePeriod {
+    /// The start of the first period. Periods are hours for windows up to a week, days up to three
+    /// months, and weeks up to a year.
+    pub from: Time,
+    pub until: Time,
+    /// The time up, as a percentage of the time up and down. Truncated, so that it is 100 only without
+    /// any outage. Null without data.
+    pub uptime_percent: Option<f64>,
+    pub up_ms: u64,
+    /// The time from each change to down until the recovery, consistent with the events.
+    pub down_ms: u64,
+    pub latency_ms: Latencies,
+}
+
+/// Response times while the target was up, accurate to 3 % (slightly less over many periods). Null
+/// without data.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct Latencies {
+    pub p50: Option<f64>,
+    pub p95: Option<f64>,
+    pub p99: Option<f64>,
+    pub max: Option<f64>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct UptimeOfOne {
+    #[serde(flatten)]
+    pub uptime: Uptime,
+    /// Oldest first. Periods without data are omitted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub periods: Option<Vec<UptimePeriod>>,
+    /// Nodes that did not respond in time.
+    pub silent: Vec<String>,
+}
+
+#[derive(Clone, Debug, Deserialize, JsonSchema, Serialize)]
+#[schemars(rename = "UptimeList")]
+pub struct UptimeList<T = Uptime> {
+    pub items: Vec<T>,
+    /// The cursor of the next page.
+    pub next: Option<String>,
+    /// Some item is partial.
+    #[serde(default)]
+    pub partial: bool,
+    /// Nodes that did not respond in time.
+    #[serde(default)]
+    pub silent: Vec<String>,
+}
