@@ -142,26 +142,33 @@ impl Incidents {
         }
     }
 
-    /// The cause of a gap if the owner of a target with `each` keeps going missing, and has not
-    /// reacted to a zone's failure.
-    fn unreported_failure(
+    /// Why a target has a gap. A zone's failure that the owner has not reported in time shortens the
+    /// gap's wait, and is a gap by itself if the owner's link flaps.
+    fn cause_of_gap(
         &mut self,
         cx: &Context<'_>,
         verdicts: &Verdicts,
         slot: Slot,
     ) -> Option<Cause> {
         self.reports_due.remove(&slot);
-        let (delay, limit) = verdicts.awaited_report(cx, slot, &self.warnings)?;
-        let owner = cx.cluster.ownership.owners(slot).next()?;
+        let cause = verdicts.gap_cause(cx, slot);
+        let report = verdicts.awaited_report(cx, slot, &self.warnings);
+        let Some(((delay, limit), owner)) = report.zip(cx.cluster.ownership.owners(slot).next())
+        else {
+            return cause;
+        };
         let is_flapping = (self.unsteady.get(&owner.name)).is_some_and(|it| it.is_flapping());
-        if delay < limit || !is_flapping {
+        // Over a lossy link, the cause of an open gap comes and goes.
+        if delay < limit || !(is_flapping || cause.is_some() || self.gaps.is_open(slot)) {
             let wait = limit.saturating_sub(delay).max(OLD / 2);
             self.reports_due.insert(slot, cx.now + wait);
-            return None;
+            return cause;
         }
+        let cause = cause.filter(|_| !is_flapping);
+        let cause = cause.unwrap_or_else(Cause::silent_owner);
         Some(Cause {
-            delay,
-            ..Cause::silent_owner()
+            delay: delay.max(cause.delay),
+            ..cause
         })
     }
 
@@ -173,8 +180,7 @@ impl Incidents {
         slot: Slot,
     ) -> Option<Subject> {
         let (now, wall) = (cx.now, cx.wall());
-        let unreported = self.unreported_failure(cx, verdicts, slot);
-        let cause = unreported.or_else(|| verdicts.gap_cause(cx, slot));
+        let cause = self.cause_of_gap(cx, verdicts, slot);
         let gap_began = self.gaps.incident(slot);
         let cause = cause.filter(|_| !Defect::GapsAreSilent.is_in(cx.defect));
         // A masked outage would count as unconfirmed, and be notified again when it is unmasked.
