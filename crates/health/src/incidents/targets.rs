@@ -142,8 +142,8 @@ impl Incidents {
         }
     }
 
-    /// Why a target has a gap. A zone's failure that the owner has not reported in time shortens the
-    /// gap's wait, and is a gap by itself if the owner's link flaps.
+    /// Why a target has a gap. A zone's failure that the owner has not reported counts towards the
+    /// gap's wait, and becomes a gap by itself if the owner's link flaps.
     fn cause_of_gap(
         &mut self,
         cx: &Context<'_>,
@@ -159,13 +159,12 @@ impl Incidents {
         };
         let is_flapping = (self.unsteady.get(&owner.name)).is_some_and(|it| it.is_flapping());
         // Over a lossy link, the cause of an open gap comes and goes.
-        if delay < limit || !(is_flapping || cause.is_some() || self.gaps.is_open(slot)) {
+        let is_overdue = delay >= limit && (is_flapping || self.gaps.is_open(slot));
+        if !is_overdue {
             let wait = limit.saturating_sub(delay).max(OLD / 2);
             self.reports_due.insert(slot, cx.now + wait);
-            return cause;
         }
-        let cause = cause.filter(|_| !is_flapping);
-        let cause = cause.unwrap_or_else(Cause::silent_owner);
+        let cause = is_overdue.then(Cause::silent_owner).or(cause)?;
         Some(Cause {
             delay: delay.max(cause.delay),
             ..cause
