@@ -88,7 +88,8 @@ const ARROWS: [(&str, &[&str]); 31] = [
     (
         "roundsman",
         &[
-            API, IMPORT,
+            API,
+            IMPORT,
             CONFIG,
             PROBES,
             TRANSPORT,

@@ -11,9 +11,7 @@ use std::time::Instant;
 use anyhow::{Result, bail};
 use base::{Duration, Time, Wall};
 use clap::Parser;
-use health::{
-    Check, CheckResult, Config, Definition, Input, Node, Output, ProbeSpec, Probed,
-};
+use health::{Check, CheckResult, Config, Definition, Input, Node, Output, ProbeSpec, Probed};
 
 /// Outcomes per second of the pure core.
 #[derive(Debug, Parser)]

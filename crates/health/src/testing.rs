@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-
 use crate::definition::{Definition, ProbeSpec};
 
 /// A target with default settings and an interval of ten seconds.

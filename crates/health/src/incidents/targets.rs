@@ -144,12 +144,7 @@ impl Incidents {
 
     /// Why a target has a gap. A zone's failure that the owner has not reported counts towards the
     /// gap's wait, and becomes a gap by itself if the owner's link flaps.
-    fn cause_of_gap(
-        &mut self,
-        cx: &Context<'_>,
-        verdicts: &Verdicts,
-        slot: Slot,
-    ) -> Option<Cause> {
+    fn cause_of_gap(&mut self, cx: &Context<'_>, verdicts: &Verdicts, slot: Slot) -> Option<Cause> {
         self.reports_due.remove(&slot);
         let cause = verdicts.gap_cause(cx, slot);
         let report = verdicts.awaited_report(cx, slot, &self.warnings);

@@ -42,9 +42,7 @@ fn a_dependency_that_the_sink_is_not_notified_of_suppresses_nothing() {
         |o| o.answer = Answer::Lost("500".into()),
         |o| {
             o.plan.sinks[0].subscriptions.unknown = false;
-            o.set_state_with("gateway", State::Down, |s| {
-                s.incidents[0].level = UNCERTAIN
-            });
+            o.set_state_with("gateway", State::Down, |s| s.incidents[0].level = UNCERTAIN);
         },
     ];
     for (n, obstacle) in obstacles.into_iter().enumerate() {
