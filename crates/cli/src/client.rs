@@ -239,8 +239,9 @@ impl Client {
         }
         let status = response.status();
         let text = self.body(&mut response)?;
+        let is_json = serde_json::from_str::<IgnoredAny>(&text).is_ok();
         match serde_json::from_str::<Problem>(&text) {
-            Ok(_) if status == StatusCode::UNAUTHORIZED => Err(self.unauthorized()),
+            _ if is_json && status == StatusCode::UNAUTHORIZED => Err(self.unauthorized()),
             Ok(problem) if !problem.title.is_empty() => {
                 Err(read_problem(status.as_u16(), &problem))
             }

@@ -111,6 +111,8 @@ pub(crate) struct Streak {
     pub(crate) failures: u16,
     pub(crate) successes: u16,
     pub(crate) window: u64,
+    /// The counters lack the result of a check that is running. Older releases ignore this.
+    pub(crate) is_checking: bool,
 }
 
 impl Streak {
@@ -188,6 +190,9 @@ impl Section {
                 w.number(u64::from(streak.failures));
                 w.number(u64::from(streak.successes));
                 w.number(streak.window);
+                if streak.is_checking {
+                    w.number(1);
+                }
             }),
             Self::Watermarks(watermarks) if is_progress(watermarks) => {
                 w.field(PROGRESS, |w| put_groups(w, watermarks));
@@ -308,6 +313,7 @@ fn section(tag: u64, mut r: Reader<'_>) -> Result<Option<Section>, PacketError> 
             failures: r.small("failures")?,
             successes: r.small("successes")?,
             window: r.number()?,
+            is_checking: !r.is_empty() && r.number()? == 1,
         }),
         8 => {
             let mut watermarks = Vec::new();

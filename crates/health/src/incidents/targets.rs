@@ -154,10 +154,15 @@ impl Incidents {
         };
         let is_flapping = (self.unsteady.get(&owner.name)).is_some_and(|it| it.is_flapping());
         // Over a lossy link, the cause of an open gap comes and goes.
-        let is_overdue = delay >= limit && (is_flapping || self.gaps.is_open(slot));
+        // A zone that returns from an absence shows a failure that may have ended long ago.
+        let is_current = verdicts.has_current_failure(cx, slot);
+        let is_overdue = delay >= limit && (is_flapping || is_current && self.gaps.is_open(slot));
         if !is_overdue {
             let wait = limit.saturating_sub(delay).max(OLD / 2);
             self.reports_due.insert(slot, cx.now + wait);
+        }
+        if !is_overdue && !is_current {
+            return cause;
         }
         let cause = is_overdue.then(Cause::silent_owner).or(cause)?;
         Some(Cause {

@@ -43,7 +43,7 @@ struct Held {
     since: Time,
     /// Its age at that time.
     age_then: Duration,
-    /// It comes from the disk, and no owner has confirmed it.
+    /// It comes from the disk.
     is_restored: bool,
 }
 
@@ -96,6 +96,16 @@ fn streak_of(target: Arc<str>, transition: u32, counters: Counters) -> Streak {
         failures: counters.failures,
         successes: counters.successes,
         window: counters.window,
+        is_checking: false,
+    }
+}
+
+/// The streak to send for a target that this node checks.
+fn current_streak(row: &Row, active: &ActiveCheck) -> Streak {
+    Streak {
+        // At shorter intervals, a lost check is not repeated.
+        is_checking: active.in_flight && active.interval > DELAY_MAX,
+        ..streak_of(row.title(), row.transition(), active.counters)
     }
 }
 
@@ -113,8 +123,7 @@ fn counters_of(streak: &Streak, state: State, rule: Rule) -> Counters {
 pub(crate) fn pass_on_streak(cx: &mut Context<'_>, slot: Slot) {
     let active = &cx.active[slot.index()];
     if active.role == Role::Owner && !active.counters.is_at_rest() {
-        let row = cx.row(slot);
-        let streak = streak_of(row.title(), row.transition(), active.counters);
+        let streak = current_streak(cx.row(slot), active);
         cx.cluster.send_streak(slot, &streak, false);
     }
 }
@@ -178,16 +187,12 @@ impl Scheduler {
                 active.counters = counters_of(&streak, active.counters.state, active.rule);
                 self.streak_changed(cx, slot);
             }
-        } else if let Some(held) = self.streaks.held.get_mut(&streak.target)
-            && held.streak == streak
-            && let Some((interval, _)) = slot.map(|it| cx.row(it).pace())
-            && interval > DELAY_MAX
-            && held.age(cx.now) < interval * 3 / 2
-        {
-            // A repetition keeps its age, or it would pass for the result of a later check.
-            held.is_restored = false;
         } else {
-            self.remember_streak(cx.now, streak.clone());
+            // It must not pass for the result of the running check.
+            let age = slot
+                .filter(|_| streak.is_checking)
+                .map(|it| cx.row(it).pace().0);
+            self.remember_streak((cx.now, age.unwrap_or_default()), streak.clone());
             self.save_received_streak(cx, &streak);
         }
     }
@@ -203,8 +208,11 @@ impl Scheduler {
         }) else {
             return self.delete_streak(&streak.target);
         };
-        let counters = counters_of(streak, row.state(), row.scheduled().rule);
-        self.write_streak(cx, row, &row.status(), &counters);
+        // The time of the write would hide the running check, whose result follows anyway.
+        if !streak.is_checking {
+            let counters = counters_of(streak, row.state(), row.scheduled().rule);
+            self.write_streak(cx, row, &row.status(), &counters);
+        }
     }
 
     #[cfg(test)]
@@ -265,11 +273,11 @@ impl Scheduler {
         let (row, active) = (cx.row(slot), &cx.active[slot.index()]);
         if active.has_failed && active.counters.failures > 0 {
             let streak = streak_of(row.title(), row.transition(), active.counters);
-            self.remember_streak(active.last_start, streak);
+            self.remember_streak((active.last_start, Duration::ZERO), streak);
         }
     }
 
-    fn remember_streak(&mut self, since: Time, streak: Streak) {
+    fn remember_streak(&mut self, (since, age_then): (Time, Duration), streak: Streak) {
         let held = &mut self.streaks.held;
         if streak.is_at_rest() {
             held.remove(&streak.target);
@@ -277,7 +285,7 @@ impl Scheduler {
             let entry = Held {
                 streak,
                 since,
-                age_then: Duration::ZERO,
+                age_then,
                 is_restored: false,
             };
             held.insert(Arc::clone(&entry.streak.target), entry);
@@ -390,7 +398,7 @@ impl Scheduler {
         for slot in failing.by_ref().take(self.slice) {
             let (row, active) = (cx.row(*slot), &cx.active[slot.index()]);
             if is_failing(active) && is_costly(active.interval, active.counters.failures) {
-                let streak = streak_of(row.title(), row.transition(), active.counters);
+                let streak = current_streak(row, active);
                 cx.cluster.repeat_streak(*slot, streak, member);
             }
         }
@@ -416,12 +424,12 @@ impl Scheduler {
                 continue;
             }
             active.owes_streak &= active.in_flight;
-            let (row, counters) = (cx.row(slot), cx.active[slot.index()].counters);
+            let row = cx.row(slot);
             if is_owner {
                 self.save_streak(cx, verdicts, row);
             }
             if !cx.is_alone {
-                let streak = streak_of(row.title(), row.transition(), counters);
+                let streak = current_streak(row, &cx.active[slot.index()]);
                 // All standbys are lost together with the target's zone.
                 let is_local = cx.zones_of(slot).is_some() && row.zone().is_none();
                 cx.cluster.send_streak(slot, &streak, is_local);

@@ -160,6 +160,12 @@ impl Verdicts {
         Some(Duration::from_millis(millis.unwrap_or(0)))
     }
 
+    /// Whether a zone with fresh data reports a target as down.
+    pub(crate) fn has_current_failure(&self, cx: &Context<'_>, slot: Slot) -> bool {
+        let mut checks = self.overalls.zone_checks(slot).iter();
+        checks.any(|it| cx.row(*it).state() == State::Down && self.has_result(cx, *it, None))
+    }
+
     /// For a zone's failure that another owner has yet to report: for how long it has lasted, and
     /// after how long the target has a gap. An owner behind a lossy link may never learn of it.
     pub(crate) fn awaited_report(

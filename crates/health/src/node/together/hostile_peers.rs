@@ -50,6 +50,7 @@ fn section(rng: &mut Rng, cluster: &TestCluster) -> Section {
             members: small(rng),
         }),
         2 => Section::Streak(Streak {
+            is_checking: false,
             target: name(rng),
             transition: number(rng) as u32,
             failures: small(rng),
