@@ -168,6 +168,7 @@ pub(crate) struct Driver {
     unconfirmed: VecDeque<(Batch, usize)>,
     /// When the oldest unconfirmed write was queued.
     unsynced_since: Option<Time>,
+    disk_checked_at: Time,
     dropped: Dropped,
     /// How many refused API connections the node has been informed of.
     api_refused: u64,
@@ -262,6 +263,7 @@ impl Driver {
             synced: Batch(0),
             unconfirmed: VecDeque::new(),
             unsynced_since: None,
+            disk_checked_at: Time::ZERO,
             dropped: Dropped::default(),
             api_refused: 0,
             history: HistoryBuffer::default(),
@@ -457,6 +459,10 @@ impl Driver {
     /// Treats the writes of a hanging disk as done, so that it cannot hide outages from readers.
     fn check_disk(&mut self) {
         let now = self.handle.clock.now();
+        if now.since(std::mem::replace(&mut self.disk_checked_at, now)) > DISK_TIMEOUT {
+            // This thread was busy, so the disk's confirmation may be waiting in its queue.
+            self.unsynced_since = self.unsynced_since.and(Some(now));
+        }
         let Some(waited) = self.unsynced_since.map(|since| now.since(since)) else {
             return;
         };
