@@ -316,10 +316,7 @@ mod tests {
         for kind in [DependencyKind::Normal, DependencyKind::Development] {
             let fault = import("roundsman-health", "roundsman-agent", kind).fault();
             let said = fault.expect("health must not know the agent");
-            assert!(
-                said.contains("it may import roundsman-membership"),
-                "{said}"
-            );
+            assert!(said.contains("it may import roundsman-model"), "{said}");
         }
     }
 

@@ -2,7 +2,7 @@
 
 use schemars::generate::SchemaSettings;
 use schemars::transform::RecursiveTransform;
-use schemars::{JsonSchema, Schema, SchemaGenerator};
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde_json::{Map, Value, json};
 
 use crate::{EventGap, EventTransition, Problem};
@@ -118,9 +118,14 @@ impl Operation {
         self.response(status, text, Some((JSON, schema)))
     }
 
-    pub(crate) fn bytes(self, status: u16, text: &str, media: &'static str) -> Self {
+    pub(crate) fn text(self, status: u16, text: &str, media: &'static str) -> Self {
         let schema = SchemaGenerator::subschema_for::<String>;
         self.response(status, text, Some((media, schema)))
+    }
+
+    pub(crate) fn binary(self, status: u16, text: &str) -> Self {
+        let schema: SchemaOf = |_| json_schema!({ "type": "string", "format": "binary" });
+        self.response(status, text, Some(("application/octet-stream", schema)))
     }
 
     pub(crate) fn empty(self, status: u16, text: &str) -> Self {

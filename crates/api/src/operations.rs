@@ -167,15 +167,15 @@ impl Operation {
                 "debug",
                 "If true, return the probe's log, metrics and module as text.",
             )
-            .bytes(200, "Metrics, whether the probe passed or not.", TEXT)
-            .bytes(400, "The target is missing or the module is unknown.", TEXT)
+            .text(200, "Metrics, whether the probe passed or not.", TEXT)
+            .text(400, "The target is missing or the module is unknown.", TEXT)
             .error(404, "'probe_modules' is not configured.")
-            .bytes(
+            .text(
                 500,
                 "The Prometheus scrape timeout header is not a number.",
                 TEXT,
             )
-            .bytes(503, "Too many probes are running.", TEXT)
+            .text(503, "Too many probes are running.", TEXT)
     }
 }
 
@@ -290,7 +290,7 @@ pub fn badge() -> Operation {
     .query_of("show", "The value to show. Default: state.", show)
     .windowed()
     .query("label", "The text on the left. Default: the target's name.")
-    .bytes(200, "The badge.", "image/svg+xml")
+    .text(200, "The badge.", "image/svg+xml")
 }
 
 pub fn list_pauses() -> Operation {
@@ -466,7 +466,7 @@ pub fn backup() -> Operation {
         `roundsman restore` rejects an incomplete download.";
     Operation::read("backup", "Download a backup for `roundsman restore`")
         .description(text)
-        .bytes(200, "The backup.", "application/octet-stream")
+        .binary(200, "The backup.")
         .error(
             503,
             "The node is busy, stopping or not ready, or its disk is not writable; try again.",
@@ -499,7 +499,7 @@ pub fn events() -> Operation {
             header,
             json!({ "type": "string" }),
         )
-        .bytes(200, events, "text/event-stream")
+        .text(200, events, "text/event-stream")
         .error(
             503,
             "Too many streams are open, or the node is not ready; try again.",
@@ -508,7 +508,7 @@ pub fn events() -> Operation {
 
 pub fn metrics() -> Operation {
     Operation::basic("getMetrics", "Get metrics in the Prometheus text format")
-        .bytes(200, "Metrics.", TEXT)
+        .text(200, "Metrics.", TEXT)
         .error(503, "The node is not ready; try again.")
 }
 
@@ -522,7 +522,7 @@ pub fn post_probe() -> Operation {
 }
 
 pub fn liveness() -> Operation {
-    Operation::basic("getHealth", "Liveness check").bytes(200, RUNNING, TEXT)
+    Operation::basic("getHealth", "Liveness check").text(200, RUNNING, TEXT)
 }
 
 pub fn exporter_liveness() -> Operation {
@@ -530,13 +530,13 @@ pub fn exporter_liveness() -> Operation {
         "getExporterHealth",
         "Liveness check at blackbox_exporter's path",
     )
-    .bytes(200, RUNNING, TEXT)
+    .text(200, RUNNING, TEXT)
 }
 
 pub fn readiness() -> Operation {
     let summary = "Readiness check: checks have started and the uptime history has been copied";
     Operation::basic("getReadiness", summary)
-        .bytes(200, "The node is ready.", TEXT)
+        .text(200, "The node is ready.", TEXT)
         .error(503, "The node is busy, stopping or not ready; try again.")
 }
 

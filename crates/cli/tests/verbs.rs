@@ -393,7 +393,7 @@ fn explain_tells_the_story_and_names_travel_whole() {
         "target": target("a/b c", "down", Some("status 503")),
         "owner": "n1", "order": ["n1", "n2"],
         "counters": { "failures": 3, "fall": 3, "of": 3, "successes": 1, "rise": 2 },
-        "in_flight": false, "next_due_in_ms": 420.0,
+        "in_flight": false, "next_due_in_ms": 420,
         "last": {
             "at": "2026-01-02T03:04:05Z", "result": "failed", "reason": "status_503",
             "detail": "expected 200-299", "latency_ms": 1.5,
@@ -555,15 +555,15 @@ fn following_events_resumes_after_the_last_one_seen() {
 fn members_show_the_transport_and_round_trip_time_of_each_link() {
     let node = Node::start(|_| {
         json(json!({ "items": [
-            { "name": "hub", "link": { "transport": "tcp", "via": null, "rtt_ms": 12.34 } },
-            { "name": "shop", "link": { "transport": "relay", "via": "hub", "rtt_ms": null } },
+            { "name": "hub", "weight": 1, "owned": 2, "link": { "transport": "tcp", "via": null, "rtt_ms": 12.34 } },
+            { "name": "shop", "weight": 1, "owned": 3, "link": { "transport": "relay", "via": "hub", "rtt_ms": null } },
         ] }))
     });
     let ended = roundsman(&["members", "--api", &node.url]);
     let words: Vec<&str> = ended.out.split_whitespace().skip(7).collect();
     assert_eq!(
         words.join(" "),
-        "LINK RTT hub tcp 12.3ms shop relay via hub"
+        "LINK RTT hub 1 2 tcp 12.3ms shop 1 3 relay via hub"
     );
 }
 

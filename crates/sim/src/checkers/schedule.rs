@@ -179,6 +179,8 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
         let waits = truth.nodes().map(|it| truth.lacks_witness(it.0, target));
         let healthy = truth.healthy(target) - &waits.collect();
         // While the owner fails to reach a target, another node may take it over and overlap.
+        // A node that takes a target back before it has recovered elsewhere yields it once more.
+        let unsettled = yields.recently(interval) | &unsettled;
         let steady = ((healthy.clone() & &truth.united) - &truth.imperfect() - &unsettled)
             .held(interval * 2 + CATCH_UP);
         // A new process cannot know which checks were made before it started.
