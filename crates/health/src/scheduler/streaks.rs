@@ -420,7 +420,10 @@ impl Scheduler {
             // The target may have been removed or handed over since it was marked.
             let active = &mut cx.active[slot.index()];
             let is_owner = active.role == Role::Owner;
-            if !std::mem::take(&mut active.dirty) || !(is_owner || active.owes_streak) {
+            // Failures that this node has discarded without a pass still count for its successor.
+            let is_owed =
+                active.owes_streak && (active.has_result || !active.counters.is_at_rest());
+            if !std::mem::take(&mut active.dirty) || !(is_owner || is_owed) {
                 continue;
             }
             active.owes_streak &= active.in_flight;
