@@ -220,7 +220,10 @@ impl Watermarks {
             let Some(epoch) = epoch_of(key.0, key.1, received.sum) else {
                 continue;
             };
-            if !is_seen(key.0, received.version) {
+            // The owner has returned to an earlier set of targets, and this node has yet to follow.
+            // The earlier epoch would end the coverage of every target that has moved since.
+            let is_behind = self.held.get(key).is_some_and(|held| epoch < held.epoch);
+            if is_behind || !is_seen(key.0, received.version) {
                 continue;
             }
             self.pending.remove(key);
