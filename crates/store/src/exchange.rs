@@ -19,7 +19,7 @@ use base::wire::Writer;
 use base::{Duration, NodeId, Origin, Way, hash64};
 
 use crate::claims::Claims;
-use crate::message::{DecodeError, Message, Vector, put_seen};
+use crate::message::{DecodeError, Message, Sent, Vector, put_seen};
 use crate::{Defect, FlushId, OriginState, Output, Seen, Slot, Store};
 
 use receiver::Requests;
@@ -40,6 +40,9 @@ pub(crate) const PART_MAX: usize = if cfg!(test) {
 };
 /// The state of an exchange is dropped after this long without a message.
 const EXPIRY: Duration = Duration::from_mins(1);
+
+/// The entries of a part, by origin.
+pub(crate) type Entries = Vec<(Origin, Vec<Sent>)>;
 
 /// The replication state of one peer.
 #[derive(Clone, Debug, Default)]
@@ -319,7 +322,8 @@ impl Store {
     #[must_use]
     pub fn is_catching_up(&self) -> bool {
         self.peers.iter().any(|(id, peer)| {
-            let has_begun = peer.is_synced || !peer.requests.is_empty();
+            let is_resetting = self.reset.as_ref().is_some_and(|it| it.from == *id);
+            let has_begun = peer.is_synced || is_resetting || !peer.requests.is_empty();
             has_begun && self.is_live(*id) && !self.has_synced(*id)
         })
     }

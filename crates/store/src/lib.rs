@@ -49,6 +49,7 @@ use claims::{Baseline, Claims};
 use exchange::{GcState, Peer};
 use merge::{Batch, Context};
 use push::PushQueue;
+use reset::Reset;
 use stability::Barrier;
 use staged::StagedWrites;
 use table::{EntryId, Table};
@@ -170,7 +171,14 @@ pub struct Store {
     staged: StagedWrites,
     batch: Batch,
     flush: u64,
+    /// The flush of a large reset has several batches.
     pending_flushes: VecDeque<(FlushId, Batch)>,
+    /// The last flush that the disk has confirmed.
+    on_disk: FlushId,
+    /// The reset that is being applied.
+    reset: Option<Box<Reset>>,
+    /// When the next slice of a reset is applied or reported.
+    next_slice: Time,
     /// Final parts of exchanges that wait for a flush, at most two per peer.
     deferred_markers: VecDeque<(FlushId, NodeId, Way, Vec<u8>)>,
     unconfirmed: BTreeSet<u64>,
@@ -225,6 +233,9 @@ impl Store {
             batch: Batch::default(),
             flush: 0,
             pending_flushes: VecDeque::new(),
+            on_disk: FlushId(0),
+            reset: None,
+            next_slice: Time::ZERO,
             deferred_markers: VecDeque::new(),
             unconfirmed: BTreeSet::new(),
             peers: BTreeMap::new(),
@@ -254,16 +265,34 @@ impl Store {
     pub fn handle(&mut self, now: Time, input: Input) {
         self.now = self.now.max(now);
         match input {
-            Input::Tick => {}
+            Input::Tick => self.next_slice(),
+            // Peers repeat whatever matters.
+            Input::Received(..) if self.reset.is_some() => {}
             Input::Received(from, _, bytes) => self.receive(from, &bytes),
             Input::Put(key, value) => self.write(key, Some(value)),
             Input::Delete(key) => self.write(key, None),
             Input::Peers { live, frontier } => self.set_peers(live, frontier),
-            Input::Persisted(flush) => self.persisted(flush),
+            Input::Persisted(flush) => {
+                self.on_disk = self.on_disk.max(flush).min(FlushId(self.flush));
+                // A staged copy must stay staged during a reset, which may void it.
+                if self.reset.is_none() {
+                    self.apply_persisted();
+                }
+            }
             Input::Retire(origin) => self.retire(origin),
         }
-        self.run_timers();
-        self.flush_batch();
+        if self.reset.is_none() {
+            self.run_timers();
+            self.submit_batch(Vec::new());
+        }
+    }
+
+    fn next_slice(&mut self) {
+        if let Some(reset) = self.reset.take() {
+            self.continue_reset(reset);
+        } else if self.has_unapplied_batch() {
+            self.apply_persisted();
+        }
     }
 
     /// Returns the next output. Drain until `None` after every [`Self::handle`].
@@ -279,6 +308,9 @@ impl Store {
     /// When [`Input::Tick`] is due.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
+        if self.reset.is_some() || self.has_unapplied_batch() {
+            return Some(self.next_slice);
+        }
         let mut due = self.next_sweep;
         if !self.live.is_empty() {
             due = due.min(self.next_pull);

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::{NodeId, Origin, Version, hash64};
 
 use crate::message::{CopyOf, Sent};
+use crate::reset::PAUSE;
 use crate::table::EntryId;
 use crate::{Defect, FlushId, KEY_MAX, Output, Record, Seen, Slot, Store, VALUE_MAX, record};
 
@@ -59,6 +60,13 @@ pub(crate) struct Batch {
     pub(crate) acks: BTreeSet<(NodeId, Slot)>,
     /// Whether `fresh` belongs to a large exchange, and is too much to push.
     pub(crate) is_bulk: bool,
+}
+
+impl Batch {
+    pub(crate) fn take_records(&mut self) -> impl Iterator<Item = Record> {
+        let writes = std::mem::take(&mut self.writes).into_iter();
+        writes.map(|(key, content)| Record { key, content })
+    }
 }
 
 impl Store {
@@ -350,8 +358,8 @@ impl Store {
         Context { over, copy_of }
     }
 
-    /// Submits the changes of this step to the disk as one transaction.
-    pub(crate) fn flush_batch(&mut self) {
+    /// Submits the changes of this step to the disk as one transaction, after `records`.
+    pub(crate) fn submit_batch(&mut self, mut records: Vec<Record>) {
         self.void_outdated_copies();
         let learned = std::mem::take(&mut self.batch.learned);
         let mut touched = std::mem::take(&mut self.batch.touched);
@@ -384,17 +392,14 @@ impl Store {
             }
         }
         self.batch.learned = learned;
-        let is_idle = self.batch.writes.is_empty() && self.batch.learned.is_empty();
+        records.extend(self.batch.take_records());
+        let is_idle = records.is_empty() && self.batch.learned.is_empty();
         if is_idle && self.batch.acks.is_empty() && self.batch.changed.is_empty() {
             return;
         }
         self.flush += 1;
         let flush = FlushId(self.flush);
-        let mut batch = std::mem::take(&mut self.batch);
-        let records = std::mem::take(&mut batch.writes)
-            .into_iter()
-            .map(|(key, content)| Record { key, content })
-            .collect();
+        let batch = std::mem::take(&mut self.batch);
         self.pending_flushes.push_back((flush, batch));
         self.outputs.push_back(Output::Persist(flush, records));
     }
@@ -416,10 +421,17 @@ impl Store {
         self.staged = staged;
     }
 
-    /// Applies the batches up to `flush`, whose writes may now be claimed, read and sent.
-    pub(crate) fn persisted(&mut self, flush: FlushId) {
-        let mut acks = BTreeSet::new();
-        while let Some((_, mut batch)) = self
+    /// Whether a batch is on disk and has yet to be applied.
+    pub(crate) fn has_unapplied_batch(&self) -> bool {
+        let first = self.pending_flushes.front();
+        first.is_some_and(|(flush, _)| *flush <= self.on_disk)
+    }
+
+    /// Applies the batches that are on disk, whose writes may now be claimed, read and sent. Stops
+    /// after one slice of a reset.
+    pub(crate) fn apply_persisted(&mut self) {
+        let (mut flush, mut acks) = (self.on_disk, BTreeSet::new());
+        while let Some((id, mut batch)) = self
             .pending_flushes
             .pop_front_if(|(first, _)| *first <= flush)
         {
@@ -437,6 +449,10 @@ impl Store {
             }
             acks.append(&mut batch.acks);
             self.enqueue_pushes(batch.fresh, batch.is_bulk);
+            if self.pending_flushes.front().is_some_and(|it| it.0 == id) {
+                flush = FlushId(id.0 - 1);
+                self.next_slice = self.now + PAUSE;
+            }
         }
         if self.pending_flushes.is_empty() {
             // Release the memory that a bulk write left in the queue.

@@ -4,17 +4,147 @@
 //! replaced. The sender then lists all its live dots: a dot that it has seen but does not list was
 //! superseded. So were copies of such a dot, which a partitioned node may have made. Does not know
 //! how an exchange is sent.
+//!
+//! A reset can concern millions of entries, so it is applied in slices. It is still one step for
+//! peers and for the disk: until its last slice, the store ignores messages and holds its writes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, VecDeque};
 
-use base::{NodeId, Origin};
+use base::{Duration, NodeId, Origin};
 
 use crate::claims::Claims;
-use crate::message::{Live, Marker};
+use crate::exchange::Entries;
+use crate::merge::Batch;
+use crate::message::{Live, Marker, Sent};
 use crate::table::EntryId;
-use crate::{Seen, Slot, Store, record};
+use crate::{FlushId, Record, Seen, Slot, Store, record};
+
+/// The entries that one slice merges or drops.
+const SLICE: usize = 4_096;
+/// The entries that one slice compares with the sender's live dots.
+const COMPARED: u32 = 1 << 16;
+/// The pause between two slices.
+pub(crate) const PAUSE: Duration = Duration::from_millis(1);
+
+/// A reset whose parts have all arrived.
+#[derive(Clone, Debug)]
+pub(crate) struct Reset {
+    pub(crate) from: NodeId,
+    marker: Marker,
+    has_several_parts: bool,
+    /// The entries that have not been merged yet.
+    unmerged: VecDeque<(Origin, Vec<Sent>)>,
+    sender: SenderDots,
+    /// The position in the table up to which entries have been compared.
+    compared: u32,
+    /// The disk records of the earlier slices.
+    records: Vec<Record>,
+}
+
+/// What the sender of a reset has seen, and what of that is live.
+#[derive(Clone, Debug)]
+struct SenderDots {
+    seen: BTreeMap<Slot, Seen>,
+    entries: BTreeMap<Slot, Vec<u64>>,
+    originals: BTreeMap<Slot, Vec<u64>>,
+}
+
+impl SenderDots {
+    fn has_seen(&self, (slot, seq): (Slot, u64)) -> bool {
+        self.seen.get(&slot).is_some_and(|seen| seen.has(seq))
+    }
+
+    /// Whether the sender has seen an entry or its original, and no longer holds it.
+    fn has_superseded(&self, dot: (Slot, u64), original: Option<(Slot, u64)>) -> bool {
+        let is_in = |lists: &BTreeMap<Slot, Vec<u64>>, (slot, seq): (Slot, u64)| {
+            (lists.get(&slot)).is_some_and(|list| list.binary_search(&seq).is_ok())
+        };
+        let is_gone =
+            |it| self.has_seen(it) && !is_in(&self.originals, it) && !is_in(&self.entries, it);
+        !is_in(&self.entries, dot) && (self.has_seen(dot) || original.is_some_and(is_gone))
+    }
+}
 
 impl Store {
+    /// Starts to apply a reset. A small one is complete when this returns.
+    pub(crate) fn start_reset(
+        &mut self,
+        from: NodeId,
+        entries: Entries,
+        (marker, live): (Marker, Live),
+        has_several_parts: bool,
+    ) {
+        let count = entries.iter().map(|(_, group)| group.len()).sum();
+        let sender = SenderDots {
+            seen: self.by_slot(&marker.vector).seen,
+            entries: self.lists_by_slot(live.entries),
+            originals: self.lists_by_slot(live.originals),
+        };
+        self.continue_reset(Box::new(Reset {
+            from,
+            marker,
+            has_several_parts,
+            unmerged: entries.into(),
+            sender,
+            compared: 0,
+            records: Vec::with_capacity(count + SLICE.min(count)),
+        }));
+    }
+
+    /// Applies the next slice of a reset.
+    pub(crate) fn continue_reset(&mut self, mut reset: Box<Reset>) {
+        if self.merge_slice(&mut reset) && self.drop_slice(&mut reset) {
+            self.counters.resets += 1;
+            self.complete(reset.from, reset.marker);
+            self.submit_batch(reset.records);
+            return;
+        }
+        reset.records.extend(self.batch.take_records());
+        // The marker's vector includes these dots, and an exchange of this size is not pushed.
+        let is_covered = |(slot, first, last): (Slot, u64, u64)| {
+            first == last && reset.sender.has_seen((slot, first))
+        };
+        self.batch.learned.retain(|range| !is_covered(*range));
+        self.batch.fresh.clear();
+        // The changes are reported in the same slices, once the whole reset is on disk.
+        let slice = Batch {
+            changed: std::mem::take(&mut self.batch.changed),
+            ..Batch::default()
+        };
+        (self.pending_flushes).push_back((FlushId(self.flush + 1), slice));
+        self.reset = Some(reset);
+        self.next_slice = self.now + PAUSE;
+    }
+
+    /// Merges some of the received entries. Returns whether none is left.
+    fn merge_slice(&mut self, reset: &mut Reset) -> bool {
+        let (mut slice, mut count) = (Vec::new(), 0);
+        while count < SLICE
+            && let Some(group) = reset.unmerged.pop_front()
+        {
+            count += group.1.len();
+            slice.push(group);
+        }
+        self.merge_part(reset.from, &slice, reset.has_several_parts);
+        reset.unmerged.is_empty()
+    }
+
+    /// Drops some of the entries that the sender has superseded. Returns whether none is left.
+    fn drop_slice(&mut self, reset: &mut Reset) -> bool {
+        let end = (reset.compared.saturating_add(COMPARED)).min(self.table.end());
+        let is_superseded = |at: &EntryId| {
+            let copy = self.contexts.get(at).and_then(|context| context.copy_of);
+            (reset.sender).has_superseded(self.table.dot(*at), copy.map(|it| it.original))
+        };
+        let entries = self.table.within(reset.compared..end);
+        let mut gone: Vec<EntryId> = entries.filter(is_superseded).take(SLICE + 1).collect();
+        let next = gone.get(SLICE).copied();
+        reset.compared = next.map_or(end, EntryId::position);
+        gone.truncate(SLICE);
+        gone.into_iter().for_each(|at| self.drop_entry(at));
+        reset.compared == self.table.end()
+    }
+
     /// All live dots, for a peer that needs a reset.
     pub(crate) fn all_live(&self) -> Live {
         Live {
@@ -57,9 +187,6 @@ impl Store {
             // An empty range forces a flush even though nothing is new.
             self.batch.learned.push((slot, 1, 0));
         }
-        if let Some(live) = marker.live {
-            self.reset(&has.seen, live);
-        }
         for (origin, floor) in marker.floors {
             self.raise_floor(origin, floor);
         }
@@ -86,37 +213,6 @@ impl Store {
             self.batch.learned.push((slot, first, last));
             self.note_gone(slot, first, last);
         }
-    }
-
-    /// Drops the entries that the sender has seen but no longer holds, and copies of them.
-    fn reset(&mut self, theirs: &BTreeMap<Slot, Seen>, live: Live) {
-        self.counters.resets += 1;
-        let entries = self.lists_by_slot(live.entries);
-        let originals = self.lists_by_slot(live.originals);
-        let is_in = |lists: &BTreeMap<Slot, Vec<u64>>, (slot, seq): (Slot, u64)| {
-            let list = lists.get(&slot).map_or(&[][..], Vec::as_slice);
-            list.binary_search(&seq).is_ok()
-        };
-        let mut gone: BTreeSet<EntryId> = BTreeSet::new();
-        for (&slot, seen) in theirs {
-            let of_origin = self.table.of_origin(slot);
-            gone.extend(of_origin.filter(|&at| {
-                let dot = self.table.dot(at);
-                seen.has(dot.1) && !is_in(&entries, dot)
-            }));
-        }
-        for (&at, context) in &self.contexts {
-            let Some(copy) = context.copy_of else {
-                continue;
-            };
-            let (slot, seq) = copy.original;
-            let is_seen = theirs.get(&slot).is_some_and(|seen| seen.has(seq));
-            let is_live = is_in(&originals, copy.original) || is_in(&entries, copy.original);
-            if is_seen && !is_live && !is_in(&entries, self.table.dot(at)) {
-                gone.insert(at);
-            }
-        }
-        gone.into_iter().for_each(|at| self.drop_entry(at));
     }
 
     fn lists_by_slot(&mut self, lists: Vec<(Origin, Vec<u64>)>) -> BTreeMap<Slot, Vec<u64>> {

@@ -6,6 +6,7 @@
 //! what a peer lacks is found without a full scan. Does not know when an entry is superseded.
 
 use std::borrow::Cow;
+use std::ops::Range;
 use std::sync::Arc;
 
 use base::hash64;
@@ -19,6 +20,13 @@ const SEARCH_OFFSETS: usize = 16;
 /// The index of an entry; reused after the entry is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct EntryId(u32);
+
+impl EntryId {
+    /// Its position for [`Table::within`].
+    pub(crate) const fn position(self) -> u32 {
+        self.0
+    }
+}
 
 /// A key and its value.
 #[derive(Clone, Debug)]
@@ -233,7 +241,17 @@ impl Table {
 
     /// All entries, in arbitrary order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = EntryId> {
-        (0..self.count)
+        self.within(0..self.end())
+    }
+
+    /// The position after the last entry.
+    pub(crate) const fn end(&self) -> u32 {
+        self.count
+    }
+
+    /// The entries at these positions. An entry keeps its position until it is removed.
+    pub(crate) fn within(&self, positions: Range<u32>) -> impl Iterator<Item = EntryId> {
+        positions
             .filter(|&at| self.entry(at).key_len != 0)
             .map(EntryId)
     }

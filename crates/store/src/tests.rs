@@ -2,6 +2,7 @@
 
 mod closing;
 mod cluster;
+mod reset;
 mod transfer;
 
 use std::collections::BTreeMap;

@@ -143,14 +143,12 @@ mod tests {
             way,
             bytes: ping.clone(),
         };
-        // The node has not loaded its config, so it is still joining.
-        assert!(responder.respond(SECOND * 60, &ping).is_some());
         let urgent = Urgent::default();
         urgent.set_responder(Some((responder, own.sender())));
         // Idle, and then stuck: a response to either would arrive first, as a datagram.
         urgent.push(Time::ZERO + SECOND, arrival(Way::Datagram));
         assert_eq!(urgent.take(Time::ZERO).len(), 1);
-        urgent.push(Time::ZERO + SECOND * 121, arrival(Way::Datagram));
+        urgent.push(Time::ZERO + SECOND * 31, arrival(Way::Datagram));
         urgent.push(Time::ZERO + SECOND, arrival(Way::Stream));
         assert_eq!(arrivals.recv_timeout(SECOND * 60).unwrap().way, Way::Stream);
         assert_eq!(urgent.take(Time::ZERO).len(), 2);

@@ -12,8 +12,6 @@ use super::packet::{DATAGRAM_MAX, Section, contents, pack, unpack};
 const BUSY: Duration = Duration::from_millis(20);
 /// After this long on one input the loop counts as stuck, and its targets must move to other nodes.
 const STUCK: Duration = Duration::from_secs(30);
-/// The same for a node that is not ready. It has no targets to lose, and merges the store in one step.
-const STUCK_JOINING: Duration = Duration::from_mins(2);
 
 /// Whether failure detection may depend on this packet.
 #[must_use]
@@ -26,7 +24,6 @@ pub fn is_urgent(packet: &[u8]) -> bool {
 pub struct Responder {
     me: NodeId,
     wire: u8,
-    stuck_after: Duration,
     membership: membership::Responder,
 }
 
@@ -34,7 +31,7 @@ impl Responder {
     /// The response to `packet` while the node has been handling one input for `busy_for`.
     #[must_use]
     pub fn respond(self, busy_for: Duration, packet: &[u8]) -> Option<Vec<u8>> {
-        if !(BUSY..self.stuck_after).contains(&busy_for) {
+        if !(BUSY..STUCK).contains(&busy_for) {
             return None;
         }
         let (sender, sections) = unpack(self.wire, packet).ok()?;
@@ -55,11 +52,6 @@ impl Cluster {
         Some(Responder {
             me: self.me,
             wire: self.peer_versions.newest(),
-            stuck_after: if self.is_ready() {
-                STUCK
-            } else {
-                STUCK_JOINING
-            },
             membership: self.membership.responder()?,
         })
     }

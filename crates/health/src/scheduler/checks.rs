@@ -225,9 +225,9 @@ impl Scheduler {
         is_current
     }
 
-    /// Starts the check that became due just before the previous one ended. Otherwise an
-    /// unresponsive target whose timeout equals its interval would be checked only every other
-    /// time.
+    /// Starts or queues the check that became due while the previous one was running. Otherwise an
+    /// unresponsive target would miss a check after an early one, and every other check if its
+    /// timeout equals its interval.
     pub(crate) fn owed_check(
         &mut self,
         cx: &mut Context<'_>,
@@ -242,6 +242,11 @@ impl Scheduler {
         let next = next_due(cx.clock.node(now), interval, phase(name, interval));
         let due = cx.clock.time(next) - interval;
         if now.since(due) > TOO_LATE {
+            // A late check indicates overload, which a further one would make worse.
+            if !active.was_late && due.since(active.last_start) >= REPLACES_FOR {
+                self.totals.skipped -= 1;
+                self.check_soon(cx.active, slot);
+            }
             return None;
         }
         // `admit` counted this check as skipped when it found the previous one in flight.

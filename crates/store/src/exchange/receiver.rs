@@ -6,10 +6,10 @@
 
 use std::collections::VecDeque;
 
-use base::{Duration, NodeId, Origin, Time, Way};
+use base::{Duration, NodeId, Time, Way};
 
-use super::{CONFIRM_EVERY, EXPIRY, PROBE, Peer, UNKNOWN};
-use crate::message::{Live, Marker, Message, Sent};
+use super::{CONFIRM_EVERY, EXPIRY, Entries, PROBE, Peer, UNKNOWN};
+use crate::message::{Live, Marker, Message};
 use crate::{FlushId, Output, Store};
 
 /// The bounds of the request timeout.
@@ -25,8 +25,6 @@ const GIVE_UP: Duration = Duration::from_secs(10);
 const LARGE_RESET: u32 = 64;
 /// An exchange with more new entries does not push them to other peers.
 const PUSHED_MAX: usize = 64;
-
-type Entries = Vec<(Origin, Vec<Sent>)>;
 
 /// The exchanges that this node has requested from one peer.
 #[derive(Clone, Debug, Default)]
@@ -254,17 +252,18 @@ impl Store {
             running.live.append(piece.live.unwrap_or_default());
         }
         if let Some(mut marker) = marker {
-            if let Some(last) = &mut marker.live {
-                running.live.append(std::mem::take(last));
-                *last = running.live;
-            }
             requests.finish(exchange);
             if number >= CONFIRM_EVERY {
                 requests.completed_in = Some(FlushId(self.flush + 1));
             }
             entries.append(&mut running.buffered);
-            self.merge_part(from, &entries, number > 0);
-            self.complete(from, marker);
+            if let Some(last) = marker.live.take() {
+                running.live.append(last);
+                self.start_reset(from, entries, (marker, running.live), number > 0);
+            } else {
+                self.merge_part(from, &entries, number > 0);
+                self.complete(from, marker);
+            }
             if number > 0 {
                 // This lets the sender free its copies of the last parts.
                 self.send(from, Way::Stream, &Message::More(exchange, next));
@@ -290,7 +289,7 @@ impl Store {
         }
     }
 
-    fn merge_part(&mut self, from: NodeId, entries: &Entries, is_one_of_many: bool) {
+    pub(crate) fn merge_part(&mut self, from: NodeId, entries: &Entries, is_one_of_many: bool) {
         for (origin, group) in entries {
             for sent in group {
                 self.merge(*origin, sent, from);
