@@ -26,7 +26,7 @@ pub(crate) struct ActiveCheck {
     pub(crate) is_live: bool,
     pub(crate) was_checked: bool,
     /// A check has completed since the process started.
-    pub(crate) was_heard: bool,
+    pub(crate) had_result: bool,
     pub(crate) in_flight: bool,
     pub(crate) waits: bool,
     /// It is in the queue of due checks.

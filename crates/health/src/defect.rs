@@ -25,13 +25,13 @@ pub enum Defect {
     /// A write counts as seen before it is on disk and in the view.
     SeenBeforeShown,
     /// An owner that could not confirm an outage does not request votes again.
-    AsksOnce,
+    RequestsVotesOnce,
     /// The targets of dead nodes are not taken over.
-    KeepsTheDead,
+    KeepsDeadOwners,
     /// Checks that were due between a death and the takeover are not made up for.
-    MissedIsMissed,
+    NoCatchUp,
     /// A new owner resets the status.
-    TakeoverBeginsAnew,
+    TakeoverResetsState,
     /// A watermark covers all targets that the receiver assigns to its owner, whatever the
     /// checksum.
     WatermarkOfOthers,
@@ -59,15 +59,15 @@ pub enum Defect {
     /// The last warning of a target is never deleted.
     WarningsNeverEnd,
     /// A message is sent before its delivery record is written.
-    TellsBeforeWriting,
+    NotifiesBeforeWriting,
     /// A recovery is sent only if the sink has acknowledged the alert.
-    OnlyTheHeardHearTheEnd,
+    RecoveryNeedsDelivery,
     /// Every node sends to every sink.
-    EverybodySends,
+    AllNodesSend,
     /// No other node takes over when the sender cannot reach a sink.
-    NobodyStepsIn,
+    NoSenderTakesOver,
     /// A response that arrives after the timeout is ignored.
-    LateAnswersAreForgotten,
+    LateResponsesIgnored,
     /// A message that keeps failing is never split.
     FailedBatchesStayWhole,
     /// A message to a keyed sink combines several groups.

@@ -75,7 +75,7 @@ impl Node {
     /// Creates a node without any state. Its first inputs are [`Input::Restored`] and the wall clock.
     pub fn new(config: Config) -> Result<Self, ConfigError> {
         if config.in_flight_max == 0 {
-            return Err(ConfigError::NoRoom);
+            return Err(ConfigError::NoCapacity);
         }
         // A placeholder: `restore` replaces this cluster once the disk has been read.
         let cluster = Cluster::new(
@@ -257,7 +257,7 @@ impl Node {
         let is_check = !self.verdicts.take_confirmation(cx, &probed);
         if is_check && self.scheduler.accept(cx.active, &probed) {
             self.incidents.update_warnings(cx, &probed);
-            cx.active[slot.index()].was_heard = true;
+            cx.active[slot.index()].had_result = true;
             self.verdicts.count(cx, probed);
         }
         self.apply_effects();

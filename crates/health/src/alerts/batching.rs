@@ -227,8 +227,8 @@ impl Alerts {
 
     pub(super) fn is_sender(&self, delivery: &Delivery) -> bool {
         match Defect::of(self.defect) {
-            Some(Defect::EverybodySends) => true,
-            Some(Defect::NobodyStepsIn) => delivery.order.first() == Some(&self.me),
+            Some(Defect::AllNodesSend) => true,
+            Some(Defect::NoSenderTakesOver) => delivery.order.first() == Some(&self.me),
             _ => delivery.failures.sender(&delivery.order) == Some(&self.me),
         }
     }
@@ -262,7 +262,7 @@ impl Alerts {
             let is_needless = *act == Act::Ends
                 && (!sink.subscriptions.up
                     || delivery.retries.is_exhausted(sink, alert)
-                    || !record.is_delivered && Defect::OnlyTheHeardHearTheEnd.is_in(self.defect));
+                    || !record.is_delivered && Defect::RecoveryNeedsDelivery.is_in(self.defect));
             if is_needless {
                 delivery.take(id, record);
                 self.close_group(sink, delivery, record.group);

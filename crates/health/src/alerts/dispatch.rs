@@ -136,7 +136,7 @@ impl Alerts {
             if alert.record.group == 0 {
                 alert.record.group = *group.get_or_insert_with(|| group_key(sink, alert));
             }
-            if !Defect::TellsBeforeWriting.is_in(self.defect) {
+            if !Defect::NotifiesBeforeWriting.is_in(self.defect) {
                 // Record before sending: if this node dies, its successor must send the recovery.
                 delivery.put(&alert.id, alert.record.clone());
                 waits.insert(self.write_records(sink, delivery, &alert.id));

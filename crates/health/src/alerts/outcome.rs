@@ -29,7 +29,7 @@ impl Alerts {
                 }
             } else if let Some(at) = delivery.late.iter().position(|a| a.id == id)
                 && let Some(attempt) = delivery.late.remove(at)
-                && !Defect::LateAnswersAreForgotten.is_in(this.defect)
+                && !Defect::LateResponsesIgnored.is_in(this.defect)
             {
                 // A failure was already counted when the attempt timed out.
                 match answer {
@@ -217,7 +217,7 @@ impl Alerts {
         let mut found = false;
         for record in delivery.records.get_mut(&ended.id).into_iter().flatten() {
             if record.kind == ended.record.kind
-                && !Defect::LateAnswersAreForgotten.is_in(self.defect)
+                && !Defect::LateResponsesIgnored.is_in(self.defect)
             {
                 found |= std::mem::take(&mut record.is_delivered);
             }

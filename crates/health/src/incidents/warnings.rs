@@ -70,7 +70,7 @@ impl Incidents {
         let valid_for = valid_for.unwrap_or(Alerting::CERT_VALID_FOR);
         let stored = self.warnings.get(cx.row(slot).name()).cloned();
         let stored = stored.as_deref().unwrap_or_default();
-        let forgets = Defect::OwnerForgetsWarnings.is_in(cx.defect) && !active.was_heard;
+        let forgets = Defect::OwnerForgetsWarnings.is_in(cx.defect) && !active.had_result;
         let (mut certificate, mut slow) = (None, None);
         for warning in stored.iter().filter(|_| !forgets).cloned() {
             match warning {

@@ -62,7 +62,7 @@ impl Default for Config {
 pub enum ConfigError {
     /// No check could ever start.
     #[error("in_flight_max is 0; raise the process's file descriptor limit")]
-    NoRoom,
+    NoCapacity,
     /// The cluster settings are invalid.
     #[error("{0}")]
     Cluster(#[from] ClusterError),

@@ -157,7 +157,7 @@ impl Node {
         self.verdicts(|it, cx| it.collapse(cx, slot));
         self.verdicts.touch_overall(slot);
         let (active, defect) = (&self.shared.active[slot.index()], self.shared.defect);
-        if Defect::TakeoverBeginsAnew.is_in(defect) && active.was_checked {
+        if Defect::TakeoverResetsState.is_in(defect) && active.was_checked {
             self.declare(slot, State::Unknown, Reason::None, None);
         } else if Defect::StreakInventsDown.is_in(defect) && active.counters.failures > 0 {
             self.declare(slot, State::Down, Reason::Refused, None);

@@ -593,7 +593,7 @@ fn a_node_without_targets_rarely_wakes() {
             ..Config::default()
         })
         .err(),
-        Some(ConfigError::NoRoom)
+        Some(ConfigError::NoCapacity)
     );
 }
 

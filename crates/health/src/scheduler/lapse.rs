@@ -81,7 +81,7 @@ impl Lapse {
         reported: Option<Duration>,
     ) -> Option<NodeTime> {
         let (row, active) = (cx.row(slot), &cx.active[slot.index()]);
-        let is_ignored = Defect::MissedIsMissed.is_in(cx.defect);
+        let is_ignored = Defect::NoCatchUp.is_in(cx.defect);
         if row.is_paused() || !active.was_checked || active.waits || is_ignored {
             return None;
         }

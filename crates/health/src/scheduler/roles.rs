@@ -40,7 +40,7 @@ impl Scheduler {
         change: &Change,
     ) -> Option<Lapse> {
         let (slot, former) = (change.slot, change.before.first());
-        let is_abandoned = Defect::KeepsTheDead.is_in(cx.defect)
+        let is_abandoned = Defect::KeepsDeadOwners.is_in(cx.defect)
             && former.is_some_and(|name| cx.cluster.living(name).is_none());
         let is_concerned = cx.owned(slot).three[..2].contains(&my_place(cx))
             || cx.active[slot.index()].role != Role::None

@@ -62,7 +62,7 @@ impl Verdicts {
     ) {
         let now = cx.now;
         let definition = cx.row(slot).definition();
-        let requests_once = Defect::AsksOnce.is_in(cx.defect);
+        let requests_once = Defect::RequestsVotesOnce.is_in(cx.defect);
         if requests_once && self.is_unconfirmed(cx, slot) {
             return;
         }

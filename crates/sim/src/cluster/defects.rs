@@ -50,7 +50,7 @@ pub enum EdgeDefect {
     /// One event in seven is dropped.
     SkipEvent,
     /// One result in fifty is dropped, so that its check never ends.
-    LeakRoom,
+    LeakCapacity,
     /// One target is never probed.
     SkipSlot,
     /// After a fallback, no connection is dialed.
@@ -70,7 +70,7 @@ pub enum EdgeDefect {
     /// Every fallback is logged twice.
     LogTwice,
     /// An inconclusive check counts as a recent result.
-    DoubtIsResult,
+    InconclusiveIsResult,
     /// The history does not learn that a node has taken over a target.
     ForgetDowntime,
     /// The node does not learn of its own faults.
@@ -99,7 +99,7 @@ impl Cluster {
             }
             (EdgeDefect::HideFault, Input::Fault(_, Some(_)))
             | (EdgeDefect::KeepFault, Input::Fault(_, None)) => return None,
-            (EdgeDefect::LeakRoom, Input::Probed(_)) if self.rng.chance(2) => return None,
+            (EdgeDefect::LeakCapacity, Input::Probed(_)) if self.rng.chance(2) => return None,
             (EdgeDefect::RepeatSeq, Input::Restored(all)) => all.retain(|it| it.key != Key::Origin),
             // The store keeps such a target under `a` and its name.
             (EdgeDefect::ForgetTargets, Input::Restored(all)) => {
@@ -141,7 +141,7 @@ impl Cluster {
                 return None;
             }
             (
-                EdgeDefect::DoubtIsResult,
+                EdgeDefect::InconclusiveIsResult,
                 Output::Judged(_, result @ CheckResult::Inconclusive(_)),
             ) => {
                 *result = CheckResult::Passed;

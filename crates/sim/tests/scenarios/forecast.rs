@@ -296,7 +296,7 @@ fn a_takeover_that_resets_the_schedule_is_detected_as_a_burst() {
 
 #[test]
 fn a_late_first_check_after_a_takeover_is_detected_as_a_gap() {
-    let invariants = violated_by(Defect::MissedIsMissed, |simulation| {
+    let invariants = violated_by(Defect::NoCatchUp, |simulation| {
         simulation.interval = Duration::from_secs(20);
         simulation.targets = 40;
         simulation.outages = Some(0);
