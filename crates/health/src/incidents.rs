@@ -271,10 +271,13 @@ impl Incidents {
         }
     }
 
-    /// Pauses sending if the process was stalled; `idle` is the time since the previous input.
+    /// Pauses sending if the process was stalled, or while a reset has updated only some records.
+    /// `idle` is the time since the previous input.
     pub(crate) fn note_stall(&mut self, cx: &mut Context<'_>, idle: Duration) {
-        if idle > STALL && self.is_watching {
+        if (idle > STALL || cx.cluster.store.is_resetting()) && self.is_watching {
             self.handle(cx, alerts::Input::StoodStill);
+        }
+        if idle > STALL && self.is_watching {
             self.woke_at = Some(cx.now);
             self.make_outages_pending(cx, idle);
         }

@@ -245,6 +245,7 @@ impl Node {
                 self.apply_scheduler_effects();
             }
             Input::Stop => {
+                self.shared.cluster.store.finish_reset();
                 self.scheduler.stop(now);
                 self.alert(alerts::Input::Stopping);
             }

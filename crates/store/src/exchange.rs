@@ -318,14 +318,15 @@ impl Store {
         peer.is_some_and(|peer| unwritten.is_none_or(|flush| flush > peer.synced_in))
     }
 
-    /// Whether the first exchange with some live peer has been requested and is not on disk yet.
+    /// Whether a large reset, or the first exchange with some live peer, has begun and is not on disk
+    /// yet.
     #[must_use]
     pub fn is_catching_up(&self) -> bool {
-        self.peers.iter().any(|(id, peer)| {
-            let is_resetting = self.reset.as_ref().is_some_and(|it| it.from == *id);
-            let has_begun = peer.is_synced || is_resetting || !peer.requests.is_empty();
-            has_begun && self.is_live(*id) && !self.has_synced(*id)
-        })
+        self.is_resetting()
+            || self.peers.iter().any(|(id, peer)| {
+                let has_begun = peer.is_synced || !peer.requests.is_empty();
+                has_begun && self.is_live(*id) && !self.has_synced(*id)
+            })
     }
 
     /// Directs the next regular pull to this peer.

@@ -171,12 +171,13 @@ pub struct Store {
     staged: StagedWrites,
     batch: Batch,
     flush: u64,
-    /// The flush of a large reset has several batches.
     pending_flushes: VecDeque<(FlushId, Batch)>,
     /// The last flush that the disk has confirmed.
     on_disk: FlushId,
     /// The reset that is being applied.
     reset: Option<Box<Reset>>,
+    /// The flush of a reset that took several slices, until its changes have been reported.
+    reset_flush: Option<FlushId>,
     /// When the next slice of a reset is applied or reported.
     next_slice: Time,
     /// Final parts of exchanges that wait for a flush, at most two per peer.
@@ -235,6 +236,7 @@ impl Store {
             pending_flushes: VecDeque::new(),
             on_disk: FlushId(0),
             reset: None,
+            reset_flush: None,
             next_slice: Time::ZERO,
             deferred_markers: VecDeque::new(),
             unconfirmed: BTreeSet::new(),

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::{NodeId, Origin, Version, hash64};
 
 use crate::message::{CopyOf, Sent};
-use crate::reset::PAUSE;
+use crate::reset::{PAUSE, SLICE};
 use crate::table::EntryId;
 use crate::{Defect, FlushId, KEY_MAX, Output, Record, Seen, Slot, Store, VALUE_MAX, record};
 
@@ -435,6 +435,14 @@ impl Store {
             .pending_flushes
             .pop_front_if(|(first, _)| *first <= flush)
         {
+            if self.reset_flush >= Some(id) && batch.changed.len() > SLICE {
+                let keys = std::iter::from_fn(|| batch.changed.pop_first()).take(SLICE);
+                self.outputs.extend(keys.map(Output::Changed));
+                self.pending_flushes.push_front((id, batch));
+                (flush, self.next_slice) = (FlushId(id.0 - 1), self.now + PAUSE);
+                break;
+            }
+            self.reset_flush.take_if(|last| *last == id);
             self.growths += u64::from(!batch.learned.is_empty() || !batch.closed.is_empty());
             for &(slot, first, last) in &batch.learned {
                 self.known[usize::from(slot)].durable.add(first, last);
@@ -449,10 +457,6 @@ impl Store {
             }
             acks.append(&mut batch.acks);
             self.enqueue_pushes(batch.fresh, batch.is_bulk);
-            if self.pending_flushes.front().is_some_and(|it| it.0 == id) {
-                flush = FlushId(id.0 - 1);
-                self.next_slice = self.now + PAUSE;
-            }
         }
         if self.pending_flushes.is_empty() {
             // Release the memory that a bulk write left in the queue.

@@ -14,13 +14,12 @@ use base::{Duration, NodeId, Origin};
 
 use crate::claims::Claims;
 use crate::exchange::Entries;
-use crate::merge::Batch;
 use crate::message::{Live, Marker, Sent};
 use crate::table::EntryId;
 use crate::{FlushId, Record, Seen, Slot, Store, record};
 
-/// The entries that one slice merges or drops.
-const SLICE: usize = 4_096;
+/// The entries that one slice merges, drops or reports.
+pub(crate) const SLICE: usize = 4_096;
 /// The entries that one slice compares with the sender's live dots.
 const COMPARED: u32 = 1 << 16;
 /// The pause between two slices.
@@ -29,7 +28,7 @@ pub(crate) const PAUSE: Duration = Duration::from_millis(1);
 /// A reset whose parts have all arrived.
 #[derive(Clone, Debug)]
 pub(crate) struct Reset {
-    pub(crate) from: NodeId,
+    from: NodeId,
     marker: Marker,
     has_several_parts: bool,
     /// The entries that have not been merged yet.
@@ -66,6 +65,20 @@ impl SenderDots {
 }
 
 impl Store {
+    /// Whether a reset is being applied in slices, or has yet to be written and reported. Until then,
+    /// local writes do not reach the disk, and [`Output::Changed`](crate::Output) is incomplete.
+    #[must_use]
+    pub const fn is_resetting(&self) -> bool {
+        self.reset_flush.is_some()
+    }
+
+    /// Applies the remaining slices of a reset, so that local writes reach the disk before a shutdown.
+    pub fn finish_reset(&mut self) {
+        while let Some(reset) = self.reset.take() {
+            self.continue_reset(reset);
+        }
+    }
+
     /// Starts to apply a reset. A small one is complete when this returns.
     pub(crate) fn start_reset(
         &mut self,
@@ -95,23 +108,19 @@ impl Store {
     pub(crate) fn continue_reset(&mut self, mut reset: Box<Reset>) {
         if self.merge_slice(&mut reset) && self.drop_slice(&mut reset) {
             self.counters.resets += 1;
+            self.batch.is_bulk |= self.reset_flush == Some(FlushId(self.flush + 1));
             self.complete(reset.from, reset.marker);
             self.submit_batch(reset.records);
             return;
         }
         reset.records.extend(self.batch.take_records());
-        // The marker's vector includes these dots, and an exchange of this size is not pushed.
+        // The marker's vector includes these dots, and a bulk exchange needs only one fresh entry.
         let is_covered = |(slot, first, last): (Slot, u64, u64)| {
             first == last && reset.sender.has_seen((slot, first))
         };
         self.batch.learned.retain(|range| !is_covered(*range));
-        self.batch.fresh.clear();
-        // The changes are reported in the same slices, once the whole reset is on disk.
-        let slice = Batch {
-            changed: std::mem::take(&mut self.batch.changed),
-            ..Batch::default()
-        };
-        (self.pending_flushes).push_back((FlushId(self.flush + 1), slice));
+        self.batch.fresh.truncate(1);
+        self.reset_flush = Some(FlushId(self.flush + 1));
         self.reset = Some(reset);
         self.next_slice = self.now + PAUSE;
     }

@@ -23,6 +23,7 @@ mod pods;
 mod random_scenarios;
 mod redefined;
 mod reloads;
+mod resets;
 mod revisions;
 mod sections;
 mod shared_memory;

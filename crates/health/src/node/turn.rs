@@ -120,8 +120,11 @@ impl Node {
         self.incidents
             .update_own_warnings(cx, self.verdicts.uplink(), self.pauses.pauses());
         self.apply_effects();
-        for write in self.commits.timed_out(now) {
-            self.confirmed(write);
+        // A reset keeps writes from the local disk too.
+        if !self.shared.cluster.store.is_resetting() {
+            for write in self.commits.timed_out(now) {
+                self.confirmed(write);
+            }
         }
         self.lifecycle
             .finish_leave(&mut self.shared.context(), self.incidents.is_settled());

@@ -75,7 +75,8 @@ impl PushTargets {
         if cx.is_booting {
             return;
         }
-        if idle > STALL {
+        // During a reset, the store ignores the heartbeats that peers pass on.
+        if idle > STALL || cx.cluster.store.is_resetting() {
             self.catching_up_until = cx.now + CATCH_UP;
             // It takes longer to notice that a peer, which may have the heartbeat, is gone.
             let wait = if cx.is_alone { STALL } else { CATCH_UP };

@@ -42,16 +42,19 @@ fn in_reset() -> TestCluster {
 #[test]
 fn one_input_changes_and_reports_a_limited_number_of_keys() {
     let mut cluster = outdated();
-    let (end, mut len, mut reported) = (cluster.world.now() + 5 * SECOND, 2 * COUNT, 0);
+    let (end, mut len, mut reported) = (cluster.world.now() + 5 * SECOND, 2 * COUNT, vec![]);
     while let Some(step) = cluster.world.step_until(end) {
-        let is_change = |it: &&Output| matches!(it, Output::Changed(_));
-        let changes = step.observed.iter().filter(is_change).count();
+        let keys = step.observed.into_iter().filter_map(|it| match it {
+            Output::Changed(key) => Some(key),
+            _ => None,
+        });
+        let changes = keys.map(|key| reported.push(key)).count();
         let store = cluster.store(2);
         let before = std::mem::replace(&mut len, store.len());
         assert!(changes < 10_000 && before.abs_diff(len) < 10_000);
-        reported += changes;
-        assert!(reported >= 2 * COUNT || !store.has_synced(NodeId(1)));
+        assert!(reported.len() >= 2 * COUNT || !store.has_synced(NodeId(1)));
     }
+    assert!(reported.is_sorted() && !cluster.store(2).is_resetting());
     assert!(cluster.are_equal() && cluster.store(2).has_synced(NodeId(1)));
     cluster.boot(2);
     assert!(cluster.are_equal() && len == COUNT);

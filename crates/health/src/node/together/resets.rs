@@ -1,0 +1,54 @@
+//! API writes on a node that applies a large store reset in slices.
+
+use super::*;
+
+/// Node 1 joins a cluster that has collected a delete, and receives a write during its reset.
+fn write_during_reset() -> TestCluster {
+    let file = (0..6_000).map(|i| Definition {
+        interval: Duration::from_hours(1),
+        ..Definition::clone(&target(&format!("t{i}"), 0))
+    });
+    let mut cluster = TestCluster::with_agents(2, file.map(Arc::new).collect(), |_, agent| {
+        agent.is_seed = true;
+    });
+    cluster.kill(1);
+    cluster.hosts[1].is_seed = false;
+    cluster.run(8);
+    cluster.file.pop();
+    cluster.reload(0, crate::file::Cause::Requested);
+    cluster.run(20);
+    cluster.boot(1);
+    let end = cluster.now() + Duration::from_secs(20);
+    while !cluster.node(1).shared.cluster.store.is_resetting() {
+        assert!(cluster.now() < end, "no reset");
+        cluster.run_ms(1);
+    }
+    cluster.handle(1, Input::Put(Request(1), target("new", 0)));
+    cluster
+}
+
+fn survives_a_restart(mut cluster: TestCluster) -> bool {
+    cluster.world.sync(host(1));
+    cluster.boot(1);
+    cluster.run(20);
+    cluster.node(0).view().get("new").is_some()
+}
+
+#[test]
+fn a_write_gets_no_response_before_it_is_on_disk_however_long_the_reset_takes() {
+    let mut cluster = write_during_reset();
+    cluster.world.skip(Duration::from_secs(4));
+    cluster.handle(1, Input::Tick);
+    while cluster.hosts[1].replies.is_empty() {
+        cluster.run_ms(1);
+    }
+    assert!(matches!(cluster.hosts[1].replies[0].1, Answer::Created(_)));
+    assert!(survives_a_restart(cluster));
+}
+
+#[test]
+fn a_shutdown_completes_the_reset_and_keeps_the_write() {
+    let mut cluster = write_during_reset();
+    cluster.handle(1, Input::Stop);
+    assert!(survives_a_restart(cluster));
+}
