@@ -1,11 +1,11 @@
 //! The alerts state machine: decides what to send to each sink, when, and from which node.
 //!
-//! Every sink is notified at least once of each outage that lasts until it can be sent, and of the
-//! end of each outage that it may have received. Messages are not stored. For each sink the store
-//! records what may have been delivered (written before the request) and what was delivered
-//! (written after the response). A message is the difference between those records and the current
-//! state (`due.rs`). One node sends to a sink; the next takes over if it fails (`sender.rs`).
-//! An alert passes through `due.rs`, `batching.rs`, `dispatch.rs`, `outcome.rs` and `retry.rs`.
+//! Every sink is notified at least once of each outage that lasts until it can be sent, and of the end of
+//! each outage that the sink may have received. Messages are not stored. For each sink the store records what
+//! may have been delivered (written before the request) and what was delivered (written after the response).
+//! A message is the difference between those records and the current state (`due.rs`). One node sends to a
+//! sink, and the next takes over if that node fails (`sender.rs`). An alert passes through `due.rs`,
+//! `batching.rs`, `dispatch.rs`, `outcome.rs` and `retry.rs`.
 //!
 //! A *subject* is a target or a node, and an *incident* is one thing that is wrong with it. Start
 //! reading at [`Alerts::turn`]. Message formats and transports are outside this module.
@@ -53,14 +53,14 @@ use crate::uplink::Avoided;
 
 /// After a stall, sending pauses this long so that the node learns what its peers have sent.
 const CATCH_UP: Duration = Duration::from_secs(4);
-/// After a partition, it pauses this long so that both sides know each other's nodes and messages.
+/// After a partition heals, sending pauses this long so that both sides exchange their delivery records.
 const MERGE: Duration = Duration::from_secs(2);
-/// A node that has just started learns within this time what its peers have not delivered.
+/// The time that a newly started node needs to learn which alerts its peers have not delivered yet.
 const FIRST_SYNC: Duration = Duration::from_secs(5);
-/// Over a lossy link, another sender's record may arrive this long before its incident, or before
-/// its withdrawal after a failed attempt. No recovery is sent meanwhile.
+/// How long a delivery record from another node may precede its incident, or its deletion after a failed
+/// attempt, over a lossy link. Until then, a record without an incident causes no recovery message.
 const RECORD_AHEAD_MAX: Duration = Duration::from_secs(45);
-/// The least time between two evaluations; it grows with the number of subjects.
+/// The least time between two evaluations of which alerts are due. It grows with the number of subjects.
 const EVALUATE_EVERY: Duration = Duration::from_millis(50);
 const EVALUATE_PER_SUBJECT: Duration = Duration::from_micros(40);
 /// The pause between two slices of an evaluation or of silence matching, which leaves time for checks.
@@ -76,26 +76,26 @@ pub(crate) enum Input {
     Plan(Arc<Plan>),
     /// The live members, each with the sinks that it can send to.
     Members(Vec<(Member, Able)>),
-    /// A subject's current state; `None` if it was removed. Only subjects with a current or past
+    /// The current state of a target or node; `None` if it was removed. Only subjects with a current or past
     /// incident are tracked.
     Subject(Arc<str>, Option<Arc<Subject>>),
     /// Every subject with incidents has been reported.
     Complete,
-    /// The live values under a store key; several if they were written concurrently.
+    /// The current values of a store key. There are several if they were written concurrently.
     Stored(Key, Vec<Vec<u8>>),
-    /// This write is durable: it is on two disks, or on the only one.
+    /// The [`Output::Write`] with this number is on two disks, or on a standalone node's disk.
     Safe(u64),
     /// The result of an attempt to deliver a message.
     Answered(u64, Answer),
-    /// The servers to avoid.
+    /// The sink servers that fail this node's uplink tests, and that it therefore must not send to.
     Avoid(Avoided),
     /// This process was stalled.
     StoodStill,
     /// A node has returned, perhaps from the other side of a partition.
     Reconnected,
-    /// This node does not know yet what is due.
+    /// This node has just started or reconnected, and still waits for the verdicts of some targets.
     CatchingUp,
-    /// The records come from a backup.
+    /// The delivery records were restored from a backup.
     Restored,
     /// The process is about to exit, so no further message may be started.
     Stopping,
@@ -104,7 +104,7 @@ pub(crate) enum Input {
 /// An effect that the node must execute.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Output {
-    /// Write this to the replicated store, and confirm its number with [`Input::Safe`].
+    /// Write or delete this key in the replicated store, and confirm the write's number with [`Input::Safe`].
     Write(u64, Key, Option<Vec<u8>>),
     /// Deliver this message to its sink.
     Send(Box<Message>),
@@ -135,27 +135,27 @@ impl AlertStatus {
 pub struct Standing {
     /// The sink's name.
     pub name: Arc<str>,
-    /// The node that sends to it.
+    /// The node that currently sends to the sink.
     pub sender: Option<Arc<str>>,
-    /// The error, if no node can reach it.
+    /// The error, if no node can reach the sink.
     pub failure: Option<Failure>,
     /// The latest error of a pending message that the sink does not accept.
     pub rejected: Option<Failure>,
-    /// This node cannot reach it, or has only just reconnected and does not know yet what is due.
+    /// This node cannot reach the sink, or has just reconnected and does not know yet which alerts are due.
     pub is_avoided: bool,
 }
 
-/// One node's alerting state; see the module documentation.
+/// The state machine that decides which alerts this node sends; see the module documentation.
 #[derive(Debug)]
 pub(crate) struct Alerts {
     me: Arc<str>,
-    /// `None` on a standalone node.
+    /// The live members and the sinks that each can send to; `None` on a standalone node.
     members: Option<Vec<(Member, Able)>>,
     quiet: Arc<Quiet>,
     subjects: BTreeMap<Arc<str>, Arc<Subject>>,
-    /// When each flapping subject counts as stable. A wrong wall clock cannot bring this forward.
+    /// When each flapping subject counts as stable; monotonic, so a wrong wall clock has no effect.
     stable_at: BTreeMap<Arc<str>, Time>,
-    /// No dead man's switch is called before this, because this node or a sink is catching up.
+    /// Until this time alerts may still be undelivered, so no dead man's switch is told that all is well.
     backlog_until: Time,
     silences: Silences,
     /// When this process received each silence.
@@ -163,22 +163,22 @@ pub(crate) struct Alerts {
     deliveries: BTreeMap<Arc<str>, Delivery>,
     avoided: Avoided,
     is_complete: bool,
-    /// A revision is not applied yet, so a missing subject may be a target that is about to appear.
+    /// A config revision is not applied yet, so an unknown subject may be a target that is about to appear.
     awaits_targets: bool,
     is_stopping: bool,
-    /// A peer keeps coming and going, so the results of its requests may take minutes to arrive.
+    /// A peer keeps coming and going, so its updates of delivery records may take minutes to arrive.
     pub(crate) has_lossy_peer: bool,
-    /// Some target has `from`, so members of older releases must not send.
+    /// Some target is restricted to zones (`from`), so releases without zones must not send alerts.
     pub(crate) needs_zones: bool,
     hold_until: Time,
     /// An input has arrived since the last evaluation.
     is_dirty: bool,
     evaluated_at: Time,
     wake: Option<Time>,
-    /// The most subjects that one turn evaluates per sink, and when the evaluation continues.
+    /// The most subjects that one turn evaluates per sink. `next_slice` is when the evaluation continues.
     slice: usize,
     next_slice: Option<Time>,
-    /// When there is work that needs no evaluation.
+    /// When to send queued messages or check their timeouts, which needs no new evaluation.
     next_dispatch: Option<Time>,
     /// When one of the node's targets was last seen to be failing without a verdict.
     failing: Option<Time>,
@@ -259,17 +259,17 @@ impl Alerts {
         self.known_outage(id).is_some()
     }
 
-    /// The start of that outage.
+    /// The start of the subject's outage, if this process knows of one.
     pub(crate) fn known_outage(&self, id: &str) -> Option<Wall> {
         Some(self.subjects.get(id)?.incident(Kind::Outage)?.began)
     }
 
-    /// Whether that outage is a gap.
+    /// Whether the subject's outage is a gap, which means that no node can check the target.
     pub(crate) fn has_gap(&self, id: &str) -> bool {
         self.subjects.get(id).is_some_and(|it| it.is_unchecked)
     }
 
-    /// Whether a subject has a gap that this node's uplink has caused.
+    /// Whether a subject has a gap because this node has lost its uplink.
     pub(crate) fn lacks_uplink(&self, id: &str) -> bool {
         self.subjects.get(id).is_some_and(|it| it.lacks_uplink())
     }
@@ -346,7 +346,7 @@ impl Alerts {
                 self.hold_until = now + CATCH_UP;
                 self.withdraw(wall);
             }
-            // A node that comes and goes must not stop all notifications.
+            // Do not extend a current or recent pause, or a flapping node could stop all notifications.
             Input::Reconnected if now < self.hold_until + MERGE / 2 => {}
             Input::Reconnected => self.hold_until = now + MERGE,
         }
@@ -435,7 +435,7 @@ impl Alerts {
         self.outputs.pop_front()
     }
 
-    /// When [`Self::turn`] is due.
+    /// When [`Self::turn`] must be called next.
     pub(crate) fn deadline(&self) -> Option<Time> {
         [
             self.next_slice.or(self.next_evaluation()),
@@ -463,7 +463,7 @@ impl Alerts {
 
     fn plan(&mut self, plan: &Plan, wall: Wall) {
         for delivery in self.deliveries.values_mut() {
-            // The entry stays: its delivery records mirror the store, regardless of the config.
+            // Keep the entry of a removed sink: its delivery records mirror the store, whatever the config.
             (delivery.sink, delivery.is_elsewhere) = (None, false);
             delivery.queue.clear();
             delivery.evaluation = None;
@@ -516,7 +516,7 @@ impl Alerts {
         self.deliveries = deliveries;
     }
 
-    /// The eligible nodes in rendezvous order for the key `of`.
+    /// The nodes that satisfy `is_able`, in the order given by rendezvous hashing on the key `of`.
     fn order(&self, of: &str, is_able: impl Fn(&Able) -> bool) -> Vec<Arc<str>> {
         let Some(members) = &self.members else {
             return vec![Arc::clone(&self.me)];
@@ -526,7 +526,7 @@ impl Alerts {
         sender::order(of, &able)
     }
 
-    /// The first candidates to send to each sink, which are in different zones if possible.
+    /// The first three candidate senders of each sink, which are in different zones if possible.
     pub(crate) fn senders(&self) -> impl Iterator<Item = &Arc<str>> {
         self.deliveries
             .values()
@@ -669,8 +669,8 @@ impl Alerts {
         }
     }
 
-    /// Evaluates all sinks if that is due. `fails` returns whether any target is failing but has no
-    /// verdict yet.
+    /// Works out which alerts are due, if it is time to, and sends them. `fails` returns whether any target
+    /// is failing but has no verdict yet.
     pub(crate) fn turn(&mut self, now: Time, wall: Wall, fails: &dyn Fn() -> bool) {
         if self.deadline().is_none_or(|due| due > now) {
             return;
@@ -709,7 +709,7 @@ impl Alerts {
         self.publish_status();
     }
 
-    /// While `awaits` is set, the incident of an unknown target does not end.
+    /// Sets whether a config revision is pending. Meanwhile, no recovery is sent for an unknown target.
     pub(crate) const fn await_targets(&mut self, awaits: bool) {
         self.is_dirty |= self.awaits_targets && !awaits;
         self.awaits_targets = awaits;
@@ -738,7 +738,7 @@ impl Alerts {
 
     fn wake_at(&mut self, now: Time, wall: Wall, at: Wall) {
         let millis = u64::try_from(at.0.saturating_sub(wall.0)).unwrap_or(0);
-        // The wall clock may be corrected meanwhile, so long waits are checked again.
+        // Wake after at most 15 s, because the wall clock may be corrected during a long wait.
         self.wake(now + Duration::from_millis(millis.clamp(10, 15_000)));
     }
 

@@ -16,21 +16,21 @@ use crate::alerts::after;
 use crate::definition::Definition;
 use crate::outcome::{InconclusiveReason, Reason};
 
-/// Long enough for a restart, and for the alert about a lost zone to come first.
+/// The extra wait before a gap becomes an incident: enough for a restart, and for a zone's alert to go first.
 const GRACE: Duration = Duration::from_secs(25);
-/// Shorter for `push` targets, which have had their own grace period before the gap opens.
+/// Replaces [`GRACE`] for `push` targets, which have had their own grace period before the gap opens.
 const GRACE_OF_JOBS: Duration = Duration::from_secs(10);
-/// No gap becomes an incident sooner, in case a restarted node is still connecting.
+/// The shortest wait before a gap becomes an incident, in case a restarted node is still connecting.
 pub(crate) const GRACE_OF_RESUMED: Duration = Duration::from_secs(5);
-/// A gap that is overdue by this much, and never became an incident, predates a long downtime.
+/// After a restart, a gap that should have become an incident this long ago, but did not, starts over.
 const OVERDUE_MAX: Duration = Duration::from_mins(1);
-/// A node that finds no peer at its start goes on alone within this time.
+/// The longest time that a restarted node needs to notice again that its peers are absent.
 const ABSENCES_FOUND_WITHIN: Duration = Duration::from_secs(10);
 /// The maximum number of characters in a cause's detail.
 const DETAIL_MAX: usize = 200;
 
-/// The key that records that the servers which prove this node's uplink have responded. Their hash
-/// is stored in place of a start time.
+/// The key under which a node remembers that its uplink witnesses have responded. A hash of the witness
+/// servers is stored in place of a start time.
 pub(crate) const SERVERS_RESPONDED: &str = "servers responded";
 
 /// The key that records since when a zone has had no live node.
@@ -41,10 +41,10 @@ pub(crate) fn zone_loss(zone: &str) -> Arc<str> {
 /// Why a target cannot be checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Cause {
-    /// The same for all targets with this cause.
+    /// A short description, which is the same for all targets with this cause.
     pub(crate) reason: Arc<str>,
     pub(crate) detail: Option<Arc<str>>,
-    /// For how long the target is known to have had no result. It shortens the gap's wait.
+    /// How long the target has already been without a result. The gap becomes an incident that much sooner.
     pub(crate) delay: Duration,
 }
 
@@ -96,22 +96,22 @@ impl Cause {
 #[derive(Debug)]
 struct Gap {
     since: Wall,
-    /// From this time on, it becomes an incident as soon as another gap with the same reason does.
+    /// From this time on, the gap becomes an incident as soon as another gap with the same reason does.
     joins_at: Time,
     reason: Arc<str>,
-    /// When it becomes an incident; `None` once it is one.
+    /// When the gap becomes an incident; `None` once it has.
     due: Option<Time>,
-    /// Since when its zone, whose absence began it, has a live node again.
+    /// If the gap began because the target's zones had no live node: since when they have one again.
     returned: Option<Time>,
 }
 
-/// The gaps with one reason.
+/// A summary of the open gaps that share a reason. It is stored, so that they can resume after a restart.
 #[derive(Debug, Default)]
 struct Group {
     count: usize,
-    /// The latest start, so that no gap inherits an earlier one than its own.
+    /// The latest start among the gaps, so that none is dated too early after a restart.
     since: Wall,
-    /// The longest time that a restarted node needs to detect one of them again.
+    /// The longest time that a restarted node needs to detect one of these gaps again.
     found_within: Duration,
     has_incident: bool,
 }
@@ -122,14 +122,14 @@ pub(crate) struct Gaps {
     open: BTreeMap<Slot, Gap>,
     timers: BTreeSet<(Time, Slot)>,
     groups: BTreeMap<Arc<str>, Group>,
-    /// The groups of the previous process, each with the time until which it can be resumed.
+    /// The groups that were stored before the restart, each with the time until which new gaps resume it.
     inherited: BTreeMap<Arc<str>, (Group, Time)>,
     stored: Vec<u8>,
 }
 
 impl Gaps {
-    /// Opens a gap unless it is open. Returns its start if it has become an incident. `floor` is the
-    /// last time at which the target is known to have had a result.
+    /// Opens a gap for a target unless it has one. Returns the gap's start if the gap has become an incident.
+    /// `floor` is the last time at which the target is known to have had a result.
     pub(crate) fn open(
         &mut self,
         (now, wall): (Time, Wall),
@@ -160,8 +160,7 @@ impl Gaps {
             group.has_incident |= inherited.is_some_and(|it| it.has_incident);
             let joins_at = match definition.probe.is_push() {
                 true => now + GRACE_OF_JOBS / 2,
-                // An uplink returns for all targets at once, unlike zones, so these can be grouped
-                // sooner.
+                // Unlike zones, an uplink returns for all targets at once, so group these gaps sooner.
                 false if cause.is_no_uplink() => now + GRACE_OF_JOBS,
                 false => now + GRACE,
             };
@@ -184,7 +183,7 @@ impl Gaps {
         gap.due.is_none().then_some(gap.since)
     }
 
-    /// When the zone returned whose absence began this gap.
+    /// If the target's gap began because its zones had no live node: since when they have one again.
     pub(crate) fn returned(&self, slot: Slot) -> Option<Time> {
         self.open.get(&slot)?.returned
     }
@@ -212,8 +211,8 @@ impl Gaps {
         self.inherited.get(key).map(|(group, _)| group.since)
     }
 
-    /// The value to store, if it has changed. It is empty without gaps and `facts`, which are other
-    /// things that a restart must not forget, such as absent subjects with their starts.
+    /// The value to store, if it has changed. It holds the groups of gaps and `facts`, which are other times
+    /// that must survive a restart, such as the start of a node's absence. Without either, it is empty.
     pub(crate) fn take_change(
         &mut self,
         now: Time,
@@ -245,7 +244,7 @@ impl Gaps {
         self.open.contains_key(&slot)
     }
 
-    /// The start of a target's gap, if that has become an incident.
+    /// The start of a target's gap, if the gap has become an incident.
     pub(crate) fn incident(&self, slot: Slot) -> Option<Wall> {
         let gap = self.open.get(&slot)?;
         gap.due.is_none().then_some(gap.since)
@@ -275,8 +274,8 @@ impl Gaps {
         }
     }
 
-    /// The targets whose gaps have become incidents. Others with the same cause join them early,
-    /// so that one notification covers all.
+    /// Turns the gaps that are due into incidents, and returns their targets. Other gaps with the same reason
+    /// become incidents early, so that one notification covers them all.
     pub(crate) fn poll(&mut self, now: Time) -> Vec<Slot> {
         let expired = self.timers.iter().take_while(|(due, _)| *due <= now);
         let reasons: BTreeSet<_> = expired

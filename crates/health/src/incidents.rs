@@ -1,6 +1,6 @@
-//! The component that finds incidents in rows, members and stored warnings, and has them notified.
+//! The component that derives incidents from targets, members and stored warnings, and triggers alerts.
 //!
-//! It feeds the alerts state machine (`alerts.rs`), and keeps that one's records in the store.
+//! It feeds the alerts state machine (`alerts.rs`), and keeps the state machine's records in the store.
 //! Targets are watched only if a sink is configured. Start reading at [`Incidents::turn`], and drain
 //! [`Incidents::poll`] after every call. The agent sends the messages.
 
@@ -30,11 +30,11 @@ use crate::verdicts::Verdicts;
 pub(crate) use nodes::Presence;
 use warnings::Thresholds;
 
-/// A gap this long between two inputs means that the process was stalled.
+/// A pause this long between two inputs means that the process was stalled.
 const STALL: Duration = Duration::from_millis(2_500);
-/// A node that starts without its peers has its first results this long after its last early check.
+/// After a start with peers missing, how long the dead man's switch waits once the first checks are done.
 const FIRST_RESULTS: Duration = Duration::from_secs(10);
-/// The longest wait for the first verdicts after a start or a reconnection. In a large fleet, some target is always failing.
+/// The longest wait for verdicts after a start or reconnection. In a large fleet, some check always fails.
 const FIRST_VERDICTS_MAX: Duration = Duration::from_mins(5);
 
 /// What the rest of the node must do.
@@ -42,64 +42,64 @@ const FIRST_VERDICTS_MAX: Duration = Duration::from_mins(5);
 pub(crate) enum Effect {
     /// Pass this to the agent.
     Output(Output),
-    /// A notification about this subject has been recorded.
+    /// A delivery record for this subject (a target or node) has been stored.
     Notified(Arc<str>),
-    /// The warnings of this target, which may be gone, have changed.
+    /// The warnings of the target with this name have changed. The target may no longer exist.
     Warnings(Arc<str>),
-    /// A pending incident needs a check of this target.
+    /// Check this target ahead of its schedule, because an alert is waiting for the result.
     CheckSoon(Slot),
-    /// The servers with this hash responded to the previous process.
+    /// Before the restart, the uplink witnesses responded. The value is a hash of their servers.
     ServersResponded(u64),
 }
 
-/// See the module documentation.
+/// Tracks the incidents of targets, nodes and zones, and drives the alerts state machine.
 #[derive(Debug)]
 pub(crate) struct Incidents {
     core: Alerts,
     /// Whether any sink is configured.
     is_watching: bool,
-    /// Targets whose rows have changed, and those that are gone.
+    /// The targets whose rows have changed since the last turn. `gone` names those that were removed.
     touched: Vec<Slot>,
     gone: Vec<Arc<str>>,
-    /// The most touched targets that one turn examines, and when it is the turn of the rest.
+    /// The most changed targets that one turn examines. `backlog_at` is when the rest are examined.
     slice: usize,
     backlog_at: Option<Time>,
     gaps: Gaps,
-    /// Targets whose `from` an operator has changed since their outage began.
+    /// Targets whose zones (`from`) an operator has changed since their outage began.
     relocated: BTreeSet<Slot>,
-    /// Targets whose incident waits for a result, at most until this time.
+    /// Targets whose incident is on hold until a check result arrives, each with an optional deadline.
     pending: BTreeMap<Slot, Option<Time>>,
-    /// Those of them whose outage a check by this node has contradicted.
+    /// The targets in `pending` that are down, but have passed a check on this node.
     recovering: BTreeSet<Slot>,
-    /// Outages that a peer which has returned at this time is about to learn of.
+    /// Targets that are down and need a new check because a peer has returned, with the time it did.
     rechecks: BTreeMap<Slot, Time>,
-    /// Targets with `each` whose owner must react to a zone's failure, and by when.
+    /// Targets checked from each zone whose owner has yet to report a zone's failure, with the deadline.
     reports_due: BTreeMap<Slot, Time>,
-    /// Targets with results over a lossy link, and when those end their incident.
+    /// Targets whose results have resumed over a lossy link, with the time at which their gap incident ends.
     steady: BTreeMap<Slot, Time>,
     warnings: Warnings,
     thresholds: Thresholds,
     pending_writes: PendingWrites<Vec<u8>>,
-    /// Writes that are not yet on a second disk.
+    /// The state machine's writes that are not on a second disk yet: their numbers, by store version.
     unconfirmed: BTreeMap<Version, u64>,
     absences: Absences,
-    /// The zones that are or were just absent, by their keys: since when, and until when that is stored.
+    /// For each zone that is or recently was absent: when that began, and until when the entry is stored.
     zone_losses: BTreeMap<Arc<str>, (Wall, Time)>,
-    /// When this node's zone was lost before its start, according to a peer.
+    /// When this node's zone lost its last live node before this node started, as reported by a peer.
     zone_lost_at: Option<Wall>,
     /// The end of the latest stall, after which the members' states are outdated.
     woke_at: Option<Time>,
-    /// When this node was last waiting for its first verdicts; `None` once that is over.
+    /// When this node was last busy with its first checks; `None` once it no longer waits for them.
     checking_at: Option<Time>,
     /// Dead members that membership no longer remembers.
     dropped: BTreeSet<Arc<str>>,
-    /// Members that have been out of reach lately, and until when that counts.
+    /// Members that have recently been suspected or dead.
     unsteady: BTreeMap<Arc<str>, nodes::Unsteady>,
-    /// Those of them that this node does not rely on to send, because its own uplink loses packets.
+    /// The `unsteady` members that are skipped as senders of alerts while this node's uplink loses packets.
     passed_over: Vec<Arc<str>>,
-    /// Members that report being isolated.
+    /// Members that report that they cannot reach any target.
     isolated: BTreeSet<Arc<str>>,
-    /// Which sinks each node knows, as it has published.
+    /// The sinks that each node has announced it can send to.
     able: BTreeMap<Arc<str>, Able>,
     are_members_old: bool,
     faults: Faults,
@@ -116,7 +116,7 @@ impl Incidents {
         slice: usize,
         defect: Option<Defect>,
     ) -> Self {
-        // More than a slice of a revision can touch, so that one causes no backlog.
+        // Examine more targets per turn than a config revision changes, so that it causes no backlog.
         let slice = slice.max(1).saturating_mul(4);
         Self {
             core: Alerts::new(me, patterns, slice, defect),
@@ -154,21 +154,21 @@ impl Incidents {
         }
     }
 
-    /// A target's row has changed.
+    /// Marks a target for examination in the next turn, because its row has changed.
     pub(crate) fn touch(&mut self, slot: Slot) {
         if self.is_watching {
             self.touched.push(slot);
         }
     }
 
-    /// A target's `from` has changed, so other zones now decide whether its outage lasts.
+    /// Records that a target's zones (`from`) have changed, so the new zones decide whether its outage lasts.
     pub(crate) fn relocate(&mut self, slot: Slot, name: &str) {
         if self.core.is_out(name) {
             self.relocated.insert(slot);
         }
     }
 
-    /// A target is gone.
+    /// Forgets a target that has been removed.
     pub(crate) fn remove(&mut self, slot: Slot, name: &str) {
         self.gaps.close(slot);
         self.pending.remove(&slot);
@@ -195,7 +195,7 @@ impl Incidents {
         self.core.is_sending()
     }
 
-    /// Whether a peer could take over as sender without repeating or inventing a notification.
+    /// Whether a peer could take over as sender without sending a duplicate or a false notification.
     pub(crate) fn is_settled(&self) -> bool {
         !self.is_sending() && self.unconfirmed.is_empty()
     }
@@ -221,7 +221,7 @@ impl Incidents {
     }
 }
 
-/// Keeps a node in a set for as long as its key has a value.
+/// Adds `node` to the set if its store key has any value in `live`, and removes it otherwise.
 fn mirror(nodes: &mut BTreeSet<Arc<str>>, node: &Arc<str>, live: &[Vec<u8>]) {
     if live.is_empty() {
         nodes.remove(node);
@@ -231,7 +231,7 @@ fn mirror(nodes: &mut BTreeSet<Arc<str>>, node: &Arc<str>, live: &[Vec<u8>]) {
 }
 
 impl Incidents {
-    /// The config of alerts has changed, or is known for the first time.
+    /// Applies the alerting config, at boot and whenever it changes.
     pub(crate) fn configure(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts, plan: Arc<Plan>) {
         self.handle(cx, alerts::Input::Plan(plan));
         let was_watching = self.is_watching;
@@ -280,9 +280,9 @@ impl Incidents {
         }
     }
 
-    /// Once a second. Nodes that start without some of their peers do not know which outages those
-    /// have seen, so the dead man's switch waits while `is_checking` holds. It also waits for the
-    /// verdicts that follow a lost uplink.
+    /// Called once a second. A node that starts without some of its peers does not know which outages they
+    /// have seen, so this delays the dead man's switch while `is_checking` returns true. It also delays the
+    /// switch until failing targets have their verdicts after the uplink has returned.
     pub(crate) fn await_first_verdicts(
         &mut self,
         cx: &mut Context<'_>,
@@ -310,8 +310,8 @@ impl Incidents {
         }
     }
 
-    /// Feeds alerts the changes of the current input and executes their outputs.
-    /// `fails` returns whether any target is failing but has no verdict yet.
+    /// Passes the changed targets to the alerts state machine, and executes its outputs. `fails` returns
+    /// whether any target is failing but has no verdict yet.
     pub(crate) fn turn(
         &mut self,
         cx: &mut Context<'_>,
@@ -319,7 +319,7 @@ impl Incidents {
         fails: &dyn Fn(&Context<'_>) -> bool,
     ) {
         self.update_subjects(cx, verdicts, pauses);
-        // A subject that is still missing would look like a recovery.
+        // Evaluate alerts only after all changed targets: a missing subject would look like a recovery.
         self.backlog_at = (!self.touched.is_empty()).then(|| cx.now + alerts::SLICE_EVERY);
         if self.backlog_at.is_some() {
             return;
@@ -348,7 +348,7 @@ impl Incidents {
         std::mem::take(&mut self.are_members_old)
     }
 
-    /// Lets the senders of all sinks be chosen again.
+    /// Passes the live members to the alerts state machine, which then chooses each sink's sender.
     pub(crate) fn update_senders(&mut self, cx: &mut Context<'_>) {
         let cluster = &*cx.cluster;
         let is_here =
@@ -360,8 +360,7 @@ impl Incidents {
             .collect();
         let members = cluster.ownership.members().filter_map(|member| {
             let able = self.able.get(&member.name)?;
-            // An entry left by the member's previous process may list sinks that it no longer
-            // knows.
+            // Ignore an entry from the member's previous process: it may list sinks that no longer exist.
             let is_now = able.is_of(*incarnations.get(&*member.name)?);
             is_now.then(|| (member.clone(), able.clone()))
         });
@@ -377,8 +376,8 @@ impl Incidents {
         value: Option<Vec<u8>>,
     ) {
         let (is_delivery, key) = (matches!(key, Key::Delivery(..)), key.to_bytes());
-        // The write supersedes the records that have arrived and are not on disk yet. The state
-        // machine does not know those, and their recoveries would never be sent.
+        // This write supersedes records from peers that have arrived but are not on disk yet. Merge them in:
+        // the state machine has not seen them, so their recoveries would otherwise never be sent.
         let store = &cx.cluster.store;
         let is_unseen = |held: &&store::Held<'_>| {
             Some(held.version.origin) != store.origin()
@@ -395,14 +394,14 @@ impl Incidents {
         self.unconfirmed.insert(version, write);
     }
 
-    /// A write is on two disks, or on the only one.
+    /// Handles the confirmation that a write is on two disks, or on a standalone node's disk.
     pub(crate) fn write_confirmed(&mut self, cx: &mut Context<'_>, version: Version) {
         if let Some(write) = self.unconfirmed.remove(&version) {
             self.handle(cx, alerts::Input::Safe(write));
         }
     }
 
-    /// An entry of the store that concerns alerts has changed.
+    /// Handles a change of a store entry that concerns alerts.
     pub(crate) fn entry_stored(&mut self, cx: &mut Context<'_>, key: Key) {
         let bytes = key.to_bytes();
         let held = cx.cluster.store.entries(&bytes);
@@ -478,7 +477,7 @@ impl Incidents {
         }
     }
 
-    /// Writes an alert entry on the node's own behalf and applies it locally at once.
+    /// Writes an alerting entry that does not come from the state machine, and applies it locally at once.
     pub(crate) fn write_entry(
         &mut self,
         cx: &mut Context<'_>,

@@ -1,27 +1,27 @@
 //! The store entry in which each node lists the sinks that it can send to.
 //!
 //! During an upgrade or a config rollout, nodes that do not know a sink are skipped as its senders.
-//! An entry is valid for one process only, because the next may be an older release that would
-//! never remove it.
+//! An entry is valid only for the process that wrote it, because the node may restart as an older release,
+//! which would never remove the entry.
 
 use std::collections::BTreeSet;
 
 use base::hash64;
 use base::wire::{DecodeError, Reader, Writer};
 
-/// Incarnations closer than this belong to one process: a refutation adds one, a restart adds the
-/// elapsed milliseconds.
+/// Incarnation numbers that differ by less than this belong to the same process: refuting a suspicion adds
+/// one to the incarnation, whereas a restart adds the elapsed milliseconds.
 const INCARNATIONS_PER_BOOT: u64 = 1_000;
 
 /// The sinks that a node knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Able {
-    /// The node's incarnation when it wrote this.
+    /// The node's membership incarnation number when it wrote this entry.
     incarnation: u64,
     /// The hashes of the sinks' names.
     sinks: BTreeSet<u64>,
-    /// The node's release supports alerts for gaps. An older one would treat their records as ended
-    /// outages.
+    /// The node's release supports alerts for gaps. An older release would mistake their delivery records for
+    /// outages that have ended.
     pub(crate) knows_gaps: bool,
 }
 
@@ -40,7 +40,7 @@ impl Able {
         self.incarnation <= incarnation && incarnation - self.incarnation < INCARNATIONS_PER_BOOT
     }
 
-    /// Whether it lists the same sinks and is far from expiring.
+    /// Whether this entry needs no rewrite: it lists the sinks of `wanted`, and its incarnation is recent.
     pub(crate) fn is_current(&self, wanted: &Self) -> bool {
         let is_fresh = self.incarnation <= wanted.incarnation
             && wanted.incarnation - self.incarnation < INCARNATIONS_PER_BOOT / 2;

@@ -17,16 +17,16 @@ pub(crate) const GRACE: Duration = Duration::from_secs(20);
 /// Why a node or a zone is absent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Why {
-    /// `None` if it is only suspected.
+    /// The description for the alert; `None` while the absence is only suspected.
     pub(crate) text: Option<Arc<str>>,
-    /// The node's zone, if that is absent too. Sinks that receive its incident need no other.
+    /// The node's zone, if the whole zone is absent. The zone's alert then suppresses the node's alert.
     pub(crate) zone: Option<Arc<str>>,
 }
 
 #[derive(Debug)]
 struct Absence {
     since: Wall,
-    /// When it is notified.
+    /// When the grace period ends and the absence may be notified.
     due: Time,
     why: Why,
     is_reported: bool,
@@ -64,7 +64,7 @@ impl Absences {
         let (mut before, mut changed) = (std::mem::take(&mut self.0), Vec::new());
         for (name, why) in absent {
             let known = before.remove(&name);
-            // The grace period restarts if, say, a node returns and its checks are overdue.
+            // A new cause restarts the grace period, as when a node returns but its checks are overdue.
             let is_same = |it: &&Absence| it.why == why || it.is_reported && why.text.is_some();
             let (since, due) = match known.as_ref().filter(is_same) {
                 Some(known) => (known.since, known.due),

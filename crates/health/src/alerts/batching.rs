@@ -23,7 +23,7 @@ use crate::defect::Defect;
 
 /// The longest delay for batching.
 const BATCH_WAIT_MAX: Duration = Duration::from_secs(15);
-/// An outage that has been due for this long waits for no others.
+/// An outage alert that has been due for this long is sent without waiting for others to batch it with.
 const OVERDUE: Duration = Duration::from_secs(20);
 /// How long to wait for peers' verdicts after the last target was seen failing.
 const PEER_VERDICT_WAIT: Duration = Duration::from_millis(500);
@@ -33,12 +33,12 @@ const POLL_EVERY: Duration = Duration::from_millis(250);
 const RECOVERY_KEPT: Duration = Duration::from_mins(5);
 /// The most alerts in one message.
 const ITEMS_MAX: usize = 10_000;
-/// The time in which the alerts from a disconnection are batched and sent, by whichever node.
+/// The time allowed for any node to batch and send the alerts that accumulated during a disconnection.
 const BACKLOG: Duration = Duration::from_secs(30);
-/// How much longer the record of a request with an unknown result is awaited while a peer's link is lossy.
+/// While a peer's link is lossy, the extra time to wait for the deletion of an unconfirmed delivery record.
 const WITHDRAWAL_MAX: Duration = Duration::from_mins(5);
-/// A shorter failure leaves no backlog. On a lossy link it recurs, and must not stop the calls to a
-/// dead man's switch.
+/// A sink that is unreachable for less than this has no backlog of alerts. Such short failures recur on a
+/// lossy link, and must not stop the calls to a dead man's switch.
 const DISCONNECTION_MIN: Duration = Duration::from_secs(20);
 
 impl Alerts {
@@ -58,7 +58,7 @@ impl Alerts {
         {
             delivery.settled_at = now + BACKLOG;
         }
-        // Over a lossy link, the incident may take any time to arrive.
+        // Stop waiting for incidents whose records came first, unless a lossy link may still delay them.
         if !self.avoided.is_lossy(sink) {
             let records = &delivery.records;
             delivery.awaited.retain(|id, until| {
@@ -115,7 +115,7 @@ impl Alerts {
         delivery.evaluation = Some(Due::default());
     }
 
-    /// Evaluates a slice of the subjects, and fills the queue after the last.
+    /// Evaluates the next slice of subjects, and fills the sink's queue after the last slice.
     pub(super) fn continue_evaluation(
         &mut self,
         sink: &Sink,
@@ -141,7 +141,7 @@ impl Alerts {
             (delivery.evaluation, self.next_slice) = (Some(due), Some(now + SLICE_EVERY));
             return;
         }
-        // Subjects may have changed between the slices.
+        // Drop the alerts of subjects that have changed while the evaluation was in progress.
         due.alerts.retain(|it| !delivery.outdated.contains(&it.id));
         if due.are_silences_old {
             self.refresh_silences(now, wall);
@@ -180,8 +180,8 @@ impl Alerts {
         self.enqueue(sink, delivery, due, (now, wall), fails);
     }
 
-    /// Leaves the sink to other nodes if this node's link to it is lossy. Such a node may not even
-    /// learn which alerts are due, so it must not wait for a request to fail.
+    /// Leaves the sink to other nodes if this node's link to it is lossy. Over such a link, this node may not
+    /// even learn which alerts are due, so it cannot wait for a request to fail first.
     fn defer_to_peers(&mut self, sink: &Sink, delivery: &mut Delivery, (now, wall): (Time, Wall)) {
         let is_idle = delivery.attempts.is_empty() && delivery.failures.get(&self.me).is_none();
         if is_idle && delivery.order.len() > 1 && self.avoided.is_lossy(sink) {
@@ -195,8 +195,8 @@ impl Alerts {
         }
     }
 
-    /// An older release cannot see gaps or targets with `from`, and as a sender it would end their alerts.
-    /// The first newer node records a failure in its name, which makes it leave the sink to others.
+    /// Keeps older releases from sending: they cannot see gaps or targets with `from`, and would end their
+    /// alerts. The first newer node stores a failure for each older node, so that it is not chosen.
     fn exclude_older_releases(
         &mut self,
         sink: &Sink,
@@ -233,11 +233,11 @@ impl Alerts {
         }
     }
 
-    /// With nothing left to send, no later success could clear the failure state.
+    /// Clears a sink's failure state when nothing is left to send, because no later success could clear it.
     fn clear_failures(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         delivery.retries = Retries::default();
         if let Some((_, failure)) = &mut delivery.postponed {
-            // The requested pause still applies to the next message.
+            // The sink no longer counts as failing, but the pause that it requested still applies.
             failure.is_partial = true;
         }
         for node in [&*self.me, REJECTED, THROTTLED, FAILING].map(Arc::from) {
@@ -292,10 +292,10 @@ impl Alerts {
         let faults_wait = waited(&mut delivery.faults_since, &faults, now)
             .is_some_and(|waited| self.members.is_some() && waited < GATHER);
         let begins_wait = waited(&mut delivery.begins_since, &begins, now).is_some_and(|waited| {
-            // With an `after` delay, it is known which incidents are about to become due.
+            // Wait for incidents whose `after` delay ends soon, so that they join this message.
             let is_soon =
                 |next| !sink.after.is_zero() && next <= after(wall, BATCH_WAIT_MAX - waited);
-            // The timer restarts with each change of the sender, which must not postpone an outage.
+            // A new sender restarts the batching timer, so limit the wait by the outage's age too.
             let is_overdue = |Alert { id, record, .. }: &&Alert| {
                 record.kind == Kind::Outage
                     && after(record.began, sink.after + OVERDUE) <= wall
@@ -325,7 +325,7 @@ impl Alerts {
         if begins_wait || ends_wait || faults_wait {
             self.wake(now + POLL_EVERY);
         }
-        // A subject's old recovery gets one attempt ahead of its new problem, to keep their order.
+        // If a subject recovered and failed again, attempt the recovery first, so that both arrive in order.
         let incident = |alert: &Alert| (Arc::clone(&alert.id), alert.record.kind);
         let ending: BTreeSet<_> = ends.into_iter().map(incident).collect();
         let blocked = begins.into_iter().map(incident);
@@ -382,7 +382,7 @@ impl Alerts {
             };
             delivery.queue.extend(alerts.chunks(ITEMS_MAX).map(batch));
         }
-        // Among retries, the smallest message is the most likely to succeed.
+        // Among retries, send the smallest message first, because it is the most likely to succeed.
         delivery.queue.make_contiguous().sort_by_key(|batch| {
             let retry = batch
                 .failures
@@ -391,8 +391,8 @@ impl Alerts {
         });
     }
 
-    /// Whether more targets are about to go down. This node does not see all failures, so two fresh
-    /// outages are reason enough to wait one interval.
+    /// Whether more targets are likely to go down soon. This node does not see the failing checks of other
+    /// nodes, so after two recent outages it waits one interval in any case.
     fn expects_more(
         &mut self,
         begins: &[&Alert],

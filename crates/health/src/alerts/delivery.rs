@@ -14,22 +14,22 @@ use super::retry::Retries;
 use super::sender::{Failure, Failures};
 use super::{Act, Message};
 
-/// One sink, as this node sees it.
+/// The delivery state of one sink on this node.
 #[derive(Debug, Default)]
 pub(super) struct Delivery {
-    /// The sink's config; `None` if this node cannot send to it.
+    /// The sink's config; `None` if this node cannot send to the sink.
     pub(super) sink: Option<Arc<Sink>>,
-    /// Since when this node has been able to send to it.
+    /// Since when this node has been able to send to the sink.
     pub(super) usable_since: Option<Time>,
-    /// The sink is configured, but only other nodes can send to it.
+    /// The sink is configured, but only other nodes have the secrets or files that it needs.
     pub(super) is_elsewhere: bool,
-    /// Set while no live node can send to it.
+    /// The error to show while no live node can send to the sink.
     pub(super) unserved: Option<Failure>,
     /// The candidate senders, best first.
     pub(super) order: Vec<Arc<str>>,
     /// The delivery records, by subject.
     pub(super) records: BTreeMap<Arc<str>, Vec<DeliveryRecord>>,
-    /// Subjects whose record has arrived before their incident, and until when that is awaited.
+    /// Subjects whose delivery record arrived before their incident, each with the deadline for the incident.
     pub(super) awaited: BTreeMap<Arc<str>, Time>,
     pub(super) failures: Failures,
     pub(super) retries: Retries,
@@ -42,10 +42,10 @@ pub(super) struct Delivery {
     pub(super) queue: VecDeque<Batch>,
     /// Subjects that have changed since the evaluation began. Their queued alerts are not sent.
     pub(super) outdated: BTreeSet<Arc<str>>,
-    /// Every recorded group, with the most severe kind of incident that is still open in it.
+    /// Each group (incidents first sent in one message), with its most severe kind of open incident.
     pub(super) groups: BTreeMap<u64, Option<Kind>>,
-    /// The last recovery of each group that was left open. Both sides of a partition may leave it
-    /// open, so that recovery is sent again if the group's other records disappear.
+    /// For each group with other open incidents, the last recovery sent. Both sides of a partition may leave
+    /// a group open, so this recovery is sent again to close the group once its other records are gone.
     pub(super) left_open: BTreeMap<u64, Alert>,
     pub(super) attempts: Vec<Attempt>,
     /// Attempts that timed out but whose response may still arrive.
@@ -53,21 +53,21 @@ pub(super) struct Delivery {
 
     /// The silence that last suppressed each subject.
     pub(super) held: BTreeMap<Arc<str>, Arc<str>>,
-    /// Subjects whose outage is explained by a dependency.
+    /// Subjects whose outage alert is suppressed because a dependency is down.
     pub(super) explained: BTreeSet<Arc<str>>,
-    /// Recent recoveries from outages that this sink knew of, directly or through their cause.
+    /// When subjects recently recovered from an outage that this sink knew of, directly or via a dependency.
     pub(super) returned: BTreeMap<Arc<str>, Time>,
-    /// Since when a message has been delayed for batching.
+    /// Since when new alerts have waited for others to be batched with them.
     pub(super) begins_since: Option<Time>,
-    /// Since when the sink's servers have failed their tests.
+    /// Since when the sink's servers have failed this node's uplink tests.
     pub(super) avoided_since: Option<Time>,
-    /// It has been failing for all nodes for so long that one message may not deliver everything.
+    /// The sink has failed on all nodes for so long that its pending alerts may need several messages.
     pub(super) has_backlog: bool,
-    /// A dead man's switch that was unreachable is not called before this.
+    /// If the sink is a dead man's switch that was unreachable, it is not called again before this time.
     pub(super) settled_at: Time,
     pub(super) ends_since: Option<Time>,
     pub(super) faults_since: Option<Time>,
-    /// The start of the next round of repeats, and what the current round has delivered.
+    /// When the next round of repeats starts. `repeated` holds the incidents delivered in the current round.
     pub(super) repeat_at: Time,
     pub(super) repeated: BTreeSet<(Arc<str>, Kind)>,
 }
@@ -78,7 +78,7 @@ pub(super) struct Alert {
     pub(super) id: Arc<str>,
     pub(super) act: Act,
     pub(super) record: DeliveryRecord,
-    /// It had no record before this attempt, so no earlier one can have reached the sink.
+    /// The incident had no delivery record before this attempt, so the sink cannot know of it yet.
     pub(super) is_first: bool,
 }
 
@@ -88,7 +88,7 @@ pub(super) type AlertKey = (Arc<str>, Act, (Kind, Wall, u64));
 impl Alert {
     pub(super) fn key(&self) -> AlertKey {
         let (kind, began, group) = self.record.key();
-        // A problem has no group between attempts that certainly failed.
+        // Ignore the group of a new incident: its record, with the group, is deleted if an attempt fails.
         let group = if self.act == Act::Begins { 0 } else { group };
         (Arc::clone(&self.id), self.act, (kind, began, group))
     }
@@ -117,19 +117,19 @@ impl Alert {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Priority {
     Outage,
-    /// The recovery of a subject that has failed again. The new alert waits for it.
+    /// The recovery of a target or node that has failed again. Its new alert waits for this recovery.
     BlockingRecovery,
     Recovery,
     /// Warnings, reminders and repeats.
     Routine,
 }
 
-/// Alerts that are sent as one message. They share their act and kind.
+/// Alerts that are sent as one message. All have the same [`Act`] and the same kind of incident.
 #[derive(Debug)]
 pub(super) struct Batch {
     pub(super) alerts: Vec<Alert>,
     pub(super) priority: Priority,
-    /// How often it has failed; `None` if this node has not attempted it.
+    /// How often the message has failed; `None` if this node has not attempted to send it.
     pub(super) failures: Option<u32>,
 }
 
@@ -140,10 +140,10 @@ pub(super) struct Attempt {
     /// The message, until it is handed to the agent.
     pub(super) unsent: Option<Box<Message>>,
     pub(super) batch: Batch,
-    /// Writes that must be durable before it is sent.
+    /// The store writes that must be durable before the message is sent.
     pub(super) waits: BTreeSet<u64>,
     pub(super) started: Time,
-    /// The timeout for the writes, and then for the response.
+    /// The deadline for the writes in `waits`, or for the response once the message is sent.
     pub(super) until: Time,
 }
 
@@ -152,13 +152,12 @@ impl Delivery {
         self.records.get(id).map_or(&[], Vec::as_slice)
     }
 
-    /// The current record of an alert.
     pub(super) fn record(&self, alert: &Alert) -> Option<&DeliveryRecord> {
         let mut records = self.records(&alert.id).iter();
         records.find(|record| record.key() == alert.record.key())
     }
 
-    /// Inserts or replaces a record.
+    /// Inserts a record, or replaces the record with the same key.
     pub(super) fn put(&mut self, id: &Arc<str>, record: DeliveryRecord) {
         let all = self.records.entry(Arc::clone(id)).or_default();
         all.retain(|one| one.key() != record.key());
@@ -166,7 +165,6 @@ impl Delivery {
         all.push(record);
     }
 
-    /// Removes a record.
     pub(super) fn take(&mut self, id: &Arc<str>, record: &DeliveryRecord) {
         if let Some(all) = self.records.get_mut(id) {
             all.retain(|one| one.key() != record.key());

@@ -1,7 +1,7 @@
 //! Sends the queued messages of one sink and times them out.
 //!
-//! Messages go out one after another. A slow one is overtaken, so that a request that hangs delays
-//! only the alerts in it.
+//! Messages are sent one at a time. If a request is slow, the next message is sent without waiting for it, so
+//! that a request that hangs delays only its own alerts.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,11 +16,11 @@ use super::{Kind, Subject};
 use crate::defect::Defect;
 use crate::status::State;
 
-/// A message is sent after this even if no disk has confirmed its records.
+/// A message waits at most this long for its delivery records to become durable.
 const SAFE_AFTER: Duration = Duration::from_secs(1);
 /// How long past the sink's deadline to wait for the agent's response.
 const GRACE: Duration = Duration::from_secs(5);
-/// A message that has been in flight this long may be overtaken.
+/// After a message has been in flight this long, the next one may be sent.
 const SLOW: Duration = Duration::from_secs(2);
 /// Nodes learn of a new sink at almost the same time, and each at first assumes that it is the only
 /// sender. They wait this long to agree on one.
@@ -45,7 +45,7 @@ impl Alerts {
             self.is_dirty = true;
         }
         if let Some(batch) = self.next_batch(sink, delivery, now) {
-            // An attempt that succeeds as the uplink returns would carry outdated alerts.
+            // Do not try an unreachable sink: if the uplink returned mid-request, the alerts would be stale.
             if let Some(error) = self.avoided.error(sink) {
                 delivery.retries.started(&batch);
                 self.conclude(sink, delivery, (now, wall), &batch, &Answer::Refused(error));
@@ -131,7 +131,7 @@ impl Alerts {
             }
         }
         let (mut waits, mut group) = (BTreeSet::new(), None);
-        // An incident keeps its first group however it is batched later.
+        // Assign a group only once: an incident keeps its group even if a retry is batched differently.
         for alert in batch.alerts.iter_mut().filter(|a| a.is_first) {
             if alert.record.group == 0 {
                 alert.record.group = *group.get_or_insert_with(|| group_key(sink, alert));
@@ -183,10 +183,10 @@ impl Alerts {
             _ => End::Well,
         };
         let is_outage = record.kind == Kind::Outage;
-        // A gap ends without a transition.
+        // The end time is the target's last state change, except for a gap, which ends without one.
         let has_turned = is_outage && subject.since >= record.began;
         let at = if has_turned { subject.since } else { wall };
-        // Older releases put warnings into the groups of outages. They must not keep those open.
+        // Older releases grouped warnings with outages, so the last outage closes a group despite warnings.
         let open = delivery.groups.get(&record.group).copied().flatten();
         let is_last = open.is_none_or(|open| is_outage && open != Kind::Outage);
         Item {
@@ -204,7 +204,7 @@ impl Alerts {
     }
 }
 
-/// The limit on concurrent messages. It reserves room for first attempts, and for outages.
+/// The limit on concurrent messages to a sink. First attempts, and above all outages, get a higher limit.
 const fn in_flight_max(batch: &Batch) -> usize {
     match (batch.failures, batch.priority) {
         (Some(_), _) => 2,

@@ -21,14 +21,14 @@ use super::{CERTAIN, Incident, Kind, PENDING, Subject, after, is_node};
 use super::{FLAPS, STEPS};
 use crate::defect::Defect;
 
-/// An outage of a flapping target is sent on its own once it has lasted this long.
+/// The outage of a flapping target gets its own alert once it has lasted this long.
 const FLAPPING_OUTAGE_MIN: Duration = Duration::from_mins(2);
-/// After a restore, an incident is sent again this long after it was sent last.
+/// After a restore from backup, an open incident is sent again this long after its last notification.
 const RESTORED_AFTER: Duration = Duration::from_mins(1);
 /// A timestamp this far in the future comes from a wrong clock.
 const AHEAD: Duration = Duration::from_mins(10);
 
-/// One evaluation of one sink.
+/// The inputs for working out which alerts are due for one sink.
 pub(super) struct Evaluation<'a> {
     pub(super) sink: &'a Sink,
     pub(super) subjects: &'a BTreeMap<Arc<str>, Arc<Subject>>,
@@ -41,7 +41,7 @@ pub(super) struct Evaluation<'a> {
     pub(super) due: &'a mut Due,
 }
 
-/// The result of an evaluation, so far.
+/// The result of an evaluation, which is built up slice by slice.
 #[derive(Debug, Default)]
 pub(super) struct Due {
     pub(super) alerts: Vec<Alert>,
@@ -51,9 +51,9 @@ pub(super) struct Due {
     pub(super) is_incomplete: bool,
     /// A silence has changed since the evaluation began.
     pub(super) are_silences_old: bool,
-    /// Some incidents that the sink has not received wait for a result.
+    /// Some incident that the sink has not received is on hold until a check result confirms it.
     pub(super) has_pending: bool,
-    /// Cursors: the last subject whose incidents were compared, and the last whose records were.
+    /// The cursors of the evaluation: the last subject visited for incidents, and the last for records.
     subject: Option<Arc<str>>,
     record: Option<Arc<str>>,
     has_dependents: bool,
@@ -61,7 +61,7 @@ pub(super) struct Due {
 }
 
 impl Evaluation<'_> {
-    /// Continues with up to `slice` subjects and as many records. Returns whether none is left.
+    /// Evaluates up to `slice` more subjects and as many records. Returns whether the evaluation is complete.
     pub(super) fn compare(mut self, delivery: &mut Delivery, slice: usize) -> bool {
         if !self.due.has_all_problems {
             let mut subjects = following(self.subjects, self.due.subject.as_deref());
@@ -94,7 +94,7 @@ impl Evaluation<'_> {
         });
     }
 
-    /// Whether a time has come. If not, another evaluation is scheduled for it.
+    /// Whether the time `at` has come. If not, schedules another evaluation for that time.
     fn is_due(&mut self, at: Wall) -> bool {
         if at > self.wall {
             self.due.next = Some(self.due.next.map_or(at, |next| next.min(at)));
@@ -132,7 +132,7 @@ impl Evaluation<'_> {
         subject: &Subject,
         incident: &Incident,
     ) -> Option<DeliveryRecord> {
-        // Both sides of a partition may have left a record; use the most advanced.
+        // Both sides of a partition may have stored a record. Prefer the delivered, most severe and latest.
         let known = delivery
             .records(id)
             .iter()
@@ -184,7 +184,7 @@ impl Evaluation<'_> {
         is_due.then(|| DeliveryRecord::new(incident, self.wall))
     }
 
-    /// A retry, an escalation or a reminder.
+    /// The record to send for an incident that already has one, if a retry, escalation or reminder is due.
     fn again(&mut self, known: &DeliveryRecord, incident: &Incident) -> Option<DeliveryRecord> {
         let is_worse = incident.level > known.level;
         // Certificates have their own reminder schedule, `STEPS`.
@@ -197,7 +197,7 @@ impl Evaluation<'_> {
             || known.is_restored && self.has_lasted(known.at, RESTORED_AFTER)
             || remind.is_some_and(|span| self.has_lasted(known.at, span))
         {
-            // The confirmation of an outage is not a reminder.
+            // An unconfirmed outage that becomes confirmed is sent as a new alert, not as a reminder.
             let is_confirmed = is_worse && incident.kind == Kind::Outage;
             return Some(DeliveryRecord {
                 level: incident.level,
@@ -208,7 +208,7 @@ impl Evaluation<'_> {
                 ..*known
             });
         }
-        // The last message again, for the recipients that missed it.
+        // If the last message missed some recipients, send it again to those.
         (!known.reached.is_empty()).then(|| DeliveryRecord {
             times: known.times.saturating_sub(1),
             ..known.clone()
@@ -235,7 +235,7 @@ impl Evaluation<'_> {
         counts && self.is_for_sink(subject, incident)
     }
 
-    /// Removes the outages whose cause this sink has received or is about to receive.
+    /// Drops the outage alerts of targets that depend on an outage which this sink knows of or is about to.
     fn suppress_dependents(&mut self, delivery: &mut Delivery) {
         delivery.explained.clear();
         let subjects = self.subjects;
@@ -264,13 +264,13 @@ impl Evaluation<'_> {
                 || Defect::UnnotifiedCauseSuppresses.is_in(self.defect)
         };
         let mut graph = Graph::new(down.iter().map(|(id, s, _)| (&***id, &*s.depends_on)));
-        // A dependency that cannot be checked may be healthy, so it explains only other gaps.
+        // A dependency that cannot be checked may be healthy, so it suppresses only gaps, not outages.
         graph.retain(|node, parent| down[node].1.is_unchecked || !down[parent].1.is_unchecked);
-        // For each outage: whether the sink knows of it or its cause, and when a cause last ended.
+        // Per outage: whether the sink knows of it or its cause, and when a dependency last recovered.
         let mut causes = vec![(false, None); down.len()];
         let mut explained = Vec::new();
         for members in graph.components() {
-            // The members of a cycle are filled in afterwards, so they cannot explain each other.
+            // `causes` is set for a whole cycle at once, below, so its members cannot suppress each other.
             let parents = members.iter().flat_map(|node| graph.parents(*node));
             let parents = parents.map(|parent| causes[*parent]);
             let has_cause = parents.clone().any(|(is_known, _)| is_known)
@@ -282,7 +282,7 @@ impl Evaluation<'_> {
             for node in members {
                 causes[node] = (is_known, ended);
                 let (id, subject, _) = down[node];
-                // A dependent needs time to recover after its cause has.
+                // After a dependency recovers, its dependents get time to recover before they alert.
                 let left = ended.map(|at| (at + subject.rises_in).since(self.now));
                 explained.push((id, has_cause, left));
             }
@@ -312,7 +312,7 @@ impl Evaluation<'_> {
                     self.push(id, Act::Ends, record);
                     continue;
                 }
-                // An undeliverable alert must not hold the incident open. A retry reopens it.
+                // An alert that was never delivered must not keep its group open. A retry reopens the group.
                 if record.times > 0 {
                     *open = Some(open.map_or(record.kind, |open| open.min(record.kind)));
                 }
@@ -328,7 +328,7 @@ impl Evaluation<'_> {
     /// Whether the incident of a record is still open.
     fn lasts(&self, id: &Arc<str>, record: &DeliveryRecord) -> bool {
         let Some(subject) = self.subjects.get(id) else {
-            // A node that has just started does not know yet which nodes are missing.
+            // Keep the incident open: a node that has just started may not know of the subject yet.
             return is_node(id) || self.awaits_targets;
         };
         subject.incidents.iter().any(|incident| record.is(incident))
@@ -347,14 +347,14 @@ impl Evaluation<'_> {
     }
 }
 
-/// The entries after the key `last`, or all.
+/// The map's entries after the key `last`, or all entries if `last` is `None`.
 fn following<'a, T>(map: &'a BTreeMap<Arc<str>, T>, last: Option<&str>) -> Range<'a, Arc<str>, T> {
     map.range::<str, _>((last.map_or(Unbounded, Excluded), Unbounded))
 }
 
-/// When a certificate warning reached its current level, which is a fixed number of days before the
-/// expiry. The first level's threshold is set per target and unknown here, so the second level's is
-/// used for it.
+/// The time at which a certificate warning reached its current level, which is a fixed number of days before
+/// the expiry. The first level's threshold is set per target and unknown here, so the first level uses the
+/// second level's threshold.
 fn step(incident: &Incident) -> Wall {
     let passed = usize::from(incident.level).saturating_sub(2);
     let days = STEPS[passed.min(STEPS.len() - 1)];

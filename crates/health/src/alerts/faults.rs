@@ -1,9 +1,9 @@
 //! Faults of the checker itself, which would otherwise appear only in its log.
 //!
-//! The agent reports the current condition of each [`Fault`]. A node publishes those that outlast
-//! [`GRACE`] under its own store key, and every node turns the entries into subjects, so that any
-//! sender can notify. Only a report that the fault is over, or the removal of the node, ends a
-//! warning. Does not know how a fault is detected.
+//! The agent reports the current condition of each [`Fault`]. A node publishes those that outlast [`GRACE`]
+//! under its own store key, and every node turns the entries into subjects, so that any sender can notify.
+//! Only a report that the fault is over, or the removal of the node, ends a warning. Detecting faults is the
+//! agent's job.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::status::State;
 const GRACE: Duration = Duration::from_secs(15);
 /// How long a sender waits for other nodes to report the same fault, or its end.
 pub(super) const GATHER: Duration = Duration::from_secs(5);
-/// How long an entry may name a node that is not a member; the two replicate independently.
+/// How long to keep the faults of a node that is not a member. They may arrive before news of the node does.
 const ORPHAN_TTL: Duration = Duration::from_secs(60);
 /// The longest description, in bytes.
 const TEXT_MAX: usize = 2_000;
@@ -29,11 +29,11 @@ type Entry = BTreeMap<Fault, (Wall, Arc<str>)>;
 /// The agent's latest report about a fault.
 #[derive(Debug)]
 struct Report {
-    /// `None` while the part works.
+    /// The description of the fault; `None` while the fault is absent.
     text: Option<Arc<str>>,
-    /// When the part last began to fail or to work.
+    /// When the fault last appeared or disappeared.
     changed: Time,
-    /// The first failure since the part last worked for [`GRACE`].
+    /// When the fault began. Only an absence of at least [`GRACE`] resets this time.
     first_failure: Option<Time>,
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct Faults {
 }
 
 impl Faults {
-    /// Records the current condition of a part of this node.
+    /// Records the agent's report about a fault: its description, or `None` if the fault is absent.
     pub(crate) fn report(&mut self, now: Time, fault: Fault, text: Option<&str>) {
         let report = self.reports.entry(fault).or_insert(Report {
             text: None,
@@ -55,7 +55,7 @@ impl Faults {
             first_failure: None,
         });
         if report.text.is_some() != text.is_some() {
-            // A part that works only for moments, such as a nearly full disk, is still failing.
+            // A fault that clears only briefly, as on a nearly full disk, keeps its start time.
             if text.is_some() && (report.first_failure.is_none() || report.is_over(now)) {
                 report.first_failure = Some(now);
             }
@@ -64,16 +64,16 @@ impl Faults {
         report.text = text.map(|text| text[..text.floor_char_boundary(TEXT_MAX)].into());
     }
 
-    /// Restarts the grace period of a discovery failure, which is expected while this node is
-    /// disconnected. The warning could only be delivered once it is out of date.
+    /// Restarts the grace period of a discovery fault, because discovery is expected to fail while this node
+    /// is disconnected. A warning about it could only be delivered after the fault has ended.
     pub(crate) fn disconnected(&mut self, now: Time) {
         if let Some(report) = self.reports.get_mut(&Fault::Discovery) {
             report.first_failure = report.first_failure.and(Some(now));
         }
     }
 
-    /// The new value of this node's entry, if the reports differ from it. A fault without a report
-    /// stays as the previous process left it.
+    /// The new value of this node's store entry, if its faults have changed. A fault that the agent has not
+    /// reported on since the restart keeps its stored state.
     pub(crate) fn update(&self, me: &str, now: Time, wall: Wall) -> Option<Vec<u8>> {
         let before = self.entries.get(me).cloned().unwrap_or_default();
         let mut entry = before.clone();
@@ -93,14 +93,14 @@ impl Faults {
         (entry != before).then(|| encode(&entry))
     }
 
-    /// Whether a node that has read the same lists before this one has published their failure.
+    /// Whether another node has already published the same discovery fault, so that one warning suffices.
     fn is_shared(&self, fault: Fault, text: &Arc<str>) -> bool {
         let mut published = self.entries.values().filter_map(|entry| entry.get(&fault));
         fault == Fault::Discovery && published.any(|(_, other)| other == text)
     }
 
-    /// Reads the live values of a node's key, and returns the subjects that have changed. `None`
-    /// means that the node was removed.
+    /// Applies the stored values of a node's entry, and returns the subjects that have changed. A subject is
+    /// `None` if the node was removed.
     pub(crate) fn stored(
         &mut self,
         node: &Arc<str>,
@@ -109,7 +109,7 @@ impl Faults {
     ) -> Vec<(Arc<str>, Option<Arc<Subject>>)> {
         let mut entry = Entry::new();
         for value in values {
-            // The readable part of a damaged value still counts.
+            // Keep the faults that were decoded before any damage in the value.
             let _ = decode_into(&mut entry, value);
         }
         let before = self.entries.remove(node).unwrap_or_default();
@@ -178,7 +178,7 @@ fn encode(entry: &Entry) -> Vec<u8> {
     w.finish()
 }
 
-/// Adds the faults of a value. Among concurrent values, the earliest start wins.
+/// Decodes a stored value and adds its faults to `entry`. Among concurrent values, the earliest start wins.
 fn decode_into(entry: &mut Entry, value: &[u8]) -> Result<(), DecodeError> {
     let mut r = Reader::new(value);
     while let Some((tag, mut field)) = r.field()? {

@@ -6,9 +6,9 @@
 //! | `o`, sink, 0, group | the last recovery that left this group open |
 //! | `u`, sink, 0, node | this node could not reach the sink |
 //! | `s`, id | a silence or an acknowledgement |
-//! | `w`, target | the warnings that its owner found |
+//! | `w`, target | the warnings that the target's owner found |
 //! | `h`, target | the target's last heartbeat |
-//! | `b`, node | this node reaches no target |
+//! | `b`, node | this node is isolated: it reaches no target |
 //! | `d`, node | this node is dead, and membership has dropped it |
 //! | `k`, node | the sinks that this node knows |
 //! | `f`, node | the faults of this node |

@@ -11,12 +11,12 @@ use crate::row::Row;
 /// The age at which a pause without an expiry raises a warning.
 const TOO_LONG: Duration = Duration::from_hours(7 * 24);
 
-/// The pauses that were too old when they were last examined.
+/// The pauses that were older than [`TOO_LONG`] at the last refresh.
 #[derive(Debug, Default)]
 pub(crate) struct LongPauses(Vec<Arc<Pause>>);
 
 impl LongPauses {
-    /// Returns whether the old pauses have changed since the last call.
+    /// Updates the list of overly long pauses, and returns whether it has changed.
     pub(crate) fn refresh(&mut self, pauses: &Pauses, wall: Wall) -> bool {
         let all = pauses.iter().map(|(_, pause)| pause);
         let old = all.filter(|pause| is_too_long(pause, wall));
@@ -32,7 +32,7 @@ fn is_too_long(pause: &Pause, wall: Wall) -> bool {
     pause.until.is_none() && after(pause.since, TOO_LONG) <= wall
 }
 
-/// Adds the warning about the oldest such pause that applies to the target.
+/// Adds a warning to `subject` about the oldest overly long pause of the target, if there is one.
 pub(crate) fn add_long_pause(subject: &mut Subject, pauses: &Pauses, row: &Row, wall: Wall) {
     let all = pauses.of(row).map(|(_, pause)| pause);
     let old = all.filter(|pause| is_too_long(pause, wall));

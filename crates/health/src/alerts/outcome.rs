@@ -20,8 +20,7 @@ impl Alerts {
             if let Some(at) = delivery.attempts.iter().position(|a| a.id == id) {
                 let attempt = delivery.attempts.remove(at);
                 match answer {
-                    // The agent has cancelled the request, so it is no evidence that the sink
-                    // fails.
+                    // The agent cancels requests at shutdown, so the sink is not at fault.
                     Answer::Refused(_) if this.is_stopping => {
                         this.record(sink, delivery, wall, &attempt.batch, answer);
                     }
@@ -63,11 +62,11 @@ impl Alerts {
     ) {
         self.record(sink, delivery, wall, batch, answer);
         if delivery.retries.streak > 0 || *answer != Answer::Delivered {
-            // The retries are about to be regrouped.
+            // This result changes how retries are batched, so drop the queued retries.
             delivery.queue.retain(|batch| batch.failures.is_none());
         }
         delivery.postponed.take_if(|(until, _)| *until <= now);
-        // The dead man's switch must also wait for the alerts that were throttled with these.
+        // The sink counts as throttled, which holds back the dead man's switch, until no retry is left.
         let is_last = delivery.retries.count() <= batch.alerts.len();
         if is_last && delivery.postponed.is_none() && !matches!(answer, Answer::Later(..)) {
             self.set_failure(sink, delivery, now, THROTTLED.into(), None);
@@ -76,7 +75,7 @@ impl Alerts {
         let why = match answer {
             Answer::Delivered => {
                 delivery.retries.succeeded(&batch.alerts);
-                // The dead man's switch must also wait for the alerts that failed with these.
+                // The sink counts as failing, which holds back the dead man's switch, while retries remain.
                 if !delivery.retries.expects_success() {
                     self.set_failure(sink, delivery, now, FAILING.into(), None);
                 }
@@ -115,7 +114,7 @@ impl Alerts {
             // Another node would be throttled too, so this node remains the sender.
             delivery.retries.not_before = now;
             delivery.postponed = Some((now + *wait, failure.clone()));
-            // Another node may be calling the dead man's switch.
+            // Store the pause, because another node may be the one that calls the dead man's switch.
             return self.set_failure(sink, delivery, now, THROTTLED.into(), Some(failure));
         }
         if diagnosis == Diagnosis::Message {
@@ -127,8 +126,7 @@ impl Alerts {
             };
             self.set_failure(sink, delivery, now, REJECTED.into(), Some(rejected));
         }
-        // Even after a rejection another node takes over, because secrets and routes differ between
-        // nodes.
+        // Let another node take over even after a rejection, because its secrets and routes may differ.
         if diagnosis != Diagnosis::Splitting {
             self.set_failure(sink, delivery, now, me, Some(failure));
         }
@@ -167,7 +165,7 @@ impl Alerts {
             };
             let mut has_changed = updated.as_ref() != known;
             if alert.act == Act::Begins && *answer == Answer::Delivered {
-                // A queued recovery must not close the incident that this alert has just joined.
+                // Mark the alert's group as open, so that a queued recovery does not close the group.
                 delivery
                     .groups
                     .entry(alert.record.group)
@@ -189,7 +187,7 @@ impl Alerts {
                 self.write_records(sink, delivery, &alert.id);
             }
         }
-        // A message to a keyed sink is about one group.
+        // A keyed sink, such as PagerDuty, gets one group per message, so any alert identifies the group.
         if let Some(alert) = batch.alerts.last().filter(|it| it.act == Act::Ends)
             && *answer == Answer::Delivered
             && sink.is_keyed
@@ -211,13 +209,12 @@ impl Alerts {
         }
     }
 
-    /// After a recovery is delivered, resends other incidents of the same kind and subject: the
-    /// receiver may have applied the recovery to them. Returns whether there are any.
+    /// Marks a subject's other incidents of the same kind for resending after a recovery was delivered,
+    /// because the receiver may have applied the recovery to them too. Returns whether any were marked.
     fn resend_newer(&self, delivery: &mut Delivery, ended: &Alert) -> bool {
         let mut found = false;
         for record in delivery.records.get_mut(&ended.id).into_iter().flatten() {
-            if record.kind == ended.record.kind
-                && !Defect::LateResponsesIgnored.is_in(self.defect)
+            if record.kind == ended.record.kind && !Defect::LateResponsesIgnored.is_in(self.defect)
             {
                 found |= std::mem::take(&mut record.is_delivered);
             }
@@ -241,7 +238,7 @@ impl Alerts {
         }
     }
 
-    /// Publishes or deletes a failure record.
+    /// Stores or deletes the record that `node` has failed to reach the sink.
     pub(super) fn set_failure(
         &mut self,
         sink: &Sink,
@@ -277,7 +274,7 @@ impl Alerts {
     }
 }
 
-/// The record after a delivery to all recipients or, if `only` is not empty, to those.
+/// The record after a delivery to all recipients, or just to `only` if that is not empty. `None` deletes it.
 fn delivered(
     alert: &Alert,
     known: Option<&DeliveryRecord>,
@@ -298,10 +295,10 @@ fn delivered(
             is_ending: true,
             ..record
         }),
-        // Routine repeats cause no store writes.
+        // Leave the record unchanged, so that periodic repeats cause no store writes.
         Act::Repeats if known.is_some() => known.cloned(),
-        // If another node has sent the recovery meanwhile, this message arrived after it. Restoring
-        // the record sends the recovery again.
+        // If another node has sent the recovery and deleted the record meanwhile, this message arrived after
+        // the recovery. Recreating the record causes the recovery to be sent again.
         Act::Begins | Act::Repeats => Some(DeliveryRecord {
             is_delivered: true,
             // A retry for leftover recipients does not postpone the next reminder.
@@ -316,10 +313,10 @@ fn delivered(
     }
 }
 
-/// The record after a request with an unknown result.
+/// The record after a request that may or may not have reached the sink.
 fn possibly_delivered(alert: &Alert, known: Option<&DeliveryRecord>) -> Option<DeliveryRecord> {
     match alert.act {
-        // If the incident resumes, the receiver must be notified again.
+        // The recovery may have arrived, so the sink must be notified again if the incident resumes.
         Act::Ends => known.map(|record| DeliveryRecord {
             is_delivered: false,
             ..record.clone()

@@ -17,17 +17,17 @@ pub(crate) struct DeliveryRecord {
     pub(crate) level: u8,
     /// The sink acknowledged the message.
     pub(crate) is_delivered: bool,
-    /// It comes from a backup, and the sink may have received the recovery since.
+    /// The record was restored from a backup, so the sink may have received the recovery since.
     pub(crate) is_restored: bool,
-    /// When it was last sent.
+    /// When the incident was last sent.
     pub(crate) at: Wall,
-    /// How often it was sent.
+    /// How often the incident was delivered.
     pub(crate) times: u16,
-    /// Identifies the message that first reported it; 0 until there is one.
+    /// Identifies the message that first reported the incident; 0 until that message is built.
     pub(crate) group: u64,
-    /// The recipients of the last message, if it has not reached all of them.
+    /// The recipients that the last message reached; empty unless it missed some.
     pub(crate) reached: Vec<u64>,
-    /// That message was the recovery.
+    /// The partly delivered message that `reached` refers to was the recovery.
     pub(crate) is_ending: bool,
 }
 
@@ -48,8 +48,8 @@ impl DeliveryRecord {
         }
     }
 
-    /// Identifies the record among those of its subject. Two nodes may have sent one incident in
-    /// different groups, and each group needs its recovery.
+    /// Identifies the record among its subject's records. The group is part of the key because two nodes may
+    /// have sent one incident in different groups, and each group needs its own recovery.
     pub(crate) const fn key(&self) -> (Kind, Wall, u64) {
         (self.kind, self.began, self.group)
     }
@@ -66,12 +66,12 @@ impl DeliveryRecord {
                 w.number(record.kind.number());
                 w.signed(record.began.0);
                 w.number(u64::from(record.level));
-                // Older releases take 2 for undelivered, and send it again at once.
+                // 2 means delivered and restored. Older releases read 2 as undelivered and resend at once.
                 w.number(u64::from(record.is_delivered) << u8::from(record.is_restored));
                 w.signed(record.at.0);
                 w.number(u64::from(record.times));
                 w.number(record.group);
-                // Older releases ignore the rest of the field.
+                // These values come last, where older releases ignore them.
                 if !record.reached.is_empty() {
                     w.number(u64::from(record.is_ending));
                     w.number(record.reached.len() as u64);
@@ -107,12 +107,12 @@ impl DeliveryRecord {
         }))
     }
 
-    /// Merges sibling entries into one.
+    /// Merges concurrently written values of a key into one value.
     pub(crate) fn merge<'a>(entries: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {
         Self::encode_all(&Self::decode_all(entries))
     }
 
-    /// Decodes and merges sibling entries, keeping every record that any of them has.
+    /// Decodes and merges concurrently written values, keeping every record that any of them has.
     pub(crate) fn decode_all<'a>(entries: impl IntoIterator<Item = &'a [u8]>) -> Vec<Self> {
         let mut all: Vec<Self> = Vec::new();
         for entry in entries {
@@ -130,7 +130,7 @@ impl DeliveryRecord {
                         record.level = record.level.max(one.level);
                         record.is_delivered |= one.is_delivered;
                         if (&record.reached, record.is_ending) != (&one.reached, one.is_ending) {
-                            // The siblings disagree on who has what, so send to everyone again.
+                            // The values disagree on which recipients were reached, so send to all again.
                             (record.reached, record.is_ending, record.is_delivered) =
                                 (Vec::new(), false, false);
                         }

@@ -11,10 +11,10 @@ use super::after;
 use super::{Alerts, Key, Silence};
 use crate::defect::Defect;
 
-/// How long a silence can be read after its end.
+/// How long an ended silence stays in the store.
 const KEPT: Duration = Duration::from_hours(5 * 24);
-/// This many later silences also prove that time has passed, on nodes that restart too often to
-/// measure it.
+/// A silence is also deleted once this many silences were written after its retention ended. That proves the
+/// passage of time on nodes that restart too often to measure it.
 const LATER_SILENCES: usize = 100;
 
 impl Alerts {

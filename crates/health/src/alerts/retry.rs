@@ -5,7 +5,7 @@
 //! sink works, and the pieces are joined and sent again. If they still fail, the message is at
 //! fault and is halved without delay until the undeliverable alerts are alone.
 //!
-//! This state affects only timing and batching. A new sender rebuilds it by trying.
+//! This state affects only timing and batching, so it is not stored. A new sender starts without it.
 
 use std::collections::BTreeMap;
 
@@ -15,16 +15,16 @@ use super::Sink;
 use super::delivery::{Alert, AlertKey, Batch, Priority};
 use super::{Act, Answer};
 
-/// The first and the longest delay after temporary errors, and after permanent ones.
+/// The first and the longest retry delay after temporary errors. `PERMANENT` is the same for rejections.
 const TEMPORARY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(1));
 const PERMANENT: (Duration, Duration) = (Duration::from_secs(15), Duration::from_mins(5));
 /// Consecutive failures allowed without back-off: enough to halve the largest message to one alert.
 const BURST: u32 = 16;
-/// An alert that has failed this often no longer suppresses its dependents.
+/// An alert that has failed this often no longer suppresses the alerts of targets that depend on it.
 const STUCK: u32 = 3;
 /// A recovery is abandoned after this many rejections, which takes about a day.
 const REJECTIONS_MAX: u32 = 300;
-/// The same for a receiver that expires alerts by itself after about four minutes.
+/// Replaces [`REJECTIONS_MAX`] for a sink with `repeat`, which expires alerts after about four minutes.
 const REJECTIONS_UNTIL_EXPIRY: u32 = 5;
 
 /// The retry state of one alert.
@@ -32,15 +32,15 @@ const REJECTIONS_UNTIL_EXPIRY: u32 = 5;
 pub(super) struct Retry {
     /// Alerts with the same number are retried in one message.
     pub(super) batch: u64,
-    /// The group of its first attempt, which it keeps even while it has no delivery record.
+    /// The group of the alert's first attempt. It is kept here because the delivery record may be deleted.
     pub(super) group: u64,
     pub(super) failures: u32,
     pub(super) not_before: Time,
-    /// How often it was rejected on its own.
+    /// How often the sink rejected the alert in a message that was not split further.
     rejections: u32,
-    /// The sink has accepted another message since this alert first failed.
+    /// The sink has accepted another message since this alert first failed, so the alert may be at fault.
     is_suspect: bool,
-    /// Its last failure counts as a failure of the sink.
+    /// The alert's last failure counts as a failure of the sink, not of the message.
     blames_sink: bool,
 }
 
@@ -69,7 +69,7 @@ pub(super) struct Retries {
     pub(super) streak: u32,
     /// The back-off for all retries. First attempts ignore it.
     pub(super) not_before: Time,
-    /// One retry of lower priority may follow a failed outage, so that it cannot starve.
+    /// After an outage alert fails, one lower-priority retry may skip the back-off, so that it cannot starve.
     has_extra_turn: bool,
     last_batch: u64,
 }
@@ -102,7 +102,7 @@ impl Retries {
         self.alerts.values().any(|retry| retry.blames_sink)
     }
 
-    /// Forgets all alerts but these.
+    /// Forgets the retry state of all alerts that are not in `pending`.
     pub(super) fn retain(&mut self, pending: &[Alert]) {
         let known = |alert: &Alert| Some((alert.key(), *self.get(alert)?));
         self.alerts = pending.iter().filter_map(known).collect();
@@ -114,8 +114,8 @@ impl Retries {
         batch.failures.is_none() || now >= self.not_before || is_extra
     }
 
-    /// Whether an outage has failed so often that other messages take turns with it. Otherwise it
-    /// would use up the one request that a throttling sink allows after each pause.
+    /// Whether an outage alert has failed so often that other messages go first. Otherwise the alert would
+    /// use up the one request that a throttling sink allows after each pause.
     pub(super) fn yields(&self, batch: &Batch) -> bool {
         self.has_extra_turn && batch.priority == Priority::Outage && batch.failures >= Some(STUCK)
     }
@@ -141,7 +141,7 @@ impl Retries {
         }
     }
 
-    /// Schedules the alerts of a failed message.
+    /// Schedules retries for the alerts of a failed message, and returns the likely cause of the failure.
     pub(super) fn failed(
         &mut self,
         batch: &Batch,
@@ -166,10 +166,10 @@ impl Retries {
         };
         let splits =
             may_split && count > 1 && !is_partial && (is_message || retry.failures > tolerated);
-        // A rejected alert may mean that the URL is gone, unless other messages get through.
-        // A rejected recovery usually means that the incident was closed by hand.
+        // A rejected alert counts against the sink, whose URL may be gone, unless other messages get through.
+        // A rejected recovery does not: usually, the incident was closed by hand.
         retry.blames_sink = !is_message || !retry.is_suspect && first.act != Act::Ends;
-        // The next sender would begin with the whole message, so this one tries all pieces first.
+        // Try all pieces before another node takes over, because it would start over with the whole message.
         let is_untried = |it: &Retry| it.is_suspect && it.failures == 0 && it.batch != retry.batch;
         let continues = splits || self.alerts.values().any(is_untried);
         let (diagnosis, pause) = match is_message {
@@ -185,7 +185,7 @@ impl Retries {
         } else if is_message {
             retry.not_before = now + delay(TEMPORARY, retry.failures);
         }
-        // A message that bypassed the back-off must not prolong it for the others.
+        // A message that bypassed the back-off must not prolong the back-off for other messages.
         self.not_before = match self.not_before > now {
             true => self.not_before.min(now + pause),
             false => now + pause,

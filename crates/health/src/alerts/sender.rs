@@ -1,8 +1,8 @@
 //! Chooses the node that sends to a sink.
 //!
-//! All nodes order the live members by rendezvous hashing on the sink's name. A node that fails to
-//! reach the sink records that in the store and moves to the back for a while. If all fail, they
-//! take turns.
+//! All nodes order the live members by rendezvous hashing on the sink's name, and the first one sends. A node
+//! that fails to reach the sink records that in the store and moves to the back for a while. If all nodes
+//! fail, they take turns.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use ownership::Member;
 /// How long a node that could not reach a sink leaves it to other nodes.
 const FAILURE_EXPIRY: Duration = Duration::from_mins(10);
 
-/// The placeholder node name in the key of a sink's latest undeliverable message.
+/// Replaces the node name in the key of the failure record for a sink's latest undeliverable message.
 pub(super) const REJECTED: &str = "";
-/// The placeholder for a pause that the sink has requested, which does not change the sender.
+/// Replaces the node name in the record of a pause that the sink requested, so the sender does not change.
 pub(super) const THROTTLED: &str = " ";
-/// The placeholder that is set once all nodes have failed. It keeps the sink failing when a node
-/// without a failure joins.
+/// Replaces the node name in the record that all nodes have failed to reach a sink. This record keeps the
+/// sink marked as failing when a new node joins.
 pub(super) const FAILING: &str = "  ";
 
 /// A node's failure to reach a sink.
@@ -31,7 +31,7 @@ pub struct Failure {
     pub why: Arc<str>,
     /// The number of consecutive failures.
     pub times: u32,
-    /// It concerns individual messages, so the sink does not count as failing.
+    /// The failure concerns only some messages or one node, so the sink does not count as failing.
     pub(crate) is_partial: bool,
 }
 
@@ -97,7 +97,7 @@ impl Failures {
         true
     }
 
-    /// The time for a new record. It sorts last even if this node's clock is behind.
+    /// The timestamp for a new failure record: later than all others, even if this node's clock is behind.
     pub(super) fn timestamp(&self, wall: Wall) -> Wall {
         let later = self
             .0
@@ -106,7 +106,7 @@ impl Failures {
         later.fold(wall, Wall::max)
     }
 
-    /// The record that is to be deleted next, and when.
+    /// The expiry time and the node name of the failure record that expires first.
     pub(super) fn next_expiry(&self) -> Option<(Time, Arc<str>)> {
         let all = self.0.iter();
         all.map(|(node, (_, at))| (*at + FAILURE_EXPIRY, Arc::clone(node)))

@@ -13,27 +13,27 @@ use super::{Kind, Subject, after};
 use super::{Labels, Patterns};
 use super::{Quiet, Quieting, Silence};
 
-/// Index lookups and matcher evaluations per turn.
+/// The most index lookups and matcher evaluations in one turn.
 pub(super) const BUDGET: usize = 50_000;
 
-/// Up to this many rules are cheaper to evaluate than to look up.
+/// Up to this many silences are evaluated directly, which is cheaper than an index lookup.
 const FEW: u64 = 16;
 
 /// Whether an incident is silenced.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Coverage {
     Clear,
-    /// By the silence with this title.
+    /// The incident is covered by the silence with this title.
     Silenced(Arc<str>),
-    /// This turn's budget is spent.
+    /// Not determined yet, because this turn's budget is spent.
     Unknown,
 }
 
-/// A kind of incident, at a past time or else now.
+/// What to look up: whether this kind of incident was silenced at a past time, or is now (`None`).
 type Query = (Kind, Option<Wall>);
 /// A silence, and whether it is still active.
 type Rule = (Arc<Silence>, bool);
-/// Rule numbers by required text.
+/// The numbers of the rules, by the text that a label must contain for them to match.
 type ByText = BTreeMap<Box<[u8]>, Vec<u64>>;
 
 #[derive(Clone, Copy, Debug)]
@@ -43,14 +43,14 @@ enum Cached {
     SilencedBy(u64),
 }
 
-/// The index and the cache.
+/// An index of the silences, and a cache of which subjects they cover.
 #[derive(Debug, Default)]
 pub(super) struct Silences {
     pub(super) patterns: Patterns,
-    /// Active and recently ended silences. A rule gets a new, higher number whenever it changes.
+    /// Active and recently ended silences, by rule number. A rule gets a higher number whenever it changes.
     rules: BTreeMap<u64, Rule>,
     last: u64,
-    /// By label name and the length of the required text.
+    /// The rules that require a text in a label, by the label's name and the length of that text.
     indexed: BTreeMap<(Box<str>, usize), ByText>,
     unindexed: Vec<u64>,
     cache: BTreeMap<Arc<str>, Vec<(Query, Cached)>>,
@@ -66,12 +66,12 @@ impl Silences {
         }
     }
 
-    /// Call it once per turn.
+    /// Resets the work budget. Call this once per turn.
     pub(super) const fn renew_budget(&mut self) {
         self.spent = 0;
     }
 
-    /// Updates the rules.
+    /// Rebuilds the rules from the silences and maintenance windows that are active or have recently ended.
     pub(super) fn refresh(
         &mut self,
         quiet: &Quiet,
@@ -108,7 +108,7 @@ impl Silences {
         for (number, (silence, _)) in &self.rules {
             let texts = silence.of.iter().map(|m| (m, m.required_text().as_bytes()));
             let keys = texts.map(|(m, text)| ((m.name.clone(), text.len()), text));
-            // Avoid a matcher that many silences share, such as `env="production"`.
+            // Index the silence by its rarest matcher, not by a common one such as `env="production"`.
             let rarest = keys
                 .filter(|(_, text)| !text.is_empty())
                 .min_by_key(|(key, text)| {
@@ -203,7 +203,7 @@ impl Silences {
         newer.copied().find(|number| {
             let (silence, is_active) = &self.rules[number];
             self.spent += silence.of.len().max(1);
-            // An acknowledgement is about one outage and does not excuse flapping.
+            // An acknowledgement covers one outage, so it does not exempt past outages from flapping.
             let is_planned = !matches!(silence.kind, Quieting::Acknowledgement(_));
             at.map_or(*is_active, |_| is_planned)
                 && silence.covers(subject, kind, at.unwrap_or(silence.from), self.patterns)

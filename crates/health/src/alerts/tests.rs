@@ -28,7 +28,6 @@ struct Harness {
     others_fail: bool,
 }
 
-/// The most subjects that a turn evaluates.
 const SLICE: usize = 100;
 
 impl Harness {
@@ -132,7 +131,6 @@ impl Harness {
         }
     }
 
-    /// Sets a target's state.
     fn set_state(&mut self, name: &str, state: State) {
         self.set_state_with(name, state, |_| {});
     }
@@ -220,7 +218,7 @@ fn a_sink_that_recovers_receives_only_the_alerts_that_are_still_relevant() {
     harness.set_state("db", State::Up);
     harness.answer = Answer::Delivered;
     harness.run_minutes(2);
-    // The alert for db never reached the sink, so neither does its recovery.
+    // The alert for db never reached the sink, so its recovery is not sent.
     assert_eq!(harness.received(), ["Begins 0 web"]);
     // An alert that may have arrived does get its recovery.
     harness.answer = Answer::Lost("no answer".into());
@@ -301,7 +299,7 @@ fn an_outage_is_suppressed_while_its_dependency_is_down() {
     harness.set_state_with("web", State::Down, behind);
     harness.run_minutes(30);
     assert_eq!(harness.received(), ["Begins 0 switch"]);
-    // The switch recovers, and soon after it one dependent does. The other stays down.
+    // The switch recovers, and `web` follows soon after. `db` stays down.
     harness.set_state_with("db", State::Down, behind);
     harness.set_state("switch", State::Up);
     harness.now += Duration::from_secs(2);
@@ -342,7 +340,7 @@ fn an_acknowledgement_stops_reminders_until_the_next_outage() {
 }
 
 #[test]
-fn an_outage_that_outlasts_a_silence_is_sent_when_it_ends_and_names_the_silence() {
+fn an_outage_that_outlasts_a_silence_is_sent_afterwards_and_names_the_silence() {
     let mut harness = Harness::new();
     harness.silence("web", 30, Quieting::Silence);
     harness.set_state("web", State::Down);
@@ -462,7 +460,7 @@ fn a_sink_with_a_delay_receives_an_outage_only_after_that_delay() {
 }
 
 #[test]
-fn an_alert_that_arrives_after_its_recovery_is_ended_again() {
+fn the_recovery_is_sent_again_if_the_alert_may_have_arrived_after_it() {
     let mut harness = Harness::new();
     harness.answer = Answer::Lost("no answer".into());
     harness.set_state("web", State::Down);
@@ -544,7 +542,7 @@ fn a_certificate_warning_gets_no_reminders_and_respects_the_sinks_delay() {
 }
 
 #[test]
-fn an_outage_dated_hours_ahead_reaches_a_sink_with_a_delay() {
+fn an_outage_with_a_start_time_in_the_future_is_sent_despite_the_sinks_delay() {
     let mut late = Sink::new("boss");
     late.after = Duration::from_mins(5);
     let mut harness = Harness::with(late);
@@ -580,7 +578,7 @@ fn an_outage_whose_start_time_changes_is_not_sent_again() {
     assert_eq!(harness.received(), ["Ends 1 web"]);
 }
 
-/// One side of a partition sent a confirmed outage, and the other an unconfirmed one.
+/// One side of a partition sent the outage as confirmed, and the other side sent it as unconfirmed.
 #[test]
 fn an_outage_that_both_sides_of_a_partition_have_sent_is_not_sent_again() {
     let mut harness = Harness::new();
@@ -600,7 +598,7 @@ fn an_outage_that_both_sides_of_a_partition_have_sent_is_not_sent_again() {
     let key = Key::Delivery("oncall".into(), "web".into());
     let sides = [record(0, UNCERTAIN), record(300, CERTAIN)];
     harness.handle(Input::Stored(key, vec![DeliveryRecord::encode_all(&sides)]));
-    // For this target, only the side without a quorum has sent an alert.
+    // For `db`, only the side without a quorum has sent an alert.
     let key = Key::Delivery("oncall".into(), "db".into());
     let side = DeliveryRecord::encode_all(&[record(0, UNCERTAIN)]);
     harness.handle(Input::Stored(key, vec![side]));
@@ -622,7 +620,7 @@ fn a_large_outage_is_evaluated_over_several_turns_and_sent_as_one_message() {
     harness.seconds(1);
     (harness.others_fail, harness.now) = (false, harness.now + Duration::from_secs(60));
     harness.turn();
-    // This target has been evaluated, and recovers before the evaluation ends.
+    // The first target has already been evaluated, and recovers before the evaluation ends.
     harness.set_state(&names[0], State::Up);
     assert!(harness.attempted.is_empty());
     harness.seconds(5);

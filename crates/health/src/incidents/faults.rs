@@ -14,7 +14,7 @@ impl Incidents {
         self.faults.report(cx.now, fault, text);
     }
 
-    /// Once a second: publishes this node's faults and finds pauses that have become too old.
+    /// Publishes this node's faults and finds pauses that have become too old. Called once a second.
     pub(crate) fn update_own_warnings(
         &mut self,
         cx: &mut Context<'_>,
@@ -33,7 +33,7 @@ impl Incidents {
                 .filter(|(_, row)| row.is_suspended());
             self.touched.extend(paused.map(|(slot, _)| slot));
         }
-        // Peers may hold an entry that the previous process could not write to its disk.
+        // Wait for the first sync: peers may hold an entry that this node failed to save before its restart.
         if !cx.cluster.is_ready() {
             return;
         }
@@ -57,7 +57,7 @@ impl Incidents {
         }
     }
 
-    /// Deletes the starts of the gaps of a node that is no longer a member.
+    /// Deletes the stored gap start times of a node that is no longer a member.
     pub(crate) fn delete_gaps_of(&mut self, cx: &mut Context<'_>, name: &str) {
         let gaps = Key::Gaps(name.into());
         if cx.cluster.store.get(&gaps.to_bytes()).is_some() {

@@ -13,7 +13,7 @@ use crate::uplink::Uplink;
 use crate::verdicts::Verdicts;
 
 const SILENT: &str = "the node does not respond to other nodes";
-/// How long a member counts as unsteady after it was suspected or dead.
+/// How long a member is remembered as [`Unsteady`] after it was last suspected or dead.
 const UNSTEADY_FOR: Duration = Duration::from_mins(1);
 
 /// A member that is or recently was suspected or dead.
@@ -21,12 +21,12 @@ const UNSTEADY_FOR: Duration = Duration::from_mins(1);
 pub(super) struct Unsteady {
     until: Time,
     is_absent: bool,
-    /// How often it has gone missing, each time within [`UNSTEADY_FOR`] of its return.
+    /// How often the member has gone missing, each time within [`UNSTEADY_FOR`] of its return.
     absences: u32,
 }
 
 impl Unsteady {
-    /// Whether it comes and goes more often than restarts would explain.
+    /// Whether the member comes and goes more often than restarts would explain.
     pub(super) const fn is_flapping(&self) -> bool {
         self.absences >= 3
     }
@@ -41,12 +41,12 @@ pub(crate) struct Presence {
     pub(crate) late: Vec<Arc<str>>,
     /// The zones with a live node.
     pub(crate) live_zones: BTreeSet<Arc<str>>,
-    /// The zones that targets need and that have none, each with the reason.
+    /// The zones that targets need but that have no live node, each with a description for the alert.
     pub(crate) lost_zones: BTreeMap<Arc<str>, String>,
 }
 
 impl Incidents {
-    /// Once a second: raises and resolves alerts about nodes and zones.
+    /// Raises and resolves alerts about nodes and zones. Called once a second.
     pub(crate) fn update_absences(
         &mut self,
         cx: &mut Context<'_>,
@@ -88,14 +88,14 @@ impl Incidents {
             let lacks_watermark = |id| id != cx.cluster.me && !cx.cluster.watermarks.holds_any(id);
             let subject = match is_back {
                 true if self.woke_at.is_some_and(is_recent) => continue,
-                // The member's checks may still be overdue.
+                // Keep the incident until the member sends a watermark: its checks may still be overdue.
                 true if has_just_started
                     && cx.cluster.living(&name).is_some_and(lacks_watermark) =>
                 {
                     continue;
                 }
                 true => Subject::returned_node(&name, wall),
-                // This node may not know all members yet.
+                // Keep the incident, because this node may not know all members yet.
                 false if has_just_started => continue,
                 false => Subject::forgotten(&id, wall),
             };
@@ -103,8 +103,8 @@ impl Incidents {
         }
     }
 
-    /// Over a lossy uplink, peers seem alive, but their reports of failed requests do not arrive. A
-    /// sink that only this node reaches must not wait for those.
+    /// Skips recently suspected members as senders while this node's uplink loses packets. They may seem
+    /// alive while their failure records do not arrive, which would block a sink that only this node reaches.
     fn pass_over_unsteady(&mut self, cx: &Context<'_>, uplink: &Uplink, presence: &Presence) {
         let missing = cx.cluster.missing().map(|(name, _)| name);
         let missing = BTreeSet::from_iter(missing.chain(&presence.suspects));
@@ -117,12 +117,12 @@ impl Incidents {
             member.is_absent = missing.contains(name);
             member.until > cx.now && *name != cx.cluster.name
         });
-        let is_heard = |at| cx.now.since(at) < absences::GRACE;
+        let is_recent_packet = |at| cx.now.since(at) < absences::GRACE;
         let mut last_packets = self
             .unsteady
             .keys()
             .filter_map(|it| cx.cluster.last_packet_at(it));
-        self.core.has_lossy_peer = last_packets.any(is_heard);
+        self.core.has_lossy_peer = last_packets.any(is_recent_packet);
         let names = self
             .unsteady
             .keys()
@@ -145,12 +145,13 @@ impl Incidents {
             let (text, zone) = (Some(text.into()), zone.cloned());
             absent.insert(Arc::clone(name), Why { text, zone });
         };
-        // A node without peers reports its own late checks as gaps, with their targets.
-        let lives = |name: &Arc<str>| cluster.living(name).is_some() && cluster.living_in(None) > 1;
-        for name in presence.late.iter().filter(|name| lives(name)) {
+        // A node without live peers is not reported here. Its late checks become gaps of their targets.
+        let is_live_peer =
+            |name: &Arc<str>| cluster.living(name).is_some() && cluster.living_in(None) > 1;
+        for name in presence.late.iter().filter(|name| is_live_peer(name)) {
             add(name, "the node's checks are overdue", None);
         }
-        for name in self.isolated.iter().filter(|name| lives(name)) {
+        for name in self.isolated.iter().filter(|name| is_live_peer(name)) {
             let why = "the node cannot reach any target; other nodes have taken over its checks";
             add(name, why, None);
         }
@@ -165,7 +166,7 @@ impl Incidents {
         }
         let has_gaps = || verdicts.yields().lack_uplink() || !cx.targets.masked().is_empty();
         if verdicts.uplink().is_disconnected() && has_gaps() {
-            // The gaps report this node's own disconnection, which the others are not to blame for.
+            // This node is the disconnected one, as its gaps report, so do not alert about its peers.
             absent.values_mut().for_each(|why| why.text = None);
         }
         absent
@@ -176,7 +177,7 @@ impl Incidents {
         self.core.is_out(&alerts::node_id(name))
     }
 
-    /// Keeps the incident of a dead member that membership no longer remembers.
+    /// Stores the absence of a dead member that membership has dropped, so that its incident stays open.
     pub(crate) fn keep_absence(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
         let is_open = self.core.outage_began(&alerts::node_id(name)).is_some();
         if is_open && self.absences.contains(name) && !cx.cluster.knows(name) {
@@ -184,7 +185,7 @@ impl Incidents {
         }
     }
 
-    /// Ends such an incident, and returns whether there was one.
+    /// Ends the incident of a dead member that membership has dropped, and returns whether there was one.
     pub(crate) fn end_absence(&mut self, cx: &mut Context<'_>, name: &str) -> bool {
         let is_kept = self.dropped.contains(name);
         if is_kept {
@@ -193,16 +194,16 @@ impl Incidents {
         is_kept
     }
 
-    /// Once a second: publishes what other nodes need to know to send alerts.
+    /// Publishes this node's sinks, and whether it is isolated from its targets. Called once a second.
     pub(crate) fn publish_sinks(&mut self, cx: &mut Context<'_>, uplink: &Uplink) {
         let (cluster, me) = (&*cx.cluster, Arc::clone(&cx.cluster.name));
         if !cluster.is_ready() {
             return;
         }
-        let life = cluster.membership.me().incarnation.0;
-        let able = Able::new(life, self.core.sinks());
-        let said = self.able.get(&me);
-        if said.map_or(self.is_watching, |said| !said.is_current(&able)) {
+        let incarnation = cluster.membership.me().incarnation.0;
+        let able = Able::new(incarnation, self.core.sinks());
+        let published = self.able.get(&me);
+        if published.map_or(self.is_watching, |published| !published.is_current(&able)) {
             self.write_entry(cx, Key::Able(Arc::clone(&me)), Some(able.encode()));
         }
         let is_isolated = self.is_watching && uplink.is_contradicted();

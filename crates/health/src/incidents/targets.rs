@@ -20,27 +20,27 @@ use crate::row::OpenRow;
 use crate::status::State;
 use crate::verdicts::Verdicts;
 
-/// An outage that is this old when a node learns of it comes from before a partition or a restart.
+/// An outage that is this old when a node learns of it predates a partition or restart, and may be over.
 const OLD: Duration = Duration::from_secs(10);
-/// The longest wait for a result that confirms such an outage.
+/// The longest wait for a check result that confirms an [`OLD`] outage, before it is notified anyway.
 const CONFIRM_MAX: Duration = Duration::from_secs(20);
-/// Over a lossy link, a result may be luck, and the next gap would be notified again. Results must
-/// keep coming for this long and two intervals.
+/// Over a lossy link, a gap's incident ends only after results have kept coming for this long plus two
+/// intervals. A single result may be luck, and the next gap would then cause another alert.
 const STEADY: Duration = Duration::from_secs(45);
 /// How long the start of a zone's absence stays stored after its end.
 const ZONE_LOSS_KEPT: Duration = Duration::from_secs(30);
 
 impl Incidents {
-    /// Once a second.
+    /// Stores the start times of gaps and absences, and re-examines pending incidents. Called once a second.
     pub(crate) fn review(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         self.core.await_targets(cx.cluster.revisions.is_pending());
         self.touched.extend(self.gaps.poll(cx.now));
-        // In a majority, the other nodes keep count of the absences while this one restarts.
+        // Only a minority stores absences. In a majority, peers track them while this node restarts.
         let is_minority = cx.cluster.living_in(None) * 2 <= cx.cluster.others() + 1;
         let absences = self.absences.starts().take_while(|_| is_minority);
         let servers = verdicts.uplink().responded_servers();
         let servers = servers.map(|hash| (SERVERS_RESPONDED.into(), Wall(hash.cast_signed())));
-        // The nodes of a zone read this when they return.
+        // Store when each absent zone was lost. The zone's nodes read this time when they return.
         let zones =
             (self.absences.starts()).filter(|(id, _)| alerts::node_as_zone(&id[1..]).is_some());
         let zones =
@@ -77,8 +77,8 @@ impl Incidents {
             .extend(due.map(|(slot, _)| Effect::CheckSoon(*slot)));
     }
 
-    /// After a partition, the sender waits only [`CONFIRM_MAX`] for news of an outage that it has
-    /// just learnt of. The owner's next scheduled check may come later.
+    /// Schedules early checks of this node's down targets after a partition. The sender waits only
+    /// [`CONFIRM_MAX`] for a result that confirms such an outage, and the next regular check may be later.
     pub(super) fn recheck_outages(&mut self, cx: &Context<'_>) {
         let owned = cx.active.iter().filter(|(_, it)| it.role == Role::Owner);
         for (slot, _) in owned.filter(|(_, it)| it.counters.state == State::Down) {
@@ -89,7 +89,7 @@ impl Incidents {
         }
     }
 
-    /// Whether a target fails after a long gap that no sink knows of, and has no verdict yet.
+    /// Whether any target is failing without a verdict yet, after a long gap that no sink was notified of.
     pub(super) fn awaits_verdict(&self, cx: &Context<'_>, verdicts: &Verdicts) -> bool {
         self.gaps.incidents().any(|slot| {
             let mut sinks = self.core.has_outage_by_sink(cx.row(slot).name());
@@ -97,7 +97,7 @@ impl Incidents {
         })
     }
 
-    /// Makes all outages pending after a long stall, in which they may have ended.
+    /// Puts all outages on hold after a long stall, because they may have ended meanwhile.
     pub(super) fn make_outages_pending(&mut self, cx: &Context<'_>, away: Duration) {
         if away <= OLD {
             return;
@@ -125,7 +125,7 @@ impl Incidents {
             0 => std::mem::take(&mut self.touched),
             rest => self.touched.split_off(rest),
         };
-        // A per-zone check has no alerts of its own, but its gap may be the last of its target.
+        // A per-zone check has no alerts of its own, so examine its target, which may now have a gap.
         touched = Vec::from_iter(touched.into_iter().filter_map(|slot| {
             match split_zone(cx.targets.rows().get(slot)?.name()) {
                 (_, None) => Some(slot),
@@ -142,8 +142,8 @@ impl Incidents {
         }
     }
 
-    /// Why a target has a gap. A zone's failure that the owner has not reported counts towards the
-    /// gap's wait, and becomes a gap by itself if the owner's link flaps.
+    /// Why a target has a gap, if it has one. If a zone sees a failure that the owner has not reported, that
+    /// delay shortens the gap's wait. It causes a gap by itself if the owner keeps going missing.
     fn cause_of_gap(&mut self, cx: &Context<'_>, verdicts: &Verdicts, slot: Slot) -> Option<Cause> {
         self.reports_due.remove(&slot);
         let cause = verdicts.gap_cause(cx, slot);
@@ -153,8 +153,8 @@ impl Incidents {
             return cause;
         };
         let is_flapping = (self.unsteady.get(&owner.name)).is_some_and(|it| it.is_flapping());
-        // Over a lossy link, the cause of an open gap comes and goes.
-        // A zone that returns from an absence shows a failure that may have ended long ago.
+        // An open gap suffices too, because over a lossy link its cause comes and goes. The failure must then
+        // be current: a zone that returns from an absence may show one that ended long ago.
         let is_current = verdicts.has_current_failure(cx, slot);
         let is_overdue = delay >= limit && (is_flapping || is_current && self.gaps.is_open(slot));
         if !is_overdue {
@@ -182,14 +182,14 @@ impl Incidents {
         let cause = self.cause_of_gap(cx, verdicts, slot);
         let gap_began = self.gaps.incident(slot);
         let cause = cause.filter(|_| !Defect::GapsAreSilent.is_in(cx.defect));
-        // A masked outage would count as unconfirmed, and be notified again when it is unmasked.
+        // Use the real status, not the `unknown` shown for a lost zone, or the outage would alert twice.
         let row = cx.masked(slot).unwrap_or_else(|| cx.row(slot));
         let is_new = row.transition() == 0 && !self.core.knows(row.name());
         let row = (!is_new || cause.is_some()).then(|| row.open());
         let waited = self.pending.remove(&slot).flatten();
         let steady_at = self.steady.remove(&slot);
         let was_recovering = self.recovering.remove(&slot);
-        // The end of a partition can end an outage, so only checks that follow its arrival confirm one.
+        // An outage may end when a partition heals, so only checks made after it arrived here confirm it.
         let is_outage = row.as_ref().is_some_and(|row| row.is_outage());
         let since = is_outage.then(|| waited.map_or(now, |until| until - CONFIRM_MAX));
         let is_confirmed = cause.is_none() && verdicts.has_result(cx, slot, since)
@@ -223,7 +223,7 @@ impl Incidents {
                 cause.as_ref().is_some_and(Cause::is_no_uplink) && !verdicts.uplink().is_lost();
             let rise = row.definition.interval * u32::from(row.definition.rule.rise);
             let until = waited.unwrap_or(now + CONFIRM_MAX + rise * u32::from(is_reconnected));
-            // A confirmation does not make it new: its votes may predate the end of a partition.
+            // Use the incident's start, not its confirmation: the votes may date from during a partition.
             let outage = subject.incident(alerts::Kind::Outage);
             let began = outage.map_or(row.status.since, |it| it.began);
             let is_late = alerts::after(began, OLD) < wall
@@ -252,11 +252,11 @@ impl Incidents {
         }
         let floor = gap_floor(&row);
         if let Some((since, cause)) = gap.zip(cause.clone()) {
-            // A restart must not restart the `after` of the sinks that are still to be notified.
+            // Keep the start from before a restart, so that the sinks' `after` delays do not start over.
             let since = since.min(self.core.outage_began(row.name()).unwrap_or(since));
             let zones = cx.zones_of(slot).filter(|_| cause.is_no_live_node());
             let zones = zones.map_or(&[][..], |zones| zones);
-            // After the check in progress, the next may end a gap that an uplink or a zone has caused.
+            // If the uplink or zone is back, hold the alert for another check, which may end the gap.
             let wait = OLD + row.definition.timeout;
             let restored = verdicts
                 .uplink()
@@ -281,7 +281,7 @@ impl Incidents {
         {
             return Some(subject.still_down(began, reason));
         }
-        // No transition ends the incident of a gap, so a result must.
+        // A gap changes no status, so its incident ends with a check result instead of a state change.
         let is_lossy = verdicts.uplink().is_lossy() && self.core.lacks_uplink(row.name());
         let steady_at = steady_at.unwrap_or(now + STEADY + row.definition.interval * 2);
         if is_confirmed && (!is_lossy || steady_at <= now) || began < floor {
@@ -303,8 +303,8 @@ impl Incidents {
     }
 }
 
-/// Whether an outage that has been pending since this time cannot wait for this node's schedule,
-/// because it has had no check yet or has begun to recover.
+/// Whether a target whose outage has been pending since `since` needs a check ahead of its schedule, because
+/// it has not been checked since then or has begun to recover.
 fn needs_check(cx: &Context<'_>, slot: Slot, since: Time) -> bool {
     let active = &cx.active[slot.index()];
     active.role != Role::None
@@ -314,7 +314,7 @@ fn needs_check(cx: &Context<'_>, slot: Slot, since: Time) -> bool {
         && (active.last_start < since || active.counters.successes > 0)
 }
 
-/// The earliest start of a gap: the last transition that a result or a pause has caused.
+/// The earliest time at which a gap can have begun: the last state change due to a result or a pause.
 fn gap_floor(row: &OpenRow) -> Wall {
     let mut transitions = row.status.recent.iter();
     let last = transitions.rfind(|it| it.to != State::Unknown || it.reason != Reason::None);

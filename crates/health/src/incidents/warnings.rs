@@ -1,8 +1,8 @@
 //! Decides when a target is slow or its certificate expires soon.
 //!
-//! The stored warnings are the starting point of every decision, and only a passing check can end
-//! one. A restart, a takeover, an edit or an outage therefore neither ends nor repeats a warning.
-//! Does not know who is notified.
+//! The stored warnings are the starting point of every decision, and only a passing check can end a warning.
+//! A restart, a takeover, an edit or an outage therefore neither ends nor repeats a warning. Notifying the
+//! sinks is outside this module.
 
 use std::collections::BTreeMap;
 
@@ -20,10 +20,10 @@ use crate::outcome::{CheckResult, Probed};
 
 /// This many checks in a row begin or end a latency warning.
 const IN_A_ROW: u8 = 3;
-/// The field of the stored value that holds the `cert_valid_for` it was written under.
+/// The tag of the field that stores the `cert_valid_for` setting in effect when the warnings were written.
 const THRESHOLD_TAG: u64 = 3;
 
-/// The thresholds of the targets that have their own.
+/// The latency and certificate thresholds of the targets that configure any.
 #[derive(Debug, Default)]
 pub(super) struct Thresholds(BTreeMap<Slot, Threshold>);
 
@@ -31,7 +31,7 @@ pub(super) struct Thresholds(BTreeMap<Slot, Threshold>);
 struct Threshold {
     latency: Option<Duration>,
     cert_valid_for: Option<Duration>,
-    /// Whether the last checks were slow, and how many in a row. Losing it only delays a change.
+    /// Whether the last checks were slow, and how many in a row. Not stored: a loss only delays a warning.
     streak: (bool, u8),
 }
 
@@ -76,7 +76,7 @@ impl Incidents {
             match warning {
                 Warning::Certificate(..) => certificate = Some(warning),
                 Warning::Slow(..) => slow = Some(warning),
-                // Left from a time when the target had `each`.
+                // Drop this warning, which is left over from when the target was checked from each zone.
                 Warning::Partial(_) => {}
             }
         }
@@ -116,12 +116,12 @@ impl Incidents {
             return found;
         };
         let is_replaced = match found {
-            // A failed check may have stopped before it reached the certificate in question.
+            // A failed check may not have reached the expiring certificate, so it proves no renewal.
             _ if seen != Some(ends) => {
                 probed.result == CheckResult::Passed || seen.is_some_and(|seen| seen < ends)
             }
             Some(Warning::Certificate(_, now)) => now > steps,
-            // The same certificate under the same threshold: this clock is behind the writer's.
+            // Keep the warning unless the threshold changed. Otherwise this node's clock is just behind.
             _ => self.stored_threshold(cx, probed.slot) != Some(micros(valid_for)),
         };
         if is_replaced { found } else { stored }
@@ -151,7 +151,7 @@ impl Incidents {
             return stored.filter(|_| !passed);
         };
         let Some(took) = probed.latency.filter(|_| passed) else {
-            // A failure interrupts a recovery, but not a series of slow responses.
+            // A failed check resets a run of fast responses, but not a run of slow ones.
             if !streak.0 {
                 streak.1 = 0;
             }
@@ -159,7 +159,7 @@ impl Incidents {
         };
         let is_slow = took > limit;
         if is_slow && took.saturating_sub(probed.late) <= limit {
-            // The checker's own delay explains the excess.
+            // Ignore this check, which was slow only because of this node's own delay.
             return stored;
         }
         let before = if streak.0 == is_slow { streak.1 } else { 0 };

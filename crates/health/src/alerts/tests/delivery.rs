@@ -82,7 +82,7 @@ fn an_undeliverable_alert_does_not_block_its_group() {
 }
 
 #[test]
-fn a_request_that_hangs_is_overtaken() {
+fn a_request_that_hangs_does_not_block_later_messages() {
     let mut harness = keyed();
     harness.respond = |m, answer| (!mentions(m, "bad")).then_some(answer);
     harness.set_state("bad", State::Down);
@@ -113,7 +113,7 @@ fn a_rejected_recovery_is_reported_retried_slowly_and_abandoned() {
 }
 
 #[test]
-fn a_repaired_sink_gets_open_outages_in_two_messages() {
+fn a_repaired_sink_gets_all_open_outages_in_at_most_two_messages() {
     for error in errors() {
         let mut harness = keyed();
         harness.answer = error.clone();
@@ -167,7 +167,7 @@ fn after_a_takeover_pending_recoveries_are_sent_after_new_outages() {
 }
 
 #[test]
-fn an_undeliverable_outage_does_not_starve_a_failed_recovery() {
+fn an_undeliverable_outage_alert_does_not_block_the_retry_of_a_recovery() {
     let mut harness = keyed();
     harness.set_state("web", State::Down);
     harness.run_minutes(1);
@@ -187,7 +187,7 @@ fn an_undeliverable_outage_does_not_starve_a_failed_recovery() {
 }
 
 #[test]
-fn a_retry_that_may_have_arrived_gets_its_recovery() {
+fn the_recovery_is_sent_if_any_attempt_of_the_alert_may_have_arrived() {
     for error in errors() {
         let mut harness = keyed();
         harness.set_state("web", State::Down);
@@ -203,7 +203,7 @@ fn a_retry_that_may_have_arrived_gets_its_recovery() {
 }
 
 #[test]
-fn both_groups_of_concurrent_senders_are_closed() {
+fn an_outage_sent_by_two_nodes_in_different_groups_gets_a_recovery_for_each() {
     let mut harness = keyed();
     let incident = &Subject::example("web", State::Down, "").incidents[0];
     let sibling = |group| {
@@ -301,7 +301,7 @@ fn an_alert_is_sent_although_no_disk_confirms_its_record() {
 }
 
 #[test]
-fn a_sink_that_no_node_can_serve_is_failing() {
+fn a_sink_that_no_node_can_send_to_is_reported_as_failing() {
     let mut harness = Harness::new();
     harness.plan.elsewhere = vec!["chat".into()];
     harness.boot();
@@ -352,7 +352,7 @@ fn a_recovery_is_not_retried_after_the_receiver_has_expired_the_alert() {
 }
 
 #[test]
-fn a_dead_mans_switch_waits_after_a_disconnection_but_not_after_one_failed_test() {
+fn calls_to_a_dead_mans_switch_are_delayed_after_a_long_disconnection_but_not_a_short_one() {
     for (seconds, waits) in [(5, false), (60, true)] {
         let mut harness = Harness::with(Sink {
             servers: vec!["switch:443".into()],
@@ -373,7 +373,7 @@ fn a_dead_mans_switch_waits_after_a_disconnection_but_not_after_one_failed_test(
 }
 
 #[test]
-fn a_record_that_arrives_before_its_outage_causes_no_recovery_for_a_target_with_a_warning() {
+fn a_delivery_record_that_precedes_its_outage_causes_no_recovery_for_a_target_with_a_warning() {
     let mut harness = Harness::new();
     let incident = |kind, began| Incident {
         kind,

@@ -1,4 +1,4 @@
-//! Dependencies, matchers, silences and flapping.
+//! Tests of what suppresses alerts: dependencies, matchers, silences and flapping.
 
 use std::cell::Cell;
 
@@ -97,7 +97,7 @@ fn a_notified_dependency_suppresses_a_whole_chain_even_when_acknowledged() {
 }
 
 #[test]
-fn cycles_of_any_length_alert_and_suppress_their_dependents() {
+fn all_members_of_a_dependency_cycle_alert_and_suppress_their_dependents() {
     for length in [1, 2, 3, 500] {
         let mut harness = Harness::new();
         for n in 0..length {
@@ -113,7 +113,7 @@ fn cycles_of_any_length_alert_and_suppress_their_dependents() {
 }
 
 #[test]
-fn matchers_see_labels_of_every_name() {
+fn matchers_work_on_labels_with_reserved_or_unusual_names() {
     let holds = |m: Matcher, s: &Subject| m.holds(s, Kind::Outage, Patterns::default());
     for name in [
         "instance",
@@ -146,7 +146,7 @@ fn matchers_see_labels_of_every_name() {
 }
 
 #[test]
-fn changes_during_a_silence_are_not_flapping_afterwards() {
+fn state_changes_during_a_silence_do_not_count_as_flapping() {
     for (state, expected) in [(State::Up, vec![]), (State::Down, vec![Kind::Outage])] {
         let mut harness = Harness::new();
         harness.silence("db", 1, Quieting::Silence);
@@ -160,7 +160,7 @@ fn changes_during_a_silence_are_not_flapping_afterwards() {
 }
 
 #[test]
-fn flapping_does_not_recover_while_the_target_is_down() {
+fn a_flapping_alert_does_not_end_while_the_target_is_down() {
     let mut harness = Harness::new();
     harness.flap(State::Down);
     harness.run_minutes(60);
