@@ -1,10 +1,10 @@
 //! Uptime history: how long each target was up and down, and how fast it responded, for a year.
 //!
 //! Drive it with [`History::new`], [`History::handle`], [`History::poll`] until `None`, and
-//! [`History::deadline`]. A target's owner records (`record.rs`) into a file (`cell_store.rs`), its
-//! standbys keep copies (`replication.rs`), and a read joins all of them (`query.rs`). `gaps.rs`
-//! marks the time without results. See `docs/internals/history.md`. The caller provides the file
-//! and the network.
+//! [`History::deadline`]. A target's owner records one [`Cell`] per period (`record.rs`) into a file
+//! (`cell_store.rs`), its standbys keep copies (`replication.rs`), and a read merges the copies of these
+//! *replicas* (`query.rs`). `gaps.rs` marks the time without results. See `docs/internals/history.md`. The
+//! caller provides the file and the network.
 
 mod accumulator;
 mod block;
@@ -54,7 +54,7 @@ use gaps::Gaps;
 use query::PendingQuery;
 use replication::Replication;
 
-/// The key of a target's history.
+/// Hashes a target's name to the key of its history. In this module, a `name: u64` is such a hash.
 #[must_use]
 pub fn name_of(target: &str) -> u64 {
     base::hash64(target.as_bytes())
@@ -67,11 +67,11 @@ pub enum Input {
     Notes(Vec<Note>),
     /// A message from the peer with this name.
     Received(Arc<str>, Vec<u8>),
-    /// A local read.
+    /// A query from this node's API.
     Request(Question),
     /// The current members and replicas.
     Layout(Layout),
-    /// The node is running. It reports this every second, and whether all its targets that are up
+    /// Sent every second to record that the node is running. The flag is set if all its targets that are up
     /// have a recent result.
     Running(bool),
     /// Check the next part of the file for damage.
@@ -98,21 +98,21 @@ pub struct HistoryTotals {
     pub targets: usize,
     /// Failed reads and writes.
     pub failures: u64,
-    /// Damaged or missing blocks found since the start.
+    /// Damaged or missing blocks found since the process started.
     pub damaged: u64,
-    /// Data was lost and no peer has replaced it.
+    /// Data was lost, and has not been restored from a peer.
     pub has_gap: bool,
     /// Blocks that exist only in memory.
     pub unwritten: usize,
-    /// Items that peers have yet to acknowledge.
+    /// The number of pending replication items that peers have not acknowledged yet.
     pub backlog: usize,
     /// Targets whose history may not have arrived from peers yet.
     pub incoming: usize,
     /// Milliseconds added to the local clock because most nodes disagree with it.
     pub clock_offset_ms: i64,
-    /// The copy after the start is complete or has timed out.
+    /// The initial copy of history from the peers is complete or has timed out.
     pub is_ready: bool,
-    /// How the previous process ended, if the file shows that.
+    /// How the previous process ended, if the file has a record of it.
     pub last_run: Option<LastRun>,
 }
 
@@ -120,9 +120,9 @@ pub struct HistoryTotals {
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Defect {
-    /// A new replica gets only new cells.
+    /// A new replica receives only new cells, not the existing history.
     NoCopy,
-    /// Readiness does not wait for the copy.
+    /// The node reports that it is ready before it has copied the history from its peers.
     ReadyAtOnce,
     /// A change of state or owner does not save the period in progress.
     NoCheckpoint,
@@ -130,7 +130,7 @@ pub enum Defect {
     CheckpointsAddUp,
     /// Periods are deleted by their age on the wall clock.
     ExpiresByClock,
-    /// A node records by its own clock against the majority.
+    /// A node records by its own clock, even if most nodes disagree with that clock.
     TrustsLocalClock,
     /// A block is discarded when its write fails.
     FailedWriteIsDropped,
@@ -146,13 +146,13 @@ impl Defect {
     }
 }
 
-/// Each checkpoint rewrites a page of the disk for every 83 targets, and is sent to their standbys.
+/// How often the period in progress is saved and replicated. Each time rewrites one disk page per 83 targets.
 const CHECKPOINT_EVERY: Duration = Duration::from_mins(1);
-/// Notes arrive up to a second late, so a periodic checkpoint stays this many milliseconds behind.
+/// A periodic checkpoint lags by this many milliseconds, because a [`Note`] may arrive up to a second late.
 const NOTES_LAG: i64 = 2_000;
 /// How often failed disk writes are retried.
 const RETRY_EVERY: Duration = Duration::from_secs(2);
-/// How often unused targets are deleted and all copies are compared.
+/// How often the history of unused targets is deleted, and all copies are compared with peers.
 const CLEANUP_EVERY: Duration = Duration::from_hours(6);
 
 /// The history of one node.
@@ -167,9 +167,9 @@ pub struct History {
     local_wall: Wall,
     /// When the local wall clock last jumped.
     jumped_at: Option<Time>,
-    /// The local wall clock after correction.
+    /// The local wall clock, corrected if most nodes disagree with it.
     wall: Wall,
-    /// By slot: the targets that are checked here.
+    /// The period in progress of each target that this node checks, by slot.
     accumulators: Vec<Option<Box<Accumulator>>>,
     by_name: BTreeMap<u64, Slot>,
     /// The five-minute period in progress.
@@ -177,7 +177,7 @@ pub struct History {
     checkpoint_at: Time,
     flush_at: Time,
     cleanup_at: Option<Time>,
-    /// Damaged blocks and refused changes for which a repair has been started.
+    /// The count of damaged blocks and dropped changes at the time of the last repair.
     losses: u64,
     pending_queries: BTreeMap<u64, PendingQuery>,
     last_number: u64,
@@ -219,7 +219,7 @@ impl History {
             checkpoint_at: Time::ZERO,
             flush_at: Time::ZERO,
             cleanup_at: None,
-            // A response from before a restart must match no new request.
+            // Start at a random number, so that a response from before a restart matches no new request.
             last_number: seed >> 1,
             pending_queries: BTreeMap::new(),
             outputs: VecDeque::new(),
@@ -243,7 +243,7 @@ impl History {
             .then(|| Wall(self.wall.0 + now.since(self.now).as_millis() as i64));
         if self.clock.read(now, wall) {
             self.jumped_at = Some(now);
-            // This also gets new clock readings to and from all peers.
+            // Restarting replication also exchanges new clock readings with all peers.
             self.resync();
         }
         let silence = now.since(self.now);
@@ -254,7 +254,7 @@ impl History {
         }
         self.cell_store.pager.now = self.wall;
         self.note_absence(silence);
-        // Notes carry their own, earlier times.
+        // A `Note` has its own, earlier timestamp, so its period must not be closed before it is recorded.
         if !matches!(input, Input::Notes(_)) {
             self.close_ended_periods(self.wall);
         }
@@ -263,7 +263,7 @@ impl History {
             Input::Received(peer, bytes) => self.receive(&peer, &bytes),
             Input::Request(question) => self.start_query(question),
             Input::Layout(layout) => self.set_layout(layout),
-            // After a crash, the next process must find the gaps that are not stored yet.
+            // Keep the old stop time until its gaps are stored, so that they are found again after a crash.
             Input::Running(_) if self.has_unstored_absence() => self.keep_first_absence(),
             Input::Running(was_current) => {
                 let until = self.wall;
@@ -274,7 +274,7 @@ impl History {
             Input::Checkpoint => {
                 self.checkpoint(self.wall);
                 self.store_gaps(true);
-                // The roll-ups are a second copy of the last hour. A shutdown has time for a few.
+                // Hourly and longer sums back up the last hour. Write only a few, to keep a shutdown short.
                 self.cell_store.roll_up_all(64);
                 self.flush_at = now;
             }
@@ -324,7 +324,7 @@ impl History {
         }
     }
 
-    /// The next piece of a copy of the file, with its offset. Recording may go on between pieces.
+    /// Returns the next piece of a backup of the file, with its offset. Recording may go on between pieces.
     pub fn export(&mut self, export: &mut Export) -> Option<(u64, Vec<u8>)> {
         self.cell_store.pager.export(export)
     }
@@ -338,7 +338,7 @@ impl History {
     fn work(&mut self) {
         let now = self.now;
         if now >= self.checkpoint_at {
-            // All nodes use the full minute, so that a standby writes their cells together.
+            // All nodes save on the full minute, so that a standby can write their cells in one go.
             let periods = (self.wall.0 - NOTES_LAG).rem_euclid(CHECKPOINT_EVERY.as_millis() as i64);
             self.checkpoint_at =
                 now + (CHECKPOINT_EVERY - Duration::from_millis(periods.unsigned_abs()));

@@ -14,21 +14,21 @@ const APDEX_THRESHOLD: Duration = Duration::from_millis(500);
 /// How late a result may be before the time since the previous one counts as unobserved.
 const LATE: Duration = Duration::from_secs(5);
 
-/// The notes that were collected since the last [`Recorder::take`].
+/// Collects [`Note`]s until [`Recorder::take`] is called.
 #[derive(Debug, Default)]
 pub struct Recorder {
     notes: Vec<Note>,
     is_urgent: bool,
-    /// The members as last seen. Owners change together with them.
+    /// The members in the last view, to detect membership changes, which also move targets.
     members: Arc<[MemberView]>,
-    /// In a cluster: whether the history regards this node as a slot's owner, and how long a state
-    /// that it inherits is valid.
+    /// In a cluster, for each slot: whether the history was told that this node owns the target, and how long
+    /// the state inherited from a previous owner is valid.
     owned: BTreeMap<Slot, (bool, Duration)>,
     /// Slots whose owner may have changed.
     moved: BTreeSet<Slot>,
 }
 
-/// An unconfirmed outage counts as downtime, because users of the target experience it.
+/// The state for uptime purposes. An unconfirmed outage counts as down, because users experience it.
 const fn counted(state: State, is_outage: bool) -> State {
     match is_outage {
         true => State::Down,
@@ -70,7 +70,7 @@ impl Recorder {
         let to = counted(transition.to, transition.reason == Reason::Unconfirmed);
         let name = name_of(&event.target);
         self.notes.push(Note::StateChanged(name, transition.at, to));
-        // An outage that readers can see must survive a crash.
+        // Pass the note on at once, because an outage that readers can see must survive a crash.
         self.is_urgent = true;
     }
 
@@ -108,7 +108,7 @@ impl Recorder {
         self.notes.push(Note::Seen(slot, seen));
     }
 
-    /// Moves recording together with ownership, without waiting for a check that may be hours away.
+    /// Starts or stops recording the targets whose owner has changed. Their next check may be hours away.
     pub fn follow_owners(&mut self, node: &Node, now: Wall, is_maintained: impl Fn(&Row) -> bool) {
         let view = node.view();
         let members = view
@@ -146,7 +146,7 @@ impl Recorder {
             });
         }
         if is_owner && row.transition() > 0 && row.state() != State::Paused && !row.is_paused() {
-            // The last check of an owner that has yielded the target may have had no result.
+            // If the previous owner yielded the target, assume that its last check had no result.
             let missed = row.pace().0 * u32::from(node.is_yielded(row));
             self.notes.push(Note::Resumed {
                 slot,
@@ -154,14 +154,14 @@ impl Recorder {
                 since: row.since(),
                 is_excused: is_maintained(row) || row.awaits_first_heartbeat(),
             });
-            // A target can go from node to node faster than any of them would notice a gap.
+            // Mark the gap here: a target that nodes keep yielding moves too fast for any to notice one.
             if node.is_passed_around(row) && !is_maintained(row) {
                 self.notes.push(Note::Unchecked(slot));
             }
         }
     }
 
-    /// Whether the notes must be passed on at once: one is urgent, or there are at least `limit`.
+    /// Whether the notes must be passed to the history at once: one is urgent, or there are `limit` or more.
     #[must_use]
     pub const fn is_due(&self, limit: usize) -> bool {
         self.is_urgent || self.notes.len() >= limit
@@ -175,7 +175,7 @@ impl Recorder {
 
     /// Takes back notes that the history could not accept, and discards the check results in them.
     pub fn put_back(&mut self, mut refused: Vec<Note>) {
-        // Without these, a target would not be recorded at all.
+        // Keep the notes that add or remove targets, or those targets would not be recorded correctly.
         refused.retain(|note| matches!(note, Note::Terms(..) | Note::Gone(_)));
         refused.push(Note::Dropped);
         self.notes = refused;

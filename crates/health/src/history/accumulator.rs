@@ -14,7 +14,7 @@ use crate::status::State;
 /// The settings needed to record a target's history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Terms {
-    /// The hash of its name.
+    /// The hash of the target's name.
     pub name: u64,
     /// How long a result is valid: two intervals, the timeout and a margin.
     pub good_for: Duration,
@@ -27,9 +27,9 @@ pub struct Terms {
 pub struct Seen {
     /// When the result arrived.
     pub at: Wall,
-    /// The target's state as it is shown.
+    /// The target's state as users see it.
     pub state: State,
-    /// How long it took if it passed.
+    /// How long the check took; `None` unless it passed.
     pub passed: Option<Duration>,
     /// Whether the result was conclusive and outside maintenance.
     pub counts: bool,
@@ -42,23 +42,23 @@ pub struct Seen {
 pub(super) struct Accumulator {
     pub(super) terms: Terms,
     is_owner: bool,
-    /// The last check did not count, as during maintenance.
+    /// The last check does not count towards uptime: it was inconclusive or during maintenance.
     is_excluded: bool,
-    /// The time of this period that was left out after inconclusive checks.
+    /// The time in this period that was not counted because checks were inconclusive.
     omitted_ms: u32,
     /// The time of the last valid result; `None` while this node does not have to check the target.
     checked: Option<Wall>,
     /// No result was expected at the last check.
     is_excused: bool,
-    /// A period and its stored time, as last saved while results were valid.
+    /// The period and its observed time in ms, as last saved and sent to peers while results were valid.
     shared: Option<(u32, u64)>,
-    /// Until when an inherited state holds, once it proves to be recent.
+    /// Until when the state inherited from the previous owner will count, once it is known to be recent.
     inherited: Option<Wall>,
-    /// Durations and flags of this period, and how much of them is in the stored cell.
+    /// The durations and flags of this period. `saved` is the part of them that is already stored.
     counted: Cell,
     saved: Cell,
     has_outage: bool,
-    /// When the state began, and when it was last saved since.
+    /// When the current state began. `saved_at` is the time of the last save in this state.
     since: Wall,
     saved_at: Option<Wall>,
     /// The time up to which durations have been counted.
@@ -116,7 +116,7 @@ impl Accumulator {
         self.at = now;
     }
 
-    /// Follows a jump of the clock. The last check stays valid for as long as it would have.
+    /// Shifts all times after a clock jump, so that the last result stays valid for as long as before.
     pub(super) fn move_to(&mut self, now: Wall) {
         let by = now.0 - self.at.0;
         let optional = self.inherited.iter_mut().chain(&mut self.saved_at);
@@ -128,7 +128,7 @@ impl Accumulator {
 
     pub(super) fn seen(&mut self, seen: &Seen) {
         if self.is_owner && self.is_excluded && !self.is_excused && self.state == State::Up {
-            // Several short gaps together can exceed the validity of a result.
+            // Mark the period partial if several short gaps add up to more than a result's validity.
             let span = (seen.at.0 - self.until.0).clamp(0, millis(self.terms.good_for));
             self.omitted_ms = self
                 .omitted_ms
@@ -168,13 +168,13 @@ impl Accumulator {
         }
     }
 
-    /// Expects the next result before one from `checked` would expire.
+    /// Records a result at `checked`. A gap begins if no further result arrives before this one expires.
     fn expect(&mut self, checked: Wall, is_excused: bool) {
         self.checked = (self.state != State::Paused).then_some(checked);
         self.is_excused = is_excused;
     }
 
-    /// Continues the checks of a previous owner, which went on until `checked`.
+    /// Takes over the time of the previous owner's last check, unless this node has a result of its own.
     pub(super) fn resume(&mut self, checked: Wall, is_excused: bool) {
         if self.checked.is_none() {
             (self.checked, self.is_excused) = (Some(checked), is_excused);
@@ -186,19 +186,19 @@ impl Accumulator {
         self.checked = self.checked.map(|checked| checked.max(now));
     }
 
-    /// Expects results again, so that a long time since the last check counts as a gap.
+    /// Ends the exemption for maintenance or a first heartbeat, so that an expired result causes a gap.
     pub(super) const fn expect_results(&mut self) {
         self.is_excused = false;
     }
 
-    /// The time of the last result, if that has expired by `now`.
+    /// The time of the last result, if the result has expired by `now`.
     pub(super) fn expired(&self, now: Wall) -> Option<Wall> {
         let checked = self.checked.filter(|_| !self.is_excused)?;
         let expiry = Wall(checked.0.saturating_add(millis(self.terms.good_for)));
         (expiry < now).then_some(checked)
     }
 
-    /// The observed time of a period that peers have received from this node, if it has saved any.
+    /// How many observed milliseconds of a period this node has sent to peers; `None` before any save.
     pub(super) fn shared(&self, period: u32) -> Option<u64> {
         let (last, seen_ms) = self.shared.filter(|(last, _)| *last <= period)?;
         Some(if last == period { seen_ms } else { 0 })
@@ -217,7 +217,7 @@ impl Accumulator {
         }
     }
 
-    /// Takes over the previous owner's state. It counts only after [`Self::trust`].
+    /// Takes over the previous owner's state. Time in that state counts only after [`Self::trust`].
     pub(super) fn inherit(&mut self, at: Wall, state: State, span: Duration) {
         self.advance(at);
         if !self.is_owner {
@@ -257,7 +257,7 @@ impl Accumulator {
         self.counted.is_partial |= self.is_owner;
     }
 
-    /// An outage counts for a millisecond as soon as it begins.
+    /// The counted durations. An outage counts as at least 1 ms, so that it is stored as soon as it begins.
     fn durations(&self) -> Cell {
         Cell {
             down_ms: self.counted.down_ms.max(self.has_outage.into()),
@@ -297,7 +297,7 @@ impl Accumulator {
 
     /// Adds the unsaved time to the stored cell, which may also hold the time of earlier owners.
     pub(super) fn added_to(&self, stored: Cell, period: u32) -> Cell {
-        // Both sides of a partition count the same time, and the stored cell may be the other's.
+        // Both sides of a partition may have counted the same time, so cap the sum at the elapsed time.
         let elapsed = u32::try_from(self.at.0 - Ring::Minutes.start(period).0).unwrap_or(0);
         let unsaved = |counted: u32, saved: u32| counted.saturating_sub(saved);
         let up = unsaved(self.counted.up_ms, self.saved.up_ms);
@@ -324,7 +324,7 @@ impl Accumulator {
         }
     }
 
-    /// A copy that has counted until `now`.
+    /// A copy of the accumulator, advanced to `now`.
     pub(super) fn as_of(&self, now: Wall) -> Self {
         let mut ahead = self.clone();
         ahead.advance(now.max(self.at));
@@ -386,7 +386,7 @@ mod tests {
         (cell.up_ms / 1_000, cell.down_ms / 1_000)
     }
 
-    /// A target that is up since its first check at 0.
+    /// A target that has been up since its first check at time 0.
     fn up() -> Accumulator {
         let mut accumulator = Accumulator::new(TERMS, Wall(0));
         accumulator.seen(&check(0, State::Unknown, Some(5)));
@@ -407,7 +407,7 @@ mod tests {
         assert_eq!((cell.up_ms, cell.down_ms), (40_000, 20_000));
     }
 
-    /// uptime-kuma #5401: 99.92 % without any outage, because single checks had failed.
+    /// In uptime-kuma #5401, single failed checks led to 99.92 % uptime without any outage.
     #[test]
     fn a_single_failed_check_lowers_the_apdex_but_not_the_uptime() {
         let mut accumulator = up();
@@ -417,7 +417,7 @@ mod tests {
         assert_eq!(accumulator.cell().score, 1 + 127);
     }
 
-    /// uptime-kuma #2401: the checker was down, and the target's uptime fell.
+    /// In uptime-kuma #2401, a target's uptime fell while the checker was down.
     #[test]
     fn time_after_a_result_expires_counts_neither_as_up_nor_as_down() {
         let mut accumulator = up();
@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_jumps_adds_no_time() {
+    fn a_clock_jump_adds_no_uptime() {
         let mut accumulator = up();
         accumulator.seen(&check(7_200, State::Up, Some(5)));
         assert_eq!(spans(&accumulator, 7_200), (27, 0));
@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn response_times_are_those_of_checks_that_passed_while_it_was_up() {
+    fn response_times_come_only_from_checks_that_passed_while_the_target_was_up() {
         let mut accumulator = up();
         for at in 1..=100 {
             accumulator.seen(&check(at, State::Up, Some(if at > 97 { 900 } else { 10 })));
@@ -466,7 +466,7 @@ mod tests {
         assert!(near(steps[3], 900.0) && near(steps[4], 900.0), "{steps:?}");
     }
 
-    /// uptime-kuma #4396: one push a day, and 0.08 % uptime.
+    /// In uptime-kuma #4396, a job with one heartbeat a day showed 0.08 % uptime.
     #[test]
     fn a_target_that_is_checked_once_a_day_is_up_all_day() {
         let day = Duration::from_hours(24);

@@ -1,7 +1,7 @@
 //! The bytes of the history file, format 2: a header page, then blocks of 1 KiB in any order.
 //!
-//! Every block names its content and carries its own checksum, so it is readable without the header
-//! or any other block.
+//! Every block has a [`Key`] that identifies its content, and its own checksum, so it is readable without the
+//! header or any other block.
 
 use base::{Wall, hash64};
 
@@ -11,7 +11,7 @@ use super::ring::Ring;
 pub(super) const MAGIC: &[u8; 16] = b"roundsman hist 2";
 pub(super) const HEADER: usize = 64;
 pub(super) const BLOCK: usize = 1_024;
-/// The number of targets that share a block.
+/// The number of targets in a *group*, which is a set of targets that share their blocks.
 pub(super) const GROUP: usize = 83;
 
 /// One entry for each target of a group.
@@ -21,11 +21,11 @@ pub(super) const EMPTY: Entries = [[0; BYTES]; GROUP];
 /// What a block holds. Names sort first, so they are written before the cells that need them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Key {
-    /// Nothing. Unused blocks are written too, so that zeros always mean damage.
+    /// An unused block. These are written too, so that a block of zeros always means damage.
     Free,
-    /// The names of a group, and which of the two copies this is.
+    /// The name hashes of a group's targets: the group's number, and which of the two copies this is.
     Names(u32, u32),
-    /// One period of a group.
+    /// The cells of a group's targets for one period: the group's number, the ring and the period.
     Cells(u32, Ring, u32),
 }
 
@@ -65,7 +65,7 @@ pub(super) fn entries(block: &[u8; BLOCK]) -> Option<&Entries> {
     unseal(block)?[20..].as_chunks().0.try_into().ok()
 }
 
-/// The file header, which records missing data because the remaining blocks cannot.
+/// The file header. It records which data is missing, which the surviving blocks cannot show.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Header {
     /// How many blocks were written. A shorter file was truncated.
@@ -74,7 +74,7 @@ pub(super) struct Header {
     pub(super) gap: Option<(Wall, Wall)>,
     /// Since when some blocks exist only in memory, because the disk is full.
     pub(super) unsaved_since: Option<Wall>,
-    /// The file has been compared with peers at least once, so it holds what they held then.
+    /// The file has been synchronized with peers at least once, so it holds the history that they held then.
     pub(super) is_replica: bool,
 }
 
@@ -109,7 +109,7 @@ impl Header {
     }
 }
 
-/// Fills the last eight bytes with the checksum of the others.
+/// Writes a checksum of the preceding bytes into the last eight bytes.
 fn seal(bytes: &mut [u8]) {
     let (content, sum) = bytes.split_at_mut(bytes.len() - 8);
     sum.copy_from_slice(&hash64(content).to_le_bytes());
@@ -120,7 +120,7 @@ fn unseal(bytes: &[u8]) -> Option<&[u8]> {
     (hash64(content).to_le_bytes() == *sum).then_some(content)
 }
 
-/// The entry for a name's hash; the same in formats 1 and 2.
+/// Encodes a name's hash with a checksum, as an entry of a names block. Formats 1 and 2 agree on this.
 pub(super) fn entry_of(name: u64) -> [u8; BYTES] {
     let mut entry = [0; BYTES];
     entry[..8].copy_from_slice(&name.to_le_bytes());

@@ -12,9 +12,9 @@ pub const RANKS: [u64; 5] = [5, 50, 95, 99, 100];
 /// The observations of one target in one period.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cell {
-    /// How long it was up, in milliseconds.
+    /// How long the target was up, in milliseconds.
     pub up_ms: u32,
-    /// How long it was down.
+    /// How long the target was down, in milliseconds.
     pub down_ms: u32,
     /// The Apdex score, scaled from 1 to 255; 0 if unknown.
     pub score: u8,
@@ -43,7 +43,7 @@ impl Cell {
         self.up_ms == 0 && self.down_ms == 0
     }
 
-    /// Joins two copies of the same period.
+    /// Merges two copies of the same period, taking the larger observed time and the larger downtime.
     #[must_use]
     pub(crate) fn or(self, other: Self) -> Self {
         let longer =
@@ -70,12 +70,12 @@ impl Cell {
         }
     }
 
-    /// The cell at the precision of a ring.
+    /// The cell with its durations rounded to the precision at which `ring` stores them.
     pub(super) fn rounded(&self, ring: Ring) -> Self {
         Self::unpack(ring, &self.pack(ring))
     }
 
-    /// The cell as messages and format 1 hold it: a tag of the period replaces the flags.
+    /// Encodes the cell for messages and file format 1, where a tag of the period replaces the flags byte.
     pub(super) fn encode(&self, ring: Ring, period: u32) -> [u8; BYTES] {
         let mut bytes = self.pack(ring);
         bytes[0] = tag(ring, period);
@@ -90,7 +90,7 @@ impl Cell {
         }
     }
 
-    /// The cell as it is stored.
+    /// Encodes the cell for the history file.
     pub(super) fn pack(&self, ring: Ring) -> [u8; BYTES] {
         let unit = ring.unit_ms();
         // Round downtime up and uptime down, so that a short outage never disappears.
@@ -134,7 +134,7 @@ fn tag(ring: Ring, period: u32) -> u8 {
 pub struct Sum {
     /// How long the target was up, in milliseconds.
     pub up_ms: u64,
-    /// How long it was down.
+    /// How long the target was down, in milliseconds.
     pub down_ms: u64,
     /// Results of some period are known to be missing.
     pub is_partial: bool,
@@ -198,8 +198,8 @@ impl Sum {
         (seen > 0).then(|| (score as f64 / seen as f64 - 1.0) / 254.0)
     }
 
-    /// Converts the sum to one cell of a ring. If it exceeds the period, uptime is reduced before
-    /// downtime.
+    /// Converts the sum to one cell of `ring`. If the durations exceed the ring's period, uptime is reduced
+    /// before downtime.
     pub(crate) fn within(&self, ring: Ring) -> Cell {
         let period = ring.period_ms().unsigned_abs();
         let down = self.down_ms.min(period);

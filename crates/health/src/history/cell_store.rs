@@ -1,5 +1,5 @@
-//! The stored cells of all targets: their locations, their retention, and the roll-up into longer
-//! periods.
+//! The stored cells of all targets: their locations in the file, their retention, and their *roll-up*, which
+//! sums short periods into longer ones.
 //!
 //! Retention counts recorded periods, not elapsed time: a period is dropped only to make room for a
 //! new one. A clock jump of any size therefore uses up one spare period per ring and deletes
@@ -31,7 +31,7 @@ pub(super) struct CellStore {
     pub(super) locations: BTreeMap<u64, Location>,
     free: BTreeSet<Location>,
     groups: u32,
-    /// By ring, period and group: blocks whose parts have changed since their last roll-up.
+    /// The blocks that need a roll-up because a shorter period in them has changed, as (ring, period, group).
     stale: BTreeSet<(Ring, u32, u32)>,
     defect: Option<Defect>,
 }
@@ -71,7 +71,7 @@ impl CellStore {
         };
         for (group, used) in used {
             for location in locations_of(group).filter(|location| !names.contains_key(location)) {
-                // The next target at this location must not inherit cells whose name is lost.
+                // Clear cells whose name is lost, or the next target at this location would inherit them.
                 if used >> location.1 & 1 == 1 {
                     cell_store.clear(location);
                     if cell_store.pager.damaged > 0 {
@@ -138,7 +138,7 @@ impl CellStore {
             .map_or([0; BYTES], |entries| entries[usize::from(location.1)])
     }
 
-    /// Returns whether the entry changed.
+    /// Writes a target's entry in a block, and returns whether the entry changed.
     fn set(&mut self, key: Key, location: Location, entry: [u8; BYTES]) -> bool {
         if self.entry(key, location) == entry {
             return false;
@@ -157,7 +157,7 @@ impl CellStore {
         }
     }
 
-    /// Deletes those of `names` that have no data in the last eight days on which anything was recorded.
+    /// Deletes the targets in `names` that have no data in the last eight days with any recording.
     pub(super) fn forget_idle(&mut self, names: Vec<u64>) {
         let until_today = (Ring::Days, 0, Ring::Days.period_at(self.pager.now));
         let days: BTreeSet<u32> = (0..self.groups)
@@ -186,7 +186,7 @@ impl CellStore {
         }
     }
 
-    /// The periods of a slice for which a group has a block.
+    /// The periods in a range for which a group of targets has a stored block.
     fn stored(&self, group: u32, (ring, from, to): Slice) -> Vec<u32> {
         let keys = self.pager.index.range(Key::Cells(group, ring, from)..);
         let period = |(key, _): (&Key, _)| match *key {
@@ -203,7 +203,7 @@ impl CellStore {
         )
     }
 
-    /// Joins a cell with the stored one and returns whether that changed.
+    /// Merges `cell` into the stored cell, and returns whether the stored cell changed.
     pub(super) fn put(&mut self, location: Location, ring: Ring, period: u32, cell: Cell) -> bool {
         let stored = self.get(location, ring, period);
         let joined = stored.or(cell);
@@ -220,7 +220,7 @@ impl CellStore {
         is_changed
     }
 
-    /// Drops one period if the ring is full. Returns `false` if that would be `period` itself.
+    /// Makes room for `period` if the ring is full. Returns `false` if `period` itself is the one to drop.
     fn evict_if_full(&mut self, group: u32, ring: Ring, period: u32) -> bool {
         if self
             .pager
@@ -239,7 +239,7 @@ impl CellStore {
                 self.pager.remove(Key::Cells(group, ring, *old));
             }
         }
-        // Future periods have their own quota: either they or the current clock may be wrong.
+        // Future periods have a separate quota, because either they or the current clock may be wrong.
         let is_past = |period: &u32| period.saturating_sub(1) <= now;
         let victim = if is_past(&period) && stored.partition_point(is_past) >= capacity {
             stored[0].min(period)
@@ -258,7 +258,7 @@ impl CellStore {
         true
     }
 
-    /// The non-empty cells of a slice. `in_progress` is joined with the stored cell of its period.
+    /// A target's non-empty cells in a range of periods. `in_progress` is merged with its period's cell.
     pub(super) fn cells(
         &mut self,
         location: Location,
@@ -304,7 +304,7 @@ impl CellStore {
         let Some(finer) = ring.finer() else {
             return in_progress.map_or(stored, |(_, cell)| stored.or(cell));
         };
-        // Roll-ups are rounded, and all windows must agree on the last hour.
+        // Recompute the last hour from shorter periods: stored sums are rounded, and all windows must agree.
         let now = self.pager.now;
         let hour_ago = Wall(now.0.saturating_sub(Ring::Hours.period_ms()));
         let is_recent = (ring.period_at(hour_ago)..=ring.period_at(now)).contains(&period);
@@ -315,7 +315,7 @@ impl CellStore {
         let parts = ring.parts(period);
         let parts = self.cells(location, (finer, parts.start, parts.end - 1), in_progress);
         let sum = Sum::of(parts.into_iter().map(|(_, cell)| cell)).within(ring);
-        // The parts are more precise, so they win unless the stored cell has more than rounding adds.
+        // Prefer the sum, which is more precise, unless the stored cell exceeds it by more than rounding.
         match stored.up_ms <= sum.up_ms
             && stored.down_ms <= sum.down_ms.next_multiple_of(ring.unit_ms())
         {
@@ -324,7 +324,7 @@ impl CellStore {
         }
     }
 
-    /// A block to roll up. Periods in progress wait, because they would be rewritten every minute.
+    /// The next block to roll up. Periods in progress are skipped, or they would be rewritten every minute.
     pub(super) fn next_roll_up(&self) -> Option<(Ring, u32, u32)> {
         Ring::ALL.into_iter().find_map(|ring| {
             let ended = (ring, 0, 0)..(ring, ring.period_at(self.pager.now), 0);
@@ -339,7 +339,7 @@ impl CellStore {
         }
     }
 
-    /// Stores a period of a group as the sum of its parts.
+    /// Recomputes one block as the sum of the shorter periods in it, if any of them has changed.
     pub(super) fn roll_up(&mut self, block: (Ring, u32, u32)) {
         let (ring, period, group) = block;
         if !self.stale.contains(&block) {
@@ -355,7 +355,7 @@ impl CellStore {
     }
 }
 
-/// The longer periods that contain this one, shortest first.
+/// The blocks of the longer periods that contain `period`, shortest first.
 fn ancestors(group: u32, ring: Ring, period: u32) -> impl Iterator<Item = (Ring, u32, u32)> {
     let longer = Ring::ALL.into_iter().filter(move |longer| *longer > ring);
     longer.map(move |longer| (longer, longer.period_at(ring.start(period)), group))

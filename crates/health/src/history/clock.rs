@@ -1,14 +1,14 @@
 //! The time by which history is recorded: the local wall clock, unless most nodes disagree with it.
 //!
-//! Each clock is kept as its distance from this node's monotonic time, so a jump of the local clock
-//! is corrected at once.
+//! Each node's wall clock is stored as an offset from this node's monotonic time, so a jump of the local wall
+//! clock can be corrected at once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::{Time, Wall};
 
-/// Clocks that differ by at most this many milliseconds agree.
+/// Clocks that differ by at most this many milliseconds are considered equal.
 pub(super) const TOLERANCE: u64 = 60_000;
 
 #[derive(Debug, Default)]

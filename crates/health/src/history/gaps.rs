@@ -1,10 +1,9 @@
 //! Marks the periods in which a target had no valid result.
 //!
-//! A *gap* begins when an owner's last result expires. A queried window always ends now, so it is
-//! enough to mark a period that the gap ends in. An owner that was stopped, asleep or disconnected
-//! does not know yet whether another node checked the target meanwhile. Its gap is therefore
-//! *pending*: reads report it, but it is stored only after the other replicas have had time to send
-//! what they recorded.
+//! A *gap* begins when a target's last result expires. A queried window always ends now, so it is enough to
+//! mark the period in which the gap ends. An owner that was stopped, asleep or disconnected does not know yet
+//! whether another node checked the target meanwhile. Its gap is therefore *pending*: reads report the gap,
+//! but it is stored only after the other replicas have had time to send what they recorded.
 
 use std::collections::BTreeMap;
 
@@ -13,13 +12,13 @@ use base::{Duration, Slot, Time, Wall};
 use super::cell_store::Location;
 use super::{Cell, History, LastRun, Record, Ring, Terms};
 
-/// The time that peers have to send their history, and this node to take over its targets.
+/// How long a gap stays pending, so that peers can send their history and this node can take its targets.
 const SETTLE: Duration = Duration::from_secs(30);
-/// A node gets an input every second, so it was not running during a longer silence.
+/// A node gets an input every second, so this long without an input means that it was not running.
 const ASLEEP: Duration = Duration::from_secs(5);
-/// How long a node without a last run counts as having been stopped.
+/// The longest downtime that is stored for a node whose file has no [`LastRun`].
 const FIRST_ABSENCE: Duration = Duration::from_hours(1);
-/// How many milliseconds of a takeover neither owner records.
+/// How many milliseconds of a takeover may be recorded by neither the old nor the new owner.
 const TAKEOVER: i64 = 5_000;
 
 #[derive(Debug)]
@@ -28,15 +27,15 @@ struct Gap {
     checked: Wall,
     good_for: Duration,
     until: Wall,
-    /// The observed times of the last cells that this node sent. Peers may send them back.
+    /// The observed times of the cells that this node sent, to recognize them if a peer sends them back.
     sent: Vec<u64>,
 }
 
-/// What peers have recorded of one period, in milliseconds.
+/// How much of one period peers have observed for a target, in milliseconds.
 #[derive(Clone, Copy, Debug)]
 struct Growth {
     period: u32,
-    /// The part that they had from this node, or this node from them.
+    /// The part of `total` that this node already knew of, which therefore cannot cover a gap.
     shared: u64,
     total: u64,
 }
@@ -44,16 +43,16 @@ struct Growth {
 #[derive(Debug)]
 pub(super) struct Gaps {
     pending: BTreeMap<u64, Gap>,
-    /// By target, for the current period and the one before.
+    /// What peers have recorded of each target, for the current period and the one before.
     elsewhere: BTreeMap<u64, [Option<Growth>; 2]>,
-    /// When this node was last stopped or asleep. It is kept until `settled_at`.
+    /// The start and end of the last time that this node was stopped or asleep. Kept until `settled_at`.
     absence: Option<(Wall, Wall)>,
     settled_at: Time,
-    /// When a peer last returned, or this node. Others cannot have covered a gap of this node.
+    /// When this node or a peer last came back. Peers can only have covered a gap that began before then.
     returned_at: Wall,
     /// The period in which this node, with a new file, began to record without any peer.
     began_alone: Option<u32>,
-    /// The file is new, and this node has not yet seen a peer or a result.
+    /// The history file is new, and this node has not yet seen a peer or a check result.
     is_new: bool,
 }
 
@@ -84,7 +83,7 @@ impl Gaps {
     /// takeover, and `good_for` how long a result is valid.
     pub(super) fn estimate_last_check(&self, at: Wall, good_for: Duration) -> Wall {
         let absent_ms = self.absence.map_or(0, |(from, until)| until.0 - from.0);
-        // The last check was up to an interval before a long absence.
+        // After a long absence, assume that the last check was a whole interval before the absence began.
         let interval_ms = if absent_ms > TAKEOVER {
             good_for.as_millis() as i64 / 3
         } else {
@@ -93,9 +92,9 @@ impl Gaps {
         Wall(at.0 - absent_ms.max(0) - interval_ms)
     }
 
-    /// Removes a target's gap if peers have recorded that time, and returns whether it did. Only
-    /// the periods from `first` on are compared: a peer that was recording then has marked its own
-    /// earlier gaps. If another node owns the target, what it has recorded until `now` does not cover the gap.
+    /// Removes a target's gap if peers have recorded that time, and returns whether it did. Only periods from
+    /// `first` on are compared, because a peer that was recording then has marked its own earlier gaps. `now`
+    /// is set if another node owns the target: the peers' records must then reach up to `now`.
     fn close_if_covered(&mut self, name: u64, first: u32, now: Option<Wall>) -> bool {
         let (Some(gap), Some(periods)) = (self.pending.get(&name), self.elsewhere.get(&name))
         else {
@@ -114,7 +113,7 @@ impl Gaps {
         is_covered
     }
 
-    /// Remembers the cells that are sent to a peer.
+    /// Remembers the cells that are sent to a peer, so that they do not cover a gap if they come back.
     pub(super) fn note_sent(&mut self, records: &[Record]) {
         for record in records.iter().filter(|it| it.ring == Ring::Minutes) {
             if let Some(gap) = self.pending.get_mut(&record.name)
@@ -197,10 +196,10 @@ impl History {
         self.gaps.pending.contains_key(&name)
     }
 
-    /// Counts the time that a peer has recorded. Call it before the record is stored.
+    /// Counts the time in a peer's record towards covering a gap. Call this before storing the record.
     pub(super) fn note_recorded_elsewhere(&mut self, location: Location, record: &Record) {
         let (name, period) = (record.name, record.period);
-        // The target was new to this node, so no node has marked the time since its previous owner.
+        // This node started alone, unaware of this earlier history, so the gap after it is not marked yet.
         let began = self.gaps.began_alone;
         if let Some(began) = began.filter(|it| record.ring == Ring::Minutes && period < *it) {
             self.mark_gap(name, began);
@@ -213,7 +212,7 @@ impl History {
         if gap.is_some_and(|gap| gap.sent.contains(&record.cell.seen_ms())) {
             return;
         }
-        // A disconnected owner goes on saving, so the stored cell may have more than peers received.
+        // Compare with what peers received, not with the stored cell: a disconnected owner goes on saving.
         let shared = self.accumulator_of(name).and_then(|it| it.shared(period));
         let shared =
             shared.unwrap_or_else(|| self.cell_store.get(location, record.ring, period).seen_ms());
@@ -236,8 +235,8 @@ impl History {
                 || self.by_name.is_empty())
     }
 
-    /// Makes the next process repeat the search for gaps. Without any last run in the file, it would
-    /// take this process's cells for the end of the absence.
+    /// Stores a [`LastRun`] if the file has none, so that the next process finds the pending gaps again.
+    /// Otherwise it would infer its stop time from this process's cells, and miss the earlier downtime.
     pub(super) fn keep_first_absence(&mut self) {
         if self.last_run.is_none() && !self.gaps.pending.is_empty() {
             let until = Wall(self.wall.0 - FIRST_ABSENCE.as_millis() as i64);
@@ -277,7 +276,7 @@ impl History {
         let is_due =
             |_: &u64, gap: &mut Gap| is_final || is_alone || is_settled || gap.until < long_ago;
         let due = self.gaps.pending.extract_if(.., is_due);
-        // An isolated node takes over every target, but only replicas learn what the others recorded.
+        // An isolated node takes over every target, but only a replica learns whether peers covered a gap.
         let due = due.filter(|(name, _)| is_alone || layout.is_mine(*name));
         for (name, gap) in due.collect::<Vec<_>>() {
             let period = Ring::Minutes.period_at(gap.until).min(self.period);

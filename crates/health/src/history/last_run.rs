@@ -1,8 +1,8 @@
 //! Remembers until when a node was running, so that it knows after a crash how long it was stopped.
 //!
-//! The time is stored as the history of a reserved name, whose up time in a period is the offset of
-//! the last report. It therefore shares a disk page with the cells that are saved anyway, is part
-//! of backups, and is ignored by older releases. No peer is a replica of it.
+//! The time is stored as the history of a reserved target name: its uptime in a period is the time from the
+//! period's start to the last update. The value therefore shares a disk page with the cells that are saved
+//! anyway, is part of backups, and is ignored by older releases. It is not replicated.
 
 use base::Wall;
 
@@ -10,15 +10,15 @@ use super::block::Key;
 use super::cell_store::CellStore;
 use super::{Cell, Ring};
 
-/// The key of the reserved name.
+/// The reserved name hash under which the time is stored.
 pub(super) const NAME: u64 = u64::MAX;
 
 /// The end of the previous process that used a history file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastRun {
-    /// It was running until at least this time.
+    /// The process was running until at least this time.
     pub until: Wall,
-    /// Every target that was up had a recent result then.
+    /// At that time, every target that was up had a recent result.
     pub was_current: bool,
 }
 
@@ -45,8 +45,8 @@ impl LastRun {
     }
 }
 
-/// The latest time at which the previous process can have stopped. The file of an older release
-/// shows only in which period that was, and a new file shows nothing.
+/// The latest time at which the previous process can have stopped. A file from an older release shows only
+/// the five-minute period of the stop, and a new file yields time zero.
 pub(super) fn stopped_at(last_run: Option<LastRun>, cell_store: &CellStore, now: Wall) -> Wall {
     let end = |key: &Key| match *key {
         Key::Cells(_, Ring::Minutes, period) => Some(Ring::Minutes.start(period.saturating_add(1))),

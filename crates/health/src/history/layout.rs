@@ -9,13 +9,13 @@ pub struct Layout {
     pub(super) is_joined: bool,
     /// Some member does not respond, and may be checking targets on its own.
     pub(super) lacks_members: bool,
-    /// Sorted.
+    /// The names of the other live nodes, sorted.
     pub(super) peers: Vec<Arc<str>>,
-    /// Sorted by name, each with indexes into `peers`.
+    /// Each target's name hash with its replicas as indexes into `peers`, sorted by the hash.
     targets: Vec<(u64, [u16; 3])>,
 }
 
-/// How far from its estimated position a name is searched first.
+/// How many entries on each side of a name's estimated position are searched before the whole list.
 const NEAR: usize = 32;
 const NO_NODE: u16 = u16::MAX;
 const ME: u16 = u16::MAX - 1;
@@ -60,8 +60,8 @@ impl Layout {
     }
 
     fn replicas(&self, name: u64) -> [u16; 3] {
-        // Names are evenly distributed hashes, so a name's position can be estimated. A search of
-        // all would miss the processor's cache at most of its steps.
+        // Names are evenly distributed hashes, so a name's position can be estimated. A binary search of the
+        // whole list would miss the CPU cache at most of its steps.
         let (all, len) = (&self.targets, self.targets.len());
         let guess = ((u128::from(name) * len as u128) >> 64) as usize;
         let error = all
@@ -81,7 +81,7 @@ impl Layout {
         self.replicas(name).contains(&ME)
     }
 
-    /// The other replicas of the target.
+    /// The peers that are replicas of the target.
     pub(super) fn peers_of(&self, name: u64) -> impl Iterator<Item = &Arc<str>> {
         self.replicas(name)
             .into_iter()

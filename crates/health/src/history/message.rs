@@ -1,7 +1,7 @@
 //! History messages between nodes.
 //!
-//! A message is one field, optionally followed by an [`Extension`]. Older releases read only the first
-//! field, so they respond to an offer as to an empty read. Unknown kinds are skipped.
+//! A message is one field, optionally followed by an [`Extension`]. Older releases ignore the extension, so
+//! they treat an offer (a list of checksums to compare) as a read of no targets. Unknown kinds are skipped.
 
 use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
@@ -10,12 +10,12 @@ use super::cell::{BYTES, Cell};
 use super::clock::TOLERANCE;
 use super::ring::Ring;
 
-/// One period of one target.
+/// The history of one target in one period, as it is sent to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record {
     /// The hash of the target's name.
     pub name: u64,
-    /// The ring of the period.
+    /// The resolution, which determines the period's length.
     pub ring: Ring,
     /// The period's number.
     pub period: u32,
@@ -38,7 +38,7 @@ impl Record {
     }
 }
 
-/// Periods of one ring, both ends included.
+/// A range of periods in one ring: the first and the last period, inclusive.
 pub type Slice = (Ring, u32, u32);
 
 /// A history message between nodes.
@@ -46,9 +46,9 @@ pub type Slice = (Ring, u32, u32);
 pub enum Message {
     /// Cells to store.
     Cells(Vec<Record>),
-    /// Requests all history of these names from the given hour on. Used only with older releases.
+    /// Requests all history of these targets from the given hour on. Used only with older releases.
     Pull(Vec<(u64, u32)>),
-    /// A numbered read of these names. With an extension it is an offer.
+    /// A numbered request to read these periods of these targets. With an extension, it offers checksums.
     Request(u64, Vec<Slice>, Vec<u64>),
     /// The response to the request with this number.
     Response(u64, Vec<Record>),
@@ -57,23 +57,23 @@ pub enum Message {
 /// The sender's state, and the parts of replication that older releases lack.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Extension {
-    /// The number of a request.
+    /// The request number, which the response repeats.
     pub(super) number: u64,
     pub(super) session: u64,
-    /// The sender's wall clock, and its correction in milliseconds.
+    /// The sender's wall clock. `offset` is the correction that the sender adds to it, in milliseconds.
     pub(super) wall: Wall,
     pub(super) offset: i64,
-    /// The sender has sent all its history of the receiver's targets, which have this checksum.
+    /// Set once the sender has sent all its history of the receiver's targets: a checksum of their names.
     pub(super) copied: Option<u64>,
-    /// The span in which the sender has lost data.
+    /// The time span in which the sender has lost data.
     pub(super) gap: Option<(Wall, Wall)>,
-    /// The sender has been a replica and has lost nothing, so its copy replaces lost data.
+    /// The sender has a synchronized copy and has lost nothing, so it can replace the receiver's lost data.
     pub(super) can_repair: bool,
-    /// In an offer: names with a digest for each ring.
+    /// In an offer: each target's name hash, with a checksum of its cells in each ring.
     pub(super) digests: Vec<(u64, [u64; 4])>,
-    /// In the response to an offer: the rings that differ.
+    /// In the response to an offer: the targets and rings whose checksums differ.
     pub(super) wanted: Vec<(u64, Ring)>,
-    /// In the response to a read: names of which the sender lacks data.
+    /// In the response to a read: the targets for which the sender's copy is incomplete.
     pub(super) incomplete: Vec<u64>,
 }
 
@@ -152,13 +152,13 @@ impl Extension {
 }
 
 const EXTENSION: u64 = 5;
-/// Later clocks, beyond the year 10,000, could overflow calculations.
+/// The limit on a peer's clock reading, past the year 10,000. Larger values could overflow calculations.
 const WALL_MAX: i64 = 1 << 48;
-/// Records per message. They take at most 28 bytes each, and a message may have 1 MiB.
+/// The most records in one message. They take at most 28 bytes each, and a message may have 1 MiB.
 pub(super) const RECORDS_MAX: usize = 20_000;
-/// The maximum number of names in one message.
+/// The most targets in one message.
 pub(super) const NAMES_MAX: usize = 1_000;
-/// The maximum number of slices in one query, which is more than there are rings.
+/// The most ranges of periods in one query. A query needs at most one for each of the four rings.
 const SLICES_MAX: usize = 8;
 
 impl Message {
@@ -203,14 +203,14 @@ impl Message {
         w.finish()
     }
 
-    /// Whether these bytes are a peer's read, which has a lower priority than replication.
+    /// Whether these bytes are a query from a peer, which has a lower priority than replication.
     #[must_use]
     pub fn is_read(bytes: &[u8]) -> bool {
         let mut r = Reader::new(bytes);
         matches!(r.field(), Ok(Some((3, _)))) && r.is_empty()
     }
 
-    /// Returns `None` for a newer kind of message.
+    /// Decodes a message. Returns `None` for a kind of message that only newer releases know.
     pub(super) fn decode(bytes: &[u8]) -> Result<Option<(Self, Option<Extension>)>, DecodeError> {
         let mut fields = Reader::new(bytes);
         let Some((tag, mut r)) = fields.field()? else {
@@ -250,7 +250,7 @@ impl Message {
             Self::Pull(_) | Self::Request(..) => &mut [],
         };
         let Some((EXTENSION, r)) = fields.field()? else {
-            // Older releases do not record where maintenance excluded an outage.
+            // Older releases do not flag outages that maintenance excluded, so any cell may have one.
             records
                 .iter_mut()
                 .for_each(|record| record.cell.has_exclusion = true);
@@ -261,7 +261,7 @@ impl Message {
     }
 }
 
-/// Consecutive records with the same name and ring share one header.
+/// Encodes records. Consecutive records with the same name and ring share one header.
 fn put_records(w: &mut Writer, records: &[Record]) {
     for same in records.chunk_by(|a, b| (a.name, a.ring) == (b.name, b.ring)) {
         w.raw(&same[0].name.to_le_bytes());

@@ -27,7 +27,7 @@ pub enum Format {
 }
 
 impl Format {
-    /// Decides by the content first, because the header may be damaged.
+    /// Detects the format of a file. The blocks are examined before the header, which may be damaged.
     pub fn of(pages: &mut dyn Pages) -> Result<Self, Broken> {
         let mut start = vec![0; pages.size().clamp(8_192, 1 << 20) as usize];
         pages.read(0, &mut start)?;
@@ -56,14 +56,14 @@ impl History {
     /// Adds the content of a format 1 file. Importing a file twice changes nothing.
     ///
     /// # Errors
-    /// If part of it could not be read or kept. The old file is still needed then.
+    /// If part of the file could not be read or stored. The old file must then be kept.
     pub fn import(&mut self, old: &mut dyn Pages) -> Result<(), Broken> {
         let mut header = [0; 20];
         old.read(0, &mut header)?;
         let hour = u32::from_le_bytes([header[16], header[17], header[18], header[19]]);
         self.cell_store.pager.damaged += u64::from(!header.starts_with(MAGIC_1));
         let hour = Some(hour).filter(|hour| *hour > 0 && header.starts_with(MAGIC_1));
-        // The header was updated a few minutes into each hour.
+        // Format 1 updated its header once an hour, so the last write was by the end of that hour.
         let written = hour.map_or(self.wall, |hour| Ring::Hours.start(hour.saturating_add(1)));
         let mut bytes = vec![0; GROUP_BYTES];
         for at in (offset(0)..old.size()).step_by(GROUP_BYTES) {
@@ -98,7 +98,7 @@ impl History {
             Wall(written.0 - Ring::Hours.period_ms())
         };
         for ring in Ring::ALL {
-            // Either clock may be wrong. Tags of minutes repeat after three weeks, too soon to try both.
+            // Try both clocks, as either may be wrong, except for minutes: their tags repeat every 3 weeks.
             let clocks = [Some(written), (ring != Ring::Minutes).then_some(self.wall)];
             for last in clocks.into_iter().flatten().map(|at| ring.period_at(at)) {
                 let mut has_begun = false;
@@ -106,7 +106,7 @@ impl History {
                     let mut cell =
                         Cell::decode(ring, period, slots[(period % ring.count()) as usize]);
                     has_begun |= !cell.is_empty();
-                    // Format 1 does not record where maintenance excluded an outage.
+                    // Format 1 does not flag outages that maintenance excluded, so assume there was one.
                     cell.has_exclusion =
                         has_begun && (!cell.is_empty() || ring.start(period) <= stopped);
                     self.cell_store.put(location, ring, period, cell);

@@ -10,10 +10,10 @@ use super::{Slice, TargetHistory};
 use crate::outcome::Reason;
 use crate::status::{State, Transition};
 
-/// How many milliseconds of an outage may be unrecorded, as during a restart, before it is partial.
+/// How many milliseconds of an outage may be missing, as after a restart, before history is marked partial.
 const SLACK: i64 = 5_000;
 
-/// Marks outages that `history` holds only in part, and adds those that it lacks entirely.
+/// Compares `history` with `transitions`: marks incomplete outages as partial, and adds missing outages.
 pub fn reconcile(history: &mut TargetHistory, slice: Slice, transitions: &[Transition], now: Wall) {
     let (ring, first, last) = slice;
     for (index, begin) in transitions.iter().enumerate() {
@@ -21,7 +21,7 @@ pub fn reconcile(history: &mut TargetHistory, slice: Slice, transitions: &[Trans
             continue;
         }
         let end = transitions.get(index + 1).map_or(now, |next| next.at);
-        // An end in the future was written under a wrong clock and does not give the length.
+        // An end in the future comes from a wrong clock, so the outage's length is unknown.
         let end = if end.0 > now.0.saturating_add_unsigned(TOLERANCE) {
             begin.at
         } else {
@@ -54,7 +54,7 @@ pub fn reconcile(history: &mut TargetHistory, slice: Slice, transitions: &[Trans
     }
 }
 
-/// Marks every window that ends with one of these slices as incomplete.
+/// Marks the last period of each range as partial, and with it every window that ends there.
 pub fn mark_partial(history: &mut TargetHistory, slices: &[Slice]) {
     for (ring, _, last) in slices {
         history.entry((*ring, *last)).or_default().is_partial = true;

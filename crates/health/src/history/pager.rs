@@ -25,9 +25,9 @@ pub trait Pages: std::fmt::Debug + Send {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Broken;
 
-/// Unchanged blocks kept in memory: a year of 900 targets.
+/// The most unchanged blocks that are cached, which is enough for a year of 900 targets.
 const CACHED_MAX: usize = 4_096;
-/// Changed blocks kept in memory while writes fail: 32 MiB.
+/// The most changed blocks that are kept in memory while writes fail (32 MiB).
 const DIRTY_MAX: usize = 32_768;
 /// Blocks that one call of [`Pager::verify`] or [`Pager::export`] reads.
 const BATCH: usize = 512;
@@ -113,7 +113,7 @@ impl Pager {
         self.header_on_disk = self.read_header();
         let Some(header) = self.header_on_disk else {
             self.header.blocks = self.end;
-            // The header holds no history, but a file without blocks was truncated.
+            // The header holds no history, so its loss leaves a gap only if all blocks are gone too.
             return self.damage((self.end > 0).then_some(Key::Free));
         };
         self.header = header;
@@ -147,7 +147,7 @@ impl Pager {
         }
     }
 
-    /// Records that a block is lost. Without its key, it may have held any period.
+    /// Adds a lost block's period to the time span of lost data. Without a key, all past time is added.
     pub(super) fn lose(&mut self, key: Option<Key>) {
         match key {
             Some(Key::Cells(_, ring, period)) => {
@@ -208,7 +208,7 @@ impl Pager {
         self.cached.insert(key, entries);
     }
 
-    /// A block to change, created if necessary; `None` if both disk and memory are full.
+    /// Returns a block for modification, creating it if necessary; `None` if both disk and memory are full.
     pub(super) fn edit(&mut self, key: Key) -> Option<&mut Entries> {
         if !self.dirty.contains_key(&key) {
             if self.dirty.len() >= CACHED_MAX && !self.is_failing() {
@@ -231,7 +231,7 @@ impl Pager {
 
     fn allocate(&mut self, key: Key) {
         let reused = match key {
-            // The two copies of the names must not share a page of the disk.
+            // Keep the two copies of the names on different disk pages, so one bad page cannot lose both.
             Key::Names(group, copy) if self.index.contains_key(&Key::Names(group, copy ^ 1)) => {
                 (self.end..self.end + 8).for_each(|position| self.release(position));
                 self.end += 8;
@@ -298,7 +298,7 @@ impl Pager {
         is_written
     }
 
-    /// Checks the header and the next blocks on disk, so that damage is found while peers have copies.
+    /// Verifies the header and the next batch of blocks, so that damage is found while peers have copies.
     pub(super) fn verify(&mut self) {
         if self.header_on_disk.is_some() && self.read_header() != self.header_on_disk {
             self.damaged += 1;
@@ -338,7 +338,7 @@ impl Pager {
             if let Key::Names(group, _) | Key::Cells(group, ..) = key {
                 export.groups = export.groups.max(group.saturating_add(1));
             }
-            // Opening the copy adds the second copy of the names, at a safe distance.
+            // Skip the second copy of the names. Opening the export recreates it on another disk page.
             if let Some(entries) = self.get(key).filter(|_| !matches!(key, Key::Names(_, 1))) {
                 bytes.extend(block::encode(key, entries));
                 export.blocks += 1;
@@ -364,11 +364,11 @@ impl Export {
         groups: 0,
     };
 
-    /// How many targets fill the blocks of one call of [`Self::append`].
+    /// How many targets share a block, and therefore the best number to pass to [`Self::append`].
     pub const TARGETS: usize = GROUP;
 
-    /// A piece that adds targets to a finished copy, with its offset. It supersedes what the copy
-    /// holds under the same names.
+    /// Encodes more targets for a finished export, and returns the file offset and the bytes. They replace
+    /// any history that the export holds for the same names.
     pub fn append(
         &mut self,
         targets: impl Iterator<Item = (u64, TargetHistory)>,

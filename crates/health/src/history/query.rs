@@ -1,4 +1,4 @@
-//! Reads: joins the local history of some targets with that of their other replicas.
+//! Queries: merges the local history of some targets with the copies on their other replicas.
 //!
 //! A result is partial if a replica does not respond, if no replica has a complete copy, or if the
 //! clocks disagree.
@@ -20,16 +20,16 @@ pub type TargetHistory = BTreeMap<(Ring, u32), Cell>;
 /// A request for the history of some targets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Question {
-    /// Returned with the result.
+    /// Identifies the request, and is returned with the result.
     pub number: u64,
-    /// The hashes of their names, each with the peers to query; see [`Question::targets_max`].
+    /// The targets' name hashes, each with the peers to query. At most [`Question::targets_max`] entries.
     pub targets: Vec<(u64, Vec<Arc<str>>)>,
     /// The periods to read.
     pub slices: Vec<Slice>,
 }
 
 impl Question {
-    /// The most targets for which these slices fit one message.
+    /// The most targets whose history for these periods fits in one message.
     #[must_use]
     pub fn targets_max(slices: &[Slice]) -> usize {
         let periods =
@@ -81,7 +81,7 @@ impl History {
         slices.iter().flat_map(of).collect()
     }
 
-    /// Like [`Self::read_local`], but a pending gap marks the last period of each slice.
+    /// Like [`Self::read_local`], but marks the result as partial if the target has a pending gap.
     fn read(&mut self, name: u64, slices: &[Slice]) -> Vec<Record> {
         let records = self.read_local(name, slices);
         if !self.has_pending_gap(name) {
@@ -216,7 +216,7 @@ impl History {
     fn finish_query(&mut self, pending: PendingQuery) {
         let (query, mut histories, silent) = (pending.query, pending.histories, pending.silent);
         for (at, (_, replicas)) in query.targets.iter().enumerate() {
-            // With an offset, the reader has chosen its window by a wrong clock.
+            // A clock offset means that the local clock, by which the caller chose the window, is wrong.
             if !pending.complete[at]
                 || self.clock.offset != 0
                 || replicas.iter().any(|peer| silent.contains(peer))

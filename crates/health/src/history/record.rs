@@ -9,15 +9,15 @@ use super::accumulator::{Accumulator, Seen, Terms, is_set_back};
 use super::{Defect, History, Ring};
 use crate::status::State;
 
-/// An event of a target on this node.
+/// An event of a target on this node that the history must record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Note {
-    /// The slot now holds this target.
+    /// The slot now holds the target with these settings.
     Terms(Slot, Terms),
     /// This node has checked a target that it owns.
     Seen(Slot, Seen),
-    /// This node has become the owner. If the previous owner was still recording, this state holds
-    /// until the first check here, at most for this long.
+    /// This node has become the owner at this time. If the previous owner was still recording, the target
+    /// counts as being in this state until its first check here, at most for this duration.
     Trusted(Slot, Wall, State, Duration),
     /// This node has become the owner of a target that has been checked before.
     Resumed {
@@ -27,18 +27,18 @@ pub enum Note {
         at: Wall,
         /// The time of the target's last transition.
         since: Wall,
-        /// See [`Seen::is_excused`].
+        /// No result is expected; see [`Seen::is_excused`].
         is_excused: bool,
     },
     /// The previous owners of the target have had no valid result for some time.
     Unchecked(Slot),
-    /// The target with this name's hash changed its state.
+    /// The target with this name hash changed its state.
     StateChanged(u64, Wall, State),
     /// This node no longer owns the target.
     Left(Slot),
     /// The slot is unused.
     Gone(Slot),
-    /// Earlier notes were dropped.
+    /// Earlier notes were dropped, so check results are missing.
     Dropped,
 }
 
@@ -94,7 +94,7 @@ impl History {
                 self.trust(slot);
             }
             Note::StateChanged(name, at, to) => {
-                // The transition may be old, or dated by another node's clock.
+                // Clamp the time to this period: it may be old, or come from another node's clock.
                 let at = self
                     .corrected_time(at)
                     .max(Ring::Minutes.start(self.period))
@@ -129,8 +129,8 @@ impl History {
         }
     }
 
-    /// Corrects a note's timestamp. Right after a clock jump it may predate the jump, so the
-    /// current time is used instead.
+    /// Applies the clock correction to a note's timestamp. Right after a clock jump, the timestamp may
+    /// predate the jump, so the current time is used instead.
     fn corrected_time(&self, local: Wall) -> Wall {
         match self
             .jumped_at
@@ -192,7 +192,7 @@ impl History {
         self.by_name.insert(terms.name, slot);
     }
 
-    /// Starts counting an inherited state once a recent cell shows that it is not stale.
+    /// Starts counting the state inherited from the previous owner, if that owner recorded recently.
     pub(super) fn trust(&mut self, slot: Slot) {
         let name = self
             .at(slot)
@@ -240,8 +240,8 @@ impl History {
         self.save_all(at, |_, _| true);
     }
 
-    /// Like [`Self::checkpoint`], but skips the targets whose history peers are about to send. The
-    /// longer of two copies wins, so a save could hide that a peer covered the gap.
+    /// Like [`Self::checkpoint`], but skips targets with a gap that a peer may have covered. A merge keeps
+    /// the copy with more observed time, so saving now could hide the peer's record.
     pub(super) fn checkpoint_unless_waiting(&mut self, at: Wall) {
         self.save_all(at, |this, name| !this.awaits_cover(name));
     }

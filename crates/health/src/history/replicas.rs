@@ -1,7 +1,7 @@
 //! Chooses the nodes that keep a target's history.
 //!
-//! They are its owner and standbys. A target with `from` also has a replica outside its zones, so
-//! that its history survives the loss of a site and stays readable while the site is disconnected.
+//! These replicas are the target's owner and standbys. A target with `from` also has a replica outside its
+//! zones, so that its history survives the loss of a site and stays readable while the site is disconnected.
 
 use std::sync::Arc;
 
@@ -15,14 +15,14 @@ use crate::{Locations, Row, View};
 #[derive(Debug)]
 pub struct Replicas<'a> {
     view: &'a View,
-    /// The live members that can decode a target with `from`.
+    /// The live members whose release supports targets that are restricted to zones (`from`).
     members: Vec<Member>,
-    /// Enough nodes are dead to have held all copies of a target.
+    /// So many nodes are dead that all copies of some target's history may be lost.
     may_be_lost: bool,
 }
 
 impl<'a> Replicas<'a> {
-    /// O(n) in members.
+    /// Collects the live members of `view`, in time linear in the number of members.
     #[must_use]
     pub fn new(view: &'a View) -> Self {
         let all_members = view
@@ -95,8 +95,8 @@ impl<'a> Replicas<'a> {
         layout
     }
 
-    /// Marks the data that is missing from the history that node `me` has read, and checks it
-    /// against the outages in the target's status. `silent` are the nodes that did not respond.
+    /// Marks the history that node `me` has read as partial if data may be missing, and compares it with the
+    /// outages in the target's status. `silent` lists the nodes that did not respond.
     pub fn complete(
         &self,
         (row, history): (&Row, &mut TargetHistory),
@@ -113,7 +113,7 @@ impl<'a> Replicas<'a> {
         if self.may_be_lost || is_unreachable || queried.any(|node| silent.contains(node)) {
             mark_partial(history, slices);
         }
-        // Without any history, the outages alone would read as 0 %.
+        // Add outages only if the history could be read. On their own, they would show as 0 % uptime.
         if let Some(now) = now.filter(|_| !is_unreachable && !silent.contains(me)) {
             let status = row.status();
             for slice in slices {

@@ -1,10 +1,10 @@
 //! Keeps the history of each target on its owner and standbys.
 //!
-//! Each node that holds history pushes it. When a target's replicas change or one of them restarts,
-//! each holder offers a digest per ring, and sends the rings that the replica requests. New cells
-//! are sent without an offer. One request per peer is in flight and is repeated until it is
-//! acknowledged, which also paces a large copy. Each response reports how much its sender has left
-//! to copy, so a new replica knows when it is complete.
+//! Each node that holds history pushes it. When a target's replicas change or one of them restarts, each
+//! holder sends an *offer* with a checksum per ring, and then the rings that the replica requests. New cells
+//! are sent without an offer. One request per peer is in flight and is repeated until it is acknowledged,
+//! which also paces a large copy. Each response reports whether its sender has more to send, so a new replica
+//! knows when its copy is complete.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,50 +19,50 @@ use super::{Defect, History, Layout, Message, Output, Record, Ring, Slice};
 /// The first and the longest wait before a request is repeated.
 const RETRY: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(10);
-/// How often an incomplete replica polls its peers.
+/// How often a replica with an incomplete copy asks its peers whether they have more to send.
 const POLL: Duration = Duration::from_millis(150);
-/// Readiness stops waiting for a copy that makes no progress for this long.
+/// A starting node reports that it is ready once the copy of its history has stalled for this long.
 pub const STALLED: Duration = Duration::from_secs(10);
-/// Readiness never waits longer for a copy.
+/// A starting node reports that it is ready after this time, even if its history is still being copied.
 const READY_WITHIN: Duration = Duration::from_mins(5);
-/// The request number of cells that expect no response.
+/// The request number for cells that are sent to an older release, which does not acknowledge them.
 const UNNUMBERED: u64 = 0;
 
 #[derive(Debug, Default)]
 pub(super) struct Replication {
     pub(super) layout: Layout,
     links: BTreeMap<Arc<str>, Link>,
-    /// Changes when this node may have lost data, which makes peers offer everything again.
+    /// An ID that changes when this node may have lost data. Peers then offer all their history again.
     pub(super) session: u64,
     /// A checksum of the targets of which this node is a replica.
     share: u64,
-    /// Those of them that peers may not have copied here yet.
+    /// The targets of which this node is a replica, but whose history may not have arrived from peers yet.
     pub(super) incoming: BTreeSet<u64>,
     joined_at: Option<Time>,
     progress_at: Time,
     pub(super) is_ready: bool,
 }
 
-/// The exchange with one peer.
+/// The state of replication with one peer.
 #[derive(Debug, Default)]
 struct Link {
-    /// `Some(None)` for a release that has no sessions, offers or acknowledgements.
+    /// The peer's session ID; `Some(None)` if its release has no sessions, offers or acknowledgements.
     session: Option<Option<u64>>,
     /// A checksum of the targets of which the peer is a replica.
     share: u64,
-    /// Targets to offer, in file order so that neighbours share their blocks.
+    /// The targets to offer to the peer, in file order so that each block is read only once.
     offers: BTreeSet<(Location, u64)>,
     wanted: Vec<(u64, Ring)>,
-    /// Targets with new cells, and the earliest of those periods.
+    /// The targets with new cells to send, each with the earliest period that has changed.
     recent: BTreeMap<(Location, u64), u32>,
     request: Option<Request>,
     has_just_offered: bool,
-    /// The peer has confirmed that it has nothing left to copy here.
+    /// The peer has confirmed that it has no more history to send to this node.
     is_settled: bool,
     gap: Option<(Wall, Wall)>,
     can_repair: bool,
     poll_at: Time,
-    /// The next name to request from an older release, which does not push.
+    /// The next name hash to request if the peer runs an older release, which does not push its history.
     pull_from: u64,
 }
 
@@ -72,7 +72,7 @@ struct Request {
     bytes: Vec<u8>,
     offered: Vec<u64>,
     is_poll: bool,
-    /// It carries older history, not only new cells.
+    /// The request is part of a copy of older history, rather than just new cells.
     is_copy: bool,
     sent_at: Time,
     retry_at: Time,
@@ -156,7 +156,7 @@ impl History {
             self.gaps.unsettle(self.now);
         }
         if this.layout.peers.len() > old.peers.len() {
-            // A peer that returns needs the period in progress to evaluate its gaps.
+            // Save now: a returning peer needs the period in progress to see whether its gaps were covered.
             self.checkpoint_at = self.now;
             self.gaps.peer_returned(self.wall);
         }
@@ -167,8 +167,8 @@ impl History {
             this.links.entry(Arc::clone(peer)).or_default().share = 0;
         }
         let mut has_gained = this.layout.is_joined && !old.is_joined;
-        // A starting node takes the targets of its own config before it has met the peers that hold
-        // their history.
+        // A starting node takes the targets in its config before it has met the peers that hold their
+        // history, so all its targets count as incoming when it first meets them.
         let was_apart = old.peers.is_empty() || this.joined_at.is_none();
         this.share = 0;
         this.incoming.retain(|name| this.layout.is_mine(*name));
@@ -195,7 +195,7 @@ impl History {
         }
     }
 
-    /// Whether this node has received all that its peers hold of the target.
+    /// Whether this node has received all of the target's history from its peers.
     pub(super) fn has_copy(&self, name: u64) -> bool {
         let this = &self.replication;
         this.links.is_empty() || this.layout.is_mine(name) && !this.incoming.contains(&name)
@@ -207,7 +207,7 @@ impl History {
         self.offer_all(None);
     }
 
-    /// Restarts the exchange with one peer or with all.
+    /// Restarts replication with the peer `only`, or with all peers, by offering all history again.
     pub(super) fn offer_all(&mut self, only: Option<&Arc<str>>) {
         for (peer, link) in &mut self.replication.links {
             if only.is_none_or(|only| only == peer) {
@@ -227,7 +227,7 @@ impl History {
         self.replication.for_replicas(name, |_, link| {
             let first = link.recent.entry((location, name)).or_insert(period);
             *first = period.min(*first);
-            // The peer has been unreachable for so long that only the longer periods are left.
+            // The oldest unsent cells have left the five-minute ring, so compare all rings instead.
             if period - *first >= Ring::Minutes.count() {
                 link.offers.insert((location, name));
             }
@@ -270,7 +270,7 @@ impl History {
                 if this.links.values().any(|link| link.can_repair) {
                     pager.header.gap = None;
                 } else if !pager.header.is_replica {
-                    // A first copy lacks whatever its sources lack.
+                    // A new replica lacks the data that its peers have lost, so it inherits their gaps.
                     for (from, until) in this.links.values().filter_map(|link| link.gap) {
                         pager.widen_gap(from, until);
                     }
@@ -314,7 +314,7 @@ impl History {
             }
             message = Message::Request(number, windows.to_vec(), Vec::new());
         } else if link.session == Some(None) {
-            // An older release does not acknowledge cells, so the empty read paces them.
+            // An older release acknowledges no cells, so an empty read request after them sets the pace.
             let cells = Message::Response(UNNUMBERED, self.next_records(link));
             self.outputs
                 .push_back(Output::Send(Arc::clone(peer), cells.encode()));
@@ -343,7 +343,7 @@ impl History {
         while records.len() < RECORDS_MAX
             && let Some((name, ring)) = link.wanted.pop()
         {
-            // The whole ring, because either node's clock may be wrong about which periods matter.
+            // Send the whole ring: if either node's clock is wrong, a window would miss periods.
             records.extend(self.stored(name, (ring, 0, u32::MAX)));
         }
         self.gaps.note_sent(&records);
@@ -358,7 +358,7 @@ impl History {
         Record::all(name, slice.0, cells.unwrap_or_default())
     }
 
-    /// Covers flags and durations. Response times may differ slightly between roll-ups.
+    /// A checksum of a target's flags and durations. It omits response times, as their sums may differ.
     fn digest(&mut self, name: u64, slice: Slice) -> u64 {
         let mut bytes = Vec::new();
         for record in self.stored(name, slice) {
@@ -454,8 +454,7 @@ impl History {
                     self.cell_store
                         .put(location, record.ring, record.period, record.cell);
             }
-            // The sender mistakes this node for a replica, so the real ones may not get these
-            // cells.
+            // The sender mistook this node for a replica, so pass the cells on to the real replicas.
             if is_changed && !self.replication.layout.is_mine(name) {
                 self.replication.offer(location, name, None);
             }
@@ -498,7 +497,7 @@ impl History {
                 .extend(response.wanted.into_iter().take(4 * GROUP).rev());
             link.is_settled |= response.copied == Some(this.share);
             (link.gap, link.can_repair) = (response.gap, response.can_repair);
-            // A late response carries an outdated clock reading.
+            // Use the peer's clock reading only if the response was prompt, or it would be outdated.
             if now.since(request.sent_at) < RETRY_MAX
                 && !Defect::TrustsLocalClock.is_in(self.defect)
             {

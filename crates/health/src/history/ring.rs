@@ -2,7 +2,7 @@
 
 use base::{Duration, Wall};
 
-/// Periods of one length. All are aligned to the Unix epoch, so that all nodes agree on them.
+/// A resolution of the history. Its periods are aligned to the Unix epoch, so that all nodes agree on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Ring {
     /// Five-minute periods, kept for two hours.
@@ -85,7 +85,7 @@ impl Ring {
         Wall(i64::from(period) * self.period_ms())
     }
 
-    /// The finest ring that covers the last `over`, and its first period in that window.
+    /// The finest ring that covers the window of length `over` that ends now, and the window's first period.
     #[must_use]
     pub fn for_the_last(over: Duration, now: Wall) -> (Self, u32) {
         let millis = i64::try_from(over.as_millis()).unwrap_or(i64::MAX);
@@ -121,14 +121,14 @@ mod tests {
             assert_eq!(found, ring, "{secs} s");
             let span = (now.0 - ring.start(from).0) / 1_000;
             let most = i64::try_from(secs).unwrap() + ring.period_ms() / 1_000;
-            // A year reaches into a 54th week, so less than a week of it is omitted.
+            // A year may span 54 weekly periods, of which 53 are kept, so up to a week is omitted.
             let least = i64::try_from(secs).unwrap() - 7 * 86_400 * i64::from(ring == Ring::Weeks);
             assert!((least..=most).contains(&span), "{secs} s: {span}");
         }
     }
 
     #[test]
-    fn a_period_is_as_long_as_its_parts() {
+    fn each_period_is_exactly_covered_by_periods_of_the_next_finer_ring() {
         for ring in Ring::ALL {
             let Some(finer) = ring.finer() else { continue };
             let parts = ring.parts(77);

@@ -6,7 +6,7 @@ pub struct Step(pub(crate) u8);
 
 /// The lower end of the scale.
 const FIRST_MICROS: u64 = 50;
-/// The twelve steps of one doubling, in 65,536ths.
+/// The lower bounds of the twelve steps in one doubling: 2^(n/12), scaled by 65,536.
 const STEP_BOUNDS: [u64; 12] = [
     65_536, 69_433, 73_562, 77_936, 82_570, 87_480, 92_682, 98_193, 104_032, 110_218, 116_772,
     123_715,
@@ -16,7 +16,7 @@ impl Step {
     /// Nothing was measured.
     pub(crate) const NONE: Self = Self(0);
 
-    /// The step of a time in microseconds.
+    /// The step that contains this response time in microseconds.
     #[must_use]
     pub fn of(micros: u32) -> Self {
         let ratio = (u64::from(micros).max(FIRST_MICROS) << 16) / FIRST_MICROS;

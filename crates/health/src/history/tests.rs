@@ -63,7 +63,7 @@ impl Pages for File {
     }
 }
 
-/// A node whose targets are named by the numbers of their slots.
+/// A test node with its history file. Each target's name hash equals its slot number.
 struct Keeper {
     history: History,
     file: File,
@@ -86,7 +86,7 @@ impl Keeper {
         Self::open(File::default(), Wall(BEGIN))
     }
 
-    /// Every ring of target 0 is full, with a second of downtime in each period that has ended.
+    /// A node on which every ring of target 0 is full, with a second of downtime in each past period.
     fn after_a_year() -> Self {
         let mut node = Self::new();
         let location = node.history.cell_store.location(0).unwrap();
@@ -102,7 +102,7 @@ impl Keeper {
         node
     }
 
-    /// The same file after `kill -9`, with the clock moved by `by` milliseconds.
+    /// A new node that opens the same file as after `kill -9`, with the clock moved by `by` milliseconds.
     fn restarted(&self, by: i64) -> Self {
         Self::open(self.file.clone(), Wall(self.wall.0 + by))
     }
@@ -139,7 +139,7 @@ impl Keeper {
         self.advance(seconds * 1_000);
     }
 
-    /// Reports that the node runs, and checks target 0 (valid for 10 s), once a second.
+    /// Once a second, checks target 0 and reports that the node is running.
     fn run_checks(&mut self, seconds: u64, seen: Seen) {
         for _ in 0..seconds {
             let seen = Seen {
@@ -152,7 +152,7 @@ impl Keeper {
         }
     }
 
-    /// Takes over target 0 as one of `nodes`, which is up since `BEGIN`.
+    /// Joins `nodes` and takes over target 0, which has been up since `BEGIN`. Its results last 10 s.
     fn take_over(mut self, me: &str, nodes: &[&str]) -> Self {
         self.set_layout(me, nodes, 0..1);
         let terms = Terms {
@@ -200,7 +200,7 @@ impl Keeper {
         histories.remove(0)
     }
 
-    /// Seconds up and down, and whether that is partial.
+    /// A target's uptime and downtime in seconds, and whether the history is partial.
     fn sum(&mut self, name: u64, ring: Ring) -> (u64, u64, bool) {
         let sum = Sum::of(self.read_history(name, &[ring]).into_values());
         (sum.up_ms / 1_000, sum.down_ms / 1_000, sum.is_partial)
@@ -260,7 +260,7 @@ fn exchange(a: &mut Keeper, b: &mut Keeper, targets: u64) -> usize {
 }
 
 #[test]
-fn an_outage_survives_a_kill_from_its_first_moment_in_every_ring() {
+fn an_outage_is_saved_as_soon_as_it_begins_and_survives_a_crash() {
     let mut node = Keeper::new();
     node.check(0..1, State::Up, 20);
     node.check(0..1, State::Down, 0);
@@ -278,7 +278,7 @@ fn an_outage_survives_a_kill_from_its_first_moment_in_every_ring() {
 }
 
 #[test]
-fn a_wrong_clock_deletes_nothing_from_full_rings_and_recording_resumes() {
+fn a_wrong_clock_deletes_no_history_and_recording_resumes_once_it_is_corrected() {
     for days in [1, 93, 371, 3_650, -1, -93, -371, -20_000] {
         for is_restart in [false, true] {
             let mut node = Keeper::after_a_year();
@@ -349,7 +349,7 @@ fn damage_anywhere_is_reported_and_loses_only_the_damaged_blocks() {
         let mut damaged = Keeper::open(file, node.wall);
         damaged.handle(Input::Tick);
         assert!(damaged.history.totals().damaged > 0, "{range:?}");
-        // The file is consistent again, and still records the loss.
+        // After another restart the file has no damaged blocks, but still records the loss.
         let mut again = damaged.restarted(0);
         assert_eq!(again.history.totals().damaged, 0);
         let after = again.read_history(1, &Ring::ALL);
@@ -391,7 +391,7 @@ fn thousands_of_targets_are_copied_and_equal_copies_exchange_only_digests() {
 }
 
 #[test]
-fn a_silent_peer_delays_readiness_for_ten_seconds_and_results_stay_partial() {
+fn an_unresponsive_peer_delays_readiness_for_ten_seconds_and_results_stay_partial() {
     let mut node = Keeper::new();
     node.set_layout("a", &["a", "b"], 0..1);
     node.advance(9_999);
@@ -514,7 +514,7 @@ fn fifty_targets_with_frequent_outages_write_under_15_mb_a_day() {
 }
 
 #[test]
-fn a_deleted_target_is_forgotten_after_a_week_of_recording_and_not_by_the_clock() {
+fn a_deleted_target_is_forgotten_after_a_week_of_recording_but_not_after_a_clock_jump() {
     let mut node = Keeper::new();
     node.check(0..3, State::Up, 10);
     node.handle(Input::Notes(vec![Note::Gone(Slot(1)), Note::Gone(Slot(2))]));
@@ -529,7 +529,7 @@ fn a_deleted_target_is_forgotten_after_a_week_of_recording_and_not_by_the_clock(
 }
 
 #[test]
-fn an_inherited_state_counts_only_if_it_was_recorded_recently() {
+fn a_state_from_the_previous_owner_counts_as_uptime_only_if_it_was_recorded_recently() {
     for (pause, up) in [(0, 3_660), (DAY, 60)] {
         let mut node = Keeper::new();
         node.check(0..1, State::Up, 60);
@@ -545,7 +545,7 @@ fn an_inherited_state_counts_only_if_it_was_recorded_recently() {
 }
 
 #[test]
-fn dropped_results_make_their_period_partial() {
+fn dropped_check_results_mark_the_history_as_partial() {
     let mut node = Keeper::new();
     node.check(0..1, State::Up, 10);
     node.handle(Input::Notes(vec![Note::Dropped]));
@@ -554,7 +554,7 @@ fn dropped_results_make_their_period_partial() {
 }
 
 #[test]
-fn an_outage_in_the_status_is_never_shown_as_100_percent_unless_it_was_excluded() {
+fn an_outage_in_the_status_always_lowers_the_uptime_unless_maintenance_excluded_it() {
     let status = Status::new(Wall(0))
         .changed(State::Down, Wall(BEGIN + 10_000), Reason::Refused, None, 1)
         .changed(State::Up, Wall(BEGIN + 40_000), Reason::None, None, 2);
@@ -584,7 +584,7 @@ fn an_outage_in_the_status_is_never_shown_as_100_percent_unless_it_was_excluded(
 }
 
 #[test]
-fn a_new_peer_inherits_a_gap_instead_of_clearing_it() {
+fn syncing_a_damaged_file_with_a_new_peer_leaves_the_history_partial_on_both() {
     let mut a = Keeper::after_a_year();
     a.file.content().bytes.truncate(100_000);
     let mut b = Keeper::new();
@@ -619,7 +619,7 @@ fn targets_appended_to_an_export_are_restored_and_supersede_stale_copies() {
 }
 
 #[test]
-fn all_rings_agree_to_the_millisecond_after_a_week_has_ended() {
+fn all_resolutions_report_the_same_uptime_across_a_week_boundary() {
     let end = Ring::Weeks.start(Ring::Weeks.period_at(Wall(BEGIN)));
     let mut node = Keeper::open(File::default(), Wall(end.0 - 61_237));
     node.check(0..1, State::Up, 3_000);
