@@ -29,14 +29,14 @@ pub(crate) struct ActiveCheck {
     pub(crate) had_result: bool,
     pub(crate) in_flight: bool,
     pub(crate) waits: bool,
-    /// It is in the queue of due checks.
+    /// The target is in the queue of checks that are due but could not start yet.
     pub(crate) is_overdue: bool,
-    /// Its last check waited in that queue for so long that it may cost the next one.
+    /// The last check started late, so a skipped next check counts as a sign of overload.
     pub(crate) was_late: bool,
-    /// Another check became due while this one was in flight.
+    /// Another check of the target became due while a check was in flight.
     pub(crate) owed: bool,
     pub(crate) dirty: bool,
-    /// The new owner lacks the result of the last check that this node started as the owner.
+    /// After a handover, this node still has to send the streak from its last check to the new owner.
     pub(crate) owes_streak: bool,
     /// The last check was conclusive and left no verdict pending.
     pub(crate) has_result: bool,
@@ -49,16 +49,16 @@ pub(crate) struct ActiveCheck {
     pub(crate) is_routed: bool,
     /// Why this node checks the target.
     pub(crate) role: Role,
-    /// The watermark round in which the target last had no verdict pending.
+    /// The watermark round in which the target was last checked with no verdict left pending.
     pub(crate) stamp: Stamp,
-    /// The start of the last check that had a result, and of the last that passed or left no verdict
-    /// pending.
+    /// The start time of the last check that had a result (`checked`), and of the last check that passed or
+    /// left no verdict pending (`passed`).
     pub(crate) checked: Carried,
     pub(crate) passed: Carried,
 }
 
 impl ActiveCheck {
-    /// Whether there is a result that does not predate a stall of the process.
+    /// Whether the last check had a result and began within two intervals, so not before a long stall.
     pub(crate) fn has_recent_result(&self, now: Time) -> bool {
         self.has_result && now.since(self.last_start) <= self.interval * 2
     }
@@ -67,14 +67,14 @@ impl ActiveCheck {
 /// Why a target is checked on this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// This node does not check it.
+    /// This node does not check the target.
     #[default]
     None,
-    /// This node owns it and writes its verdicts.
+    /// This node owns the target and writes its verdicts.
     Owner,
-    /// This node owned it until recently, and the new owner may not know of the change yet.
+    /// This node owned the target until recently, and the new owner may not know of the change yet.
     HandingOver,
-    /// The owner is suspected and this node is next, or this node retries a target that it yielded.
+    /// This node is next in line after a suspected owner, or is retrying a target that it yielded.
     ActiveStandby,
 }
 
@@ -89,10 +89,10 @@ pub(crate) struct ActiveChecks {
     /// For unchecked slots, reads return `empty` and writes go to `discarded`.
     empty: ActiveCheck,
     discarded: ActiveCheck,
-    /// Higher than the ticket of any removed entry, so that a late outcome cannot match a reused
-    /// slot.
+    /// The first ticket of a new entry. It is higher than the ticket of any removed entry, so that a late
+    /// outcome cannot match a reused slot.
     last: u32,
-    /// The most positions that one iterator has covered.
+    /// The most entries that one call of `part` has covered. Tests use it to verify that work is sliced.
     #[cfg(test)]
     pub(crate) longest_part: std::cell::Cell<usize>,
 }
@@ -139,7 +139,7 @@ impl ActiveChecks {
         self.part(0, usize::MAX)
     }
 
-    /// The number of positions. An entry keeps its position until it is deactivated.
+    /// The length of `entries`, with free positions. An entry keeps its position until it is deactivated.
     pub(crate) const fn positions(&self) -> usize {
         self.entries.len()
     }

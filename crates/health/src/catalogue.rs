@@ -1,8 +1,8 @@
 //! The index of all target definitions by name, from the config file and the API.
 //!
-//! A name has at most one definition from each source. The file's wins, and the API's is then kept
-//! and shown as shadowed. The winning definition is stored only in the target's row, encoded,
-//! because most targets are checked by other nodes.
+//! A name has at most one definition from each source. If both define it, the file's definition wins, and the
+//! API's is kept and shown as shadowed. The winning definition is stored only in the target's row, in encoded
+//! form, because most targets are checked by other nodes.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -22,7 +22,7 @@ pub(crate) struct Catalogue {
     count: usize,
     in_file: usize,
     sources: Vec<Sources>,
-    /// The hash of each slot's name. Reading a million names to grow the index would stall the node.
+    /// The hash of each slot's name, cached because rehashing a million names would stall the node.
     hashes: Vec<u32>,
     shadowed_by_file: BTreeMap<Slot, Arc<Definition>>,
     free: Vec<Slot>,

@@ -1,8 +1,8 @@
 //! The node clock: monotonic time that is slewed towards the wall clock.
 //!
-//! All nodes of a cluster share due times, so that a new owner continues the schedule. Small
-//! differences are slewed away by at most a tenth of the elapsed time; large ones step the clock.
-//! The caller supplies all clock readings.
+//! All nodes compute the due times of checks on this clock, so that a new owner continues the schedule. Small
+//! differences from the wall clock are corrected gradually, by at most a tenth of the elapsed time; large
+//! ones make the clock jump. The caller supplies all clock readings.
 
 use base::{Duration, Time, Wall};
 
@@ -10,9 +10,9 @@ use base::{Duration, Time, Wall};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct NodeTime(pub(crate) u64);
 
-/// Differences below this are ignored, because the wall clock is read in whole milliseconds.
+/// Differences below this many microseconds are ignored: the wall clock is read in whole milliseconds.
 const DEAD_BAND: i64 = 5_000;
-/// Differences above this step the clock instead of slewing it.
+/// Differences above this many microseconds step the clock instead of slewing it.
 const JUMP: i64 = 1_000_000;
 
 /// The offset from monotonic time to the node clock, and the last wall clock reading.
@@ -43,7 +43,7 @@ impl NodeClock {
         false
     }
 
-    /// `now` on the node clock.
+    /// Converts a monotonic time to the node clock.
     pub(crate) fn node(&self, now: Time) -> NodeTime {
         NodeTime(
             signed(now)
@@ -59,7 +59,7 @@ impl NodeClock {
         Time(at.saturating_sub(self.offset).max(0).unsigned_abs())
     }
 
-    /// `now` on the wall clock, for display.
+    /// Converts a monotonic time to the wall clock, for display.
     pub(crate) fn wall(&self, now: Time) -> Wall {
         self.last_reading.map_or(Wall(0), |(then, wall)| {
             wall.plus_micros(i64::try_from(now.since(then).as_micros()).unwrap_or(i64::MAX))
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_difference_is_slewed_by_at_most_a_tenth() {
+    fn a_small_clock_difference_is_corrected_by_at_most_a_tenth_of_the_elapsed_time() {
         let mut clock = started();
         assert!(!clock.record(Time(SECOND), Wall(1_001_500)));
         assert_eq!(
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn node_time_and_time_are_inverse() {
+    fn conversion_to_node_time_and_back_is_lossless() {
         let clock = started();
         for t in [0, 1, 77, SECOND] {
             assert_eq!(clock.time(clock.node(Time(t))), Time(t));

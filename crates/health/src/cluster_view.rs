@@ -13,30 +13,30 @@ use crate::status::State;
 /// One member as readers see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberView {
-    /// Its id; 0 if it is only remembered from before this node's restart.
+    /// The member's ID; 0 if the member is only remembered from before this node's restart.
     pub id: NodeId,
-    /// Its name.
+    /// The member's name.
     pub name: Arc<str>,
-    /// The address of its cluster port.
+    /// The address of the member's cluster port.
     pub address: SocketAddr,
     /// Alive, suspect, dead or left.
     pub state: &'static str,
-    /// Its highest known incarnation.
+    /// The member's highest known incarnation number.
     pub incarnation: u64,
-    /// Its failure zone.
+    /// The member's failure zone.
     pub zone: Arc<str>,
-    /// Its share of the targets relative to other members.
+    /// The member's share of the targets, relative to other members.
     pub weight: u16,
-    /// It is handing its targets over, or has not caught up yet.
+    /// The member is handing its targets over, or has not caught up with the cluster yet.
     pub is_draining: bool,
-    /// How many targets it owns.
+    /// How many targets the member owns.
     pub owned: u32,
-    /// The newest wire version that it understands.
+    /// The newest version of the wire protocol that the member understands.
     pub wire: u8,
-    /// The release that it runs; empty if unknown, as for releases before 0.2.0.
+    /// The release that the member runs; empty if unknown, as for releases before 0.2.0.
     pub release: Arc<str>,
-    /// Whether all cluster-wide parts of its config file are in effect; `None` if it has none, or
-    /// the file is unknown.
+    /// Whether all cluster-wide parts of the member's config file are in effect; `None` if the file has no
+    /// such parts or is unknown.
     pub file: Option<bool>,
 }
 
@@ -45,13 +45,13 @@ pub struct MemberView {
 pub struct Accusation {
     /// The unresponsive member.
     pub member: Arc<str>,
-    /// The member that reported it.
+    /// The member that made the report.
     pub by: Arc<str>,
     /// When this node received the report.
     pub at: Time,
 }
 
-/// A time on this node's clock that may precede its start, in microseconds.
+/// A time on this node's monotonic clock, in microseconds. It is negative if it precedes the node's start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Dated(i64);
 
@@ -74,7 +74,7 @@ impl Dated {
         Duration::from_micros(Self::of(now).0.saturating_sub(self.0).max(0).unsigned_abs())
     }
 
-    /// `None` if it precedes the start.
+    /// Converts to monotonic time; `None` if this precedes the node's start.
     pub(crate) fn time(self) -> Option<Time> {
         u64::try_from(self.0).ok().map(Time)
     }
@@ -104,16 +104,16 @@ impl Carried {
     }
 }
 
-/// What a watermark states about the checks of its targets.
+/// What a watermark guarantees about the checks of the targets that it covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Basis {
-    /// They left no verdict pending. Ages in responses come from these.
+    /// The checks left no verdict pending. The ages in API responses come from such watermarks.
     Settled,
-    /// They had a result, and no verdict is overdue. These only keep targets from becoming stale.
+    /// The checks had a result, and no verdict is overdue. This only keeps targets from becoming stale.
     Progress,
 }
 
-/// An accepted watermark.
+/// A watermark that this node has verified, with the name hashes of the targets that it excludes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AcceptedWatermark {
     pub(crate) at: Dated,
@@ -121,19 +121,19 @@ pub(crate) struct AcceptedWatermark {
     pub(crate) except: Vec<u64>,
 }
 
-/// A target's owner and standbys, as indexes into the list of names, and which watermarks can cover
-/// it.
+/// A target's owner and two standbys, as indexes into `ClusterView::names`, and the data that determines
+/// which watermarks cover the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Owned {
     pub(crate) three: [u16; 3],
     /// No eligible node can probe the target. Its owner keeps trying, but no watermark covers it.
     pub(crate) is_fallback: bool,
-    /// The epoch of the last change of owner, interval or foreign status.
+    /// The epoch in which the target last changed its owner or interval, or got a status from another node.
     pub(crate) epoch: u32,
-    /// When a status from before the owner's restart arrived, in tenths of a second, rounded up.
+    /// When a status that the owner wrote before its restart arrived, in tenths of a second, rounded up.
     pub(crate) since: u32,
-    /// The time of a check before the last change of owner or definition. It bridges the time until
-    /// a watermark covers the target again.
+    /// When the target was last known to be checked before its owner or definition changed. This keeps the
+    /// target from becoming stale until a watermark covers it again.
     pub(crate) carried: Carried,
 }
 
@@ -182,7 +182,7 @@ pub struct ClusterView {
     /// Join addresses that turned out to lead to this node.
     pub own_addresses: Vec<SocketAddr>,
     pub(crate) names: Arc<Vec<Arc<str>>>,
-    /// Sorted by the owner's index and the interval.
+    /// The accepted watermarks, sorted by the owner's index and the check interval.
     pub(crate) watermarks: Vec<((u16, Duration, Basis), AcceptedWatermark)>,
     /// The time between an owner's watermarks; zero in small clusters.
     pub(crate) spacing: Duration,
@@ -198,7 +198,7 @@ pub struct ClusterView {
 pub struct Vote {
     /// The voter's name.
     pub node: Arc<str>,
-    /// `None` if it abstained or did not respond.
+    /// Whether the voter's check passed; `None` if the voter abstained or did not respond.
     pub passed: Option<bool>,
 }
 
@@ -212,8 +212,8 @@ pub struct Votes {
 }
 
 impl Votes {
-    /// The only node that saw the failure, if one of a pair wrote `down` while the other was gone.
-    /// Any other `down` has a majority.
+    /// The only node that saw the failure, if one of two voters marked the target as down without a vote from
+    /// the other. In every other case, `down` needs a majority.
     #[must_use]
     pub fn sole_voter(&self, state: State) -> Option<&Arc<str>> {
         let [mine, other] = &self.votes[..] else {
@@ -227,11 +227,11 @@ impl Votes {
 /// How recently a target's status was confirmed by a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Freshness {
-    /// It was checked at or after this time on this node's clock; `None` if no watermark covers it.
+    /// The target was checked at or after this time on this node's clock; `None` if no watermark covers it.
     pub checked: Option<Time>,
     /// The last check is too old, or its time is unknown.
     pub is_stale: bool,
-    /// Its owner is alive.
+    /// The target's owner is alive.
     pub is_owned: bool,
 }
 
@@ -293,7 +293,7 @@ impl ClusterView {
         holds.then_some(watermark.at)
     }
 
-    /// Like [`Self::covered`], but only if the watermark certainly refers to the status that is shown.
+    /// Like [`Self::covered`], but `None` if the watermark may refer to another status than the one shown.
     pub(crate) fn checked(&self, owned: Owned, name: &str, interval: Duration) -> Option<Time> {
         let at = self
             .covered(owned, name, interval, Basis::Settled)?
@@ -308,8 +308,8 @@ impl ClusterView {
     }
 }
 
-/// The time allowed for an owner to relearn a status that it wrote before a restart. Earlier
-/// watermarks may refer to a different status.
+/// The time that an owner may need to get back from its peers a status that it wrote before a restart. A
+/// watermark from before then may refer to a different status.
 const RELEARN_TIME: Duration = Duration::from_secs(2);
 /// Whether a target last checked `age` ago (`None`: never) is stale. The API, web UI, metrics and
 /// log all use this rule. `spacing` is the time between an owner's watermarks.
@@ -361,7 +361,7 @@ mod tests {
             .into(),
             ..ClusterView::default()
         };
-        let lives = ["a", "b", "c", "d", ""].map(|name| cluster_view.is_alive(name));
-        assert_eq!(lives, [false, true, true, false, false]);
+        let are_alive = ["a", "b", "c", "d", ""].map(|name| cluster_view.is_alive(name));
+        assert_eq!(are_alive, [false, true, true, false, false]);
     }
 }

@@ -15,28 +15,28 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// A component's response to a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Reply {
-    /// Respond with the next view.
+    /// Respond when the next view is published.
     Now(Answer),
     /// Respond once this write is on a second disk, or after [`CONFIRM_TIMEOUT`].
     WhenDurable(Version, Answer),
 }
 
-/// See the module documentation.
+/// Tracks the store flushes and API responses that wait for a disk.
 #[derive(Debug, Default)]
 pub(crate) struct Commits {
-    /// The last flush of each batch that the disk has not confirmed.
+    /// The batches that the disk has not confirmed yet, each with the last store flush in it.
     at_disk: VecDeque<(Batch, FlushId)>,
-    /// The last flush in the batch that is still open.
+    /// The last store flush in the disk batch that is still being collected.
     open: Option<FlushId>,
     /// Requests that wait for a second disk, with their deadlines.
     waiting: BTreeMap<Version, (Time, Request, Answer)>,
-    /// The members as they were last written, and whether they may have changed since.
+    /// The member list as last written to disk. `are_members_old` is set if it may have changed since.
     members: Vec<u8>,
     are_members_old: bool,
 }
 
 impl Commits {
-    /// Returns the writes of a flush, which belong in the open batch.
+    /// Converts a flush of the replicated store into disk writes, which the caller adds to the open batch.
     pub(crate) fn flush(
         &mut self,
         flush: FlushId,
@@ -49,12 +49,12 @@ impl Commits {
         })
     }
 
-    /// The open batch was given to the disk.
+    /// Records that the open batch was handed to the disk as `batch`.
     pub(crate) fn sealed(&mut self, batch: Batch) {
         self.at_disk.extend(self.open.take().map(|it| (batch, it)));
     }
 
-    /// The disk has this batch and all earlier ones. Returns the last flush in them.
+    /// Records that `batch` and all earlier batches are on disk. Returns the last flush in them.
     pub(crate) fn persisted(&mut self, batch: Batch) -> Option<FlushId> {
         std::iter::from_fn(|| self.at_disk.pop_front_if(|(first, _)| *first <= batch))
             .last()
@@ -65,8 +65,8 @@ impl Commits {
         self.open.is_some()
     }
 
-    /// Closes an open batch that has no writes. Its flush completes with the batches before it, and is
-    /// returned if there are none.
+    /// Closes an open batch that has no writes. Its flush completes together with the earlier batches, or is
+    /// returned as complete if no batch is outstanding.
     pub(crate) fn seal_empty(&mut self) -> Option<FlushId> {
         let flush = self.open.take()?;
         let Some((_, last)) = self.at_disk.back_mut() else {
@@ -98,7 +98,7 @@ impl Commits {
         self.are_members_old = true;
     }
 
-    /// The write of the member list, if that has changed.
+    /// The disk write that saves the member list, if the list has changed.
     pub(crate) fn take_members(&mut self, cluster: &Cluster) -> Option<Write> {
         let members = std::mem::take(&mut self.are_members_old).then(|| cluster.remembered())?;
         (members != self.members).then(|| {

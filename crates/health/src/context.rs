@@ -16,7 +16,7 @@ use crate::staging::Staging;
 use crate::targets::Targets;
 use crate::view::View;
 
-/// The owner of what a [`Context`] borrows. Only the node has access to it.
+/// Owns the state that a [`Context`] borrows. Only `Node` accesses it directly.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) now: Time,
@@ -63,11 +63,11 @@ impl Shared {
     }
 }
 
-/// A component may write to the cluster and to the counters of checks. It returns every other change
-/// as an effect.
+/// The shared state that a component borrows for one call. The component may change `cluster` and `active`,
+/// and returns every other change as an effect.
 pub(crate) struct Context<'a> {
     pub(crate) now: Time,
-    /// When the latest turn began. A long time before `now` means that the process was stalled.
+    /// When the event loop's latest turn began. If that is long before `now`, the process was stalled.
     pub(crate) last_turn: Time,
     pub(crate) clock: &'a NodeClock,
     pub(crate) cluster: &'a mut Cluster,
@@ -132,7 +132,7 @@ impl<'a> Context<'a> {
     }
 }
 
-/// Takes the next item from a queue, or else releases the memory that bulk work has left in it.
+/// Pops the front of a queue. If the queue is empty, releases the capacity that a burst has left behind.
 pub(crate) fn pop<T>(queue: &mut std::collections::VecDeque<T>) -> Option<T> {
     const KEPT: usize = 128;
     let first = queue.pop_front();

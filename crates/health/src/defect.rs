@@ -12,33 +12,31 @@ pub enum Defect {
     SilenceAgrees,
     /// A new owner treats an inherited streak as a verdict.
     StreakInventsDown,
-    /// Checks that were missed during a stall are all made afterwards.
+    /// Checks that were missed during a stall all run in a burst afterwards.
     BurstAfterPause,
     /// A pending verdict does not hold the watermark back.
     WatermarkIgnoresPending,
     /// A new owner starts its own schedule instead of continuing the previous one.
     TakeoverWithoutPhase,
-    /// Every boot writes a new revision, whichever one the cluster has.
+    /// Every boot publishes the node's config as a new revision, whatever revision the cluster has.
     BootOverrules,
-    /// A write counts as seen once a later write of its origin has arrived.
+    /// A write counts as applied once a later write by the same process has arrived.
     TokenSkipsGaps,
-    /// A write counts as seen before it is on disk and in the view.
+    /// A write counts as applied before it is on disk and in the view.
     SeenBeforeShown,
     /// An owner that could not confirm an outage does not request votes again.
     RequestsVotesOnce,
     /// The targets of dead nodes are not taken over.
     KeepsDeadOwners,
-    /// Checks that were due between a death and the takeover are not made up for.
+    /// Checks that were due between an owner's death and the takeover are skipped.
     NoCatchUp,
     /// A new owner resets the status.
     TakeoverResetsState,
-    /// A watermark covers all targets that the receiver assigns to its owner, whatever the
-    /// checksum.
+    /// A watermark covers all targets that the receiver assigns to its owner, whatever the checksum.
     WatermarkOfOthers,
-    /// A watermark counts once its owner's last write has arrived, even if earlier ones are
-    /// missing.
+    /// A watermark is accepted once its owner's last write has arrived, even if earlier writes are missing.
     WatermarkSkipsGaps,
-    /// A watermark counts once its owner's writes have arrived, before they are on disk and shown.
+    /// A watermark is accepted once its owner's writes have arrived, before they are on disk and in the view.
     WatermarkBeforeShown,
     /// A new owner's watermark covers a target at once, whatever status other nodes have written.
     WatermarkHoldsAtOnce,
@@ -48,7 +46,7 @@ pub enum Defect {
     RestartResetsDeadline,
     /// The age of a heartbeat is computed from the receiver's wall clock.
     StampsAreTrusted,
-    /// A missed deadline is recomputed from the current definition and clock.
+    /// A missed heartbeat is not remembered, but recomputed from the current definition and clock.
     MissIsForgotten,
     /// A successful run overwrites a failed one that has not been shown.
     SuccessHidesFailure,
@@ -70,7 +68,7 @@ pub enum Defect {
     LateResponsesIgnored,
     /// A message that keeps failing is never split.
     FailedBatchesStayWhole,
-    /// A message to a keyed sink combines several groups.
+    /// A message to a sink that tracks incidents by key combines alerts that have different keys.
     GroupsShareAMessage,
     /// A sink's failure records are never deleted.
     FailureNeverClears,
@@ -78,25 +76,25 @@ pub enum Defect {
     UnnotifiedCauseSuppresses,
     /// The members of a dependency cycle suppress each other.
     CyclesSuppress,
-    /// Silences are deleted by one node's wall clock.
+    /// One node's wall clock is enough to delete an old silence.
     WallClockDeletesSilences,
-    /// Any node owns a restricted target.
+    /// A target that is restricted to some zones may be owned by a node of any zone.
     OtherZonesCheck,
-    /// Nodes of other zones vote on a restricted target.
+    /// Nodes of any zone vote on a target that is restricted to some zones.
     OtherZonesVote,
-    /// A restricted target needs a quorum of the whole cluster.
+    /// A target that is restricted to some zones needs a quorum of the whole cluster.
     QuorumIgnoresZones,
     /// A target without a live eligible node keeps its last state.
     UncheckedKeepsState,
-    /// A zone without fresh data counts with its last state.
+    /// A zone without recent results still counts towards a target's overall state.
     StaleZonesCount,
     /// One zone makes a target down, regardless of `down_if`.
     DownIfIgnored,
-    /// A failure below `down_if` raises no warning.
+    /// A target that is down in fewer zones than `down_if` requires raises no warning.
     PartialIsSilent,
-    /// The loss of a zone raises no alert of its own.
+    /// No alert is sent for a zone that has lost all its nodes.
     LostZoneIsSilent,
-    /// An overall outage is written before the other zones have reported.
+    /// A target that is checked from each zone is marked as down before all zones have reported.
     FirstZoneDecides,
     /// A timeout counts although nothing proves that the uplink works.
     TimeoutNeedsNoWitness,
@@ -106,7 +104,7 @@ pub enum Defect {
     IncidentsNeedNoEvidence,
     /// The record of an alert stays although the sink has certainly not received it.
     UnsentAlertsRecover,
-    /// The other zones store the `unknown` status of a target whose zones have no live node.
+    /// Nodes of other zones store `unknown` for a target whose zones have no live node, not just show it.
     MaskIsStored,
     /// A target that every node has yielded has no owner until a yield expires.
     EveryNodeYields,

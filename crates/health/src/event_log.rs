@@ -1,8 +1,7 @@
 //! The component that numbers the state changes of targets, also across restarts.
 //!
-//! Each node numbers the events that it emits and keeps the last [`KEPT`] in a ring on disk. A
-//! reader that resumes after a restart therefore sees each event exactly once. Does not know
-//! readers.
+//! Each node numbers the events that it emits and keeps the last [`KEPT`] in a ring buffer on disk. A reader
+//! that resumes after a restart therefore sees each event exactly once. Serving readers is the agent's job.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -22,11 +21,11 @@ use crate::verdict::Counters;
 
 /// How many events are kept.
 const KEPT: u64 = 8_192;
-/// How far before its boot a new node's events begin, in milliseconds. This covers nodes that start
-/// together, without reporting an established cluster's history as new events.
+/// A new node emits events for state changes up to this many milliseconds before its boot. This covers nodes
+/// that start together, without reporting an established cluster's history as new events.
 const BEFORE_BOOT_MS: i64 = 60_000;
 
-/// An event's key in the ring.
+/// The disk key of an event, which wraps around after [`KEPT`] events.
 const fn place(seq: u64) -> Key {
     Key::Event(seq % KEPT)
 }
@@ -49,16 +48,16 @@ fn recent(name: &Arc<str>, status: &Status) -> Vec<Event> {
 pub(crate) enum Effect {
     /// Pass this to the agent.
     Output(Output),
-    /// Commit this with the open batch.
+    /// Add this write to the next disk batch.
     Write(Write),
-    /// Publish this once the open batch is on disk.
+    /// Publish this event once the next disk batch is committed.
     Publish(Event),
 }
 
-/// See the module documentation.
+/// Numbers events and keeps the latest ones on disk.
 #[derive(Debug)]
 pub(crate) struct EventLog {
-    /// The number of the latest event, and of the latest that was given to the disk.
+    /// The number of the latest event. `written` is the number last handed to the disk.
     version: Version,
     written: Version,
     /// The time of the last emitted event of each target that has a status but no definition.
@@ -84,14 +83,14 @@ impl EventLog {
         self.version
     }
 
-    /// The write of the event counter, if that has changed. It must be committed with the events, so
-    /// that no number is reused after a crash.
+    /// The disk write that saves the event counter, if the counter has changed. It must be committed together
+    /// with the events, so that no number is reused after a crash.
     pub(crate) fn take_counter(&mut self) -> Option<Write> {
         let has_changed = std::mem::replace(&mut self.written, self.version) != self.version;
         has_changed.then(|| Write::Set(Key::Origin, record::encode_version(self.version)))
     }
 
-    /// Numbers an event and appends it to the ring.
+    /// Numbers an event and appends it to the ring buffer on disk.
     fn emit_event(&mut self, mut event: Event) {
         if !is_zone_check(&event.target) {
             self.version.seq += 1;
@@ -102,12 +101,12 @@ impl EventLog {
         self.effects.push_back(Effect::Publish(event));
     }
 
-    /// The status of a target without a definition was deleted.
+    /// Forgets a target without a definition, once its status has been deleted.
     pub(crate) fn remove(&mut self, name: &str) {
         self.emitted.remove(name);
     }
 
-    /// Takes over the counter from the disk, and returns the events to replay, in today's format.
+    /// Restores the event counter from disk, and returns the events to replay, migrated if necessary.
     pub(crate) fn restore(
         &mut self,
         cx: &Context<'_>,
@@ -124,7 +123,7 @@ impl EventLog {
         if is_first_boot {
             return self.start_ring(cx, events, &saved.statuses);
         }
-        // Early clustered releases stored a counter that does not match their events.
+        // Early releases with clustering stored a counter that does not match their events, so start over.
         let removals = events
             .iter()
             .map(|it| Write::Remove(place(it.transition.seq)));
@@ -133,8 +132,8 @@ impl EventLog {
         Vec::new()
     }
 
-    /// Initialises the ring and returns its events, migrating those that an older standalone node kept
-    /// only in its statuses.
+    /// Initialises the ring buffer and returns its events. This includes the events that a standalone node of
+    /// an older release kept only in its statuses.
     fn start_ring(
         &mut self,
         cx: &Context<'_>,
@@ -186,7 +185,7 @@ impl EventLog {
     /// Emits the transitions of a status that arrived before its target's definition took effect.
     pub(crate) fn emit_early_transitions(&mut self, cx: &Context<'_>, name: &Arc<str>, row: &Row) {
         let emitted = self.emitted.remove(name);
-        // `replay` has covered the statuses that were on disk.
+        // At boot, `replay` emits the transitions of the statuses on disk.
         if cx.is_booting || row.transition() == 0 {
             return;
         }
@@ -196,8 +195,8 @@ impl EventLog {
         self.emit_transitions(name, &row.entry(), |it| Some(it.at) > after);
     }
 
-    /// Keeps the transitions of an undefined target from being emitted again if it is defined
-    /// before its status is deleted.
+    /// Records that the transitions of an undefined target have been emitted, so that they are not emitted
+    /// again if the target is defined before its status is deleted.
     pub(crate) fn mark_emitted(&mut self, name: Arc<str>, status: &Status) {
         if let Some(last) = status.recent.iter().map(|it| it.at).max() {
             self.emitted.insert(name, last);
@@ -215,8 +214,8 @@ impl EventLog {
         self.emit_event(event.expect("a change is among the recent ones"));
     }
 
-    /// Replays past events at boot. Those from the ring keep their numbers; other transitions found
-    /// in statuses are numbered before them.
+    /// Replays past events at boot. Events from the ring buffer keep their numbers, and other transitions
+    /// found in statuses get lower numbers.
     pub(crate) fn replay(&mut self, cx: &Context<'_>, mut stored: Vec<Event>) {
         stored.sort_unstable_by_key(|event| event.transition.seq);
         let lost = self.lost_events(cx, &stored);
@@ -242,8 +241,8 @@ impl EventLog {
         }
     }
 
-    /// Events lost to a crash between a status write and its event write: transitions after their
-    /// target's last event that are no older than the ring.
+    /// Finds the events that a crash has lost between the write of a status and the write of its event:
+    /// transitions that follow their target's last stored event, and do not predate the oldest stored event.
     fn lost_events(&self, cx: &Context<'_>, stored: &[Event]) -> Vec<Event> {
         let is_whole = cx.cluster.is_sole && self.version.seq == stored.len() as u64;
         let Some(since) = (match stored.first() {

@@ -1,8 +1,8 @@
 //! Heartbeats of `push` targets, and when the next one is due.
 //!
-//! `record.rs` is the replicated state of a job, `job.rs` decides whether it is late, and
-//! `push_targets.rs` connects both to the node. The rules are in docs/guides/heartbeats.md. Does not
-//! know HTTP, cron syntax or time zones.
+//! A *job* is the program, such as a cron job, that sends the heartbeats. `record.rs` is its replicated
+//! state, `job.rs` decides whether it is late, and `push_targets.rs` connects both to the node. The rules are
+//! in docs/guides/heartbeats.md. HTTP, cron syntax and time zones are outside this module.
 
 mod job;
 mod record;

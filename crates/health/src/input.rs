@@ -1,8 +1,8 @@
 //! The inputs and outputs of a node: two closed enums of plain, comparable data.
 //!
-//! A recorded list of `(Time, Input)` is the replay. Outputs that must follow a disk write are
-//! emitted only once [`Input::Persisted`] has confirmed the write: views, events and
-//! responses never run ahead of the disk.
+//! A recorded list of `(Time, Input)` is enough to replay a node. Outputs that must follow a disk write are
+//! emitted only once [`Input::Persisted`] has confirmed the write: views, events and responses never run
+//! ahead of the disk.
 
 mod disk;
 
@@ -40,7 +40,7 @@ pub enum Input {
     WallClock(Wall),
     /// The config file was read.
     Load(File),
-    /// The ids of all section items that this node cannot use, for lack of a secret or a file.
+    /// The IDs of the config items, such as sinks, that this node cannot use for lack of a secret or file.
     Unusable(BTreeSet<u64>),
     /// Define a target through the API.
     Put(Request, Arc<Definition>),
@@ -57,12 +57,12 @@ pub enum Input {
     Received(SocketAddr, Way, Vec<u8>),
     /// All addresses that the join list resolves to now.
     Join(Vec<SocketAddr>),
-    /// The same after every entry was resolved again, if the result includes this node; `None`
-    /// after any other result.
+    /// The addresses of the join list after all its entries were resolved again, if they include this node;
+    /// otherwise `None`.
     Listed(Option<Vec<SocketAddr>>),
     /// This node's advertised address has changed.
     Moved(SocketAddr),
-    /// Give all targets to others, and go on checking until they have them.
+    /// Hand all targets over to other nodes, and keep checking them until those nodes have taken over.
     Drain(Request),
     /// Drain, then leave the cluster; [`Output::Left`] follows within this time.
     Leave(Duration),
@@ -73,7 +73,7 @@ pub enum Input {
     StatsRequest(Request, Arc<str>),
     /// The recent outcomes requested by [`Output::RecentResultsWanted`]; sent at once.
     RecentResults(StatsQuery, Box<RecentResults>),
-    /// Send a history message to the node with this name.
+    /// Send a message of the uptime history protocol to the node with this name.
     Post(Arc<str>, Vec<u8>),
     /// Post or delete an incident notice.
     ChangeNotice(Request, crate::notice::Change),
@@ -81,22 +81,22 @@ pub enum Input {
     Alerting(Arc<Plan>),
     /// The result of delivering the message with this number.
     Alerted(u64, alerts::Answer),
-    /// The servers of `node.uplink`, as `HOST:PORT`.
+    /// The servers that the setting `node.uplink` lists for uplink tests, as `HOST:PORT`.
     Uplink(Vec<Arc<str>>),
     /// The result of an [`Output::Connect`].
     Connected(Arc<str>, Connection),
-    /// Silence alerts; a silence with the same id is replaced, and ended if it is over.
+    /// Add a silence, or replace the one with the same ID. An end time in the past ends the silence.
     Silence(Request, Box<Silence>),
     /// A `push` target sent a heartbeat.
     Heartbeat(Request, Arc<str>, Box<Heartbeat>),
     /// The API has refused connections, which may have carried heartbeats.
     RequestsRefused,
-    /// The current condition of a part of this node: what is wrong, without secrets, or `None` if
-    /// the part is known to work.
+    /// The current state of a fault of this node: a description without secrets, or `None` if the fault is
+    /// known to be absent.
     Fault(Fault, Option<Arc<str>>),
     /// This batch, and with it all earlier ones, is on disk.
     Persisted(Batch),
-    /// The deadline has come.
+    /// The time returned by `Node::deadline` has come.
     Tick,
     /// The process is about to end: start no more checks, and flush pending writes.
     Stop,
@@ -127,10 +127,10 @@ impl Input {
 pub enum Output {
     /// Start this probe now.
     Probe(Check),
-    /// The stored events, oldest first; complete after this version. Emitted
-    /// once, in response to [`Input::Restored`].
+    /// The stored events, oldest first. No event after this version is missing. Emitted once, in response to
+    /// [`Input::Restored`].
     RestoredEvents(Version, Vec<Event>),
-    /// How the latest outcome was counted.
+    /// The result with which the slot's latest probe outcome was counted, which may be inconclusive.
     Judged(Slot, CheckResult),
     /// Prepare the probe of this slot's target.
     Define(Slot, Arc<Definition>, Source),
@@ -143,31 +143,31 @@ pub enum Output {
         /// The writes, in order.
         writes: Vec<Write>,
     },
-    /// A request through the API is done, and on disk where it changed anything.
+    /// The response to an API request. Any change that the request made is on disk.
     Answer(Request, Answer),
     /// Supply the recent outcomes of this slot's target with [`Input::RecentResults`].
     RecentResultsWanted(StatsQuery, Slot),
     /// The owner's statistics of a target, or why they are unavailable.
     StatsResponse(Request, Result<Box<OwnerStats>, Missing>),
-    /// A history message arrived from the node with this name.
+    /// A message of the uptime history protocol arrived from the node with this name.
     Posted(Arc<str>, Vec<u8>),
-    /// A load is in effect, and what it changed. Each [`Input::Load`] gets one, in order.
+    /// A config file has taken effect, with these changes. Emitted once per [`Input::Load`], in order.
     Loaded(Box<Diff>),
     /// Read the config file again, and load it.
     ReadFile,
-    /// A cluster-wide section has changed; `None` if the cluster has it no longer.
+    /// A cluster-wide config section has changed; `None` if it was removed.
     Section(Arc<str>, Option<Arc<Section>>),
     /// A target changed its state, and the change is on disk.
     Event(Event),
     /// A per-zone check changed its state. It belongs in the history, but not in the event log.
     ZoneEvent(Event),
-    /// This node has evaluated the overall state of a target with `each`, in place of a check.
+    /// The overall result of a target that is checked from each zone. It takes the place of a check result.
     Overall(Slot, CheckResult),
     /// Publish this view to readers.
     View(Arc<View>),
-    /// Send this to another node. A stream that can't be opened is no error.
+    /// Send this packet to another node. Failure to open a stream is not an error.
     Send(SocketAddr, Way, Vec<u8>),
-    /// Log this.
+    /// Write this event to the log.
     Log(Box<LogEvent>),
     /// Notify a sink, and return the result with [`Input::Alerted`].
     Alert(Box<Message>),
@@ -182,12 +182,12 @@ pub enum Output {
     AlertStatus(Arc<AlertStatus>),
     /// Another live node has this node's name; this process must end.
     Refused {
-        /// The name.
+        /// The name that both nodes use.
         name: Arc<str>,
-        /// Where the other one is.
+        /// The address of the other node.
         at: SocketAddr,
     },
-    /// The leave is complete and the process may exit.
+    /// The node has left the cluster, and the process may exit.
     Left,
 }
 
@@ -205,7 +205,7 @@ pub struct StatsQuery {
 /// The source of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Requester {
-    /// A reader of this node.
+    /// An API client of this node.
     Here(Request),
     /// Another node, with its request number.
     There(NodeId, u64),
@@ -236,16 +236,16 @@ pub enum Answer {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Batch(pub u64);
 
-/// The changes of a reload; names in the order of the file.
+/// The changes made by a config reload. Names are in the order of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Diff {
     /// New targets.
     pub added: Vec<Arc<str>>,
-    /// Targets with another definition.
+    /// Targets whose definition has changed.
     pub changed: Vec<Arc<str>>,
     /// Targets that are gone.
     pub removed: Vec<Arc<str>>,
-    /// How many stayed as they were, with their counters.
+    /// The number of unchanged targets, which keep their counters.
     pub unchanged: usize,
     /// Changes of the other sections, which the agent derives from [`Output::Section`].
     pub sections: BTreeMap<Arc<str>, Changes>,

@@ -2,8 +2,8 @@
 //!
 //! To drive it, call [`Node::new`], [`Node::handle`] and [`Node::poll`] until `None`, then
 //! wait until [`Node::deadline`]. Start reading at [`Node::handle`].
-//! It uses no sockets, clocks or threads, so the agent and the simulator run the same code.
-//! Does not know YAML, HTTP or how a probe is made.
+//! It uses no sockets, clocks or threads, so the agent and the simulator run the same code. YAML, HTTP and
+//! the probes themselves are in other crates.
 
 mod active_checks;
 mod alerts;
@@ -53,7 +53,7 @@ mod verdict;
 mod verdicts;
 mod view;
 
-/// Packets between nodes, as the threads outside the event loop see them.
+/// Functions for packets between nodes, for the threads outside the event loop.
 pub mod packet {
     pub use crate::cluster::{Responder, contents, is_urgent};
 }

@@ -1,4 +1,4 @@
-//! The component that times the housekeeping and a graceful leave.
+//! The component that schedules the node's once-a-second housekeeping, and its graceful exit from a cluster.
 
 use base::{Duration, Time};
 
@@ -11,21 +11,21 @@ const LEAVING_EVERY: Duration = Duration::from_millis(100);
 /// How long a leaving node waits for a member that could take its targets.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// See the module documentation.
+/// The timers for the housekeeping and for leaving the cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Lifecycle {
     housekeeping_at: Time,
-    /// The start and the deadline of a graceful leave.
+    /// When the node began to leave the cluster, and the deadline for the handover.
     leaving: Option<(Time, Time)>,
 }
 
 impl Lifecycle {
-    /// When the housekeeping is due.
+    /// When the next housekeeping run is due.
     pub(crate) const fn deadline(&self) -> Time {
         self.housekeeping_at
     }
 
-    /// Whether the housekeeping is due. If so, the next one is scheduled.
+    /// Whether a housekeeping run is due. If so, schedules the next run.
     pub(crate) fn start_housekeeping(&mut self, now: Time) -> bool {
         let is_due = now >= self.housekeeping_at;
         if is_due {
@@ -41,14 +41,14 @@ impl Lifecycle {
         self.housekeeping_at = cx.now + LEAVING_EVERY;
     }
 
-    /// Announces the leave once the handover is complete, impossible or out of time.
+    /// Leaves the cluster once the handover is complete, is impossible or has timed out.
     pub(crate) fn finish_leave(&mut self, cx: &mut Context<'_>, are_alerts_settled: bool) {
         let Some((since, until)) = self.leaving else {
             return;
         };
         self.housekeeping_at = cx.now + LEAVING_EVERY;
         let is_alone = cx.cluster.membership.living() <= 1;
-        // If all nodes stop together, none takes over. Wait briefly for one that is just starting.
+        // If all nodes stop together, no node can take over. Wait briefly in case one is just starting.
         let is_last = cx.now >= since + SUCCESSOR_TIMEOUT && !cx.cluster.is_anybody_usable();
         let mut roles = cx.active.iter().map(|(_, it)| it.role);
         let is_handed_over =

@@ -14,10 +14,10 @@ const EVENTS_MAX: u32 = 20;
 /// The most targets that a summary names.
 const NAMED_MAX: usize = 5;
 
-/// Whether this node gained the targets, the other node, and the reason.
+/// Groups ownership changes: whether this node gained the targets, the other node's name, and the reason.
 type Move = (bool, Arc<str>, &'static str);
 
-/// The counts of the current second.
+/// The log events and ownership changes of the current second.
 #[derive(Debug, Default)]
 pub(crate) struct LogLimiter {
     events: u32,
@@ -64,7 +64,7 @@ impl LogLimiter {
         }
     }
 
-    /// Ends the second, and returns its summaries.
+    /// Resets the counts, and returns the summaries of moved targets and of suppressed events.
     pub(crate) fn flush(&mut self) -> impl Iterator<Item = LogEvent> + use<> {
         let Self { events, moved } = std::mem::take(self);
         let moved = moved

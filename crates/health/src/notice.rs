@@ -1,6 +1,6 @@
-//! Incident notices of the public page, as sets of immutable updates.
+//! Incident notices on the public status page. Each notice is a set of immutable updates.
 //!
-//! docs/internals/notices.md specifies them. Start reading at [`Ledger::apply`].
+//! docs/internals/notices.md has the specification. Start reading at [`Ledger::apply`].
 
 mod ledger;
 mod replication;
@@ -52,19 +52,19 @@ impl Progress {
 pub struct Update {
     /// [`Self::FIRST`], or a random number.
     pub id: u64,
-    /// Sorts it after every update that its node had received. Set by the node.
+    /// The sort key, later than that of every update that the posting node had received. Set by the node.
     pub order: Wall,
-    /// The time on its node's wall clock. Set by the node.
+    /// The time of posting, on the posting node's wall clock. Set by the node.
     pub at: Wall,
     /// The state of the incident.
     pub progress: Progress,
-    /// Plain text.
+    /// The message, as plain text.
     pub text: Arc<str>,
     /// The author, who is not shown to the public.
     pub by: Arc<str>,
-    /// The title from now on; `None` keeps it.
+    /// The notice's new title; `None` keeps the current title.
     pub title: Option<Arc<str>>,
-    /// The public names of the affected services from now on; `None` keeps them.
+    /// The new list of affected services, by their public names; `None` keeps the current list.
     pub services: Option<Vec<Arc<str>>>,
 }
 
@@ -124,7 +124,7 @@ impl Update {
 pub struct Notice {
     /// A random UUID.
     pub id: Arc<str>,
-    /// Sorted, and never empty.
+    /// The updates, oldest first. There is always at least one.
     updates: Vec<Arc<Update>>,
 }
 
@@ -169,8 +169,8 @@ impl Notice {
         self.updates[0].at
     }
 
-    /// The time of the last change. It increases with every update, even with one that arrives late
-    /// and is sorted before the latest.
+    /// The time of the notice's last change. It increases with every update, even with an update that arrives
+    /// late and is sorted before the latest.
     #[must_use]
     pub fn updated(&self) -> Wall {
         let later = i64::try_from(self.updates.len() - 1).unwrap_or(0);

@@ -1,13 +1,13 @@
 //! The component that maps store origins to nodes.
 //!
-//! The store knows only origins, one per process lifetime. Each node therefore publishes:
+//! The store identifies a writer only by its *origin*, which is new for each process. So each node publishes:
 //!
 //! - The origins of its data directory. When the node is forgotten, this list becomes a request to
 //!   all nodes to retire them (`docs/internals/store.md`).
 //! - Its last status write under each earlier origin. A watermark names only the current origin, so
 //!   receivers also wait for these writes.
 //!
-//! Does not know how an origin is closed, or what a watermark is.
+//! The store closes retired origins, and `cluster/watermarks.rs` handles watermarks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,17 +16,17 @@ use base::{NodeId, Origin, Version};
 use crate::cluster::{Cluster, NodeOrigins, gone_key, origins_key, reading_key};
 use crate::context::Context;
 
-/// How many earlier origins of this node stay open. Beyond that the smallest are retired, and their
-/// entries rewritten under the current origin.
+/// How many origins from this node's earlier runs stay open. Beyond that, those with the fewest entries are
+/// retired, and their entries are rewritten under the current origin.
 const EARLIER_MAX: usize = 8;
 
-/// See the module documentation.
+/// The origins that this node has published, and the pending retirements of forgotten nodes' origins.
 #[derive(Debug, Default)]
 pub(crate) struct Origins {
-    /// The encoded entry as this process last wrote it.
+    /// This node's encoded list of origins, as this process last wrote it to the store.
     written: Option<Vec<u8>>,
     origin: Option<Origin>,
-    /// Per earlier origin: this node's last status write, and whether that is published.
+    /// For each earlier origin: the number of this node's last status write, and whether it is published.
     found: BTreeMap<Origin, (u64, bool)>,
     /// The stored entry differs from `written` and must be rewritten.
     is_lost: bool,
@@ -45,8 +45,8 @@ impl Origins {
         }
     }
 
-    /// Unpublished versions whose whole prefix is here. A version beyond a gap is held back: the
-    /// gap may never be filled, and receivers would wait for ever.
+    /// The status writes to publish: those whose origin's earlier writes have all arrived here. A missing
+    /// earlier write may never arrive, and receivers of watermarks would then wait for it forever.
     fn due(&self, store: &store::Store) -> Vec<Version> {
         let unpublished = self
             .found
@@ -71,8 +71,8 @@ impl Origins {
             .collect()
     }
 
-    /// Publishes this node's origins after its first write, and its earlier statuses once it has
-    /// caught up. Call it before publishing watermarks, so that they cover this write.
+    /// Publishes this node's origins after its first write, and its last status write under each earlier
+    /// origin once it has caught up. Call this before publishing watermarks, so that they cover the entry.
     pub(crate) fn publish(&mut self, cx: &mut Context<'_>, release: &str) {
         let now = cx.now;
         let store = &cx.cluster.store;
@@ -100,7 +100,7 @@ impl Origins {
         }
     }
 
-    /// Retires surplus origins on a sole node, which never publishes its origins.
+    /// Retires excess earlier origins on a node that never had peers, and so never publishes its origins.
     pub(crate) fn retire_earlier(&mut self, cx: &mut Context<'_>) {
         let origin = cx.cluster.store.origin();
         if cx.cluster.is_sole && std::mem::replace(&mut self.origin, origin) != origin {
@@ -108,8 +108,8 @@ impl Origins {
         }
     }
 
-    /// Applies a node's origin list. This node rewrites its own if it differs, as after being
-    /// forgotten by mistake or restored from an old disk.
+    /// Applies a node's stored list of origins. If this node's own list differs from what it wrote, as after
+    /// the node was forgotten by mistake or restored from an old disk, the list is rewritten.
     pub(crate) fn list_stored(&mut self, cx: &mut Context<'_>, node: NodeId, key: &[u8]) {
         let held = cx.cluster.store.get(key).map(NodeOrigins::decode);
         match held.and_then(Result::ok) {
@@ -173,8 +173,8 @@ fn earlier_origins(cx: &mut Context<'_>) -> Vec<Origin> {
     earlier.into_iter().map(|(other, _)| other).collect()
 }
 
-/// Deletes the entries of this node's former identities; the first node also forgets such
-/// members.
+/// Deletes the store entries of the node IDs that this node had earlier. The cluster's first live node also
+/// forgets all members that have been replaced under a new ID.
 pub(crate) fn delete_former_identities(cx: &mut Context<'_>) {
     let now = cx.now;
     if !cx.cluster.is_ready() {

@@ -1,8 +1,8 @@
 //! The component that deletes the statuses, heartbeats and warnings of removed targets, so that a later
 //! target of the same name does not inherit them.
 //!
-//! The owner deletes them with the target. This covers the rest, for example a target that was removed
-//! while its owner was stopped.
+//! Normally the owner deletes these entries with the target. This module covers the other cases, for example
+//! a target that was removed while its owner was stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,19 +17,19 @@ use crate::incidents::Incidents;
 use crate::push_targets::PushTargets;
 use crate::status::Status;
 
-/// How long an entry may exist without a definition; the two replicate independently.
+/// How long a target's entries are kept without its definition, which may be replicated later than they are.
 const ORPHAN_TTL: Duration = Duration::from_secs(60);
 
-/// See the module documentation.
+/// Tracks the store entries that belong to no target, until they are deleted.
 #[derive(Debug, Default)]
 pub(crate) struct Orphans {
     /// Since when each status has had no definition.
     statuses: BTreeMap<Arc<str>, Time>,
-    /// Since when each name has had entries that its definition, if any, does not need.
+    /// Since when each target name has had heartbeat or warning entries that no definition needs.
     entries: BTreeMap<Arc<str>, Time>,
     /// Statuses in an older release's format, kept during the boot until their targets are defined.
     migrated: BTreeMap<Arc<str>, Status>,
-    /// How many statuses of a sole node wait for a file with targets to define them.
+    /// On a node that never had peers: how many statuses are kept because its config has no targets yet.
     missing: usize,
 }
 
@@ -62,7 +62,7 @@ impl Orphans {
         names.filter(|name| cx.known(name).is_none()).collect()
     }
 
-    /// The status of a name without a definition has changed. Returns whether it still exists.
+    /// Handles a change to the status of an undefined target. Returns whether the status still exists.
     pub(crate) fn status_stored(&mut self, cx: &Context<'_>, name: &Arc<str>) -> bool {
         let exists = cx.cluster.held_status(name).0.is_some();
         track(&mut self.statuses, cx.now, name, exists);
@@ -76,8 +76,8 @@ impl Orphans {
         }
     }
 
-    /// Deletes the statuses that a sole node's first list of targets does not define, and returns them.
-    /// A sole node need not wait for a definition to arrive.
+    /// On a node that never had peers, deletes and returns the statuses of targets that its first non-empty
+    /// config does not define. Such a node need not wait for a definition to arrive from elsewhere.
     pub(crate) fn file_applied(
         &mut self,
         cx: &mut Context<'_>,
@@ -86,7 +86,7 @@ impl Orphans {
         let mut deleted = Vec::new();
         if cx.is_booting || self.missing > 0 {
             let names = self.undefined(cx);
-            // The file may be truncated, so only a list of targets deletes any history.
+            // A file without targets may have been truncated, so it must not delete any status.
             self.missing = if has_targets { 0 } else { names.len() };
             for name in names.into_iter().filter(|_| has_targets) {
                 let stored = cx.cluster.held_status(&name).0.map(|entry| entry.status);
@@ -98,7 +98,7 @@ impl Orphans {
         deleted
     }
 
-    /// Deletes the statuses that have expired, if this node is responsible for that.
+    /// Deletes statuses that have had no definition for too long, if this node is the one that cleans up.
     pub(crate) fn sweep_statuses(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
         if self.statuses.is_empty() || !cx.cluster.may_sweep() {
@@ -143,7 +143,7 @@ fn track(names: &mut BTreeMap<Arc<str>, Time>, now: Time, name: &Arc<str>, is_or
     }
 }
 
-/// The keys stored for a name that its definition does not need.
+/// The keys of the heartbeat and warning entries of `name` that its definition, if any, does not need.
 pub(crate) fn unneeded(
     cx: &Context<'_>,
     push: &PushTargets,
@@ -161,8 +161,8 @@ pub(crate) fn unneeded(
     keys
 }
 
-/// Whether the store has a definition, which may not be in effect here yet, or be readable only by a
-/// newer release.
+/// Whether the store has a definition for `name`, even one that is not in effect on this node yet or that
+/// only a newer release can read.
 pub(crate) fn has_stored_definition(cx: &Context<'_>, name: &str) -> bool {
     let is_stored = |source| {
         cx.cluster

@@ -1,4 +1,4 @@
-//! Combines the per-zone states of a target with `each` into its overall state.
+//! Combines the states of a target that is checked from each zone (`each`) into one overall state.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ impl ZoneState<'_> {
         self.data == Data::Fresh && self.state == state
     }
 
-    /// Whether the zone's owner sees a failure that too few of its peers could confirm.
+    /// Whether the target fails in this zone, but too few of the zone's nodes could confirm that.
     pub(crate) fn is_unconfirmed(&self) -> bool {
         self.is_fresh(State::Unknown) && self.reason == Reason::Unconfirmed
     }
@@ -49,7 +49,7 @@ pub(crate) fn by_fresh(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State
     apply(down_if, count(State::Up), count(State::Down))
 }
 
-/// The overall state if every awaited zone confirms its last state, or reports `up` as its first.
+/// The overall state if every awaited zone keeps its last state. A zone without a state counts as up.
 fn by_last(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
     let counted = zones
         .iter()
@@ -64,7 +64,7 @@ pub(crate) fn decide(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> 
     by_fresh(down_if, zones).filter(|state| Some(*state) == by_last(down_if, zones))
 }
 
-/// Whether an outage lasts, counting the zones that saw it and have no data any more.
+/// Whether the target is still down if zones that saw the outage, but now have no data, count as down.
 pub(crate) fn lasts(down_if: DownIf, zones: &[ZoneState<'_>]) -> bool {
     let up = zones.iter().filter(|zone| zone.is_fresh(State::Up));
     let down = zones.iter().filter(|zone| zone.state == State::Down);
@@ -82,7 +82,7 @@ fn apply(down_if: DownIf, up: usize, down: usize) -> Option<State> {
     (up + down > 0).then_some(if is_down { State::Down } else { State::Up })
 }
 
-/// For example `down from ap (timeout in connect), up from eu, us`; `None` if no zone saw a failure.
+/// Describes the zones, as in `down from ap (timeout in connect), up from eu, us`; `None` if none has failed.
 pub(crate) fn describe(zones: &[ZoneState<'_>]) -> Option<Arc<str>> {
     let heading = |zone: &ZoneState<'_>| match zone.state {
         _ if zone.is_unconfirmed() => "unconfirmed",
@@ -91,7 +91,7 @@ pub(crate) fn describe(zones: &[ZoneState<'_>]) -> Option<Arc<str>> {
         State::Up => "up",
         State::Unknown | State::Paused => "no data",
     };
-    // A zone that was last down is named too, or its loss would read like a recovery.
+    // A zone without data counts if it was last down, or its loss would read like a recovery.
     if !zones
         .iter()
         .any(|it| it.state == State::Down || it.is_unconfirmed())
@@ -128,7 +128,7 @@ pub(crate) fn describe(zones: &[ZoneState<'_>]) -> Option<Arc<str>> {
 mod tests {
     use super::*;
 
-    /// One letter per zone: `u`p or `d`own and fresh, a capital if awaited, `-` if missing.
+    /// Builds zones from letters: `u` (up) or `d` (down) if fresh, a capital if awaited, `-` if missing.
     fn zones(letters: &str) -> Vec<ZoneState<'static>> {
         let zone = |(letter, zone): (char, &'static str)| ZoneState {
             zone,
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn only_zones_with_fresh_data_decide() {
+    fn only_zones_with_fresh_data_decide_the_overall_state() {
         let (up, down) = (Some(State::Up), Some(State::Down));
         for (letters, any_majority_all) in [
             ("uuu", [up, up, up]),

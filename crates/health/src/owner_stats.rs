@@ -16,23 +16,23 @@ use crate::status::State;
 
 /// The maximum number of results in a response; the newest are kept.
 pub(crate) const RECORDS_MAX: usize = 64;
-/// The maximum size of a detail in a response, in bytes; longer ones are truncated.
+/// The longest detail text in a response, in bytes. Longer texts are truncated.
 const DETAIL_MAX: usize = 1_024;
-/// The maximum length of [`OwnerStats::unable`].
+/// The most node names in [`OwnerStats::unable`].
 const UNABLE_MAX: usize = 64;
-/// The decoded time until the next check is clamped to this.
+/// The limit on a peer's reported time until the next check. Larger values are clamped when decoding.
 const AHEAD_MAX: Duration = Duration::from_hours(24);
 
 /// A target's progress towards its next verdict.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Explanation {
-    /// The state that the counters refer to. Readers see it once it is on disk.
+    /// The state that the counters refer to. Views show this state only once it is on disk.
     pub state: State,
     /// Failures in a row, up to `fall`.
     pub failures: u16,
     /// Successes in a row, up to `rise`.
     pub successes: u16,
-    /// The last outcomes as bits, newest lowest, 1 for a failure; used when `of` exceeds `fall`.
+    /// The last outcomes, newest in the lowest bit, 1 for a failure. Used for rules such as "3 of 5".
     pub window: u64,
     /// Whether a probe is running.
     pub in_flight: bool,
@@ -43,9 +43,9 @@ pub struct Explanation {
 /// A recent check result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckRecord {
-    /// When it arrived, by the wall clock of the node that probed.
+    /// When the result arrived, by the wall clock of the node that ran the probe.
     pub at: Wall,
-    /// Whether it passed, failed or was inconclusive.
+    /// Whether the check passed, failed or was inconclusive.
     pub result: CheckResult,
     /// The total duration of all phases.
     pub latency: Duration,
@@ -213,7 +213,7 @@ fn take_explanation(
     Ok(())
 }
 
-/// Timestamps are delta-encoded, which keeps most of them short.
+/// Encodes check results. Timestamps are delta-encoded, which keeps most of them short.
 fn put_records(w: &mut Writer, records: &[CheckRecord]) {
     let mut before = 0;
     for record in records {
@@ -255,7 +255,7 @@ fn get_records(mut r: Reader<'_>) -> Result<Vec<CheckRecord>, DecodeError> {
     Ok(records)
 }
 
-/// An unknown reason from a newer release decodes as the least specific one.
+/// Decodes a reason. An unknown number from a newer release becomes the generic `Unable`.
 fn inconclusive_reason_of(number: u64) -> InconclusiveReason {
     let at = usize::try_from(number).ok();
     let inconclusive = at.and_then(|at| InconclusiveReason::ALL.get(at));

@@ -22,7 +22,7 @@ pub enum Selector {
 }
 
 impl Selector {
-    /// Whether it selects a target, or the target that a per-zone check belongs to.
+    /// Whether this selects the row's target. A per-zone check is selected together with its target.
     #[must_use]
     pub fn selects(&self, row: &Row) -> bool {
         match self {
@@ -34,7 +34,7 @@ impl Selector {
         }
     }
 
-    /// Whether it selects something and fits a store key.
+    /// Whether the selector is not an empty set of labels, and is short enough for a store key.
     #[must_use]
     pub fn is_valid(&self) -> bool {
         let is_empty = matches!(self, Self::Labels(labels) if labels.is_empty());
@@ -71,16 +71,16 @@ impl Selector {
     }
 }
 
-/// Stops the checks of the selected targets.
+/// An operator's request to stop checking the selected targets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pause {
-    /// When it was set, by the clock of `node`.
+    /// When the pause was set, by the clock of `node`.
     pub since: Wall,
-    /// When it expires, by the same clock.
+    /// When the pause expires, by the clock of `node`; `None` if it does not.
     pub until: Option<Wall>,
-    /// The node that accepted it.
+    /// The node that accepted the request.
     pub node: Arc<str>,
-    /// Its author.
+    /// Who set the pause.
     pub by: Arc<str>,
     /// The author's reason.
     pub comment: Arc<str>,
@@ -89,7 +89,7 @@ pub struct Pause {
 }
 
 impl Pause {
-    /// The limit on exceptions; with the longest names they still fit a store entry.
+    /// The most entries in `except`. That many names of maximum length still fit in a store entry.
     pub const EXCEPTIONS_MAX: usize = 64;
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -131,7 +131,7 @@ impl Pause {
         Ok(pause)
     }
 
-    /// Whether both come from one request, and so differ at most in their exceptions.
+    /// Whether both pauses come from the same request, and so differ at most in their exceptions.
     pub(crate) fn is_version_of(&self, other: &Self) -> bool {
         (self.since, self.until, &self.node) == (other.since, other.until, &other.node)
     }
@@ -158,7 +158,7 @@ pub struct Pauses {
 impl Pauses {
     /// The limit on pauses.
     pub const MAX: usize = 10_000;
-    /// The limit on pauses by label. Every target is compared with each of them.
+    /// The limit on pauses by label, which is low because every target is compared with each such pause.
     pub const BY_LABEL_MAX: usize = 100;
 
     /// All pauses, those by label first.
@@ -172,7 +172,7 @@ impl Pauses {
 
     /// The pauses that apply to a target.
     pub fn of<'a>(&'a self, row: &'a Row) -> impl Iterator<Item = (&'a Selector, &'a Arc<Pause>)> {
-        // Most clusters have no pauses, and must not pay for the lookups.
+        // Most clusters have no pauses, so skip the lookups in that case.
         let used = (!self.all.is_empty()).then(|| {
             let name = split_zone(row.name()).0;
             let named = self.all.get_key_value(&Selector::Name(name.into()));

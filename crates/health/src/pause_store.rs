@@ -17,7 +17,7 @@ use crate::pending::PendingWrites;
 use crate::row::Row;
 use crate::verdicts::Verdicts;
 
-/// See the module documentation.
+/// The pauses in effect, and the changes to them that have not been applied to rows yet.
 #[derive(Debug, Default)]
 pub(crate) struct PauseStore {
     pauses: Arc<Pauses>,
@@ -29,7 +29,7 @@ pub(crate) struct PauseStore {
 }
 
 impl PauseStore {
-    /// Whether rows must be updated.
+    /// Whether pauses have changed, so that rows must be updated.
     pub(crate) fn is_due(&self) -> bool {
         !self.changed.is_empty()
     }
@@ -38,18 +38,18 @@ impl PauseStore {
         &self.pauses
     }
 
-    /// Sets a row's flag according to the pauses.
+    /// Sets a row's `suspended` flag according to whether any pause selects its target.
     pub(crate) fn apply(&self, row: Row) -> Row {
         let is_suspended = self.pauses.of(&row).next().is_some();
         row.with_suspended(is_suspended)
     }
 
-    /// Whether a row's flag agrees with the pauses.
+    /// Whether a row's `suspended` flag agrees with the current pauses.
     pub(crate) fn is_applied(&self, row: &Row) -> bool {
         row.is_suspended() == self.pauses.of(row).next().is_some()
     }
 
-    /// The targets that the changes since the last call may affect.
+    /// The targets that may be affected by the pauses that have changed since the last call.
     pub(crate) fn take_affected(&mut self, cx: &Context<'_>, verdicts: &Verdicts) -> Vec<Slot> {
         let mut slots = Vec::new();
         for selector in std::mem::take(&mut self.changed) {
@@ -88,8 +88,8 @@ impl PauseStore {
         self.edit_pauses(cx, edits.collect())
     }
 
-    /// Ends the pauses that lie within a selector. A target that is resumed by name also becomes an
-    /// exception to the pauses by label that select it.
+    /// Ends the pauses that cover only targets which the selectors match. A target that is resumed by name
+    /// also becomes an exception to the pauses by label that select it.
     pub(crate) fn resume(&mut self, cx: &mut Context<'_>, selectors: &[Selector]) -> Reply {
         let pauses = &self.pauses;
         let row_of = |name: &str| cx.known(name).map(|entry| cx.row(entry.slot));
@@ -138,7 +138,7 @@ impl PauseStore {
         }
     }
 
-    /// Takes effect locally at once, so that a pause expires even while the disk is full.
+    /// Stores or deletes a pause, and applies that at once, so that a pause expires even on a full disk.
     fn write_pause(
         &mut self,
         cx: &mut Context<'_>,
@@ -189,7 +189,7 @@ impl PauseStore {
             .cloned()
             .collect();
         for selector in expired {
-            // The deletion would also override an extension that has not reached this disk yet.
+            // Reload the pause first, or the deletion could override an extension that is not on disk yet.
             self.pause_stored(cx, selector.clone());
             if self.has_expired(cx, &selector) {
                 self.write_pause(cx, selector, None);
@@ -197,8 +197,8 @@ impl PauseStore {
         }
     }
 
-    /// The deletion reaches all nodes, so a wall clock counts only if it is the one that set the
-    /// expiry, or if that node is gone. The monotonic clock always counts, but restarts at boot.
+    /// Whether a pause has expired. Expiry affects all nodes, so the wall clock counts only if this node set
+    /// the pause or the node that did is gone. The monotonic clock always counts, but restarts at boot.
     fn has_expired(&self, cx: &Context<'_>, selector: &Selector) -> bool {
         let Some(received) = self.received.get(selector) else {
             return false;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use base::Version;
 
-/// The latest write of each key.
+/// The version of this node's latest write to each key, until that write is on disk.
 #[derive(Debug)]
 pub(crate) struct PendingWrites<K>(BTreeMap<K, Version>);
 
@@ -26,7 +26,7 @@ impl<K: Ord> PendingWrites<K> {
         self.0.contains_key(key)
     }
 
-    /// Whether the stored entries of a key may be applied. If so, its write is no longer pending.
+    /// Whether `stored` includes this node's pending write of `key`, if any, and so may be applied.
     pub(crate) fn settle(&mut self, key: &K, stored: &[store::Held<'_>]) -> bool {
         let is_stored = |version: &Version| stored.iter().any(|it| it.version == *version);
         let is_settled = self.0.get(key).is_none_or(is_stored);

@@ -21,7 +21,7 @@ use crate::pending::PendingWrites;
 use crate::status::Status;
 use contact::Missing;
 
-/// How long a peer that was unreachable may still deliver old heartbeats.
+/// How long after its return a peer that was unreachable may still replicate old heartbeats.
 const REJOIN: Duration = Duration::from_secs(10);
 
 /// What the rest of the node must do.
@@ -35,13 +35,13 @@ pub(crate) enum Effect {
     TestUplink,
     /// Set the target to `unknown`, with this detail.
     Unknown(Slot, Option<Arc<str>>),
-    /// Write this status, which has only a new detail.
+    /// Write this status, which differs from the current one only in its detail text.
     Amend(Slot, Status),
-    /// The record of this target, which may be gone, has changed.
+    /// The heartbeat record of the target with this name has changed. The target may no longer exist.
     RecordChanged(Arc<str>),
 }
 
-/// See the module documentation.
+/// The heartbeat records of all jobs, and the state needed to tell whether a heartbeat may have been lost.
 #[derive(Debug, Default)]
 pub(crate) struct PushTargets {
     calendar: Calendar,
@@ -50,19 +50,19 @@ pub(crate) struct PushTargets {
     slots: BTreeSet<Slot>,
     /// Jobs whose timestamps have not been compared with this node's clock yet.
     unstamped: BTreeSet<Arc<str>>,
-    /// Jobs that were read at the start, until the node is ready.
+    /// Jobs loaded at startup, whose deadlines may be extended for the downtime once the node is ready.
     restored: Vec<Arc<str>>,
     /// Since when each living member has been reachable, by the hash of its name.
     reachable: BTreeMap<u64, Time>,
-    /// Until this time, a record that arrives may be old.
+    /// Until this time, a heartbeat record from a peer may be old instead of just written.
     catching_up_until: Time,
     /// Until this time, a heartbeat may still be waiting in a socket or on a peer.
     draining_until: Time,
-    /// The end of the latest long stall.
+    /// When the latest long stall of this process ended.
     woke_at: Time,
-    /// When a heartbeat that was due last caused a test of the uplink.
+    /// When a due heartbeat last triggered an uplink test.
     tested_at: Time,
-    /// The members that are or were just now unreachable, by the hash of their name.
+    /// The members that are or recently were unreachable, by the hash of their name.
     missing: BTreeMap<u64, Missing>,
     pending: PendingWrites<Arc<str>>,
     effects: VecDeque<Effect>,

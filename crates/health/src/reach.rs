@@ -1,8 +1,8 @@
 //! Decides whether a view includes a given write, for reads with `min_version`.
 //!
-//! The agent and the simulator both use [`View::reach`]. A write is included once its sequence
-//! number is on this node's disk: directly, through a write that superseded it, or because its
-//! origin was retired. The view's rows are then at least as new as the write
+//! The agent and the simulator both use [`View::reach`]. A write is included once its sequence number is on
+//! this node's disk: directly, through a write that superseded it, or because its origin (the process that
+//! wrote it) was retired. The view's rows are then at least as new as the write
 //! (docs/internals/freshness.md).
 
 use base::Version;
@@ -16,9 +16,9 @@ pub enum Reach {
     Shown,
     /// The view includes other writes of the same origin, but not this one.
     Behind {
-        /// All of the origin's writes up to this number are shown.
+        /// The view includes all of the origin's writes up to this sequence number.
         upto: u64,
-        /// The highest number of the origin that is shown.
+        /// The highest sequence number of the origin that the view includes.
         last: u64,
     },
     /// This node knows no write of this origin.
@@ -26,11 +26,11 @@ pub enum Reach {
 }
 
 impl View {
-    /// Whether this view shows `write`.
+    /// Whether this view includes `write`.
     #[must_use]
     pub fn reach(&self, write: Version) -> Reach {
         if write.seq == 0 {
-            // The token of a node that has not written anything yet.
+            // Sequence number 0 is the version of a node that has not written anything yet.
             return Reach::Shown;
         }
         let Some(cluster_view) = self.cluster() else {
@@ -83,7 +83,7 @@ mod tests {
         Version { origin, seq }
     }
 
-    /// Ann's writes up to 4, and 7; Bob's origin is retired after write 5.
+    /// A view with Ann's writes 1 to 4 and 7, and with Bob's origin retired after write 5.
     fn view() -> View {
         let mut anns = store::Seen::up_to(4);
         anns.add(7, 7);
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_is_shown_if_it_is_in_the_prefix_seen_alone_or_of_a_retired_origin() {
+    fn a_received_write_is_shown_even_if_it_is_out_of_order_or_its_origin_is_retired() {
         for (origin, seq) in [(ANN, 0), (ANN, 1), (ANN, 4), (ANN, 7), (BOB, 5), (EVE, 0)] {
             assert_eq!(view().reach(write(origin, seq)), Reach::Shown, "{seq}");
         }
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_beyond_a_retired_origin_or_from_an_unknown_one_are_not_shown() {
+    fn writes_after_an_origins_retirement_or_from_an_unknown_origin_are_not_shown() {
         let behind = Reach::Behind { upto: 5, last: 5 };
         assert_eq!(view().reach(write(BOB, 6)), behind);
         assert_eq!(view().reach(write(EVE, 1)), Reach::Unknown);

@@ -1,6 +1,6 @@
 //! The disk encoding of statuses with their counters, of events and of the node's origin.
 //!
-//! Records are tagged fields, like definitions; fields of a newer version are skipped.
+//! Records consist of tagged fields, like definitions. Unknown fields from newer releases are skipped.
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Origin, Version, Wall};
@@ -9,8 +9,8 @@ use crate::outcome::Reason;
 use crate::status::{Event, State, Status, Transition};
 use crate::verdict::Counters;
 
-/// Encodes the node's event counter, with a flag that its ring buffer of events is complete. In
-/// older releases, a standalone node's was not.
+/// Encodes the node's event counter, with a flag that its ring buffer holds all recent events. Standalone
+/// nodes of older releases kept some events only in their statuses.
 pub(crate) fn encode_version(version: Version) -> Vec<u8> {
     with_version(version, true)
 }
@@ -43,8 +43,8 @@ pub(crate) fn decode_version(bytes: &[u8]) -> Result<(Version, bool), DecodeErro
 /// Replaces the origin in the value of [`Key::Origin`](crate::Key::Origin), and keeps its sequence
 /// number; `None` if the value cannot be decoded.
 ///
-/// A restored backup needs this: readers may have seen events and writes with higher numbers than
-/// it holds, and no version may be used twice.
+/// A restored backup needs a new origin: readers may have seen higher sequence numbers than the backup holds,
+/// and no version may be used twice.
 #[must_use]
 pub fn count_on_under(origin: Origin, value: &[u8]) -> Option<Vec<u8>> {
     let (version, is_ring_whole) = decode_version(value).ok()?;
@@ -118,7 +118,7 @@ pub(crate) fn encode_streak(status: &Status, counters: &Counters, at: Wall) -> V
     w.finish()
 }
 
-/// Reads the time of [`encode_streak`], which older releases do not write.
+/// Reads the time that [`encode_streak`] added; `None` for a record from an older release.
 pub(crate) fn saved_at(bytes: &[u8]) -> Option<Wall> {
     field_in(bytes, 8)?.signed().ok().map(Wall)
 }
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_of_a_newer_version_is_an_error() {
+    fn decoding_an_unknown_state_from_a_newer_release_fails() {
         let mut w = Writer::new();
         w.field_number(1, 9);
         assert!(decode_status(&w.finish()).is_err());

@@ -1,4 +1,4 @@
-//! One target in a view, kept encoded because a node only displays most targets.
+//! One target's definition and status in a view, kept encoded because a node checks only some targets.
 //!
 //! The definition is decoded on demand, and shares its bytes with the store. The fields that every
 //! list needs (name, state) are read without decoding.
@@ -34,11 +34,11 @@ pub struct Row {
     state: State,
 }
 
-/// The API defines the same name.
+/// Flag: the API also defines this name, but the config file's definition wins.
 const SHADOWED: u16 = 1 << 15;
-/// An operator's pause selects the target.
+/// Flag: an operator has paused the target.
 const SUSPENDED: u16 = 1 << 14;
-/// These bits of an offset are free, because a key has at most 801 bytes.
+/// The flag bits of `Row::at`. The offset does not need them, because a key has at most 801 bytes.
 const FLAGS: u16 = SHADOWED | SUSPENDED;
 
 /// A decoded row.
@@ -47,7 +47,7 @@ pub struct OpenRow {
     row: Row,
     /// The target's definition.
     pub definition: Arc<Definition>,
-    /// The target's status; never ahead of the disk.
+    /// The target's status, which readers see only once it is on disk.
     pub status: Status,
     /// The votes on the last verdict; `None` if none were requested.
     pub votes: Option<Arc<Votes>>,
@@ -62,7 +62,7 @@ impl std::ops::Deref for OpenRow {
 }
 
 impl OpenRow {
-    /// The subject of its alerts, without the warnings that its owner has found.
+    /// The target as the subject of alerts, without the warnings that its owner has found.
     #[must_use]
     pub fn subject(&self, now: Wall, probes: ProbeKinds) -> Subject {
         Subject::of((&self.definition, &self.status), &[], now, probes)
@@ -152,12 +152,12 @@ impl Row {
         }
     }
 
-    /// Whether its definition is this very allocation, not merely equal bytes.
+    /// Whether the row's definition is the same allocation as `definition`, not merely equal bytes.
     pub(crate) fn keeps(&self, definition: &Arc<[u8]>) -> bool {
         Arc::ptr_eq(&self.definition, definition)
     }
 
-    /// Whether its status is this very allocation, not merely equal bytes.
+    /// Whether the row's status is the same allocation as `entry`, not merely equal bytes.
     pub(crate) fn keeps_entry(&self, entry: &Arc<[u8]>) -> bool {
         Arc::ptr_eq(&self.status, entry)
     }
@@ -167,7 +167,7 @@ impl Row {
         self.keeps(&other.definition) && self.keeps_entry(&other.status) && self.at == other.at
     }
 
-    /// The API defines the same name, and the file wins.
+    /// Whether the API also defines this name, so that the config file's definition hides the API's.
     #[must_use]
     pub const fn shadowed(&self) -> bool {
         self.at & SHADOWED != 0
@@ -182,8 +182,8 @@ impl Row {
         &self.status[usize::from(self.at & !FLAGS)..]
     }
 
-    /// The hash of its status if a node other than `owner` observed it, or if it was chosen among
-    /// siblings. Otherwise 0, as for a status that was never written.
+    /// A hash of the status if a node other than `owner` observed it, or if it was chosen among concurrent
+    /// writes. Otherwise 0, as for a status that was never written. Watermark checksums include this value.
     pub(crate) fn foreign_to(&self, owner: &str) -> u64 {
         let entry = self.status_bytes();
         match StatusEntry::observer_in(entry) {
@@ -210,7 +210,7 @@ impl Row {
         definition::is_overall_in(&self.definition)
     }
 
-    /// The zones that check it, read without decoding its definition.
+    /// The zones that check the target, read without decoding its definition.
     #[must_use]
     pub fn locations(&self) -> Option<Locations> {
         definition::locations_in(&self.definition)
@@ -222,19 +222,19 @@ impl Row {
         self.name().into()
     }
 
-    /// Its state; never ahead of the disk.
+    /// The target's state, which readers see only once it is on disk.
     #[must_use]
     pub const fn state(&self) -> State {
         self.state
     }
 
-    /// The number of its last transition; 0 before the first.
+    /// The number of the target's last state change; 0 before the first.
     #[must_use]
     pub fn transition(&self) -> u32 {
         record::transition_in(self.status_bytes())
     }
 
-    /// Its group in the web UI and in the summary.
+    /// The target's group in the web UI and in the summary.
     #[must_use]
     pub fn group(&self) -> Option<&str> {
         definition::group_in(&self.definition)
@@ -245,13 +245,13 @@ impl Row {
         definition::labels_in(&self.definition)
     }
 
-    /// The tag of its probe, which identifies the kind.
+    /// The tag that identifies the target's kind of probe.
     #[must_use]
     pub fn probe_tag(&self) -> u64 {
         definition::probe_tag_in(&self.definition)
     }
 
-    /// Its interval and its timeout.
+    /// The target's check interval and timeout.
     #[must_use]
     pub fn pace(&self) -> (Duration, Duration) {
         definition::pace_in(&self.definition)
@@ -264,13 +264,13 @@ impl Row {
         Arc::new(definition.expect("a row holds only valid encodings"))
     }
 
-    /// Whether its definition or an operator pauses it. Its state follows once the owner writes it.
+    /// Whether the target is paused by its definition or an operator. Its state follows a moment later.
     #[must_use]
     pub fn is_paused(&self) -> bool {
         self.is_suspended() || definition::is_paused_in(&self.definition)
     }
 
-    /// Whether an operator's pause selects it.
+    /// Whether an operator has paused the target.
     pub(crate) const fn is_suspended(&self) -> bool {
         self.at & SUSPENDED != 0
     }
@@ -287,25 +287,25 @@ impl Row {
         definition
     }
 
-    /// Decodes its status and votes. The writer is set only if the bytes came from the store.
+    /// Decodes the status and its votes. The writer's name is set only if the bytes came from the store.
     pub(crate) fn entry(&self) -> StatusEntry {
         let entry = StatusEntry::decode(self.status_bytes());
         entry.expect("a row holds only valid encodings")
     }
 
-    /// Decodes its status.
+    /// Decodes the target's status.
     #[must_use]
     pub fn status(&self) -> Status {
         self.entry().status
     }
 
-    /// When it entered its current state.
+    /// When the target entered its current state.
     #[must_use]
     pub fn since(&self) -> Wall {
         record::since_in(self.status_bytes())
     }
 
-    /// The reason for its state, read without decoding its status.
+    /// The reason for the target's state, read without decoding the whole status.
     pub(crate) fn reason(&self) -> Reason {
         record::reason_in(self.status_bytes())
     }
@@ -316,19 +316,19 @@ impl Row {
         self.entry().votes
     }
 
-    /// Whether it is failing, but too few nodes have voted to confirm it.
+    /// Whether the target is failing, but too few nodes have voted to confirm the failure.
     #[must_use]
     pub fn is_unconfirmed(&self) -> bool {
         self.state == State::Unknown && self.reason() == Reason::Unconfirmed
     }
 
-    /// Whether it is unknown because none of its zones has a live node.
+    /// Whether the target's state is `unknown` because none of its zones has a live node.
     #[must_use]
     pub fn has_no_live_node(&self) -> bool {
         self.state == State::Unknown && self.reason() == Reason::NoLiveNode
     }
 
-    /// Whether it is a `push` target whose job has never reported, and is not late yet.
+    /// Whether this is a `push` target whose job has never reported, and is not late yet.
     #[must_use]
     pub fn awaits_first_heartbeat(&self) -> bool {
         matches!(self.state, State::Up | State::Unknown)
@@ -336,7 +336,7 @@ impl Row {
             && (self.transition() == 0 || self.status().detail.as_deref() == Some(FIRST_HEARTBEAT))
     }
 
-    /// Whether it is shown as an outage: it is down or unconfirmed.
+    /// Whether the target is shown as an outage: it is down, or its failure is unconfirmed.
     #[must_use]
     pub fn is_outage(&self) -> bool {
         self.state == State::Down || self.is_unconfirmed()
@@ -431,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn an_opened_row_has_the_decoded_definition_status_and_votes() {
+    fn opening_a_row_decodes_its_definition_status_and_votes() {
         let row = row(&definition("web"));
         let open = row.open();
         assert_eq!((&open.status, &open.votes), (&status(), &votes()));

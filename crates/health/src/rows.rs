@@ -1,8 +1,7 @@
 //! Rows by slot, in reference-counted, copy-on-write chunks.
 //!
-//! The node and each view have their own [`Rows`]. Once all changes in one of the node's chunks may
-//! be shown, the view shares that chunk, so both together need the memory of one. `staging.rs`
-//! decides when.
+//! The node and each view have their own [`Rows`]. Once all changes in one of the node's chunks are on disk,
+//! the view shares that chunk, so its rows are in memory only once. `staging.rs` decides when.
 
 use std::sync::Arc;
 
@@ -26,13 +25,13 @@ pub(crate) const fn place(slot: Slot) -> (usize, usize) {
     (slot.index() / CHUNK, slot.index() % CHUNK)
 }
 
-/// Reserves capacity for a slot plus an eighth. Doubling would waste too much memory in vectors
+/// Grows a vector's capacity to hold `slot`, plus an eighth. Doubling would waste too much memory in vectors
 /// that have one element per target.
 pub(crate) fn grow_to<T>(entries: &mut Vec<T>, slot: Slot) {
     let needed = slot.index() + 1;
     if needed > entries.capacity() {
-        let room = needed + (needed / 8).max(64);
-        entries.reserve_exact(room - entries.len());
+        let capacity = needed + (needed / 8).max(64);
+        entries.reserve_exact(capacity - entries.len());
     }
 }
 
@@ -55,13 +54,13 @@ impl Rows {
         std::mem::replace(&mut Arc::make_mut(&mut self.chunks[chunk])[at], row)
     }
 
-    /// Shares one chunk of `from`.
+    /// Replaces a chunk with the same chunk of `from`, sharing its memory.
     pub(crate) fn take_chunk(&mut self, chunk: usize, from: &Self) {
         self.grow_to(chunk);
         self.chunks[chunk] = Arc::clone(&from.chunks[chunk]);
     }
 
-    /// Whether both hold this chunk in the same memory, or neither holds it.
+    /// Whether `self` and `other` share this chunk's memory, or neither has the chunk.
     pub(crate) fn shares(&self, chunk: usize, other: &Self) -> bool {
         self.chunks.get(chunk).map(Arc::as_ptr) == other.chunks.get(chunk).map(Arc::as_ptr)
     }
@@ -79,7 +78,7 @@ impl Rows {
         slots.filter_map(|(slot, row)| Some((slot, row.as_ref()?)))
     }
 
-    /// How many chunks both share.
+    /// How many chunks `self` shares with `other`.
     #[cfg(test)]
     pub(crate) fn shared_with(&self, other: &Self) -> usize {
         let both = self.chunks.iter().zip(&other.chunks);

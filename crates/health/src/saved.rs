@@ -1,4 +1,4 @@
-//! Decodes the records of a disk, including the formats of older releases.
+//! Decodes the records that a node reads from its disk at boot, including the formats of older releases.
 //!
 //! Nearly everything is in the replicated store. Older standalone nodes kept statuses, definitions,
 //! events and alerts in separate records, which the boot migrates to the store and the event ring.
@@ -16,16 +16,16 @@ use crate::record;
 use crate::status::Status;
 use crate::verdict::Counters;
 
-/// The records of a disk, by kind.
+/// The decoded records from the disk, by kind.
 #[derive(Debug, Default)]
 pub(crate) struct Saved {
     pub(crate) members: Option<Known>,
     store: Vec<store::Record>,
     pub(crate) event_counter: Option<Version>,
     pub(crate) events: Vec<Event>,
-    /// Whether all events are in the ring. An older release kept some only in the statuses.
+    /// Whether the ring buffer holds all recent events. Older releases kept some only in the statuses.
     pub(crate) is_ring_whole: bool,
-    /// Saved counters, and when. On an older release's disk these are also the only copy of the statuses.
+    /// Each target's saved streak counters and save time. Older releases also kept the status only here.
     pub(crate) statuses: BTreeMap<Arc<str>, (Status, Counters, Option<Wall>)>,
     pub(crate) definitions: Vec<Arc<Definition>>,
     pub(crate) alerts: Vec<(Vec<u8>, Vec<u8>)>,
@@ -47,7 +47,7 @@ impl Saved {
             Key::Store(key) => {
                 let content = Some(value);
                 let record = store::Record { key, content };
-                // One invalid record would make the store refuse them all.
+                // Skip an invalid record here, because the store would otherwise reject all records.
                 record.check().ok()?;
                 self.store.push(record);
             }
@@ -71,7 +71,7 @@ impl Saved {
         Some(())
     }
 
-    /// Builds the cluster, perhaps of one, and an event if the disk is a copy of another node's.
+    /// Builds the cluster state. Also returns a log event if the disk is a copy of another node's.
     pub(crate) fn take_cluster(
         &mut self,
         mut config: ClusterConfig,
@@ -101,7 +101,7 @@ impl Saved {
         )
     }
 
-    /// The oldest `since` of any status: how long this node has been checking on its own.
+    /// The oldest `since` of any status, which estimates when this node began to check targets.
     pub(crate) fn oldest_status(&self, cluster: &Cluster) -> Option<Wall> {
         let stored = cluster
             .names_with_status()

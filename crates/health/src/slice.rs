@@ -3,7 +3,7 @@
 //! A revision or a change of members can concern a million targets. A turn handles one slice of
 //! them, and the rest waits for later ticks, so that checks and packets are served in between.
 
-/// This many targets can be compared in the time that it takes to change one.
+/// Reading this many targets costs as much as changing one.
 const READS_PER_TARGET: usize = 10;
 
 /// How many more targets the current turn may handle.
@@ -19,7 +19,7 @@ impl Slice {
         self.left = size;
     }
 
-    /// Whether one more target may be handled, which is then counted.
+    /// Counts one target against the turn's budget, and returns whether it may be handled.
     pub(crate) const fn take(&mut self) -> bool {
         self.take_many(1)
     }

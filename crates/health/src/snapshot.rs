@@ -1,5 +1,5 @@
-//! The component that paces the views, and builds their [`ClusterView`] snapshot a few times a second while
-//! the cluster changes.
+//! The component that limits how often views are published, and rebuilds their [`ClusterView`] (the
+//! *snapshot*) a few times a second while the cluster changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use crate::defect::Defect;
 use crate::rows::Rows;
 use crate::staging::Staging;
 
-/// The least time between two snapshots, unless a response waits for one.
+/// The least time between two snapshots, unless an API response is waiting for the next one.
 const EVERY: Duration = Duration::from_millis(200);
-/// A view copies a pointer per chunk of rows, so very large ones are made less often.
+/// The least time between views, per row. A view copies a pointer per chunk, so large views cost more.
 const VIEW_PER_ROW: Duration = Duration::from_nanos(200);
 
-/// See the module documentation.
+/// The timers for views and snapshots, and the cached parts of the last snapshot.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     view_every: Duration,
@@ -56,7 +56,7 @@ impl Snapshot {
         staging.is_ready().then_some(self.view_at)
     }
 
-    /// Whether to publish a view now. Views are rate-limited, except when a response waits for one.
+    /// Whether to publish a view now. Views are rate-limited, unless an API response is waiting.
     pub(crate) fn start_view(&mut self, now: Time, staging: &Staging, rows: &Rows) -> bool {
         let is_due = staging.is_ready() && (now >= self.view_at || staging.is_awaited());
         if is_due {
@@ -71,7 +71,7 @@ impl Snapshot {
         self.is_old.then_some(self.due)
     }
 
-    /// The writes that the next view reflects. Those not yet on disk are excluded.
+    /// The set of store writes that the next view includes. Writes that are not on disk yet are excluded.
     fn seen(&mut self, store: &store::Store, defect: Option<Defect>) -> Arc<store::Vector> {
         let vector = match defect {
             Some(Defect::SeenBeforeShown) => store.vector(),
@@ -110,8 +110,8 @@ impl Snapshot {
                 epoch: held.epoch,
                 except: held.except,
             };
-            // Two node ids may share a name; the newer watermark wins. Those of one id are already
-            // in order, although jitter can make an update within a round look older.
+            // If two node IDs share a name, keep the newer watermark. Always accept an update from the same
+            // ID: its watermarks are already in order, although jitter can make one look older.
             let known = self.watermarks.get(&(place, interval, basis));
             if known.is_none_or(|(id, known)| *id == owner || known.at <= watermark.at) {
                 self.watermarks
@@ -120,12 +120,12 @@ impl Snapshot {
         }
     }
 
-    /// Something that the snapshot shows has changed.
+    /// Requests a new snapshot, because something in it has changed.
     pub(crate) const fn invalidate(&mut self) {
         self.is_old = true;
     }
 
-    /// The members or their target counts have changed.
+    /// Requests a new member list, because the members or their target counts have changed.
     pub(crate) const fn invalidate_members(&mut self) {
         self.are_members_old = true;
     }

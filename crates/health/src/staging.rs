@@ -58,7 +58,7 @@ impl Stage {
             && writes.is_empty()
     }
 
-    /// Whether a request is waiting for it, so that the view must not be delayed.
+    /// Whether a request is waiting for these changes, so that the view must not be delayed.
     pub(crate) fn is_awaited(&self) -> bool {
         !self.answers.is_empty() || !self.loaded.is_empty()
     }
@@ -82,14 +82,14 @@ pub(crate) struct Staging {
     pub(crate) open: Stage,
     /// Batches that the disk has not confirmed.
     unpersisted: VecDeque<(Batch, Version, Stage)>,
-    /// Confirmed, and waiting for the next view.
+    /// The changes that are on disk, and wait for the next view.
     ready: Stage,
     /// Whether `ready` is non-empty; cached because it is tested after every input.
     is_ready: bool,
     ready_version: Version,
     last_batch: Batch,
     view: Arc<View>,
-    /// Owners that the view does not show yet: the newest, and the number of pending changes.
+    /// For each slot whose owners the view does not show yet: the latest owners, and the number of changes.
     pending_owners: BTreeMap<Slot, (Owned, u32)>,
     /// The number of pending changes in each chunk of rows.
     pending_by_chunk: BTreeMap<usize, u32>,
@@ -116,7 +116,7 @@ impl Staging {
         *self.pending_by_chunk.entry(place(slot).0).or_default() += 1;
     }
 
-    /// Counts these changes as shown, and returns the chunks that have no unshown change left.
+    /// Marks these changes as published, and returns the chunks that have no unpublished change left.
     fn mark_shown(&mut self, changes: &[Change]) -> BTreeSet<usize> {
         let mut complete = BTreeSet::new();
         for (slot, _) in changes {
@@ -147,14 +147,14 @@ impl Staging {
         *pending_owners = (owned, pending_owners.1 + 1);
     }
 
-    /// Closes the open stage and returns its disk writes, if it has any.
+    /// Closes the batch of changes from the current input, and returns its disk writes, if it has any.
     pub(crate) fn seal(&mut self, version: Version) -> Option<Output> {
         if self.open.is_empty() {
             return None;
         }
         let mut stage = std::mem::take(&mut self.open);
         if stage.writes.is_empty() {
-            // Nothing to write, but it must not become visible ahead of earlier batches.
+            // These changes need no write, but must not become visible before earlier batches.
             match self.unpersisted.back_mut() {
                 Some((_, _, last)) => last.append(stage),
                 None => self.make_ready(version, stage),
@@ -192,7 +192,7 @@ impl Staging {
         self.ready.is_awaited()
     }
 
-    /// Publishes the changes that are on disk. `rows` are the node's.
+    /// Publishes the changes that are on disk. `rows` are the node's rows, whose chunks the view may share.
     pub(crate) fn show(&mut self, rows: &Rows, outputs: &mut VecDeque<Output>) {
         let ready = std::mem::take(&mut self.ready);
         self.is_ready = false;

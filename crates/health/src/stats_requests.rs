@@ -1,9 +1,9 @@
-//! The component that fetches a target's recent results and counters from its owner, for a reader on
-//! any node.
+//! The component that fetches a target's recent results and counters from its owner, for a reader on any
+//! node.
 //!
-//! Recent results live in the agent: the owner requests them with [`Output::RecentResultsWanted`] and receives
-//! them as [`crate::Input::RecentResults`]. Requests to peers are bounded in number and retried for half a
-//! second. The owner keeps no state per request, and the statistics influence no decision.
+//! The agent holds the recent results: the owner requests them with [`Output::RecentResultsWanted`] and
+//! receives them as [`crate::Input::RecentResults`]. Requests to peers are bounded in number and retried for
+//! half a second. The owner keeps no state per request, and the statistics influence no decision.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,17 +20,17 @@ use crate::verdicts::Verdicts;
 const TIMEOUT: Duration = Duration::from_millis(500);
 /// How soon a request is repeated, because a datagram may be lost.
 const RETRY_AFTER: Duration = Duration::from_millis(120);
-/// The most requests that wait for other nodes.
+/// The most requests that may be waiting for a response from a peer.
 const WAITING_MAX: usize = 1_024;
-/// The most requests of other nodes that are served in a second.
+/// The most requests from peers that are served in a second.
 const SERVED_MAX: u32 = 2_000;
 
-/// See the module documentation. Each method returns what to pass to the agent.
+/// The pending requests for owner statistics. The methods return the outputs to pass to the agent.
 #[derive(Debug, Default)]
 pub(crate) struct StatsRequests {
     waiting: BTreeMap<u64, Waiting>,
     last_number: u64,
-    /// The requests of other nodes in the current one-second window, and its start.
+    /// The number of peers' requests in the current one-second window, and the window's start.
     served: (u32, Time),
 }
 
@@ -62,7 +62,7 @@ impl StatsRequests {
             .min()
     }
 
-    /// The numbers of the requests that wait.
+    /// The request numbers that are waiting for a response.
     #[cfg(test)]
     pub(crate) fn numbers(&self) -> Vec<u64> {
         self.waiting.keys().copied().collect()
@@ -112,7 +112,7 @@ impl StatsRequests {
             return Err(Missing::TooMany);
         }
         if self.last_number == 0 {
-            // Random, so that a late response from before a restart matches no new request.
+            // Start at a random number, so that a late response from before a restart matches no request.
             self.last_number = cluster.draw() >> 1;
         }
         self.last_number += 1;

@@ -15,11 +15,11 @@ const VOTES_MAX: usize = 256;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StatusEntry {
     pub(crate) status: Status,
-    /// The node that wrote it.
+    /// The node that wrote the status.
     pub(crate) by: Arc<str>,
     /// The votes on the last verdict.
     pub(crate) votes: Option<Arc<Votes>>,
-    /// Rewritten to collapse siblings, so the writer need not be the node that observed it.
+    /// The entry was rewritten to resolve concurrent writes, so `by` may not have observed the status.
     pub(crate) is_chosen: bool,
 }
 
@@ -78,12 +78,12 @@ impl StatusEntry {
         })
     }
 
-    /// The only node that saw the target fail, if it is down on a single vote.
+    /// The only node that saw the target fail, if the target is down on a single vote.
     pub(crate) fn sole_voter(&self) -> Option<&Arc<str>> {
         self.votes.as_ref()?.sole_voter(self.status.state)
     }
 
-    /// Reads only `by` from a valid encoded entry; `None` if the entry was chosen among siblings.
+    /// Reads only `by` from a valid encoded entry; `None` if `is_chosen` is set.
     pub(crate) fn observer_in(bytes: &[u8]) -> Option<&str> {
         let mut r = Reader::new(bytes);
         let mut by = "";
@@ -97,7 +97,7 @@ impl StatusEntry {
         Some(by)
     }
 
-    /// The order among siblings: every node shows the greatest.
+    /// The order among concurrently written statuses. Every node shows the greatest.
     pub(crate) fn rank(&self) -> (u32, base::Wall, u8, &str) {
         let status = &self.status;
         (

@@ -1,8 +1,8 @@
 //! The component that holds every target's definition and row.
 //!
-//! The catalogue decides which definition of a name is in effect. Its row shares the store's bytes.
-//! `zones.rs` tracks the zones that targets need. Other components only read the targets, and
-//! `node/targets.rs` passes each change to them.
+//! The catalogue decides which definition of a name is in effect, and the target's row shares that
+//! definition's bytes with the store. `zones.rs` tracks the zones that targets need. Other components only
+//! read the targets, and `node/targets.rs` passes each change to them.
 
 mod zones;
 
@@ -19,7 +19,7 @@ use crate::staging::Staging;
 use zones::ZoneIndex;
 pub(crate) use zones::zone_check;
 
-/// See the module documentation.
+/// The definitions, rows and zones of all targets.
 #[derive(Debug, Default)]
 pub(crate) struct Targets {
     catalogue: Catalogue,
@@ -64,7 +64,7 @@ impl Targets {
         self.catalogue.set(name, source, definition, &self.rows)
     }
 
-    /// Sets a row, which readers see with the open batch.
+    /// Sets a row. Readers see it once the current batch is on disk.
     pub(crate) fn put(&mut self, staging: &mut Staging, row: Row) {
         self.rows.set(row.slot, Some(row.clone()));
         staging.change(row.slot, Some(row));
@@ -77,14 +77,14 @@ impl Targets {
     }
 }
 
-/// The encoded definition for a row. It shares the store's bytes if they are equal, and is a separate
-/// copy if the store has none or already a newer one.
+/// The encoded definition for a row. It shares the store's bytes if they are equal, and is a separate copy if
+/// the store has no definition or a newer one.
 pub(crate) fn encode(cluster: &mut Cluster, winner: &Winner) -> Arc<[u8]> {
     let key = definition_key(winner.source, &winner.definition.name);
     let content = definition::encode(&winner.definition);
     let is_stored = cluster.store.get(&key) == Some(&content);
     let shared = is_stored.then(|| cluster.store.share(&key)).flatten();
-    // The value starts at offset 0, because the store omits a key that the value repeats.
+    // A row needs the value at offset 0, which is usual: the store omits a key that the value repeats.
     let shared = shared.filter(|(_, from)| *from == 0);
     shared.map_or_else(|| content.into(), |(bytes, _)| bytes)
 }

@@ -21,7 +21,7 @@ pub(crate) struct Counters {
     pub(crate) failures: u16,
     /// Passes in a row while down, up to `rise`.
     pub(crate) successes: u16,
-    /// The last outcomes, newest lowest, 1 for a failure; only kept when `of` exceeds `fall`.
+    /// The last outcomes, newest in the lowest bit, 1 for a failure. Kept only when `of` exceeds `fall`.
     pub(crate) window: u64,
 }
 
@@ -48,8 +48,7 @@ impl Counters {
         next
     }
 
-    /// Counts the failure that would make the target down, but keeps the state until peers confirm
-    /// it.
+    /// Counts the failure that would make the target down, but keeps the state until peers confirm it.
     pub(crate) fn held(mut self, rule: Rule) -> Self {
         self.failures = self.failures.saturating_add(1).max(rule.fall);
         self.window = window(self.window, rule, false);
@@ -78,7 +77,7 @@ impl Counters {
             || windowed && self.window.count_ones() >= u32::from(rule.fall);
         match (self.state, passed) {
             (State::Unknown, true) => Some(State::Up),
-            // An inherited window may be full, but a verdict needs a failure on this node.
+            // The previous owner's window may already be full, but a verdict needs a failure on this node.
             (_, false) if fell => Some(State::Down),
             _ => None,
         }

@@ -29,18 +29,18 @@ pub use recency::{Observer, Recency};
 /// How many targets are in each state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Up.
+    /// The number of targets that are up.
     pub up: usize,
-    /// Down.
+    /// The number of targets that are down.
     pub down: usize,
-    /// Unknown.
+    /// The number of targets whose state is unknown.
     pub unknown: usize,
-    /// Paused.
+    /// The number of paused targets.
     pub paused: usize,
 }
 
 impl Counts {
-    /// How many are in `state`.
+    /// The number of targets in `state`.
     #[must_use]
     pub const fn of(&self, state: State) -> usize {
         match state {
@@ -77,21 +77,21 @@ impl Counts {
     }
 }
 
-/// Identifies the definitions, owners and members of a view. Views that differ only in statuses and
-/// watermarks share it.
+/// A token that changes whenever a view's definitions, owners or members change. Views that differ only in
+/// statuses and watermarks share the same token.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placement(Arc<()>);
 
 impl Placement {
-    /// Whether nothing that it identifies has changed. `==` always holds, so that equal views are
-    /// equal.
+    /// Whether both tokens stand for the same definitions, owners and members. Use this instead of `==`,
+    /// which is always true so that the token does not affect the equality of views.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 }
 
-/// The number of targets whose owners share a chunk.
+/// The number of targets in one chunk of `View::owners`.
 const CHUNK: usize = 2 * rows::CHUNK;
 
 /// A snapshot of all targets.
@@ -99,12 +99,11 @@ const CHUNK: usize = 2 * rows::CHUNK;
 pub struct View {
     /// The last write that this view reflects.
     pub version: Version,
-    /// The status page notices: open ones first, and within each kind the most recently updated
-    /// first.
+    /// The status page notices: open ones first, and within each kind the most recently updated first.
     pub notices: Arc<[Notice]>,
     rows: Rows,
     by_name: Arc<[Slot]>,
-    /// The per-zone checks by name. Lists and counts leave them out.
+    /// The slots of the per-zone checks, sorted by name. Lists and counts of targets leave them out.
     zone_checks: Arc<[Slot]>,
     index: index::Index,
     counts: Counts,
@@ -134,7 +133,7 @@ impl View {
         }
     }
 
-    /// A view of these rows, each in the slot that it names.
+    /// A view of these rows, each at its own `slot`.
     #[must_use]
     pub fn of(version: Version, rows: Vec<OpenRow>) -> Self {
         Self::empty().with(
@@ -167,7 +166,7 @@ impl View {
     /// The per-zone checks of a target with `each`, by zone. Empty for other targets.
     pub fn zone_rows<'a>(&'a self, target: &'a Row) -> impl Iterator<Item = (&'a str, &'a Row)> {
         let (name, all) = (target.name(), &self.zone_checks);
-        // The separator sorts before every character of a name, so these follow the name itself.
+        // The zone separator sorts before any character of a name, so a target's checks are adjacent.
         let from = match target.is_overall() {
             true => all.partition_point(|&slot| self.at(slot).name() < name),
             false => all.len(),
@@ -178,7 +177,7 @@ impl View {
         })
     }
 
-    /// All per-zone checks by internal name, those after `after` only if given.
+    /// All per-zone checks, sorted by internal name, starting after the name `after` if given.
     pub fn zone_checks(&self, after: Option<&str>) -> impl ExactSizeIterator<Item = &Row> {
         let is_skipped = |&slot: &Slot| Some(self.at(slot).name()) <= after;
         let from = self.zone_checks.partition_point(is_skipped);
@@ -187,11 +186,11 @@ impl View {
 
     /// All targets and per-zone checks, in the order of their slots.
     pub fn all_rows(&self) -> impl Iterator<Item = &Row> {
-        // The order of slots is roughly that of the rows in memory.
+        // Slot order is roughly the order of the rows in memory, and so the fastest.
         self.rows.iter().map(|(_, row)| row)
     }
 
-    /// All targets by name, those after `after` only if given.
+    /// All targets, sorted by name, starting after the name `after` if given.
     pub fn rows(&self, after: Option<&str>) -> impl Iterator<Item = &Row> {
         let from = self.position_after(after);
         self.by_name[from..].iter().map(|&slot| self.at(slot))
@@ -210,7 +209,7 @@ impl View {
         self.cluster().filter(|cluster_view| !cluster_view.is_alone)
     }
 
-    /// The cluster, even of one node; `None` until the node has published it.
+    /// The cluster state, even on a standalone node; `None` until the node has published it.
     pub(crate) const fn cluster(&self) -> Option<&Arc<ClusterView>> {
         self.cluster_view.as_ref()
     }
@@ -257,7 +256,7 @@ impl View {
         })
     }
 
-    /// Whether a target last checked `age` ago (`None`: never) is stale. A paused one never is.
+    /// Whether a target last checked `age` ago (`None`: never) is stale. A paused target never is.
     #[must_use]
     pub fn is_stale(&self, row: &Row, age: Option<Duration>) -> bool {
         let cluster_view = self.cluster_view();
@@ -271,7 +270,7 @@ impl View {
     /// check, so a recent status is fresh too, and so is a target that has just been defined.
     #[must_use]
     pub fn is_stale_remotely(&self, row: &Row, now: Time, wall: impl FnOnce() -> Wall) -> bool {
-        // The writer's clock may be ahead, but a time far in the future is no evidence.
+        // Use the distance: the writer's clock may be ahead, but a time far in the future is not recent.
         let status_age = || Duration::from_millis(wall().0.abs_diff(row.since().0));
         self.freshness(row, now)
             .is_none_or(|freshness| freshness.is_stale)
@@ -314,7 +313,7 @@ impl View {
         self
     }
 
-    /// Identifies everything that decides where the history of the targets is kept.
+    /// A token that changes with the definitions, owners and members, which decide where history is kept.
     #[must_use]
     pub const fn placement(&self) -> &Placement {
         &self.placement
@@ -356,7 +355,7 @@ impl View {
         self.by_name.len()
     }
 
-    /// Whether there are none.
+    /// Whether there are no targets.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.by_name.is_empty()
@@ -398,8 +397,8 @@ impl View {
         self.settled(version, changes, &Rows::default(), &BTreeSet::new())
     }
 
-    /// Like [`Self::with`], but shares `chunks` with the node's `rows` instead of copying them.
-    /// They must contain no change that readers may not see yet.
+    /// Like [`Self::with`], but shares `chunks` with the node's `rows` instead of copying them. Those chunks
+    /// must contain no change that readers may not see yet.
     pub(crate) fn settled(
         &self,
         version: Version,
@@ -450,10 +449,10 @@ impl View {
         self.rows.shared_with(rows)
     }
 
-    /// The name index, updated for the `renamed` slots. O(n + r log r).
+    /// The name index, updated for the `renamed` slots. O(n + r log r) for n targets and r renamed slots.
     fn merged(&self, before: &Self, renamed: &[Slot], of_zones: bool) -> Arc<[Slot]> {
-        // Discovery changes a large index in many small batches, so the unchanged runs are found by
-        // search and copied without looking at their names.
+        // Discovery changes a large index in many small batches, so find each edit's position by search, and
+        // copy the unchanged entries in between without reading their names.
         let removed = renamed
             .iter()
             .filter_map(|&slot| Some((before.row(slot)?.name(), None)));
@@ -472,7 +471,7 @@ impl View {
         }
         let mut rest = &list[..];
         let mut merged = Vec::with_capacity(rest.len() + edits.len());
-        // Each name that is read is a cache miss, so the search starts with the mean distance.
+        // Each name read is a cache miss, so start the exponential search at the mean distance of edits.
         let distance = (rest.len() / edits.len()).max(1);
         for (name, added) in edits {
             let is_earlier = |slot: &Slot| before.at(*slot).name() < name;
@@ -564,7 +563,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_follow_every_change() {
+    fn the_counts_by_state_are_updated_when_rows_change_or_are_removed() {
         let view = View::empty().with(
             Version::default(),
             [row(0, "a", State::Up), row(1, "b", State::Up)],

@@ -1,7 +1,7 @@
 //! Decides whether a job is late, from its replicated record and this node's clocks.
 //!
-//! A node that sees a heartbeat arrive measures its age on the monotonic clock, so no wall clock
-//! matters. Only a node that learns of it later relies on the record's timestamps. Start reading at
+//! A node that sees a heartbeat arrive measures its age on the monotonic clock, so no wall clock matters.
+//! Only a node that learns of the heartbeat later relies on the record's timestamps. Start reading at
 //! [`Job::evaluate`]. The store and target ownership are outside this module.
 
 use base::{Duration, Time, Wall};
@@ -12,9 +12,9 @@ use crate::definition::Push;
 use crate::outcome::{CheckResult, InconclusiveReason, Reason};
 use crate::status::{State, Status};
 
-/// Clock readings that differ by at most this much agree.
+/// Two clock readings that differ by at most this much are considered equal.
 const TOLERANCE: Duration = Duration::from_secs(3);
-/// A smaller change of the wall clock is noise.
+/// A wall clock step up to this size does not cause the due time to be recomputed.
 const STEP_MIN: Duration = Duration::from_millis(100);
 /// The longest extra wait for a heartbeat that could not be received.
 const EXTENSION_MAX: Duration = Duration::from_hours(1);
@@ -32,11 +32,11 @@ pub(crate) struct Now {
 /// How the age of a heartbeat is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Basis {
-    /// This node saw it arrive.
+    /// This node saw the heartbeat arrive.
     Arrival,
-    /// It was computed from a timestamp in the record.
+    /// The age was computed from a timestamp in the record.
     Stamp,
-    /// All timestamps were in the future, so the age counts from when this node read them.
+    /// All timestamps were in the future, so the age counts from when this node read the record.
     Guess,
 }
 
@@ -49,17 +49,17 @@ pub(crate) struct Job {
     basis: Basis,
     /// By how much a corrected clock has reduced the age.
     correction: Duration,
-    /// The time of arrival, and the age at which the next heartbeat is due. Cached, because
+    /// The arrival time of the last heartbeat, and the age at which the next one is due. Cached, because
     /// calendar computations are slow.
     due: Option<(Wall, Duration)>,
-    /// When a check here first found the target down.
+    /// When a check on this node first found the target down.
     pub(crate) down_since: Option<Time>,
     /// A notification about the target has been recorded since it was last up.
     pub(crate) is_notified: bool,
 }
 
 impl Job {
-    /// `is_live` means that the record was written a moment ago.
+    /// Creates a job from its record. `is_live` means that the record was written a moment ago.
     pub(crate) fn new(record: Record, now: Now, is_live: bool) -> Self {
         let mut job = Self {
             record,
@@ -81,8 +81,7 @@ impl Job {
     /// Replaces the record. The age is kept unless the record is about another heartbeat.
     pub(crate) fn update(&mut self, record: Record, now: Now, is_live: bool) {
         if record.rank() != self.record.rank() {
-            // A record that only waits for the first heartbeat and wins a merge is older, so it is
-            // not live.
+            // A record without a heartbeat wins a merge by being older, so it was not written just now.
             let is_live = is_live && record.last.is_some();
             *self = Self {
                 down_since: self.down_since,
@@ -100,8 +99,8 @@ impl Job {
 
     /// The record of a heartbeat that arrives now.
     pub(crate) fn next(&self, heartbeat: Heartbeat, now: Now) -> Record {
-        // Nodes agree on the time since the previous heartbeat even if their wall clocks differ. A
-        // wall clock that confirms it is more precise, because it excludes the replication delay.
+        // Order the heartbeat by the time elapsed since the previous one, on which all nodes agree. Prefer
+        // the wall clock if it matches: it is more precise, because it excludes the replication delay.
         let age = i64::try_from(self.age(now).as_millis()).unwrap_or(i64::MAX);
         let elapsed = self.record.order.saturating_add(age);
         let agrees = Duration::from_millis(elapsed.abs_diff(now.wall.0)) <= TOLERANCE;
@@ -112,17 +111,17 @@ impl Job {
         }
     }
 
-    /// Whether a newer record was written a while ago. A timestamp that precedes even the current
-    /// heartbeat indicates a wrong clock instead.
+    /// Whether `record` was written a while ago, rather than just now. A timestamp that is older than even
+    /// the current heartbeat indicates a wrong clock, not a delay.
     pub(crate) fn is_delayed(&self, record: &Record, now: Now) -> bool {
         let is_past = |at: &Wall| *at >= self.arrival(now) && between(*at, now.wall) > TOLERANCE;
         record.stamps.iter().all(is_past)
     }
 
-    /// Recomputes the age, which may depend on the wall clock and on the timestamps.
+    /// Recomputes the heartbeat's age from the record's timestamps, unless this node saw it arrive.
     pub(crate) fn recompute(&mut self, now: Now) {
-        // A timestamp in the future is certainly wrong. Of the others, the latest cannot cause a
-        // false alert as long as one of them is right.
+        // Skip timestamps in the future, which are certainly wrong. Use the latest of the others: if any of
+        // them is right, the age is then not overestimated, so there is no false alert.
         let mut stamps = self.record.stamps.iter();
         let Some(stamp) = stamps.rfind(|at| between(now.wall, **at) <= TOLERANCE) else {
             return;
@@ -149,8 +148,8 @@ impl Job {
         Wall(now.wall.0.saturating_sub(age))
     }
 
-    /// Adds the time of arrival on this node's clock if no timestamp agrees with it, so that the
-    /// age survives a restart. Returns whether the record changed.
+    /// Adds the heartbeat's arrival time by this node's clock, unless a stored timestamp agrees with it, so
+    /// that the heartbeat's age survives a restart. Returns whether the record changed.
     pub(crate) fn add_own_stamp(&mut self, now: Now) -> bool {
         let (own, stamps) = (self.arrival(now), &self.record.stamps);
         let differs = |at: &Wall| Duration::from_millis(at.0.abs_diff(own.0)) > TOLERANCE;
@@ -165,7 +164,7 @@ impl Job {
         let arrival = self.arrival(now);
         let step = |at: Wall| Duration::from_millis(at.0.abs_diff(arrival.0));
         if self.due.is_none_or(|(at, _)| step(at) > STEP_MIN) {
-            // A small step of the clock must not move a heartbeat to another run.
+            // A small clock step must not attribute the heartbeat to a different scheduled run.
             let kept = self.due.filter(|(at, _)| step(*at) <= TOLERANCE);
             let due = now.calendar.due_after(push, arrival);
             let due = match kept {
@@ -183,7 +182,7 @@ impl Job {
         now.time.0.checked_sub(age).map(Time)
     }
 
-    /// Whether the next heartbeat may have been sent. The first one may be sent at any time.
+    /// Whether the next heartbeat is due. Without a schedule, the first heartbeat is due at any time.
     pub(crate) fn is_due(&mut self, push: &Push, now: Now) -> bool {
         let is_first = self.record.last.is_none() && push.schedule.is_none();
         is_first || self.due(push, now).is_some_and(|due| self.age(now) >= due)
@@ -195,8 +194,8 @@ impl Job {
         self.age(now).saturating_sub(due).saturating_sub(push.grace)
     }
 
-    /// The time until the next heartbeat would have arrived even if the run took twice as long as
-    /// the previous one. `None` if there was no run yet, or if the record accounts for a delay.
+    /// The time until the next heartbeat is unusually late, allowing for a run twice as long as the previous
+    /// one. `None` if there was no run yet, or if the record is already marked as late or extended.
     pub(crate) fn until_late(&mut self, push: &Push, now: Now) -> Option<Duration> {
         let record = &self.record;
         if record.last.is_none() || record.is_late || !record.extension.is_zero() {
@@ -207,17 +206,16 @@ impl Job {
         Some((usual + TOLERANCE.max(push.grace / 10)).saturating_sub(self.age(now)))
     }
 
-    /// Waits for the following run if a heartbeat may have been sent while it could not be received.
-    /// Returns whether the record changed.
+    /// Extends the deadline to the following run, if a heartbeat may have been sent while no node could
+    /// receive it. Returns whether the record changed.
     ///
-    /// A restart renews an extension only if the awaited run fell into the downtime too, so a node
-    /// that keeps restarting still reports the job.
+    /// A restart renews an extension only if the node was also down for the awaited run. A node that keeps
+    /// restarting therefore still reports a dead job.
     pub(crate) fn extend(&mut self, push: &Push, now: Now, is_restart: bool) -> bool {
         let (age, extension) = (self.age(now), self.record.extension);
         let is_due =
             self.is_due(push, now) || self.due(push, now).is_some_and(|due| age + JITTER >= due);
-        // The run times of a job that has never reported are unknown, so any downtime may hide a
-        // run.
+        // A job that has never reported may run at any time, so any downtime may have hidden a heartbeat.
         let is_new = self.record.last.is_none() && self.overdue(push, now) < push.every;
         let may_renew = !is_restart || is_new || self.is_awaited_run_due(push, now);
         let renews = may_renew && self.overdue(push, now) < EXTENSION_MAX;
@@ -226,7 +224,7 @@ impl Job {
         }
         let next = now.calendar.due_after(push, now.wall).unwrap_or_default();
         let wait = next.saturating_add(push.grace).min(EXTENSION_MAX);
-        // A renewal is written only once half of the grace period has been used up.
+        // To limit writes, renew the extension only if that adds more than half of the grace period.
         let is_needed = extension + push.grace.min(wait) / 2 < age + wait;
         if is_needed {
             self.record.extension = age + wait;
@@ -238,17 +236,16 @@ impl Job {
     pub(crate) fn is_awaited_run_due(&self, push: &Push, now: Now) -> bool {
         let extension = self.record.extension;
         let is_open = !extension.is_zero() && !self.record.is_extension_used;
-        // The run is expected a whole number of periods after the last heartbeat. If it were
-        // counted from the restart, it would fall into every downtime of a node that restarts at
-        // regular intervals.
+        // Expect the run a whole number of periods after the last heartbeat. Counted from the restart
+        // instead, the run would fall into every downtime of a node that restarts at regular intervals.
         let latest = extension.saturating_sub(push.grace).as_millis();
         let offset = latest.checked_rem(push.every.as_millis()).unwrap_or(0);
-        // The extension of a job with a schedule already ends at one of its runs.
+        // For a job with a schedule, the extension is already aligned to a scheduled run.
         let offset = if push.schedule.is_some() { 0 } else { offset };
         is_open && self.age(now).as_millis() >= latest - offset
     }
 
-    /// The result of a check, and its detail.
+    /// Checks whether the job has failed or is late. Returns the result and its detail text.
     pub(crate) fn evaluate(
         &mut self,
         push: &Push,
@@ -267,7 +264,7 @@ impl Job {
                 why.to_owned(),
             );
         }
-        // Only a heartbeat ends an outage. A longer period, a pause or another clock does not.
+        // Only a heartbeat ends an outage. A longer period, a pause or a change of the clock does not.
         let stays_down = self.record.is_missed && status.state != State::Up
             || self.record.last.is_none() && status.is_outage();
         if !stays_down && self.overdue(push, now).is_zero() {
@@ -295,7 +292,7 @@ impl Job {
     }
 
     fn reason_to_wait(&self, push: &Push, status: &Status, now: Now) -> Option<&'static str> {
-        // A longer remainder than the limit was computed with a wrong clock.
+        // Ignore an extension with more than `EXTENSION_MAX` left: it was computed with a wrong clock.
         let left = self.record.extension.checked_sub(self.age(now));
         let is_plausible = |left: &Duration| *left <= EXTENSION_MAX + TOLERANCE;
         let corrected = left.and_then(|left| left.checked_sub(self.correction));

@@ -1,7 +1,6 @@
 //! The replicated state of a job.
 //!
-//! Any node writes heartbeats and the owner adds its check results, so concurrent writes are
-//! normal.
+//! Any node writes heartbeats and the owner adds its check results, so concurrent writes are normal.
 //! [`Record::merge`] combines them in any order. Older releases read and write only fields 1 to 4.
 
 use base::wire::{DecodeError, Reader, Writer};
@@ -10,13 +9,13 @@ use base::{Duration, Wall};
 use super::Heartbeat;
 use crate::clock::micros;
 
-/// The most clock readings kept for one heartbeat: the receiver's, the owner's and two standbys'.
+/// The most timestamps kept for a heartbeat: one each from the receiving node, the owner and two standbys.
 pub(super) const STAMPS_MAX: usize = 4;
 
-/// See [`Record::has_one_receiver`].
+/// After this many heartbeats to the same node, a job is assumed to report only to that node.
 const RECEIPTS_MIN: u8 = 6;
 
-/// The last heartbeat of a job, or the start of the wait for its first.
+/// The stored state of a job: its last heartbeat, or since when its first heartbeat has been expected.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Record {
     /// A hybrid logical timestamp, which orders heartbeats even if a clock is wrong.
@@ -25,22 +24,22 @@ pub(crate) struct Record {
     pub(crate) last: Option<Heartbeat>,
     /// The `order` of a deleted job of the same name, whose record this one replaces.
     pub(super) replaces: Option<i64>,
-    /// The time of arrival on each clock that disagrees with the others; sorted, never empty.
+    /// The heartbeat's arrival time, once for each node clock that disagrees. Sorted and never empty.
     pub(crate) stamps: Vec<Wall>,
     /// A hash of the name of the node that received the heartbeat.
     pub(crate) receiver: Option<u64>,
-    /// How many heartbeats that node has received; `None` once another has received any.
+    /// How many of the job's heartbeats `receiver` has received; `None` once another node has received any.
     pub(super) receipts: Option<u8>,
-    /// An owner saw the deadline pass.
+    /// An owner saw the deadline for the next heartbeat pass.
     pub(crate) is_missed: bool,
-    /// An owner saw the usual time of the next heartbeat pass while that could have been received.
+    /// An owner saw the next heartbeat miss its usual time, although nodes were able to receive it.
     pub(crate) is_late: bool,
-    /// The age that the heartbeat may reach without an outage, because the next one could not be
-    /// received.
+    /// An extended deadline, as an age of this heartbeat. It is set if the next heartbeat was due while no
+    /// node could receive it.
     pub(crate) extension: Duration,
     /// An owner was running when the run that the extension waits for became due.
     pub(crate) is_extension_used: bool,
-    /// The latest failed run. The records of later successful runs keep it.
+    /// The latest failed run. Later successful runs carry it over, so that it is not lost before it is shown.
     pub(crate) failure: Option<Failure>,
 }
 
@@ -63,7 +62,7 @@ impl Record {
         }
     }
 
-    /// The record of a new job with the same name as this one. Only a later heartbeat outranks it.
+    /// The record of a new job that reuses this job's name. In a merge, only a later heartbeat beats it.
     pub(crate) fn of_namesake(&self, now: Wall) -> Self {
         let mut record = Self {
             order: now.0.max(self.order.saturating_add(1)),
@@ -94,8 +93,8 @@ impl Record {
         }
     }
 
-    /// Notes the node that has received the heartbeat. It cannot see those that missing members receive,
-    /// so its own count only while the cluster `is_whole`.
+    /// Records which node received the heartbeat. The count of receipts grows only while all members are
+    /// reachable (`is_whole`), because a missing member may be receiving heartbeats too.
     pub(crate) fn received_by(&mut self, node: u64, previous: Option<&Self>, is_whole: bool) {
         self.receiver = Some(node);
         self.receipts = match previous.and_then(|it| Some((it.receiver?, it.receipts))) {
@@ -117,7 +116,7 @@ impl Record {
         pending.map(|failure| &*failure.words)
     }
 
-    /// Marks the failure as shown. It is kept so that a concurrent write cannot bring it back.
+    /// Marks the failure as shown. It stays in the record, so that a concurrent write cannot revive it.
     pub(crate) fn settle_failure(&mut self) {
         if let Some(failure) = &mut self.failure {
             failure.is_settled = true;
@@ -159,8 +158,8 @@ impl Record {
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
-        // An older release keeps the last timestamp, and treats the start of the wait as a
-        // successful heartbeat. That gives it the same deadline.
+        // An older release reads the last timestamp, and mistakes a record without a heartbeat for a
+        // successful run at that time. It still computes the same deadline.
         for at in &self.stamps {
             w.field(1, |w| w.signed(at.0));
         }
@@ -281,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_heartbeat_of_an_older_release_is_read() {
+    fn a_record_written_by_an_older_release_is_decoded() {
         let mut w = Writer::new();
         w.field(1, |w| w.signed(9));
         w.field_number(3, 7_000);

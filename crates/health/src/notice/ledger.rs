@@ -13,13 +13,13 @@ use crate::input::Answer;
 
 /// The limit on unresolved notices.
 pub const OPEN_MAX: usize = 50;
-/// The limit on the updates of a notice. An open one can always be resolved.
+/// The most updates in one notice. An update that resolves an open notice is accepted beyond the limit.
 pub const UPDATES_MAX: usize = 50;
-/// Beyond this many notices, a new one replaces the oldest resolved one.
+/// Beyond this many notices, posting a new notice deletes the oldest resolved notice.
 const TOTAL_MAX: usize = 100;
 /// How long a resolved notice is kept.
 const KEPT: Duration = Duration::from_hours(30 * 24);
-/// A process deletes a notice as expired only after it has held it unchanged for this long.
+/// An expired notice is deleted only after this process has held it unchanged for this long.
 const HELD_MIN: Duration = Duration::from_hours(24);
 
 /// A key of the store with its new value, or `None` to delete it.
@@ -34,17 +34,17 @@ pub enum Change {
     Delete(Arc<str>),
 }
 
-/// The updates in the store, and this node's writes that are not on disk yet.
+/// All notice updates in the store, including this node's writes that are not on disk yet.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    /// Includes orphans, which lack their first update. The time is that of the last change in this
-    /// process.
+    /// The notices by ID, each with the time when this process last saw it change. Includes *orphans*:
+    /// notices whose first update is missing, and which are not shown.
     entries: BTreeMap<Arc<str>, (Notice, Time)>,
     is_changed: bool,
 }
 
 impl Ledger {
-    /// Applies a change and returns its writes. The change is durable once the first write is.
+    /// Applies a change and returns its store writes. The first write alone makes the change durable.
     ///
     /// # Errors
     /// [`Answer::NotFound`], or [`Answer::Full`] at a limit. Nothing was changed.
@@ -118,7 +118,7 @@ impl Ledger {
         }
     }
 
-    /// Deletes orphans and old resolved notices.
+    /// Deletes old resolved notices, and updates whose notice has no first update. Returns the store writes.
     pub(crate) fn expire(&mut self, now: Time, wall: Wall) -> Vec<Write> {
         let expired = self.entries.values().filter(|(one, changed)| {
             let held = now.since(*changed);
@@ -163,7 +163,7 @@ mod tests {
 
     const DAY: i64 = 86_400_000;
 
-    /// Returns the number of writes.
+    /// Posts an update. Returns the number of store writes, or `None` if the post is refused.
     fn post(ledger: &mut Ledger, id: usize, update: u64, progress: Progress) -> Option<usize> {
         let update = Box::new(Update {
             id: update,
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_refuse_new_posts_but_never_a_resolution() {
+    fn limits_refuse_new_posts_but_an_open_notice_can_always_be_resolved() {
         let ledger = &mut Ledger::default();
         assert!((0..OPEN_MAX).all(|id| post(ledger, id, 0, Investigating).is_some()));
         assert_eq!(post(ledger, OPEN_MAX, 0, Investigating), None);
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn expiry_needs_monotonic_time_and_spares_open_notices() {
+    fn notices_never_expire_while_open_or_by_the_wall_clock_alone() {
         let remaining = |held_days: u64, wall_days: i64| {
             let mut ledger = Ledger::default();
             post(&mut ledger, 0, 0, Investigating);

@@ -1,4 +1,4 @@
-//! Connects the ledger to the store.
+//! Writes changes of notices to the replicated store, and applies stored updates to the [`Ledger`].
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use crate::commits::Reply;
 use crate::context::Context;
 use crate::input::Answer;
 
-/// The first wire version whose nodes expire notices.
+/// The oldest wire protocol version whose nodes delete expired notices.
 const WIRE_MIN: u8 = 4;
 
 impl Ledger {

@@ -17,17 +17,17 @@ use crate::verdicts::Verdicts;
 
 /// The longest time between two tests of the uplink while a heartbeat is due.
 const TEST_EVERY_MAX: Duration = Duration::from_mins(1);
-/// How long a failed run keeps its target down: at least until all senders have seen it, and at
-/// most until the longest batching delay of notifications has passed.
+/// How long a failed run keeps its target down: `HOLD_MIN` once an alert is recorded, so that all senders see
+/// the outage, and otherwise `HOLD_MAX`, which outlasts the longest batching delay of alerts.
 const HOLD_MIN: Duration = Duration::from_secs(2);
 const HOLD_MAX: Duration = Duration::from_secs(20);
-/// How much later than requested a check may be repeated.
+/// How much later than requested the check of an [`Effect::Retry`] may run.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const LATE: &str = "the heartbeat is late, unless it was sent while no node could receive it";
 
 impl PushTargets {
-    /// The outcome of a check; `None` unless the target is a `push` target. `has_sinks` is whether
-    /// a failure will be notified.
+    /// Checks a `push` target; returns `None` for other kinds of target. `has_sinks` is whether any sink is
+    /// configured, and so whether a failure will be notified.
     pub(crate) fn check(
         &mut self,
         cx: &mut Context<'_>,
@@ -58,7 +58,7 @@ impl PushTargets {
         let defined = cx.now - Duration::from_millis(now.wall.0.abs_diff(status.since.0));
         if writes {
             self.ensure_record(cx, &name, push, (status.transition == 0).then_some(defined));
-            // Voters of an older release see only the success, and would never confirm the failure.
+            // Give up on a failed run if outvoted twice: older releases see only the success that followed.
             let is_outvoted = verdicts.times_outvoted(slot) > 1;
             self.settle_failure(cx, &name, status.is_outage(), has_sinks, is_outvoted);
         }
@@ -110,21 +110,21 @@ impl PushTargets {
             && proof == Proof::Missing
             && !job.overdue(push, now).is_zero()
         {
-            // The deadline is extended, but it is unknown whether the job still runs.
+            // The deadline is extended, but without an uplink it is unknown whether the job still runs.
             return Outcome::new(CheckResult::Inconclusive(
                 InconclusiveReason::NothingAnswers,
             ));
         } else if result == waiting.result && job.record.is_late && is_extended {
             // The job is probably dead, but a late heartbeat may have been lost.
             if status.state == State::Up {
-                // It must be `unknown` before the gap takes it from its owner.
+                // Make the target `unknown` first: once it has a gap, this node no longer owns it.
                 self.effects.push_back(Effect::Retry(slot, cx.now));
             } else {
                 outcome.result = CheckResult::Inconclusive(InconclusiveReason::NothingAnswers);
                 outcome.detail = Some(LATE.into());
             }
         } else if result == waiting.result && waited > push.every + push.grace && is_extended {
-            // The run that the extension waited for could not be received either.
+            // The next run, for which the deadline was extended, could not be received either.
             outcome.result = CheckResult::Inconclusive(InconclusiveReason::NothingAnswers);
             return outcome;
         } else if result == CheckResult::Passed && writes && is_listening && !is_extended {
@@ -139,8 +139,8 @@ impl PushTargets {
         outcome
     }
 
-    /// Starts the wait for the first heartbeat of a job without a record. `defined` is when the
-    /// target was created, if it has had no status yet.
+    /// Creates a record for a job that has none, which starts the wait for its first heartbeat. `defined` is
+    /// when the target was created, if it has had no status yet.
     fn ensure_record(
         &mut self,
         cx: &mut Context<'_>,
@@ -152,7 +152,7 @@ impl PushTargets {
         let record = match (self.jobs.get_mut(name), defined) {
             (None, _) => Record::expecting(now.wall),
             (Some(_), None) => return,
-            // An older record is that of a deleted target of the same name.
+            // A record that predates the target belongs to a deleted target of the same name.
             (Some(job), Some(defined)) => {
                 let is_older = job.arrived(now).is_some_and(|at| at + REJOIN < defined);
                 if !is_older && job.overdue(push, now).is_zero() {
@@ -165,8 +165,8 @@ impl PushTargets {
         self.store_job(cx, name);
     }
 
-    /// Stores that a job is late as soon as it is, and checks it again after its grace period, so
-    /// that a later restart does not excuse it.
+    /// Records that a job is late as soon as it is, so that a later restart does not extend its deadline.
+    /// Also schedules another check for the end of the grace period.
     fn note_lateness(
         &mut self,
         cx: &mut Context<'_>,
@@ -193,7 +193,7 @@ impl PushTargets {
         }
     }
 
-    /// Whether a heartbeat that is due could get through the uplink. If not, waits for the next run.
+    /// Whether a due heartbeat could get through the uplink. If not, extends the deadline to the next run.
     fn prove_reachable(
         &mut self,
         cx: &mut Context<'_>,
@@ -212,7 +212,7 @@ impl PushTargets {
         let previous = job.arrived(now).filter(|at| *at >= cx.cluster.began());
         let since = cx.now - cx.active[slot.index()].interval - Duration::from_secs(1);
         let proof = verdicts.uplink().evaluate_heartbeat(since, previous);
-        // Many jobs spend long in their grace period, or before their first heartbeat.
+        // Limit uplink tests: many jobs are due for long, in their grace period or before their first run.
         let is_overdue = !job.overdue(push, now).is_zero();
         let pause = (push.every / 20).min(TEST_EVERY_MAX);
         let has_become_late = job.until_late(push, now) == Some(Duration::ZERO);
@@ -232,12 +232,12 @@ impl PushTargets {
     fn show_wait(&mut self, cx: &Context<'_>, slot: Slot, status: Status, outcome: &Outcome) {
         let is_first = |detail: &Option<Arc<str>>| detail.as_deref() == Some(FIRST_HEARTBEAT);
         let detail = outcome.detail.clone();
-        // A heartbeat may still be in a socket or on a peer. The target becomes stale meanwhile.
+        // Keep the status while a heartbeat may still be in a socket or on a peer, even if it turns stale.
         let is_settled = cx.now > self.draining_until.max(self.catching_up_until);
         match outcome.result {
             _ if status.state != State::Up => {}
             CheckResult::Inconclusive(InconclusiveReason::Waiting) if is_settled => {
-                // With a reason, every release would take it for an outage.
+                // Give no reason: all releases treat `unknown` with a reason as an outage.
                 self.effects.push_back(Effect::Unknown(slot, detail));
             }
             CheckResult::Passed if is_first(&detail) != is_first(&status.detail) => {
@@ -248,7 +248,7 @@ impl PushTargets {
         }
     }
 
-    /// Lets successes count again once a failed run has been shown and notified.
+    /// Clears a failed run once it has been shown and notified, so that later successes count again.
     fn settle_failure(
         &mut self,
         cx: &mut Context<'_>,

@@ -11,16 +11,16 @@ use crate::context::Context;
 use crate::defect::Defect;
 use crate::status::State;
 
-/// A gap this long between two inputs means that the process was stalled. Requests that waited in
-/// a socket meanwhile get the same time to arrive.
+/// A pause this long between two inputs means that the process was stalled. It is also the time allowed
+/// afterwards for reading the requests that waited in a socket.
 const STALL: Duration = Duration::from_millis(2_500);
-/// After a stall this long, clients may have given up.
+/// After a stall this long, clients may have given up sending their heartbeats.
 const LONG_STALL: Duration = Duration::from_secs(10);
 /// How long old writes keep arriving after this node was out of contact.
 const CATCH_UP: Duration = Duration::from_secs(4);
-/// How long a missing member may be beyond a partition, and receive the heartbeats of any job.
+/// How long a missing member is assumed to be running behind a partition, where it may receive heartbeats.
 const PARTITION_MAX: Duration = Duration::from_mins(10);
-/// A member that has gone missing repeatedly may be behind a lossy link for this much longer.
+/// How long a member that went missing repeatedly is distrusted after its return, as its link may be lossy.
 const UNSTEADY_FOR: Duration = Duration::from_secs(30);
 
 /// A member that is or recently was unreachable.
@@ -28,21 +28,21 @@ const UNSTEADY_FOR: Duration = Duration::from_secs(30);
 pub(super) struct Missing {
     name: Arc<str>,
     since: Time,
-    /// When it returned, if it has.
+    /// When the member returned, if it has.
     returned: Option<Time>,
-    /// It has left gracefully, so it receives no heartbeats.
+    /// The member has left gracefully, so it receives no heartbeats.
     has_left: bool,
-    /// It went missing again soon after a return, so its heartbeats may not have got through.
+    /// The member went missing again soon after a return, so its heartbeats may not have been replicated.
     has_relapsed: bool,
 }
 
 impl PushTargets {
-    /// Why a job's heartbeat may have gone to a node that is unreachable.
+    /// If the job's heartbeat may have gone to an unreachable node, a message that names the node.
     pub(super) fn obstacle(&self, cx: &Context<'_>, name: &str) -> Option<Arc<str>> {
         let missing = &self.missing;
         let job = self.jobs.get(name)?;
         let receiver = job.record.receiver;
-        // A job that always uses one node, and has reached it since, does not report elsewhere.
+        // If a job always reports to one node, ignore members that went missing before its last heartbeat.
         let arrived = job
             .arrived(self.clocks(cx))
             .filter(|_| job.record.has_one_receiver());
@@ -58,7 +58,7 @@ impl PushTargets {
         Some(format!("the heartbeat is late, unless it was sent to node {node}").into())
     }
 
-    /// Whether peers' writes reach this node as they are made.
+    /// Whether peers' writes reach this node promptly, so that a record which arrives was just written.
     pub(super) fn is_in_contact(&self, cx: &Context<'_>) -> bool {
         match Defect::of(cx.defect) {
             Some(Defect::RestartResetsDeadline) => true,
@@ -77,7 +77,7 @@ impl PushTargets {
         }
         if idle > STALL {
             self.catching_up_until = cx.now + CATCH_UP;
-            // It takes longer to notice that a peer, which may have the heartbeat, is gone.
+            // A cluster waits longer, to notice whether a peer that may hold the heartbeat is gone.
             let wait = if cx.is_alone { STALL } else { CATCH_UP };
             self.draining_until = cx.now + wait;
         }
@@ -88,7 +88,7 @@ impl PushTargets {
         }
     }
 
-    /// Extends the deadlines that fell into this node's downtime, once it has caught up.
+    /// Extends the deadlines that passed while this node was down, once it has caught up with its peers.
     pub(crate) fn allow_for_restart(&mut self, cx: &mut Context<'_>) {
         if cx.is_booting || !cx.cluster.is_ready() {
             self.catching_up_until = cx.now + CATCH_UP;
@@ -119,7 +119,7 @@ impl PushTargets {
         };
         let (row, now, is_alone) = (cx.row(slot).clone(), self.clocks(cx), cx.is_alone);
         let is_watched = row.state() != State::Paused && !row.is_outage();
-        // An incarnation starts as the time of the boot.
+        // An incarnation number starts as the boot time in ms, so it shows which members just started.
         let booted = cx
             .cluster
             .membership
@@ -138,12 +138,12 @@ impl PushTargets {
         let me = hash64(cx.cluster.name.as_bytes());
         let reports_here = is_alone || job.record.receiver.is_none_or(|node| node == me);
         let may_be_lost = match is_restart {
-            // A running owner would have noticed the deadline by now, so all nodes were down.
+            // If the job is long overdue, all nodes were down: a running owner would have noticed.
             true if job.record.last.is_some() => {
                 reports_here || job.overdue(&push, now) > row.pace().0 + CATCH_UP
             }
             true => is_all_new || job.overdue(&push, now) > row.pace().0 + CATCH_UP,
-            // Nothing suggests that a job which has never reported uses this node.
+            // In a cluster, nothing suggests that a job which has never reported would use this node.
             false => reports_here && (is_alone || job.record.last.is_some()),
         };
         let is_planted = Defect::DowntimeBlamesJobs.is_in(cx.defect);
@@ -152,7 +152,7 @@ impl PushTargets {
         }
     }
 
-    /// Tracks which peers can deliver heartbeats promptly.
+    /// Tracks which peers are reachable, and so can replicate the heartbeats they receive promptly.
     pub(crate) fn track_contact(&mut self, cx: &Context<'_>, suspects: &BTreeSet<Arc<str>>) {
         let (now, living) = (cx.now, cx.cluster.membership.living());
         if living * 2 <= cx.cluster.others() + 1 {
@@ -170,7 +170,7 @@ impl PushTargets {
             .filter(|it| it.state == membership::State::Left)
             .map(|it| &it.name);
         let left = left.filter(|name| cx.cluster.living(name).is_none());
-        // The value is whether the member has left.
+        // Maps each absent member to whether it has left gracefully.
         let missing = missing.map(|name| (name, false));
         let missing: BTreeMap<_, _> = left.map(|name| (name, true)).chain(missing).collect();
         self.missing.retain(|_, it| {
@@ -199,7 +199,7 @@ impl PushTargets {
             let reachable = &mut self.reachable;
             reachable.insert(key(&member.name), since.unwrap_or(now));
         }
-        // Peers that have just gone silent or have just returned may hold heartbeats.
+        // Wait for heartbeats held by peers that have just gone silent or have just returned.
         let is_silent = living > 1 && now.since(cx.cluster.last_packet) > STALL;
         if is_silent || !before.is_empty() && self.reachable.len() > before.len() {
             self.draining_until = now + CATCH_UP;

@@ -1,4 +1,4 @@
-//! Receives heartbeats, and keeps the jobs in line with their records in the store.
+//! Receives heartbeats, and keeps each job's state in sync with its record in the store.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::defect::Defect;
 use crate::heartbeat::{Heartbeat, Job, Record};
 use crate::input::Answer;
 
-/// The least time between two stored successes of one job.
+/// A job's repeated heartbeats are stored at most this often.
 const WRITTEN_EVERY: Duration = Duration::from_millis(500);
 
 fn key_of(target: &Arc<str>) -> Vec<u8> {
@@ -20,7 +20,7 @@ fn key_of(target: &Arc<str>) -> Vec<u8> {
 }
 
 impl PushTargets {
-    /// Counts a heartbeat at once.
+    /// Stores a heartbeat from the API, and applies it without waiting for the disk.
     pub(crate) fn receive(
         &mut self,
         cx: &mut Context<'_>,
@@ -56,7 +56,7 @@ impl PushTargets {
         Reply::WhenDurable(version, Answer::Accepted)
     }
 
-    /// A job's record has changed in the store.
+    /// Applies a change of a job's record in the store.
     pub(crate) fn record_stored(&mut self, cx: &Context<'_>, target: &Arc<str>) {
         let held = cx.cluster.store.entries(&key_of(target));
         if self.pending.settle(target, &held) {
@@ -95,15 +95,15 @@ impl PushTargets {
         let is_marked_late = record.is_late && !has_new_stamps;
         self.set_job(cx, target, record, self.is_in_contact(cx));
         self.unstamped.insert(Arc::clone(target));
-        // Records that a starting node receives may have timestamps from a wrong clock.
+        // Treat records that arrive during startup like those from disk: their timestamps may be wrong.
         let is_starting = !cx.is_alone && cx.now.since(cx.cluster.began()) < REJOIN;
         if cx.is_booting || is_starting && !is_marked_late {
             self.restored.push(Arc::clone(target));
         }
     }
 
-    /// Merges the records from peers that are not on disk yet. A stalled disk must not hide
-    /// a heartbeat, and the next write would supersede it.
+    /// Merges in the job's records from peers, even if they are not on disk yet. Otherwise a stalled disk
+    /// would hide a heartbeat, and this node's next write would supersede it.
     pub(super) fn refresh_job(&mut self, cx: &Context<'_>, target: &Arc<str>) {
         let known = self.jobs.get(target);
         if known.is_none() && self.pending.contains(target) {
@@ -137,7 +137,7 @@ impl PushTargets {
             let is_old = may_be_old && job.is_delayed(&record, now);
             let is_first = job.record.last.is_none() && record.last.is_some();
             job.update(record, now, is_live && !is_old);
-            // The first heartbeat ends the wait without a delay.
+            // Check at once after the first heartbeat, so that the target stops showing that it waits.
             if is_first && let Some(entry) = cx.known(target) {
                 self.effects.push_back(Effect::CheckNow(entry.slot));
             }
@@ -167,14 +167,14 @@ impl PushTargets {
         }
     }
 
-    /// Records this node's clock where it disagrees with a heartbeat's timestamps. Runs once a second.
+    /// Adds this node's timestamp to heartbeats whose timestamps disagree with its clock. Runs once a second.
     pub(crate) fn add_timestamps(&mut self, cx: &mut Context<'_>) {
         if cx.is_booting || !cx.cluster.is_ready() {
             return;
         }
         let now = self.clocks(cx);
         for name in std::mem::take(&mut self.unstamped) {
-            // Only the owner and its standbys write, however large the cluster is.
+            // Only the owner and its standbys add timestamps, which bounds the writes in a large cluster.
             let is_responsible = cx.known(&name).is_some_and(|entry| {
                 let mut owners = cx.cluster.ownership.owners(entry.slot);
                 owners.any(|member| member.name == cx.cluster.name)

@@ -1,8 +1,8 @@
 //! Counts the targets of successive views without decoding them all for each reader.
 //!
-//! Views share their unchanged chunks, so the counts follow the rows that differ. Staleness also
-//! depends on time. For each row, the census keeps eight bytes that can prove its result recent,
-//! and leaves only the rows without such proof to [`Recency`]. Start reading at [`Census::update`].
+//! Views share their unchanged chunks, so only the rows that differ are recounted. Staleness also depends on
+//! time. For each row, the census keeps eight bytes that can prove that its result is recent, and passes only
+//! rows without such proof to [`Recency`]. Start reading at [`Census::update`].
 
 mod counters;
 mod evidence;
@@ -23,18 +23,18 @@ use evidence::{Evidence, UpdateContext};
 
 /// Up to this many stale targets are re-evaluated in every update.
 const FEW_STALE: usize = 1_000;
-/// With more, they stay stale for this long per stale target, unless their rows change.
+/// Above [`FEW_STALE`], unchanged stale targets are re-evaluated only after this time per stale target.
 const STALE_FOR_EACH: Duration = Duration::from_micros(10);
 
-/// The counts of the view that was last read. Serves one [`Observer`].
+/// The target counts of the view that was last read. Always use it with the same [`Observer`].
 #[derive(Debug)]
 pub struct Census {
     view: Arc<View>,
-    /// By slot.
+    /// The flags of each row, by slot.
     flags: Vec<Flags>,
     counters: Counters,
     evidence: Evidence,
-    /// For a target with `each`, the per-zone check that last supported its state.
+    /// For each target that is checked from every zone, the per-zone check that last proved it recent.
     supporters: BTreeMap<Slot, Slot>,
     /// When the stale targets were last evaluated.
     evaluated_at: Time,
@@ -56,7 +56,7 @@ impl Default for Census {
 }
 
 impl Census {
-    /// Counts `view` as `observer` shows it at `now`, which must not decrease between calls.
+    /// Counts the targets of `view` as `observer` shows them at `now`, which must not decrease between calls.
     ///
     /// Decodes only the rows that have changed since the last call or may be stale. A target is
     /// never counted as up without a recent result.
@@ -151,7 +151,7 @@ impl Census {
             && evidence.is_recent(zone, self.flags[zone.index()], context)
     }
 
-    /// Whether `row` is stale. For a recent target with `each`, also records the supporting zone.
+    /// Decodes `row` to see whether it is stale. If a per-zone check proves it recent, remembers which one.
     fn decode_is_stale(&mut self, row: &Row, context: &UpdateContext<'_>) -> bool {
         self.decoded += 1;
         if context.recency().is_stale(row) {
@@ -170,7 +170,7 @@ impl Census {
     }
 }
 
-/// The flags that do not depend on time.
+/// A row's flags, except for `STALE`, which depends on the time.
 fn flags_of(row: &Row, recency: &Recency<'_>) -> Flags {
     Flags::of(row.state())
         .with(Flags::TARGET, row.zone().is_none())

@@ -10,10 +10,10 @@ use base::hash64;
 use super::View;
 use crate::row::Row;
 
-/// A term, and a position in the list by name.
+/// The hash of a label or group, and the position in `View::by_name` of a target that has it.
 type Posting = (u32, u32);
 
-/// Sorted postings: 8 bytes per label or group.
+/// The postings of all targets, sorted. Takes 8 bytes for each label or group of each target.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Index(Arc<OnceLock<Box<[Posting]>>>);
 

@@ -1,6 +1,6 @@
-//! The counts of one view at one time, and each target's part in them.
+//! The target counts of one view at one time, and the flags by which each target was counted.
 //!
-//! A [`super::Census`] produces it. Readers use it to count and select targets without decoding
+//! A [`super::Census`] produces an [`Overview`]. Readers use it to count and select targets without decoding
 //! their rows.
 
 use std::collections::BTreeMap;
@@ -16,9 +16,9 @@ use crate::{Row, State};
 pub struct Flags(pub(super) u8);
 
 impl Flags {
-    /// The two lowest bits hold the stored state.
+    /// The states by the value of the two lowest bits, which hold the row's stored state.
     const STATES: [State; 4] = [State::Unknown, State::Up, State::Down, State::Paused];
-    /// Unset for per-zone checks and empty slots.
+    /// Set for targets, and unset for per-zone checks and empty slots.
     pub(super) const TARGET: u8 = 1 << 2;
     pub(super) const STALE: u8 = 1 << 3;
     pub(super) const UNCONFIRMED: u8 = 1 << 4;
@@ -38,13 +38,13 @@ impl Flags {
         self.0 & flag != 0
     }
 
-    /// See [`Row::state`].
+    /// The state in the target's status, even if that is stale. See [`Row::state`].
     #[must_use]
     pub const fn stored_state(self) -> State {
         Self::STATES[self.0 as usize % Self::STATES.len()]
     }
 
-    /// See [`super::Recency::state`].
+    /// The state to show: `unknown` for a stale target that is up. See [`super::Recency::state`].
     #[must_use]
     pub const fn state(self) -> State {
         match self.stored_state() {
@@ -53,31 +53,31 @@ impl Flags {
         }
     }
 
-    /// See [`super::Recency::is_stale`].
+    /// Whether the target has no recent result. See [`super::Recency::is_stale`].
     #[must_use]
     pub const fn is_stale(self) -> bool {
         self.has(Self::STALE)
     }
 
-    /// See [`super::Recency::is_checked_here`].
+    /// Whether this node owns the target. See [`super::Recency::is_checked_here`].
     #[must_use]
     pub const fn is_checked_here(self) -> bool {
         self.has(Self::CHECKED_HERE)
     }
 
-    /// See [`Row::is_outage`].
+    /// Whether the target is down or its failure is unconfirmed. See [`Row::is_outage`].
     #[must_use]
     pub const fn is_outage(self) -> bool {
         matches!(self.stored_state(), State::Down) || self.has(Self::UNCONFIRMED)
     }
 
-    /// See [`Row::has_no_live_node`].
+    /// Whether none of the target's zones has a live node. See [`Row::has_no_live_node`].
     #[must_use]
     pub const fn has_no_live_node(self) -> bool {
         self.has(Self::NO_LIVE_NODE)
     }
 
-    /// See [`Row::is_overall`].
+    /// Whether the target combines the checks from several zones. See [`Row::is_overall`].
     #[must_use]
     pub const fn is_overall(self) -> bool {
         self.has(Self::OVERALL)
@@ -90,13 +90,13 @@ pub(super) type ByFlags<T> = [T; 256];
 /// The counts of one group's targets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
-    /// `None` for the targets without a group.
+    /// The group's name; `None` for the targets without a group.
     pub name: Option<Arc<str>>,
-    /// Targets by the state that is shown.
+    /// The number of targets in each displayed state.
     pub counts: Counts,
     /// Targets without a recent result.
     pub stale: usize,
-    /// Failing targets without a quorum.
+    /// The number of failing targets whose failure too few nodes have confirmed.
     pub unconfirmed: usize,
 }
 
@@ -105,22 +105,22 @@ pub struct Group {
 pub struct Overview {
     /// The view that was counted.
     pub view: Arc<View>,
-    /// Targets by the state that is shown.
+    /// The number of targets in each displayed state.
     pub counts: Counts,
     /// Targets without a recent result.
     pub stale: usize,
-    /// Failing targets without a quorum. Their state is `unknown`, but the UI shows them as
-    /// outages.
+    /// The number of failing targets whose failure too few nodes have confirmed. Their state is `unknown`,
+    /// but the UI shows them as outages.
     pub unconfirmed: usize,
     /// Targets that no live node checks.
     pub unowned: usize,
-    /// By name; the targets without a group last.
+    /// The counts of each group, sorted by name. The targets without a group come last.
     pub groups: Vec<Group>,
     /// How many per-zone checks each node runs.
     pub zone_checks: BTreeMap<Arc<str>, usize>,
-    /// The zones that are named by a target or per-zone check without a live node.
+    /// The zones of the targets and per-zone checks that have no live node to check them.
     pub unchecked_zones: Vec<Arc<str>>,
-    /// By slot.
+    /// The flags of each row, by slot.
     pub(super) flags: Box<[Flags]>,
     pub(super) targets: ByFlags<usize>,
 }
@@ -144,7 +144,7 @@ impl Overview {
         self.select(wanted).1
     }
 
-    /// The targets whose flags are `wanted`, by name; those after `after` only if given.
+    /// The targets whose flags are `wanted`, sorted by name, starting after the name `after` if given.
     ///
     /// The rows of other targets are not read, and the search ends at the last match.
     pub fn rows<'a>(

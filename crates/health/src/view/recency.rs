@@ -10,7 +10,7 @@ use crate::cluster_view::{Basis, Dated};
 use crate::history::LastRun;
 use crate::{Locations, Reason, Row, State, Status};
 
-/// The state of a node that is not part of its view.
+/// The node's state that is needed to judge staleness but is not in a [`View`], such as its check times.
 pub trait Observer {
     /// The node's name and zone.
     fn identity(&self) -> (&str, &str);
@@ -26,7 +26,7 @@ pub trait Observer {
     fn last_run(&self) -> Option<LastRun>;
 }
 
-/// One view as one node shows it at one time.
+/// Decides which targets of a view are stale, for one node at one time.
 #[derive(Clone, Copy)]
 pub struct Recency<'a> {
     view: &'a View,
@@ -85,7 +85,7 @@ impl<'a> Recency<'a> {
         if !row.is_overall() {
             return !self.has_recent_check(row);
         }
-        // The owner evaluates the zones whenever one changes, so its own state is never behind them.
+        // On the owner, the overall state is always current: it is updated whenever a zone's state changes.
         let is_evaluated = self.is_checked_here(row) || self.has_recent_check(row);
         let supports = |zone: &Row| row.state() != State::Up || zone.state() == State::Up;
         let mut zones = self.view.zone_rows(row);
@@ -111,17 +111,16 @@ impl<'a> Recency<'a> {
         status
     }
 
-    /// Whether the next process may trust this one's states. Evidence from the previous process
-    /// does not count, or a node in a crash loop would show them for ever. O(n) in targets.
+    /// Whether all targets without an outage have recent results, so that a restarted process may trust their
+    /// states. Ignores the previous process's evidence, or a crash loop would keep them forever. O(n).
     #[must_use]
     pub fn is_current(&self) -> bool {
         let own = Self {
             trusts_last_run: false,
             ..*self
         };
-        // A target that is shown as unknown may have a stored status of up. The next process
-        // assumes that all results are as recent as the end of this one, which is false during a
-        // gap.
+        // After a restart, all results count as being as recent as the end of this process. That is wrong for
+        // a target whose stored state is up but whose checks are inconclusive.
         let has_gap = |row: &Row| {
             row.state() == State::Up
                 && self.is_checked_here(row)
@@ -132,11 +131,11 @@ impl<'a> Recency<'a> {
             .all(|row| row.is_outage() || !own.is_stale(row) && !has_gap(row))
     }
 
-    /// Tries the evidence in the order of its cost.
+    /// Whether there is any evidence of a recent check of `row`. The cheapest evidence is tried first.
     fn has_recent_check(&self, row: &Row) -> bool {
         let (view, observer) = (self.view, self.observer);
         let is_recent = |age: Option<Duration>| !view.is_stale(row, age);
-        // The clock that wrote a time may be ahead, but a time far in the future is no evidence.
+        // Use the distance: the writer's clock may be ahead, but a time far in the future is not recent.
         let age = |at: Wall| Duration::from_millis(observer.wall().0.abs_diff(at.0));
         let last_run = || {
             observer
@@ -150,8 +149,8 @@ impl<'a> Recency<'a> {
             || is_recent(last_run().map(|it| age(it.until)))
     }
 
-    /// This node's last result for `row`. Failures keep a target up only for as long as its verdict
-    /// takes, so the first one after a gap does not make it up again.
+    /// The time of this node's last result for `row`. For a target that is up, failed checks count only until
+    /// a verdict is due after the last pass, so a failure after a gap does not show it as up again.
     fn own_result(&self, row: &Row) -> Option<Time> {
         let checked = self.observer.last_check(row.slot)?;
         if row.state() != State::Up {
@@ -175,7 +174,7 @@ impl View {
         };
         let mut settled = covered(Basis::Settled);
         if self.cluster().is_some_and(|it| it.awaits_takeover(owned)) {
-            // The takeover will carry this evidence over, and the target must not turn stale before.
+            // Allow the same extra time as the takeover will, so the target is not stale in between.
             settled = settled.map(|at| at.plus(row.definition().verdict_time()));
         }
         settled

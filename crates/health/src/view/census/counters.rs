@@ -1,4 +1,4 @@
-//! Sums over rows, kept by adding and removing single rows.
+//! The census's target counts, which are updated by adding and removing single rows.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::view::overview::{ByFlags, Flags, Group, Overview};
 use crate::{Locations, Row, View};
 
-/// A view, and the name of the node that shows it.
+/// A view, and the name of this node.
 type Shown<'a> = (&'a View, &'a str);
 
 #[derive(Debug)]
@@ -15,7 +15,7 @@ pub(super) struct Counters {
     all: Group,
     ungrouped: Group,
     groups: BTreeMap<Arc<str>, Group>,
-    /// Targets by the index of their owner's name.
+    /// The number of targets per owner, by the owner's index in the list of node names.
     by_owner: BTreeMap<u16, usize>,
     zone_checks: BTreeMap<Arc<str>, usize>,
     unchecked_zones: BTreeMap<Arc<str>, usize>,
@@ -45,7 +45,7 @@ impl Counters {
         self.count(shown, row, flags, -1);
     }
 
-    /// Counts a target that has become stale or recent.
+    /// Updates the counts for a target that has become stale, or is no longer stale.
     pub(super) fn replace(&mut self, target: &Row, old: Flags, new: Flags) {
         let group = target.group();
         self.count_state(group, new, 1);
@@ -95,7 +95,7 @@ impl Counters {
         }
     }
 
-    /// Copies the sums. O(n) in groups and nodes, plus one byte per slot.
+    /// Copies the counts. Takes time linear in the groups and nodes, and copies one byte per slot.
     pub(super) fn overview(&self, view: &Arc<View>, flags: &[Flags]) -> Overview {
         let groups = self.groups.iter().map(|(name, group)| Group {
             name: Some(Arc::clone(name)),

@@ -1,7 +1,7 @@
 //! Proves that a row's check is recent without decoding the row.
 //!
-//! [`Recency`] defines what is recent. Each proof here is sufficient for it, and none is necessary:
-//! a missing proof costs time, but changes no count.
+//! [`Recency`] defines what is recent. The proofs here are only shortcuts: a row without a proof is decoded
+//! and passed to [`Recency`], which costs time but gives the same counts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,13 +14,13 @@ use crate::{Observer, Reason, Recency, Row, State, View};
 
 /// How far the wall clock may move against the monotonic clock before all proofs are discarded.
 const DRIFT: Duration = Duration::from_millis(500);
-/// The class of a row that nothing can prove recent.
+/// The class index of a row that has no [`Class`], such as a paused target, and so no shared evidence.
 const NO_CLASS: u16 = u16::MAX;
 
-/// An interval and a timeout.
+/// A target's check interval and timeout.
 type Pace = (Duration, Duration);
 
-/// The inputs of one update.
+/// The view, the node and the clock readings for one update of the census.
 pub(super) struct UpdateContext<'a> {
     pub(super) view: &'a View,
     pub(super) observer: &'a dyn Observer,
@@ -60,10 +60,10 @@ fn second_of(time: Time) -> u32 {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Entry {
-    /// The row's status or this node's own check is recent before this second.
+    /// The row is known to be recent until this second, from its status or from this node's own check.
     until: u32,
     class: u16,
-    /// The lowest bits of the name's hash, to test that the row is not a watermark's exception.
+    /// The low bits of the target's name hash, to test that a watermark does not exclude the target.
     name: u16,
 }
 
@@ -71,10 +71,10 @@ struct Entry {
 #[derive(Debug)]
 struct Class {
     pace: Pace,
-    /// How long a result is recent, without the spacing of watermarks, which can shrink.
+    /// How long a result is recent. Excludes the extra time between watermarks, because that can shrink.
     recent_for: Duration,
     is_last_run_recent: bool,
-    /// The watermarks that are recent, by the index of their owner.
+    /// Each owner's watermark if it is recent, by the owner's index in the list of node names.
     watermarks: Vec<Option<AcceptedWatermark>>,
 }
 
@@ -91,11 +91,11 @@ impl Class {
 
 #[derive(Debug, Default)]
 pub(super) struct Evidence {
-    /// By slot.
+    /// The evidence of each row, by slot.
     entries: Vec<Entry>,
     classes: Vec<Class>,
     by_pace: BTreeMap<Pace, u16>,
-    /// [`UpdateContext::start`] of the first update.
+    /// The value of [`UpdateContext::start`] in the first update, to detect changes of the wall clock.
     start: Option<Wall>,
 }
 
@@ -119,7 +119,7 @@ impl Evidence {
             State::Unknown if is_unchecked() => (0, NO_CLASS),
             State::Unknown | State::Up | State::Down => {
                 let pace = row.pace();
-                // The clock may drift from one limit to the other, and times are rounded.
+                // Allow twice `DRIFT` for the clock to move between its limits, and once more for rounding.
                 let age = context.age(row.since()) + DRIFT * 3;
                 let left = cluster_view::recent_for(pace).saturating_sub(age);
                 (second_of(context.now + left), self.class_of(pace))

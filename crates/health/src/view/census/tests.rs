@@ -145,7 +145,7 @@ fn pick<T: Copy>(rng: &mut Rng, from: &[T]) -> T {
     from[rng.below(from.len() as u64) as usize]
 }
 
-/// Few enough for changes to interact, and spread over several chunks.
+/// A random slot among twelve: few enough for changes to collide, but spread over several chunks.
 fn any_slot(rng: &mut Rng) -> Slot {
     Slot(rng.below(12) as u32 * 13)
 }
@@ -303,7 +303,7 @@ fn assert_exact_zones(node: &TestNode, overview: &Overview, context: &str) {
 }
 
 #[test]
-fn the_counts_equal_a_pass_over_all_rows_after_any_changes() {
+fn incremental_counts_equal_a_full_recount_after_random_changes() {
     for seed in world::seeds(200) {
         let (mut rng, mut node, mut census) = (Rng::new(seed), TestNode::new(), Census::default());
         for step in 0..600 {
@@ -334,7 +334,7 @@ fn spread_over_three_nodes(node: &mut TestNode) {
 }
 
 #[test]
-fn in_a_cluster_only_changed_and_stale_rows_are_decoded_however_rarely_it_is_read() {
+fn in_a_cluster_an_update_decodes_only_changed_and_stale_rows_even_after_a_long_time() {
     let (mut node, mut census) = (TestNode::new(), Census::default());
     node.set_rows((0..TARGETS).map(|n| numbered(n, State::Up)));
     spread_over_three_nodes(&mut node);
@@ -366,7 +366,7 @@ fn a_standalone_node_decodes_no_row_and_looks_up_results_only_when_they_would_ex
 }
 
 #[test]
-fn targets_with_several_zones_are_not_decoded_again() {
+fn unchanged_targets_with_several_zones_are_not_decoded_in_later_updates() {
     let (mut node, mut census) = (TestNode::new(), Census::default());
     node.set_rows((0..TARGETS).map(|n| {
         let target = format!("t{}", n / 3);
@@ -407,7 +407,7 @@ fn many_targets_become_stale_at_once_and_are_reevaluated_only_after_a_delay() {
 }
 
 #[test]
-fn only_definitions_owners_and_members_change_the_placement() {
+fn the_placement_token_changes_only_with_definitions_owners_or_members() {
     let mut node = TestNode::new();
     node.set_rows([numbered(0, State::Up)]);
     spread_over_three_nodes(&mut node);
