@@ -101,7 +101,7 @@ pub(crate) struct Cluster {
     pub(crate) rounds: Rounds,
     pub(crate) slice: Slice,
     pub(crate) assignments: Assignments,
-    /// Each member's last status writes under earlier origins: see [`NodeOrigins`].
+    /// Each member's last status write under each of its earlier origins (writer ids); see [`NodeOrigins`].
     pub(crate) found: BTreeMap<NodeId, Vec<Version>>,
     pub(crate) vote_rounds: VoteRounds,
     pub(crate) quorum: Quorum,
@@ -119,7 +119,7 @@ pub(crate) struct Cluster {
     start_together: Option<Time>,
     /// The node is configured to run without peers.
     is_alone: bool,
-    /// The peers of the first sync, while it runs.
+    /// What is known about each peer during the first sync; empty at other times.
     sources: Sources,
     is_draining: bool,
     expects_peers: bool,
@@ -135,15 +135,15 @@ pub(crate) struct Cluster {
     roster: Roster,
     /// The addresses of live members.
     live_addresses: BTreeMap<SocketAddr, NodeId>,
-    /// While a member's datagram is handled: its source, and the member's advertised address. NAT
-    /// may have rewritten the source, which then accepts a datagram in response but no stream.
+    /// While a member's datagram is handled: its source address, and the member's advertised address. NAT may
+    /// have rewritten the source address, which then accepts a datagram in response but no TCP stream.
     rewritten: Option<(SocketAddr, SocketAddr)>,
     /// Addresses of foreign clusters that have been logged.
     foreign_addresses: BTreeSet<SocketAddr>,
     greeted_at: Time,
     housekeeping_at: Time,
-    /// The time of the last tick or packet. `last_stall` holds the time until which packets may
-    /// have been delayed by the last stall, and its length.
+    /// The time of the last tick or packet. `last_stall` holds the time until which received packets may have
+    /// been delayed by the last stall, and the stall's length.
     last_active: Time,
     last_stall: (Time, Duration),
     /// The end of the last long stall. A peer's silence counts only from then on.
@@ -165,9 +165,9 @@ pub(crate) struct Cluster {
     joining: Vec<ownership::Member>,
     sends: VecDeque<(SocketAddr, Way, Vec<u8>)>,
     pub(crate) dropped: Dropped,
-    /// Recent accusations, newest last.
+    /// Recent reports by one member that another is unresponsive, newest last.
     pub(crate) accusations: VecDeque<Accusation>,
-    /// A bug that a test has injected.
+    /// A planted defect, to prove that the tests catch it.
     pub(crate) defect: Option<Defect>,
     /// Each member's first address; filled only under [`Defect::FormerAddress`].
     former: BTreeMap<Arc<str>, SocketAddr>,
@@ -264,7 +264,7 @@ impl Cluster {
             defect: None,
             former: BTreeMap::new(),
         };
-        // Targets are restored before any member is seen, and `each: all` needs the zones.
+        // Count the zones now, because targets with `each: all` are restored before any member is seen.
         let remembered = cluster.peers.unseen(&cluster.membership);
         cluster.count_zones(remembered.into_iter().chain([me]));
         Ok(cluster)
@@ -303,8 +303,8 @@ impl Cluster {
         }
     }
 
-    /// Detects a stall of this process. Packets read after one may have waited in the socket for as
-    /// long.
+    /// Detects a stall of this process. Packets read afterwards may have waited in the socket for the whole
+    /// stall.
     fn detect_stall(&mut self, now: Time) {
         let idle = now.since(std::mem::replace(&mut self.last_active, now));
         let is_late = self.began.is_some() && now > self.housekeeping_at + STALL_MIN;
@@ -359,8 +359,8 @@ impl Cluster {
 
     fn too_new(&mut self, from: SocketAddr, version: u8) {
         self.dropped.too_new += 1;
-        // The sender still uses the wire version of this address's previous process. A join request
-        // informs it of ours.
+        // The sender still uses the wire version of the previous process at this node's address. A join
+        // request sends it the current version.
         if self.expects_peers && self.membership.living() == 1 {
             self.add_join_address(from);
         }
@@ -444,7 +444,7 @@ impl Cluster {
     /// When [`Self::tick`] is due.
     pub(crate) fn deadline(&self) -> Time {
         let mut first = self.housekeeping_at;
-        // No iterator chain: this runs after every input.
+        // Avoids an iterator chain for speed, because this function runs after every input.
         let mut or = |due: Option<Time>| first = due.map_or(first, |due| due.min(first));
         or(self.membership.deadline());
         or(self.store.deadline());
@@ -516,8 +516,8 @@ impl Cluster {
         self.outbox.entry(to).or_default().extend(bytes);
     }
 
-    /// Sends a target's streak to the other nodes among its owner and standbys, and perhaps to the
-    /// senders of notifications.
+    /// Sends a target's streak to its owner and standbys, and with `to_senders` to the nodes that send
+    /// alerts.
     pub(crate) fn send_streak(&mut self, slot: Slot, streak: &Streak, to_senders: bool) {
         let standbys = self.ownership.owners(slot).map(|it| &it.name);
         let others = standbys.chain(self.senders.iter().filter(|_| to_senders));
@@ -527,7 +527,7 @@ impl Cluster {
         }
     }
 
-    /// Sends a target's streak to one member, if that is among its standbys.
+    /// Sends a target's streak to the member `to`, if that member is the target's owner or standby.
     pub(crate) fn repeat_streak(&mut self, slot: Slot, streak: Streak, to: NodeId) {
         let is_it = |it: &ownership::Member| self.living(&it.name) == Some(to);
         if self.ownership.owners(slot).any(is_it) {
@@ -562,8 +562,8 @@ impl Cluster {
         self.peers.living(name)
     }
 
-    /// Whether a member is likely to vote: it is not suspected, and has not been completely silent
-    /// since its vote was requested in `last`.
+    /// Whether a member is likely to vote. It must not be suspected, and if it did not vote in the round
+    /// `last`, it must have sent some packet since that round opened.
     pub(crate) fn may_answer(&self, id: NodeId, last: Option<&VoteRound>) -> bool {
         let member = self.membership.member(id);
         let is_alive = member.is_some_and(|member| member.state == State::Alive);
@@ -596,7 +596,7 @@ impl Cluster {
         name.unwrap_or_else(|| id.to_string().into())
     }
 
-    /// In a cluster of exactly two members, the name of the other one if it has gone silent.
+    /// In a cluster of exactly two members, the name of the other member if it has stopped sending packets.
     pub(crate) fn lost_partner(&self, zones: Option<&Zones>) -> Option<Arc<str>> {
         let other = self.quorum_in(zones).lost(self.now, self.stall_ended_at)?;
         Some(self.name_of(other))
@@ -656,8 +656,7 @@ impl Cluster {
         u32::try_from(before.count()).unwrap_or(u32::MAX)
     }
 
-    /// Whether this node is the first live member by name, which does the work that only one node
-    /// should do.
+    /// Whether this node is the first live member by name, which does the work that only one node should do.
     pub(crate) fn is_first(&self) -> bool {
         self.is_ready && !self.is_syncing() && self.rank() == 0
     }
@@ -723,7 +722,7 @@ impl Cluster {
         member_views
     }
 
-    /// Retires an origin that is no longer written to; its entries move to a live origin.
+    /// Retires an unused origin (a writer id in the store). Its entries move to a live origin.
     pub(crate) fn retire(&mut self, now: Time, origin: base::Origin) {
         self.now = now;
         self.store.handle(now, store::Input::Retire(origin));
@@ -784,13 +783,12 @@ impl Cluster {
         }
     }
 
-    /// A random number.
     pub(crate) fn draw(&mut self) -> u64 {
         self.rng.word()
     }
 }
 
-/// How many targets could be changed in the time that it takes to rank one slice of them.
+/// The slice budget, in targets, that one batch of the ownership ranking costs.
 const RANKING_COST: usize = 500;
 
 /// Capacity that the effect queue keeps once it is drained.
@@ -798,8 +796,7 @@ const EFFECTS_CAPACITY: usize = 64;
 
 /// Up to this many peers, an owner sends its watermarks to each directly.
 const DIRECT_MAX: usize = 12;
-/// The minimum time between two batches of watermarks. It is short because each hop adds it to
-/// their age.
+/// The minimum time between two batches of watermarks. It is short because each hop adds it to their age.
 const RELAY_EVERY: Duration = Duration::from_millis(250);
 
 /// A member's state as logs and the API spell it.

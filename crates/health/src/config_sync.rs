@@ -1,11 +1,10 @@
 //! The component that keeps the targets and sections in line with the config files and the API.
 //!
-//! A loaded file (`file.rs`) becomes the next revision at an operator's request, or when the nodes
-//! choose it (`publish.rs`). A revision is a manifest (`manifests.rs`) with either the targets
-//! (`revisions.rs`) or a section (`sections.rs`). A sole node needs no revisions of its targets. The
-//! diff of a load (`loads.rs`) and its changes (`update.rs`) are computed in slices. Start reading at
-//! [`ConfigSync::load`], and apply [`ConfigSync::take_effects`] after every call. Does not know how a
-//! target is checked.
+//! A loaded file (`file.rs`) becomes the next revision at an operator's request, or when the nodes choose it
+//! (`publish.rs`). A revision is a manifest (`manifests.rs`) with either the targets (`revisions.rs`) or a
+//! section (`sections.rs`). A *sole* node, one that has never been in a cluster, needs no revisions of its
+//! targets. The diff of a load (`loads.rs`) and its changes (`update.rs`) are computed in slices. Start
+//! reading at [`ConfigSync::load`], and apply [`ConfigSync::take_effects`] after every call.
 
 mod api;
 mod file;
@@ -34,15 +33,15 @@ use revisions::Revisions;
 use sections::Sections;
 use update::Update;
 
-/// The delay per rank among nodes that would all make the same write.
+/// If several nodes would make the same write, each waits this long for every node before it in name order.
 const RANK: Duration = Duration::from_millis(300);
 
 /// What the rest of the node must do.
 #[derive(Debug)]
 pub(crate) enum Effect {
-    /// Pass this to the agent.
+    /// Pass this output to the agent.
     Output(Output),
-    /// Log this.
+    /// Log this event.
     Event(LogEvent),
     /// Set or remove the definition that this source has for the name.
     Define(Arc<str>, Source, Option<Arc<Definition>>),
@@ -54,13 +53,13 @@ pub(crate) enum Effect {
     FilesChanged,
     /// An operator has reloaded the file of a cluster member.
     Reloaded,
-    /// A sole node has defined all targets of its file, which may have no `targets` key.
+    /// A standalone node has applied its file. `has_targets` is false if the file has no `targets` key.
     Applied { has_targets: bool },
     /// Report the result of a load.
     Loaded(Diff),
 }
 
-/// See the module documentation.
+/// Keeps the targets and sections in line with the config files and the API.
 #[derive(Debug)]
 pub(crate) struct ConfigSync {
     probes: ProbeKinds,
@@ -73,7 +72,7 @@ pub(crate) struct ConfigSync {
     update: Option<Update>,
     /// The last write of each slice of an update that may not be on disk yet.
     in_flight: Vec<Version>,
-    /// A pending update of the manifest's cluster identity, and since when it has been stable.
+    /// A manifest with a new cluster id or size that waits to be written, and when the wait began.
     identity: Option<(Manifest, Time)>,
     effects: Vec<Effect>,
 }
@@ -100,7 +99,7 @@ impl ConfigSync {
         std::mem::take(&mut self.effects)
     }
 
-    /// When a timer expires.
+    /// When the config files must next be compared, if this node is waiting to publish its own.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.publisher.deadline()
     }

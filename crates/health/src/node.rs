@@ -42,7 +42,7 @@ use crate::verdicts::Verdicts;
 use crate::view::View;
 pub use config::{Config, ConfigError, Totals};
 
-/// One node.
+/// The state machine of one node, which owns all components.
 #[derive(Debug)]
 pub struct Node {
     config: Config,
@@ -119,9 +119,9 @@ impl Node {
     pub fn handle(&mut self, now: Time, input: Input) {
         self.shared.now = self.shared.now.max(now);
         let size = match input {
-            // No check runs yet, and the end of the boot needs all targets.
+            // Process everything at once: no check runs yet, and the boot cannot end without all targets.
             _ if self.shared.is_booting => usize::MAX,
-            // Ticks alone continue bulk work, or a batch of results would do a slice for each.
+            // Only ticks continue bulk work, or a batch of check results would process one slice per result.
             Input::Tick => self.config.slice.max(1),
             _ if self.has_bulk_work() => 0,
             _ => self.config.slice.max(1),
@@ -346,7 +346,7 @@ impl Node {
             ..
         } = &self.shared;
         let mut first = self.lifecycle.deadline().min(cluster.deadline());
-        // No iterator chain: this runs after every input.
+        // Avoids an iterator chain for speed, because this function runs after every input.
         let mut or = |due: Option<Time>| first = due.map_or(first, |due| first.min(due));
         or(self.scheduler.deadline(*now, clock));
         or(self.snapshot.deadline());
@@ -386,8 +386,8 @@ impl Node {
         }
     }
 
-    /// What another thread needs to acknowledge pings while this node is busy; `None` if it is not
-    /// a running member.
+    /// A handle with which another thread can acknowledge pings while this node is busy; `None` if the node
+    /// is not a running member.
     #[must_use]
     pub fn responder(&self) -> Option<Responder> {
         self.shared.cluster.responder()
@@ -406,9 +406,9 @@ impl Node {
         self.shared.cluster.dropped()
     }
 
-    /// Targets with concurrent status writes that their owner has not yet collapsed into one. A
-    /// tombstone counts only on the owner: each node collects it in its own time, and the owner
-    /// cannot supersede one that it has collected.
+    /// Targets with concurrent status writes that their owner has not yet collapsed into one. A tombstone
+    /// counts only on the owner, because nodes garbage-collect tombstones at different times, and the owner
+    /// cannot overwrite a tombstone that it has already collected.
     #[must_use]
     pub fn siblings(&self) -> Vec<Arc<str>> {
         let split = self.shared.targets.rows().iter().filter(|(slot, row)| {
@@ -441,8 +441,7 @@ impl Node {
         self.shared.active[slot.index()].role == Role::Owner
     }
 
-    /// The hash of the text from which the cluster's targets were read; see
-    /// [`crate::Targets::written`].
+    /// The hash of the text from which the cluster's targets were read; see [`crate::Targets::written`].
     #[must_use]
     pub fn targets_written(&self) -> Option<u64> {
         let manifest = self.shared.cluster.revisions.manifest();

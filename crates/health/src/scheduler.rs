@@ -1,10 +1,9 @@
 //! The component that decides which targets this node checks, and when each check starts.
 //!
 //! Ownership gives the node a role for each target (`roles.rs`). A target with a role has due times
-//! (`schedule.rs`), at which its checks start or queue (`checks.rs`, `pace.rs`). A new owner makes up
-//! for a missed check (`lapse.rs`) and continues the streak (`streaks.rs`). Start reading at
-//! [`Scheduler::next_check`], and drain [`Scheduler::poll`] after every call that takes a
-//! [`Context`]. Does not know what a result means.
+//! (`schedule.rs`), at which its checks start or queue (`checks.rs`, `pace.rs`). A new owner makes up for a
+//! missed check (`lapse.rs`) and continues the streak (`streaks.rs`). Start reading at
+//! [`Scheduler::next_check`], and drain [`Scheduler::poll`] after every call that takes a [`Context`].
 
 mod changes;
 mod checks;
@@ -50,38 +49,38 @@ pub(crate) use streaks::pass_on_streak;
 use watermarks::Hanging;
 pub(crate) use watermarks::recount;
 
-/// Cheap steps, such as a scan of the counters, handle this many slices of targets in one turn.
+/// A cheap step, such as a scan of the counters, handles this many times the usual slice in one turn.
 const SLICES_PER_SCAN: usize = 32;
 
-/// A slot with its interval and the phase within it.
+/// A target's slot, its interval, and the offset of its checks within the interval in microseconds.
 type Timing = (Slot, Duration, u64);
 
 /// What the rest of the node must do.
 #[derive(Debug)]
 pub(crate) enum Effect {
-    /// Pass this to the agent.
+    /// Pass this output to the agent.
     Output(Output),
-    /// Commit this with the open batch.
+    /// Add this write to the next batch for the disk.
     Write(Write),
-    /// Record the target's owners, and what their watermarks cover.
+    /// Record the target's owner and standbys, and which watermarks cover the target.
     Owners(Slot, Owned),
     /// This node has become the target's owner.
     Acquired(Slot),
     /// A target must be checked again at this time, ahead of its schedule.
     Retry(Slot, Time),
-    /// This node no longer owns the target in its present definition.
+    /// This node no longer owns the target, or the target's definition is being replaced.
     Disowned(Slot),
     /// This node no longer checks the target.
     Stopped(Slot),
 }
 
-/// See the module documentation.
+/// Decides which targets this node checks, and when each check starts.
 #[derive(Debug)]
 pub(crate) struct Scheduler {
     schedule: Schedule,
     pace: Pace,
     overload: Overload,
-    /// Changes of the schedule during the current input, numbered in one sequence.
+    /// Schedule changes made during the current input, each with its position among all such changes.
     removals: Vec<(Timing, usize)>,
     additions: Vec<(Timing, usize)>,
     /// Due times that previous owners missed, for targets taken over during the current input.
@@ -89,20 +88,20 @@ pub(crate) struct Scheduler {
     /// When the node clock last jumped.
     jumped: Time,
     streaks: Streaks,
-    /// Until when the targets that have a new owner are still checked here.
+    /// For each target that has moved to a new owner, when this node stops checking it.
     handovers: Deadlines,
-    /// The last starts of the targets that were checked here until recently, so that a target that
-    /// returns is not checked twice.
+    /// When the last check started, for each target that this node has recently stopped checking. This avoids
+    /// a duplicate check if the target comes back.
     stopped: Deadlines,
     reviews: VecDeque<Review>,
     hanging: Scan<Hanging>,
     progress: Progress,
-    /// The most targets that one turn handles, and the most that it scans.
+    /// The most targets that one turn processes (`slice`), or only scans (`scan_max`).
     slice: usize,
     scan_max: usize,
     /// How many obsolete entries of the queues may be dropped before the next tick.
     drops: Slice,
-    /// Members under suspicion.
+    /// The members that the failure detector suspects of being dead.
     suspects: BTreeSet<Arc<str>>,
     is_stopping: bool,
     totals: Totals,
@@ -142,8 +141,8 @@ impl Scheduler {
         crate::context::pop(&mut self.effects)
     }
 
-    /// Continues the work that did not fit earlier turns. Other inputs must not do this, or a batch of
-    /// results would do a slice for each.
+    /// Continues the work that did not fit into earlier turns. Call it only for ticks, or a batch of check
+    /// results would process one slice per result.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         self.drops.renew(self.scan_max);
         self.continue_flush(cx, verdicts);
@@ -162,7 +161,7 @@ impl Scheduler {
         {
             return Some(now);
         }
-        // No iterator chain: this runs after every input.
+        // Avoids an iterator chain for speed, because this function runs after every input.
         let earlier = |a: Option<Time>, b: Option<Time>| match (a, b) {
             (Some(a), Some(b)) => Some(a.min(b)),
             _ => a.or(b),
@@ -176,7 +175,7 @@ impl Scheduler {
         earlier(first, earlier(due, self.pace.deadline()))
     }
 
-    /// A target is gone, and its slot will be reused. `row` was its last row.
+    /// Forgets a deleted target, whose slot will be reused. `row` is the target's last row.
     pub(crate) fn remove(&mut self, cx: &mut Context<'_>, row: &Row) {
         let (slot, role) = (row.slot, cx.active[row.slot.index()].role);
         if role == Role::Owner {

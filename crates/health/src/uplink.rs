@@ -1,9 +1,9 @@
 //! Decides whether a timeout is evidence against its target, or may be this node's own fault.
 //!
-//! A timeout counts only if a *witness* beyond the uplink responds after the check has started.
-//! `uplink/witnesses.rs` ranks and tests the witnesses. A target that has kept responding while
-//! they were silent does not depend on the uplink, and needs none. Start reading at
-//! [`Uplink::evaluate`]; `docs/internals/evidence.md` has the reasons. Does not know statuses or votes.
+//! A timeout counts only if a *witness* beyond the uplink responds to a test that started after the check
+//! did. `uplink/witnesses.rs` ranks and tests the witnesses. A target that has kept responding while they
+//! were silent does not depend on the uplink, and needs no witness. Start reading at [`Uplink::evaluate`];
+//! `docs/internals/evidence.md` has the reasons.
 
 mod hosts;
 mod location;
@@ -24,24 +24,25 @@ pub(crate) use model::{Connection, Scope};
 pub(crate) use witnesses::{Avoided, Witness};
 use witnesses::{Rank, Tests, Witnesses};
 
-/// A restored uplink must work for this long before a check starts, or the check proves nothing.
+/// After the uplink returns, timeouts count only for checks that start at least this much later.
 const STEADY: Duration = Duration::from_secs(2);
-/// A test starts within this time of a request, so a later one that passes was not the first.
+/// A requested uplink test starts within this time. If the first passing test started later, an earlier test
+/// must have failed.
 const TEST_DELAY_MAX: Duration = Duration::from_millis(1_200);
-/// This many responses in a row while the witnesses are silent cannot be luck on a lossy link.
+/// A target that responds this many times in a row while the witnesses are silent needs no witness.
 const RESPONSES_MIN: i8 = 4;
-/// How long the witnesses must have been silent for that, and how long if a server has
-/// responded slowly or not at all since the start.
+/// The witnesses must be silent for `SILENCE_MIN` before a responding target can do without them, since the
+/// link may only be lossy. `AFTER_SLOW` applies if a server was slow, or has never responded.
 const SILENCE_MIN: Duration = Duration::from_secs(10);
 const AFTER_SLOW: Duration = Duration::from_mins(1);
-/// After a timeout it takes this many more, because a lossy link gets many tries.
+/// How many more responses a target needs after a timeout, since a lossy link lets some through by chance.
 const RESPONSES_AGAIN: i8 = 8;
 
-/// After this many targets whose timeouts peers contradict, and no response between them, the route to the
-/// targets is broken even if the witnesses respond.
+/// If peers outvote the timeouts of this many targets and no target responds in between, this node's route to
+/// the targets counts as broken even if the witnesses respond.
 const OUTVOTED_MAX: u8 = 5;
 
-/// What concerns the uplink.
+/// An input of [`Uplink::handle`].
 #[derive(Debug)]
 pub(crate) enum Input {
     /// The servers of `node.uplink`.
@@ -50,23 +51,23 @@ pub(crate) enum Input {
     Sinks(Vec<Arc<str>>),
     /// Whether the cluster has other members, and whether it has some in other zones.
     Peers { any: bool, other_zones: bool },
-    /// [`Uplink::responded_servers`] of the previous process. No firewall explains their silence.
+    /// The previous process's [`Uplink::responded_servers`]. Servers that once responded are not firewalled.
     Inherited(u64),
-    /// Something suggests that the uplink may be lost.
+    /// The uplink may be lost, so test it.
     Suspicion,
-    /// The same, and the checks in progress prove nothing unless a witness responds at once.
+    /// Like `Suspicion`, and timeouts of running checks count only if the first test passes.
     StrongSuspicion,
-    /// A verdict waits for a test although no timeout has passed, so any delay would be noticed.
+    /// Test the uplink with minimal delay, because the verdict on a quick failure is waiting for the test.
     Urgent,
     /// Peers have reached a target that timed out here.
     Outvoted { is_routed: bool },
     /// The result of an [`Output::Test`].
     Tested(Witness, Connection),
-    /// The deadline has come.
+    /// The time from [`Uplink::deadline`] has been reached.
     Tick,
 }
 
-/// What is to be done.
+/// An output of [`Uplink::poll`].
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Output {
     /// Contact this witness. Peers that do not respond need no [`Input::Tested`].
@@ -75,11 +76,11 @@ pub(crate) enum Output {
     Progress,
     /// The path to the targets was lost (`true`) or restored.
     Lost(bool),
-    /// The servers of sinks to avoid have changed.
+    /// The set of sink servers that must not receive notifications has changed.
     Avoid(Avoided),
 }
 
-/// One check of a target on another machine.
+/// A failed check of a target on another machine.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Attempt {
     pub(crate) started: Time,
@@ -87,63 +88,63 @@ pub(crate) struct Attempt {
     /// `None` if the check got no address.
     pub(crate) address: Option<IpAddr>,
     pub(crate) interval: Duration,
-    /// The target was up before, or is new and has refused. It is a host instead of a plugin.
+    /// The target was up before, or is new and refused the connection. False for a plugin's exit status.
     pub(crate) is_up: bool,
     /// The target's address refused the connection.
     pub(crate) is_refusal: bool,
-    /// A test that started at this time or later can prove the failure.
+    /// The failure counts if an uplink test passes that started at or after this time.
     pub(crate) since: Time,
     /// The start of the previous check if that failed too, and otherwise of this one.
     pub(crate) failing_since: Time,
 }
 
-/// How often a target has responded during the witnesses' current silence; kept with the target.
+/// How often a target has responded while the witnesses have been silent. Stored with each target.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Responses {
     silence: u16,
     count: i8,
 }
 
-/// Whether a timeout is evidence.
+/// Whether a timeout counts as a failure of its target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Proof {
-    /// The uplink worked, or does not matter.
+    /// It counts: the uplink worked, or the target does not depend on it.
     Given,
-    /// No witness has been tested since the check started.
+    /// Undecided: no witness has been tested since the check started.
     Pending,
-    /// The uplink may have been the cause.
+    /// It does not count: the uplink may have been the cause.
     Missing,
 }
 
-/// The path to the targets of one location.
+/// The state of the network path to the targets of one [`Location`].
 #[derive(Debug, Default)]
 struct Path {
-    /// No witness is prompt.
+    /// The last test of every witness failed or was slow.
     is_lost: bool,
-    /// Since when no witness responds at all.
+    /// Since when no witness has responded, not even slowly.
     silent_since: Option<Time>,
-    /// Until when it may be lossy instead of dead.
+    /// Until this time, a lost path may be dropping most packets instead of all.
     lossy_until: Time,
-    /// Numbers the periods in which it is lost; 0 until a witness has responded.
+    /// Identifies the current or next outage of the path. 0 until a witness has responded.
     silence: u16,
-    /// When it was last found to work again.
+    /// When the path was last found to work again after an outage.
     restored: Option<Time>,
-    /// The start of the latest prompt test.
+    /// The start of the latest test that passed, which means that the witness responded promptly.
     proven: Option<Time>,
-    /// The same among the witnesses that do not refuse connections.
+    /// Like `proven`, but only among the witnesses that are not refusing connections.
     accepted: Option<Time>,
     /// The lowest rank of witness that counts.
     needed: Option<Rank>,
-    /// Its witnesses are servers. Only their tests fail on a lossy link.
+    /// Whether the witnesses are servers instead of nodes. Only tests of servers detect a lossy link.
     has_servers: bool,
-    /// Its witnesses can show whether the router resets connections.
+    /// Whether the witnesses can reveal a router that resets all connections while its uplink is down.
     shows_resets: bool,
-    /// When it was last seen to do so.
+    /// When the router was last seen to reset connections.
     resets_until: Time,
-    /// The first [`Input::StrongSuspicion`] that no prompt test has followed yet, and whether any has failed.
+    /// The first [`Input::StrongSuspicion`] since the last passed test, and whether a test has failed since.
     doubted: Option<(Time, bool)>,
-    /// Until when it was last silent after one. Witnesses time out at different times, so a short
-    /// loss may never show in all of them at once.
+    /// The end of the last outage that was found after a strong suspicion. Witnesses time out at different
+    /// times, so a short outage may never set `is_lost`.
     silent_until: Time,
     hosts: Hosts,
 }
@@ -153,21 +154,21 @@ struct Path {
 enum Route {
     #[default]
     Untried,
-    /// There have only been timeouts.
+    /// All checks of such addresses have timed out.
     Silent,
-    /// The same, although peers reach the targets. They are in the network of another site.
+    /// All checks have timed out, although peers reach the targets. They must be in another site's network.
     Missing,
     Works,
 }
 
-/// This node's connection to the outside; see the module documentation.
+/// The state of this node's connection to the outside network, as the witnesses' tests show it.
 #[derive(Debug, Default)]
 pub(crate) struct Uplink {
     configured: Vec<Arc<str>>,
     sinks: Vec<Arc<str>>,
     peers: Vec<(Witness, Rank)>,
     witnesses: Witnesses,
-    /// By [`Location`].
+    /// One path per [`Location`], indexed by its discriminant.
     paths: [Path; 4],
     /// The number of [`Input::Outvoted`] since any target has responded.
     outvoted: u8,
@@ -240,22 +241,22 @@ impl Uplink {
         self.deadline
     }
 
-    /// Whether no witness of the path to public targets is prompt.
+    /// Whether every witness for public targets has failed its last test or was slow.
     pub(crate) const fn is_lost(&self) -> bool {
         self.public().is_lost
     }
 
-    /// When that path last began to work again, unless it is lost.
+    /// When the path to public targets last began to work again; `None` while it is lost.
     pub(crate) fn restored(&self) -> Option<Time> {
         self.public().restored.filter(|_| !self.is_lost())
     }
 
-    /// From when on a check can prove something, if that path has been lost and works again.
+    /// After an outage of the path to public targets, the earliest start of a check whose timeout counts.
     pub(crate) fn steady_at(&self) -> Option<Time> {
         Some(self.restored()? + STEADY)
     }
 
-    /// Whether that path works again, but was lost at this time.
+    /// Whether the path to public targets works again, and was restored after `at`.
     pub(crate) fn has_returned_since(&self, at: Time) -> bool {
         self.restored().is_some_and(|restored| at < restored)
     }
@@ -318,7 +319,7 @@ impl Uplink {
             public.silence = public.silence.max(1);
         }
         if self.is_lost() && !was_lost && !self.configured.is_empty() {
-            // No timeout will cause a round now, and an untested sink would not be avoided.
+            // Timeouts trigger no more tests now, so test the sinks to learn which to avoid.
             self.witnesses.request();
         }
         self.report();
@@ -337,13 +338,12 @@ impl Uplink {
         }
     }
 
-    /// Whether this node is disconnected according to servers that used to respond. Silent peers
-    /// alone may be dead instead.
+    /// Whether the uplink is lost according to servers that used to respond. Silent peers may just be dead.
     pub(crate) const fn is_disconnected(&self) -> bool {
         self.is_lost() && self.has_servers()
     }
 
-    /// Whether no server is prompt, but some have responded lately.
+    /// Whether the uplink is lost, but may only be dropping packets because something responded recently.
     pub(crate) fn loses_packets(&self, now: Time) -> bool {
         self.is_disconnected() && now < self.public().lossy_until
     }
@@ -364,17 +364,17 @@ impl Uplink {
         matches!(self.public().needed, Some(Rank::OtherZone | Rank::Quorum))
     }
 
-    /// A hash of all servers at the last time when one of them proved the uplink.
+    /// A hash of the list of witness servers, from the last time that one of them passed a test.
     pub(crate) const fn responded_servers(&self) -> Option<u64> {
         self.responded_servers
     }
 
-    /// Whether peers reach the targets and this node reaches none.
+    /// Whether peers keep reaching targets that time out here, while no target responds to this node.
     pub(crate) const fn is_contradicted(&self) -> bool {
         self.outvoted >= OUTVOTED_MAX
     }
 
-    /// Whether this node has never reached such addresses, although its peers do.
+    /// Whether `location` is [`Location::Routed`] and only peers have ever reached such addresses.
     pub(crate) fn lacks_route(&self, location: Location) -> bool {
         location == Location::Routed && self.route == Route::Missing
     }
@@ -383,13 +383,13 @@ impl Uplink {
         &self.paths[Location::Public as usize]
     }
 
-    /// Whether a refusal from there needs a witness, like a timeout. Some routers reset all
+    /// Whether a refused connection at `location` needs a witness, like a timeout. Some routers reset all
     /// connections while their uplink is down.
     pub(crate) fn needs_test_for_refusal(&self, location: Location) -> bool {
         location == Location::Public && self.public().shows_resets
     }
 
-    /// Notes that a check of a public target was not refused by a router.
+    /// Records that a public target sent a response other than a refusal, so the router is not resetting all.
     pub(crate) fn passed_router(&mut self, now: Time, started: Time) {
         if self.public().shows_resets && self.witnesses.contradict_refusals(now, started) {
             self.handle(now, Input::Urgent);
@@ -410,7 +410,7 @@ impl Uplink {
         if location == Location::Routed {
             self.route = Route::Works;
         }
-        // A response also proves the paths to what is nearer.
+        // A response also proves the paths to all nearer locations.
         for path in &mut self.paths[..location as usize] {
             path.hosts.responded(now, None);
         }
@@ -428,13 +428,13 @@ impl Uplink {
         self.count_response(location, so_far);
     }
 
-    /// The target to probe now, because a timeout is [`Proof::Pending`] until another host responds.
+    /// A target on another host to probe now, because a timeout stays [`Proof::Pending`] until one responds.
     pub(crate) fn take_host_to_probe(&mut self, now: Time, attempt: &Attempt) -> Option<Slot> {
         let path = &mut self.paths[attempt.location as usize];
         (!path.has_servers).then(|| path.hosts.take_probe(now, attempt))?
     }
 
-    /// Notes the end of a probe outside the schedule.
+    /// Records the end of an extra probe, such as one from [`Self::take_host_to_probe`].
     pub(crate) fn host_probed(&mut self, slot: Slot, is_timeout: bool) {
         let hosts = &mut self.paths[Location::Public as usize].hosts;
         if hosts.probed(slot, is_timeout) {
@@ -442,20 +442,20 @@ impl Uplink {
         }
     }
 
-    /// Notes that a target has responded, without concluding anything about others.
+    /// Counts a target's response in `so_far`, without using it as evidence about the uplink.
     pub(crate) fn count_response(&self, location: Location, so_far: &mut Responses) {
         let path = &self.paths[location as usize];
         let count = match so_far.silence == path.silence {
             _ if !path.is_lost && path.silence > 0 => 0,
             true => so_far.count.saturating_add(1),
-            // Another node may have had its timeouts.
+            // Start with a penalty, because the target may have timed out while another node checked it.
             false => 1 - path.penalty(),
         };
         (so_far.silence, so_far.count) = (path.silence, count);
     }
 
-    /// Whether a timeout counts. After [`Proof::Pending`], pass [`Input::Suspicion`] and judge it
-    /// again at each [`Output::Progress`].
+    /// Whether a timeout counts. After [`Proof::Pending`], pass [`Input::Suspicion`] and call this again at
+    /// each [`Output::Progress`].
     pub(crate) fn evaluate(
         &mut self,
         now: Time,
@@ -478,14 +478,14 @@ impl Uplink {
         path.hosts.timed_out(attempt.address);
         // Witnesses that have never responded are probably behind a firewall.
         let enough = if path.silence == 0 { 1 } else { RESPONSES_MIN };
-        // Responses may be luck while the link may be lossy, and a timeout then outweighs them.
+        // A target that keeps responding does not depend on the uplink. On a lossy link, that may be chance.
         let is_independent = responses.silence == path.silence
             && responses.count >= enough
             && now >= path.lossy_until;
         if !is_independent && path.is_lost && path.silence > 0 {
             (responses.silence, responses.count) = (path.silence, -path.penalty());
         }
-        // Other nodes may well share this one's uplink, even those of other zones.
+        // Nodes are weak witnesses for public targets: even those of other zones may share this uplink.
         let is_public = attempt.location == Location::Public;
         let is_weak = path.needed.is_none()
             || is_public && !path.has_servers
@@ -498,8 +498,8 @@ impl Uplink {
         }
     }
 
-    /// Whether a heartbeat that was due at `due` could have arrived. The previous one arrived at
-    /// `previous`, if that was since this process started.
+    /// Whether the uplink could have delivered a heartbeat that was due at `due`. `previous` is when the last
+    /// heartbeat arrived, if any has since this process started.
     pub(crate) fn evaluate_heartbeat(&self, due: Time, previous: Option<Time>) -> Proof {
         let path = self.public();
         let is_independent =

@@ -43,11 +43,11 @@ type Why = (Reason, Option<Arc<str>>);
 /// What the rest of the node must do.
 #[derive(Debug)]
 pub(crate) enum Effect {
-    /// Pass this to the agent.
+    /// Pass this output to the agent.
     Output(Output),
-    /// Log this, subject to the rate limit.
+    /// Log this event, subject to the rate limit.
     Event(LogEvent),
-    /// Log this in any case.
+    /// Log this event regardless of the rate limit.
     RareEvent(LogEvent),
     /// Start this confirmation probe.
     Probe(Check),
@@ -55,60 +55,59 @@ pub(crate) enum Effect {
     ProbeDelayed,
     /// Check the target ahead of its schedule.
     CheckSoon(Slot),
-    /// The same for the targets that have begun to fail, so that a peer can take them over.
+    /// Check all targets that have begun to fail ahead of schedule, so that a peer can take them over sooner.
     CheckFailing,
     /// The target's counters must be stored.
     CountersChanged(Slot),
-    /// Its stored counters, if it has any, belong to a previous status.
+    /// The target's counters were reset, so any stored counters are obsolete.
     CountersReset(Slot),
-    /// This node may have to start or stop retrying it.
+    /// This node may have to start or stop retrying a target that it has yielded.
     RoleChanged(Slot),
-    /// Its checks have stopped or started to give results.
+    /// The target's gap may have begun or ended.
     GapChanged(Slot),
-    /// The same for any target.
+    /// The gap of any target may have begun or ended.
     AllGapsChanged,
     /// Store these warnings of a target with `each`.
     Warnings(Slot, Vec<Warning>),
-    /// The servers of sinks to avoid have changed.
+    /// The set of sink servers that must not receive notifications has changed.
     Avoid(Avoided),
 }
 
-/// See the module documentation.
+/// Turns the results of checks into statuses.
 #[derive(Debug, Default)]
 pub(crate) struct Verdicts {
     uplink: Uplink,
-    /// Timeouts and refusals that would make a verdict, and wait for a witness.
+    /// Failed checks that would mark their target as down, and wait for an uplink test to pass.
     unproven: BTreeMap<Slot, (Attempt, Probed)>,
-    /// Running checks whose timeout alone would make a verdict, and when they need a test.
+    /// Running checks of targets with `fall: 1`, each with the time to test the uplink if it still runs.
     decisive: VecDeque<(Time, Slot, Ticket)>,
-    /// Peers count as alive, but none has sent a packet for a while.
+    /// Peers still count as alive, but their packets do not reach this node.
     is_cut_off: bool,
-    /// The peers whose watermarks are overdue, and when their targets were last examined.
+    /// The peers with long overdue watermarks, and when their targets were last reviewed for gaps.
     late: (Vec<Arc<str>>, Time),
     /// Since when each peer's watermarks have been overdue, however briefly.
     late_since: BTreeMap<Arc<str>, Time>,
-    /// The targets that their owners have reported as failing: when, and for how long by then.
+    /// Targets that another owner has reported as failing: when, and how long they had been failing by then.
     failing_elsewhere: BTreeMap<Slot, (Time, Duration)>,
     /// The owners and intervals whose watermark is late.
     late_watermarks: BTreeSet<(NodeId, Duration)>,
-    /// When a watermark was last not expected, and when all were last reviewed.
+    /// For each owner and interval, the last time at which no watermark was expected from that owner.
     excused_watermarks: BTreeMap<(NodeId, Duration), Time>,
     watermarks_reviewed: Time,
-    /// How far the targets were searched for those that older members cannot probe.
+    /// The next slot in the scan for targets that members on older releases cannot probe.
     older_cursor: usize,
     /// Statuses written by this node that are not on disk yet.
     ahead: BTreeMap<Slot, Status>,
-    /// Targets whose new status another node has already written, but which is not yet on this disk
-    /// and therefore not shown.
+    /// Targets whose new status another node has already written. It is not shown until it is on this disk.
     awaited: BTreeSet<Slot>,
-    /// How many times in a row this node was outvoted.
+    /// For each target, how many vote rounds in a row this node has lost because peers saw the target pass.
     outvoted: BTreeMap<Slot, u8>,
-    /// When this node was last outvoted on a timeout.
+    /// When peers last outvoted this node by reaching a target that had timed out here.
     outvoted_at: Option<Time>,
     /// When a missing quorum was last logged.
     quorum_logged_at: Option<Time>,
     amendments: Amendments,
-    /// Down targets that now fail for a different reason, with the count of such checks in a row.
+    /// Targets that are down and now fail for a different reason, with the number of such checks in a row.
     reasons: BTreeMap<Slot, (Reason, u16)>,
     confirmation_probes: ConfirmationProbes,
     yields: Yields,
@@ -138,24 +137,24 @@ impl Verdicts {
         self.retry_inconclusive(cx);
     }
 
-    /// Has a target checked again within a second of this time.
+    /// Schedules an extra check of a target, which is requested within a second after `at`.
     pub(crate) fn retry_at(&mut self, at: Time, slot: Slot) {
         self.yields.retry_at(at, slot);
     }
 
-    /// This node no longer owns a target. A verdict in progress continues during the handover,
-    /// because a peer that keeps coming and going would otherwise interrupt every one.
+    /// Records that this node no longer owns a target. A verdict in progress continues during the handover,
+    /// because a peer that keeps joining and leaving would otherwise interrupt every verdict.
     pub(crate) fn disown(&mut self, slot: Slot) {
         self.outvoted.remove(&slot);
         self.awaited.remove(&slot);
     }
 
-    /// This node no longer checks a target.
+    /// Forgets the inconclusive checks of a target that this node no longer checks.
     pub(crate) fn stop_checking(&mut self, slot: Slot) {
         self.yields.remove(slot);
     }
 
-    /// A target is gone, and its slot will be reused.
+    /// Forgets a deleted target, whose slot will be reused.
     pub(crate) fn remove(&mut self, cx: &mut Context<'_>, slot: Slot) {
         self.drop_vote_round(cx, slot);
         self.disown(slot);

@@ -44,21 +44,21 @@ pub struct Definition {
     pub confirm: u8,
     /// Not checked at all, and shown as paused.
     pub paused: bool,
-    /// For filters; sorted by key, no key twice, at most [`Definition::LABELS_MAX`].
+    /// Labels for filters; sorted by key, no key twice, at most [`Definition::LABELS_MAX`].
     pub labels: Box<[(Arc<str>, Arc<str>)]>,
-    /// The group on the page and in the summary.
+    /// The group in the web UI and in the summary.
     pub group: Option<Arc<str>>,
     /// Warning thresholds and dependencies; `None` for the defaults.
     pub alerting: Option<Box<Alerting>>,
-    /// The only networks that the probe may connect to, in CIDR notation and separated by spaces.
-    /// It comes from a discovery source and is stored here so that every node enforces it.
+    /// The only networks that the probe may connect to, in CIDR notation and separated by spaces. The list
+    /// comes from a discovery source and is stored here so that every node enforces it.
     pub networks: Option<Arc<str>>,
-    /// The zones that check it; `None` if any node may.
+    /// The zones that check the target; `None` if any node may.
     pub from: Option<Locations>,
 }
 
 impl Rule {
-    /// How long failures can follow a passed check while a target with this interval is still up.
+    /// The longest time from a passed check until a failing target with this interval is marked as down.
     pub fn verdict_time(self, interval: Duration) -> Duration {
         interval * u32::from(self.of.max(self.fall))
     }
@@ -84,7 +84,7 @@ impl Definition {
         }
     }
 
-    /// How long failures can follow a passed check while the target is still up.
+    /// The longest time from a passed check until the failing target is marked as down.
     pub fn verdict_time(&self) -> Duration {
         self.rule.verdict_time(self.interval)
     }
@@ -131,14 +131,14 @@ impl Definition {
         self.rule.check()
     }
 
-    /// The first wire version whose nodes can decode it.
+    /// The first wire version whose nodes can decode this definition.
     #[must_use]
     pub fn wire_version(&self) -> u8 {
         let probe = probe_wire_version(self.probe.tag()).unwrap_or(u8::MAX);
         probe.max(self.from.as_ref().map_or(0, |_| Locations::WIRE))
     }
 
-    /// Whether it is not probed itself, but combines the checks from several zones.
+    /// Whether the target is not probed itself, but combines the checks from several zones.
     #[must_use]
     pub const fn is_overall(&self) -> bool {
         matches!(self.from, Some(Locations::Each(..)))
@@ -239,7 +239,7 @@ pub enum DefinitionError {
     TimeoutOverInterval {
         /// Time for one probe.
         timeout: Duration,
-        /// Time between two.
+        /// Time between two checks.
         interval: Duration,
     },
     /// Too many labels.
@@ -260,9 +260,9 @@ pub enum DefinitionError {
     /// The window is smaller than `fall` or too large.
     #[error("invalid 'fall: {fall} of {of}'; the second number must be from {fall} to 64")]
     Window {
-        /// Failures.
+        /// The number of failures that mark the target as down.
         fall: u16,
-        /// Outcomes.
+        /// The number of recent outcomes in which failures are counted.
         of: u16,
     },
 }

@@ -24,7 +24,7 @@ pub struct File {
     pub targets: Option<Targets>,
     /// Other sections that concern all nodes, by name.
     pub sections: BTreeMap<Arc<str>, Vec<Item>>,
-    /// Why it was read.
+    /// Why the file was read.
     pub cause: Cause,
 }
 
@@ -135,7 +135,7 @@ impl Targets {
 }
 
 impl fmt::Debug for Targets {
-    /// The bytes may contain secrets.
+    /// Omits the bytes, which may contain secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Targets({}, sum {:x})", self.count(), self.sum())
     }
@@ -154,10 +154,10 @@ pub enum Cause {
     Requested,
     /// An operator has requested that this file take effect even if it is unchanged.
     Forced,
-    /// The file changed on disk. Like [`Self::Requested`], unless this node's previous file was not in
-    /// effect: the node may then be receiving versions that the cluster has already replaced.
+    /// The file changed on disk. Treated like [`Self::Requested`], unless this node's previous file was not
+    /// in effect: the node may then be receiving file versions that the cluster has already replaced.
     Changed,
-    /// The node has requested it.
+    /// The node has asked for the file again, because it must write the file's targets as a revision.
     Wanted,
 }
 

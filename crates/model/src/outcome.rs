@@ -210,7 +210,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// The reason's name for programs; `status_503` and `timeout_connect` carry their argument.
+    /// The reason's machine-readable code. `status_503` and `timeout_connect` carry their argument.
     #[must_use]
     pub fn code(self) -> String {
         match self {
@@ -254,7 +254,7 @@ impl Reason {
         }
     }
 
-    /// The description for people: "refused", "timeout in connect", "status 503".
+    /// A human-readable description: "refused", "timeout in connect", "status 503".
     #[must_use]
     pub fn description(self) -> String {
         match self {
@@ -307,8 +307,7 @@ impl Reason {
         }
     }
 
-    /// Whether no packet came back at all, which also happens when the checking node has lost its
-    /// uplink.
+    /// Whether no packet came back at all, which also happens when the checking node has lost its uplink.
     #[must_use]
     pub const fn is_silent(self) -> bool {
         matches!(
@@ -374,7 +373,7 @@ impl Reason {
         kind | (argument << 8)
     }
 
-    /// The reason that was stored; [`Reason::None`] for a code of a newer version.
+    /// The inverse of [`Self::to_stored`]; [`Reason::None`] for a code from a newer release.
     #[must_use]
     pub fn from_stored(stored: u32) -> Self {
         let argument = stored >> 8;
@@ -455,7 +454,7 @@ impl InconclusiveReason {
         Self::Waiting,
     ];
 
-    /// The description for people.
+    /// A human-readable description.
     #[must_use]
     pub const fn description(self) -> &'static str {
         match self {
@@ -487,7 +486,7 @@ pub struct Probed {
     pub local: bool,
     /// The address that was probed, if there was one.
     pub address: Option<IpAddr>,
-    /// That address is private, but outside this node's subnet.
+    /// Whether `address` is private, but outside this node's subnet.
     pub is_routed: bool,
     /// How long the target took to respond, if that is known.
     pub latency: Option<Duration>,
@@ -500,11 +499,11 @@ pub struct Probed {
 /// A probe to start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Check {
-    /// Which target.
+    /// The target to probe.
     pub slot: Slot,
-    /// Comes back with the outcome.
+    /// Returned in [`Probed`], to match the result to this check.
     pub ticket: Ticket,
-    /// When it was due; what passed since then is lag.
+    /// When the check was due. The time since then is the scheduling lag.
     pub due: Time,
 }
 
@@ -520,7 +519,7 @@ mod tests {
     }
 
     #[test]
-    fn every_reason_comes_back_from_its_stored_number() {
+    fn every_reason_round_trips_through_its_stored_number() {
         for reason in every_reason() {
             assert_eq!(Reason::from_stored(reason.to_stored()), reason);
         }
@@ -528,7 +527,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_are_single_words_and_words_are_for_people() {
+    fn reasons_have_a_code_without_spaces_and_a_readable_description() {
         assert_eq!(Reason::Timeout(Phase::Connect).code(), "timeout_connect");
         assert_eq!(
             Reason::Timeout(Phase::Connect).description(),
@@ -545,7 +544,7 @@ mod tests {
     }
 
     #[test]
-    fn phases_add_up_and_never_overflow() {
+    fn phase_durations_add_up_and_saturate_instead_of_overflowing() {
         let mut phases = Phases::default();
         phases.add(Phase::Connect, Duration::from_millis(2));
         phases.add(Phase::Connect, Duration::from_millis(3));

@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_keeps_its_host_path_and_plain_settings() {
+    fn redacting_a_url_hides_secrets_but_keeps_host_path_and_harmless_parameters() {
         for (address, shown) in [
             ("h:80", "h:80"),
             ("http://a:b@h/x@y", "http://***@h/x@y"),
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_is_shown_as_its_program() {
+    fn redacting_a_command_keeps_only_the_program_name() {
         for (command, shown) in [
             ("/bin/check -p hunter2", "/bin/check"),
             ("PGPASSWORD=hunter2 psql", "psql"),

@@ -38,9 +38,9 @@ impl Scope {
 /// The result of a connection test.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Connection {
-    /// Three attempts, of at most four, got a response without a retransmission.
+    /// Three of at most four connection attempts got a response without a retransmission.
     Prompt(Scope),
-    /// The same, but the response was a refusal, which a router can send in the server's name.
+    /// Like `Prompt`, but the connections were refused, which a router can do in the server's name.
     Refused(Scope),
     /// The server responded, but the path is slow or loses packets.
     Slow(Scope),

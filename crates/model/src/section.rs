@@ -18,7 +18,7 @@ pub const BYTES_MAX: usize = 16 << 20;
 pub struct Item {
     /// Items of different files with the same name are versions of one item.
     pub name: Arc<str>,
-    /// Its settings, including the name.
+    /// The item's encoded settings, including its name.
     pub content: Arc<[u8]>,
 }
 
@@ -39,7 +39,7 @@ pub struct Section {
     pub nodes: BTreeMap<Arc<str>, BTreeSet<u64>>,
     /// The names of the items that come from neither this node's file nor a later version of it.
     pub unrelated: BTreeSet<Arc<str>>,
-    /// A revision has replaced what this node's file specifies.
+    /// Whether a revision has replaced this section of the node's own file.
     pub is_file_replaced: bool,
     /// Every member's file is known, so an item that is not listed has been removed.
     pub is_complete: bool,
@@ -100,7 +100,7 @@ fn differing(one: &[Item], other: &[Item]) -> BTreeSet<Arc<str>> {
     items.map(|item| Arc::clone(&item.name)).collect()
 }
 
-/// The order of the items makes no difference.
+/// Encodes a section's items. The result does not depend on their order.
 pub fn encode(items: &[Item]) -> Vec<u8> {
     let mut w = Writer::new();
     let items = BTreeSet::from_iter(items);

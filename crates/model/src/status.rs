@@ -15,11 +15,11 @@ pub enum State {
     /// The target has no verdict yet, or its failure is unconfirmed.
     #[default]
     Unknown,
-    /// Its checks pass.
+    /// The target's checks pass.
     Up,
-    /// Its checks fail.
+    /// The target's checks fail.
     Down,
-    /// It is not checked.
+    /// The target is not checked.
     Paused,
 }
 
@@ -48,9 +48,9 @@ impl State {
 /// A change of state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Transition {
-    /// Counts the target's changes from 1; a gap means that some were missed.
+    /// Numbers the target's transitions from 1. A skipped number means that transitions were missed.
     pub number: u32,
-    /// When it was decided.
+    /// When the change was decided.
     pub at: Wall,
     /// The state before.
     pub from: State,
@@ -58,7 +58,7 @@ pub struct Transition {
     pub to: State,
     /// The reason; [`Reason::None`] for a change to up or paused.
     pub reason: Reason,
-    /// The sequence number of the write, which orders the transitions of all targets of one origin.
+    /// The sequence number of the write, which orders the transitions that one process wrote for all targets.
     pub seq: u64,
 }
 
@@ -67,11 +67,11 @@ pub struct Transition {
 pub struct Status {
     /// Up, down, unknown or paused.
     pub state: State,
-    /// When it entered this state.
+    /// When the target entered this state.
     pub since: Wall,
     /// The number of the last transition; 0 before the first.
     pub transition: u32,
-    /// Why it is in this state; [`Reason::None`] when up.
+    /// Why the target is in this state; [`Reason::None`] when up.
     pub reason: Reason,
     /// The detail of the outcome that made the last transition.
     pub detail: Option<Arc<str>>,
@@ -145,7 +145,7 @@ impl Status {
     }
 }
 
-/// A target changed its state.
+/// A notification that a target has changed its state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     /// The target's name.
@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_status_carries_its_last_eight_transitions_and_numbers_them_without_gap() {
+    fn a_status_keeps_its_last_eight_transitions_with_consecutive_numbers() {
         let mut status = Status::new(Wall(0));
         for i in 1..=20 {
             let to = if i % 2 == 0 { State::Up } else { State::Down };

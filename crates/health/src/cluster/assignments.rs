@@ -1,9 +1,9 @@
 //! Assignment checksums: this node's view of each owner's targets, per interval.
 //!
-//! A checksum sums the hashes of the targets' names and of any statuses that the owner did not
-//! write itself. (The owner's own writes are covered by the watermark's version.) A receiver
-//! accepts a watermark only if its checksum equals a current or recent local one, so both sides
-//! mean the same targets and statuses. An *epoch* counts local changes. O(1) per change.
+//! A checksum sums the hashes of the targets' names and of any statuses that the owner did not write itself.
+//! (The owner's own writes are covered by the watermark's version.) A receiver accepts a watermark only if
+//! its checksum equals a current or recent local checksum, so both sides mean the same targets and statuses.
+//! The *epoch* is a counter of the local changes to any checksum. O(1) per change.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -27,7 +27,7 @@ struct Assignment {
     at: Time,
 }
 
-/// The indexes of an owner's name and of an interval.
+/// Identifies a checksum by the interned indexes of an owner's name and of an interval.
 type Class = (u16, u16);
 
 /// The checksums of all owners.
@@ -158,7 +158,7 @@ impl Assignments {
 
 /// One target's contribution to a checksum, from the hashes of its name and its status.
 const fn checksum_term(name: u64, foreign: u64) -> u64 {
-    // The product ties the status to its name, so swapping two statuses changes the sum.
+    // The product ties the status to its target's name, so swapping two statuses changes the sum.
     name.wrapping_add(foreign.wrapping_mul(name | 1))
 }
 
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_checksum_maps_to_its_earlier_epoch() {
+    fn a_previous_checksum_maps_to_the_epoch_in_which_it_was_current() {
         let (mut assignments, a, _) = with_two_members();
         let first = assignments.count(Time(1), Slot(0), "t0", Some((a, SECOND)), 0);
         let (_, before) = assignments.of("a", SECOND);
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_that_changes_owner_or_interval_leaves_its_previous_checksum() {
+    fn a_target_that_changes_owner_or_interval_is_removed_from_its_previous_checksum() {
         let (mut assignments, a, b) = with_two_members();
         assignments.count(Time(1), Slot(0), "t0", Some((a, SECOND)), 0);
         assignments.count(Time(2), Slot(0), "t0", Some((b, SECOND)), 0);

@@ -17,7 +17,7 @@ pub(crate) const ABSENCE_GRACE: u64 = 600_000;
 pub(crate) enum FileState {
     /// The node has just joined, or its release does not publish file checksums.
     Unknown,
-    /// The file has no such part.
+    /// The file lacks this part.
     Missing,
     Present(PartChecksums),
 }
@@ -66,10 +66,10 @@ pub(crate) fn choose(input: &ChoiceInput<'_>) -> Option<PartChecksums> {
     if holders > 0 || input.living.contains(&FileState::Unknown) || !input.is_majority {
         return None;
     }
-    // Only files changed after this revision can replace it; older ones have already lost.
+    // Only files changed after this revision can replace it; older files were already passed over.
     let is_newer = |file: &&PartChecksums| file.since > manifest.revision;
     let supports = |file: &PartChecksums| is_newer(&file) && file.is_same(&most_common);
-    // A node that joins looks like a new container of a rollout, until the last node is replaced.
+    // A node that joins with another file may be part of a rollout, so wait until all nodes are replaced.
     let is_rolled_out = files
         .iter()
         .all(|file| is_newer(&file) || file.is_same(&most_common));
@@ -84,7 +84,7 @@ pub(crate) fn choose(input: &ChoiceInput<'_>) -> Option<PartChecksums> {
     (!input.absent.iter().any(may_come_back)).then_some(most_common)
 }
 
-/// The most common content; the newest breaks a tie.
+/// The most common file content. On a tie, the newest wins.
 fn most_common(files: &[PartChecksums]) -> Option<PartChecksums> {
     let votes = |one: &PartChecksums| files.iter().filter(|other| other.is_same(one)).count();
     let ranked = files.iter().map(|one| (votes(one), one.since, one.written));
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn an_absent_node_with_the_current_file_is_awaited_until_a_timeout_or_a_newer_file() {
+    fn the_file_of_an_absent_node_stays_in_effect_until_a_timeout_or_a_newer_file() {
         let away = |since: u64| Absent {
             checksums: file(1, MADE - HOUR),
             since,
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_with_unknown_checksums_keeps_the_current_revision_in_effect() {
+    fn the_current_revision_stays_in_effect_while_the_file_of_a_live_node_is_unknown() {
         let new = FileState::Present(file(2, MADE + 9));
         for (other, expected) in [(FileState::Unknown, None), (FileState::Missing, Some(2))] {
             let input = ChoiceInput {

@@ -20,7 +20,7 @@ pub struct ClusterConfig {
     pub address: SocketAddr,
     /// The failure zone, or empty. At most 64 bytes.
     pub zone: Arc<str>,
-    /// Its share of the targets relative to others; 1 to 1,000.
+    /// This node's share of the targets relative to other nodes; 1 to 1,000.
     pub weight: u16,
     /// Addresses of possible peers, retried until they respond.
     pub join: Vec<SocketAddr>,
@@ -35,7 +35,7 @@ pub struct ClusterConfig {
     /// The newest wire version to use: [`super::WIRE`], unless a downgrade is being prepared. At
     /// least [`super::WIRE_OLDEST`].
     pub wire: u8,
-    /// The wall clock at boot in milliseconds: the first incarnation.
+    /// The wall clock at boot in milliseconds, used as the initial incarnation in the membership protocol.
     pub wall_ms: u64,
 }
 
@@ -75,7 +75,7 @@ impl ClusterConfig {
         }
     }
 
-    /// A joining node starts as draining, so that it gets no targets before it has caught up.
+    /// The membership config. A joining node starts as draining, so it gets no targets until it has synced.
     pub(super) fn membership(&self, me: NodeId, joins: bool) -> membership::Config {
         let standing = if joins {
             Standing::Draining

@@ -19,13 +19,13 @@ pub(crate) enum Effect {
     Owners(Change),
     /// A key of the store has changed, and is on disk.
     Stored(Vec<u8>),
-    /// This write is on two disks, or on the only one.
+    /// This write is on the disks of two nodes, or on this node's disk if it has no peers.
     Confirmed(Version),
     /// A peer requested a vote.
     VoteRequest(NodeId, VoteRequest),
     /// A peer has become usable, or has refuted a suspicion.
     Usable(NodeId),
-    /// This node, as a standby, received an owner's streak counters.
+    /// This node has received a target's streak from the target's owner.
     Streak(Streak),
     /// A peer requested the owner statistics of a target.
     StatsRequest(NodeId, StatsRequest),
@@ -33,7 +33,7 @@ pub(crate) enum Effect {
     StatsResponse(NodeId, StatsResponse),
     /// A peer sent a history message.
     History(NodeId, Vec<u8>),
-    /// The first sync has begun or ended.
+    /// The first sync of this data directory with the cluster has begun or ended.
     FirstSync,
     /// This member is alive; its yielded targets must be passed to ownership again.
     Seated(Arc<str>),
@@ -49,11 +49,11 @@ pub(crate) enum Effect {
     Forgotten(NodeId, Arc<str>),
     /// This member was forgotten only because it has been dead for a long time.
     Dropped(Arc<str>),
-    /// Another live node has this name, so this one must exit.
+    /// The live node at this address has the same name, so this node must exit.
     Refused(Arc<str>, SocketAddr),
     /// This node has finished leaving the cluster.
     Left,
-    /// For the log.
+    /// Log this event.
     Log(LogEvent),
 }
 
@@ -71,9 +71,9 @@ pub enum LogEvent {
     Member {
         /// The member's name.
         member: Arc<str>,
-        /// Its new state.
+        /// The member's new state.
         state: &'static str,
-        /// Its incarnation.
+        /// The member's incarnation, a counter that it raises to refute a suspicion.
         incarnation: u64,
     },
     /// More than a third of the members vanished at once, which suggests a network failure.
@@ -93,9 +93,9 @@ pub enum LogEvent {
     },
     /// A dead member was forgotten because the join list no longer resolves to it.
     Unlisted {
-        /// Its name.
+        /// The member's name.
         name: Arc<str>,
-        /// Its last address.
+        /// The member's last address.
         address: SocketAddr,
     },
     /// A different cluster responded at a former member's address. The clusters do not merge.
@@ -103,7 +103,7 @@ pub enum LogEvent {
         /// The address.
         at: SocketAddr,
     },
-    /// The store has switched to a new origin, for this reason.
+    /// The store has switched to a new origin (its identity as a writer), for this reason.
     Renamed(&'static str),
     /// A peer keeps sending packets in a wire version that this node does not support.
     TooNew {
@@ -116,7 +116,7 @@ pub enum LogEvent {
     },
     /// This target was defined by a newer release, and this node cannot decode its probe.
     Unread(Arc<str>),
-    /// A config source's revision took effect.
+    /// A revision of the config took effect.
     Revision {
         /// The revision number.
         revision: u64,
@@ -129,7 +129,7 @@ pub enum LogEvent {
     File {
         /// The part: `targets`, or the name of a section.
         part: Arc<str>,
-        /// Whether this node's version is in effect.
+        /// Whether this node's version of the part is in effect.
         is_in_effect: bool,
         /// The node whose file took effect.
         by: Arc<str>,
@@ -171,14 +171,14 @@ pub enum LogEvent {
     QuorumMissing {
         /// The number of members.
         members: usize,
-        /// The names of those that do not respond.
+        /// The names of the members that do not respond.
         silent: Vec<Arc<str>>,
         /// The number of join addresses that count as members but have never responded.
         unmet: usize,
     },
     /// This node's uplink was lost or restored.
     Uplink {
-        /// Whether no external witness responds.
+        /// Whether the uplink was lost rather than restored.
         is_lost: bool,
     },
     /// Concurrent status writes were collapsed into one.
@@ -188,15 +188,15 @@ pub enum LogEvent {
     },
     /// Targets moved between this node and another during the last second.
     Moved {
-        /// Whether they moved to this node rather than away from it.
+        /// Whether the targets moved to this node rather than away from it.
         is_taken: bool,
         /// The other node.
         other: Arc<str>,
-        /// Why they left their owner.
+        /// Why the targets left their owner.
         why: &'static str,
         /// The number of targets.
         count: usize,
-        /// The names of the first few.
+        /// The names of the first few targets.
         first: Vec<Arc<str>>,
     },
     /// An owner's watermark has become late, which makes its targets stale, or has recovered.
@@ -207,7 +207,7 @@ pub enum LogEvent {
         interval: Duration,
         /// The watermark's age.
         age: Duration,
-        /// Whether it became late rather than recovered.
+        /// Whether the watermark became late rather than recovered.
         is_late: bool,
     },
     /// This node's own watermark, reported every second.

@@ -12,10 +12,10 @@ use super::revision::Manifest;
 
 /// The maximum number of parts that are encoded or decoded.
 const PARTS_MAX: usize = 32;
-/// The maximum number of unusable items that a node publishes; they must fit one store entry.
+/// The maximum number of ids in `Reading::unusable`, so that they fit into one store entry.
 const UNUSABLE_MAX: usize = 4_096;
-/// An empty part of this name encodes `shares_sections`. It is a part, not a field, so that a
-/// downgraded node sees a difference and overwrites it.
+/// An empty part of this name encodes `shares_sections`. It is a part instead of a field, so that a
+/// downgraded node sees a difference from its own file and overwrites the entry.
 const SHARES_SECTIONS: &str = "sections";
 
 /// The checksums of one part of a file.
@@ -25,8 +25,8 @@ pub(crate) struct PartChecksums {
     pub(crate) written: u64,
     /// The checksum of the parsed content, which older releases compare.
     pub(crate) sum: u64,
-    /// When the node first stored this content, in wall-clock milliseconds. Always later than the
-    /// revision then in effect, even if clocks disagree.
+    /// When the node first stored this content, in wall-clock milliseconds. It is always later than the
+    /// revision that was in effect at that time, even if clocks disagree.
     pub(crate) since: u64,
 }
 
@@ -48,11 +48,11 @@ pub(crate) struct Reading {
     pub(crate) parts: BTreeMap<Arc<str>, PartChecksums>,
     /// The node's release publishes and applies sections other than the targets.
     pub(crate) shares_sections: bool,
-    /// Per part, the sums that it had before its last edits, newest first.
+    /// For each part, its checksums before the last edits, newest first.
     pub(crate) previous: BTreeMap<Arc<str>, Vec<u64>>,
-    /// The ids of the section items that the node cannot use.
+    /// The ids of the section items, such as sinks, that the node cannot use, as when it lacks a secret.
     pub(crate) unusable: BTreeSet<u64>,
-    /// The revision of the targets whose entries the node is writing.
+    /// The revision of the targets that the node is currently writing to the store.
     pub(crate) publishing: Option<Manifest>,
 }
 

@@ -12,7 +12,7 @@ use super::revision::Manifest;
 use crate::clock::micros;
 use crate::file::TARGETS;
 
-/// In a cluster of two, one member may choose alone once the other has been away this long.
+/// In a two-node cluster, a node may choose a config file alone once the other has been away this long.
 const PAIR_TIMEOUT: Duration = Duration::from_secs(10);
 
 const fn is_live(member: &Member) -> bool {
@@ -80,7 +80,7 @@ impl Cluster {
         living * 2 > self.total || is_long_alone()
     }
 
-    /// Whether some live member's file matches this revision, or may do so.
+    /// Whether some live member's file matches this revision, or is unknown and so might match.
     pub(crate) fn is_vouched(&self, part: &str, manifest: &Manifest) -> bool {
         if !self.is_ready || manifest.written == 0 {
             return true;
@@ -102,7 +102,7 @@ impl Cluster {
         })
     }
 
-    /// How many nodes precede this one, in name order, among those that may publish this part.
+    /// How many live nodes precede this node by name and may have the same version of this config part.
     pub(crate) fn before_me(&self, part: &str, checksums: &PartChecksums) -> u32 {
         let may_write = |member: &Member| match self.file_state(member.id, part) {
             FileState::Present(theirs) => theirs.is_same(checksums),
@@ -137,7 +137,7 @@ impl Cluster {
             .min()
     }
 
-    /// The other members whose files count, and whether each is alive. A member that has left
+    /// The other members whose config files count, each with whether it is alive. A member that has left
     /// counts for a while, because it may only be restarting.
     pub(crate) fn peers_with_files(&self) -> Vec<(NodeId, bool)> {
         let is_gone = |member: &Member| {

@@ -1,8 +1,8 @@
 //! Decides when a new data directory has seen enough of the cluster to choose a config.
 //!
-//! Until then a missing or incomplete manifest proves nothing, so the node must neither publish a
-//! revision nor delete entries that look unused. Only a node that no peer has ever contacted may
-//! stop waiting after a timeout. Start reading at [`Cluster::advance_first_sync`].
+//! Until this *first sync* ends, a missing or incomplete manifest may just not have arrived yet, so the node
+//! must neither publish a revision nor delete entries that look unused. Only a node that no peer has ever
+//! contacted may stop waiting after a timeout. Start reading at [`Cluster::advance_first_sync`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ const SOURCES_MAX: usize = 5;
 /// The progress of a data directory's first sync; it survives a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FirstSync {
-    /// No peer has delivered anything.
+    /// No packet has arrived from any peer.
     NoContact,
     Running,
     Done,
@@ -30,11 +30,11 @@ pub(crate) enum FirstSync {
 /// What is known of a peer during the first sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Source {
-    /// It has never been seen to accept targets, so it may be new too.
+    /// The peer has never been seen to accept targets, so it may be new too.
     Starting,
-    /// It may have a config.
+    /// The peer has accepted targets or has left, so it may have a config.
     Serving,
-    /// All its data is on this node's disk.
+    /// All of the peer's data is on this node's disk.
     Synced,
 }
 
@@ -64,9 +64,8 @@ impl Cluster {
         !self.is_syncing() && (self.is_ready || !self.awaits_contact())
     }
 
-    /// Whether the store may hold only a part of a peer's data, such as entries without their
-    /// manifest. That also happens when two clusters merge. While a revision is being applied, the
-    /// same holds for the targets.
+    /// Whether the store or the targets may be incomplete, such as entries without their manifest. This
+    /// happens during the first sync, when two clusters merge, and while a revision is being applied.
     pub(crate) fn is_store_partial(&self) -> bool {
         self.is_syncing() || self.is_merging()
     }
@@ -76,8 +75,8 @@ impl Cluster {
             || self.store.is_catching_up() && !Defect::ChoosesBeforeSync.is_in(self.defect)
     }
 
-    /// Whether no manifest can still be in transit. The first sync ends only after the revision has
-    /// taken effect, so the repair of that revision must not wait for the end.
+    /// Whether this node may repair a revision, because no manifest can still be in transit. The first sync
+    /// ends only after the revision has taken effect, so the repair must not wait for the sync to end.
     pub(crate) fn may_repair(&self) -> bool {
         !self.is_merging() && (!self.is_syncing() || self.has_all_sources())
     }
@@ -116,7 +115,7 @@ impl Cluster {
         }
     }
 
-    /// On an operator's request, stops waiting for the absent peer of this name, or for all.
+    /// On an operator's request, stops waiting for the absent peer `name`, or for all absent peers if `None`.
     pub(crate) fn stop_waiting_for(&mut self, name: Option<&str>) {
         if !self.is_syncing() {
             return;
@@ -144,11 +143,10 @@ impl Cluster {
             self.set_first_sync(FirstSync::Done);
             self.set_ready();
         } else if is_alone && self.has_own_config() {
-            // The peer left without delivering a config, and this node had already published its
-            // own.
+            // The peer left without delivering a config, and this node had already published its own.
             self.set_first_sync(FirstSync::NoContact);
         } else if has_live_sources && self.has_waited() && self.revisions.manifest().revision > 0 {
-            // Check the targets that have arrived while waiting for the rest.
+            // Start checking the targets that have already arrived, while the sync continues.
             self.set_ready();
         }
     }
@@ -159,14 +157,14 @@ impl Cluster {
 
     /// Whether this node has synced with every peer that it needs.
     fn has_all_sources(&self) -> bool {
-        // Two new nodes may find each other before the cluster responds to either.
+        // Wait for all join addresses, because two new nodes may find each other before the cluster responds.
         let has_met_all = self.unmet.is_empty() || self.has_waited();
         self.pending_source().is_none()
             && self.sources.values().any(|it| *it == Source::Synced)
             && (self.has_config() || !self.lacks_source() && has_met_all)
     }
 
-    /// Records finished syncs, and returns whether no live source is pending.
+    /// Records the peers whose sync has finished, and returns whether no live peer is left to sync with.
     fn sync_with_live_sources(&mut self) -> bool {
         let peers = self.living_members().filter(|member| member.id != self.me);
         let synced = peers.filter(|peer| self.store.has_synced(peer.id));
@@ -190,7 +188,7 @@ impl Cluster {
         pending.map(|peer| peer.id)
     }
 
-    /// Whether a peer that may have a config, or the rest of one, went away before the sync.
+    /// Whether a peer that may have a config, or missing entries of one, went away before its sync.
     fn lacks_source(&self) -> bool {
         self.sources.iter().any(|(name, source)| {
             let is_needed = match source {
@@ -212,8 +210,8 @@ impl Cluster {
                 || files.any(|file| file.parts.get(TARGETS).is_some_and(|it| it.is_in(manifest))))
     }
 
-    /// Whether a serving member of an established cluster has delivered its config. No other peer
-    /// is needed then, so one that is unreachable from here does not hold this node up.
+    /// Whether a serving member of an established cluster has delivered its config. No other peer is needed
+    /// then, so an unreachable peer does not delay this node.
     fn has_established_config(&self) -> bool {
         let has_delivered = |peer: &Member| {
             peer.meta.standing == Standing::Usable

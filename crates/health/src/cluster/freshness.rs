@@ -19,7 +19,7 @@ const WATERMARKS_AT_ONCE: usize = 64;
 pub(crate) struct OwnWatermark {
     pub(crate) interval: Duration,
     pub(crate) basis: Basis,
-    /// All targets were checked at or after this time.
+    /// All covered targets were checked at or after this time.
     pub(crate) at: Dated,
     /// The number of targets, including exceptions.
     pub(crate) total: usize,
@@ -43,8 +43,8 @@ impl Cluster {
         };
         let found = &self.found;
         let is_seen = |owner: NodeId, version: Version| {
-            // The version covers only the owner's current origin, not statuses from before a
-            // restart.
+            // The version covers only the owner's current process, so also require its writes from earlier
+            // ones.
             let former = found.get(&owner).into_iter().flatten();
             is_here(version) && former.copied().all(is_here)
         };
@@ -86,8 +86,8 @@ impl Cluster {
         }
     }
 
-    /// Sends this node's watermarks to a member that may have restarted. They are otherwise sent only
-    /// when they advance, which an overdue one does not.
+    /// Sends this node's watermarks to a member that may have restarted. An overdue watermark does not
+    /// advance, so the member would otherwise have to wait for its next repetition.
     pub(super) fn repeat_watermarks(&mut self, to: NodeId) {
         for section in packet::watermarks_in_sections(self.watermarks.of(self.now, self.me)) {
             self.send_section(to, &section);
@@ -132,7 +132,7 @@ impl Cluster {
         self.accept_watermarks(Scan::All);
     }
 
-    /// Whether `origin` is the named node's current origin, judging by its watermarks.
+    /// Whether the named node currently writes to the store as `origin`, judging by its watermarks.
     pub(crate) fn writes_as(&self, name: &str, origin: Origin) -> bool {
         if *name == *self.name {
             return self.store.origin() == Some(origin);

@@ -1,9 +1,9 @@
 //! Keeps separate clusters from merging by accident.
 //!
-//! Membership messages to an address without a live member carry a greeting with the cluster's id.
-//! A configured address where no member has ever responded may lead to any cluster, so that halves
-//! which started apart can merge. The address of a former member may have been reused, so only the
-//! same cluster is accepted there. A single node without an established config accepts any cluster.
+//! Membership messages to an address without a live member carry a *greeting* with the cluster's id. At a
+//! configured address where no member has ever responded, any cluster is accepted, so that groups of nodes
+//! that started apart can merge. The address of a former member may have been reused, so only the same
+//! cluster is accepted there. A single node without an established config accepts any cluster.
 
 use std::net::SocketAddr;
 

@@ -91,17 +91,17 @@ pub(crate) fn gone_key(node: NodeId) -> Vec<u8> {
     [&b"x"[..], &node.0.to_be_bytes()].concat()
 }
 
-/// The origins and former identities that a node publishes.
+/// The origins (writer ids in the store) and former node ids that a node publishes about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct NodeOrigins {
-    /// The current origin and the earlier ones that are still open.
+    /// The current origin, and the earlier origins that have not been retired yet.
     pub(crate) origins: Vec<Origin>,
     /// This node's last status write under each earlier origin.
     pub(crate) found: Vec<Version>,
-    /// The node ids that its data directory had before.
+    /// The node ids that the node's data directory had before.
     pub(crate) former: Vec<NodeId>,
-    /// The release that it runs; empty before 0.2.0. Each process rewrites the entry, so this is also
-    /// right after a downgrade.
+    /// The node's release; empty before 0.2.0. Each process rewrites the entry, so it is correct after a
+    /// downgrade.
     pub(crate) release: Arc<str>,
 }
 

@@ -15,8 +15,8 @@ use crate::defect::Defect;
 
 /// A joining node proceeds alone if no peer responds within this time.
 pub(super) const ALONE_AFTER: Duration = Duration::from_secs(5);
-/// How often to contact members remembered on disk but not seen since boot. This is how a node that
-/// booted during a partition notices its end.
+/// How often to contact members remembered on disk but not seen since boot. This is how a node that booted
+/// during a partition notices that the partition has healed.
 pub(super) const SEEK_EVERY: Duration = Duration::from_secs(2);
 /// Replaces [`SEEK_EVERY`] in a cluster of more than a dozen members.
 const SEEK_SLOWLY: Duration = Duration::from_secs(30);
@@ -30,8 +30,8 @@ const ACCUSATIONS_MAX: usize = 64;
 const GC_WAIT_FOR_DEAD: Duration = Duration::from_mins(10);
 /// How often silent members are pinged while a quorum is needed.
 const PING_EVERY: Duration = Duration::from_millis(200);
-/// How long the members of a new cluster wait for each other, for each entry of the store. A small
-/// cluster moves its targets in less than the minimum, and does not wait.
+/// The members of a new cluster wait for each other for up to `START_PER_ENTRY` per store entry. If that is
+/// below `START_WAIT_MIN`, moving the targets is cheap and they do not wait.
 const START_PER_ENTRY: Duration = Duration::from_micros(200);
 const START_WAIT_MIN: Duration = Duration::from_secs(1);
 
@@ -59,7 +59,7 @@ impl Cluster {
         }
     }
 
-    /// Takes the addresses that the join list resolves to now, in place of the previous ones.
+    /// Replaces the addresses that the join list resolves to, and contacts those without a live member.
     pub(crate) fn join(&mut self, now: Time, mut addresses: Vec<SocketAddr>) {
         let before = std::mem::replace(&mut self.resolved, addresses.iter().copied().collect());
         // A removed DNS record must stop counting as a member that has yet to respond.
@@ -167,8 +167,8 @@ impl Cluster {
         ids
     }
 
-    /// Forgets a member that another node has forgotten, if it has not been seen since the boot.
-    /// Membership spreads this only for members that it knows.
+    /// Forgets a member that is only remembered from the disk, because another node has forgotten it. The
+    /// membership protocol does this only for members that it knows.
     pub(crate) fn forget_remembered(&mut self, id: NodeId) {
         if self.peers.forget_remembered(id) {
             self.needs_recount = true;
@@ -288,7 +288,7 @@ impl Cluster {
             self.live_addresses.remove(&before);
         }
         self.update_live_address(member, matches!(state, State::Alive | State::Suspect));
-        // Gossip about a previous holder of the name may carry another release's versions.
+        // Use only the wire versions of the name's current holder; a previous one's may differ.
         if change.holder == Some(member.id) {
             let members = self.membership.known();
             let (peers, membership) = (&self.peers, &self.membership);
@@ -322,10 +322,9 @@ impl Cluster {
         }
     }
 
-    /// Runs once a second. The author of a new cluster's first revision is ready long before the
-    /// members that wait for it. It would take all targets and hand most back a moment later, which
-    /// costs a large cluster much time and memory. All members therefore count as draining until
-    /// all are ready.
+    /// Makes all members of a new cluster count as draining until all are ready. Runs once a second. The
+    /// author of the first revision is ready long before the others. It would otherwise take all targets and
+    /// hand most back a moment later, which costs a large cluster much time and memory.
     pub(super) fn review_joint_start(&mut self) {
         let wait = START_PER_ENTRY * u32::try_from(self.store.len()).unwrap_or(u32::MAX);
         let is_first = self.revisions.manifest().revision == 0
@@ -391,7 +390,7 @@ impl Cluster {
         self.ownership.handle(self.now, input);
     }
 
-    /// Whether a member counts towards the quorum. A node that lost its disk is one node, not two.
+    /// Whether a member counts towards the quorum. A dead member that has returned under a new id does not.
     pub(super) fn counts(&self, member: &Member) -> bool {
         let is_over = member.state == State::Dead && self.peers.is_replaced(member);
         member.state != State::Left && !is_over
@@ -410,8 +409,8 @@ impl Cluster {
             .filter(|(name, _)| self.living(name).is_none())
     }
 
-    /// Whether members are missing, and no live one was running while this node was down. What the
-    /// missing ones have seen since then is unknown.
+    /// Whether members are missing and no live member was running while this node was down, so that nothing
+    /// is known about that time.
     pub(crate) fn lacks_cover(&self) -> bool {
         self.missing().next().is_some() && !self.living_members().any(|it| self.is_senior(it))
     }
@@ -423,7 +422,7 @@ impl Cluster {
         members.any(|it| self.is_senior(it))
     }
 
-    /// Whether a member has started well before this node.
+    /// Whether a member started more than 10 s before this node.
     fn is_senior(&self, member: &Member) -> bool {
         // An incarnation begins as the wall time of the start, in milliseconds.
         member.incarnation.0 + 10_000 < self.membership.me().incarnation.0

@@ -25,7 +25,7 @@ const GROUPS: u64 = 16;
 const HISTORY: u64 = 17;
 /// The section tag of grouped watermarks with [`Basis::Progress`], which older releases skip.
 const PROGRESS: u64 = 18;
-/// The maximum number of exceptions in a watermark; with more, no watermark is sent.
+/// The most targets that a watermark can list as not covered. With more, no watermark is sent.
 pub(crate) const EXCEPTIONS_MAX: usize = 32;
 
 /// One part of a packet.
@@ -43,9 +43,9 @@ pub(crate) enum Section {
     Ping,
     /// The response to a ping.
     Pong,
-    /// An owner's counters, for the standbys.
+    /// An owner's streak counters for one target, sent to the standbys.
     Streak(Streak),
-    /// Owners' watermarks, all with the same basis.
+    /// Watermarks that are either all settled or all progress watermarks.
     Watermarks(Vec<Watermark>),
     /// A request for the owner statistics of a target.
     StatsRequest(StatsRequest),
@@ -64,7 +64,7 @@ pub(crate) struct Greeting {
     pub(crate) cluster: u64,
     /// The sender is willing to merge with any cluster at this address.
     pub(crate) is_open: bool,
-    /// The destination, by which a node recognises an address of its own.
+    /// The destination address. A node that receives its own greeting learns that the address is its own.
     pub(crate) to: SocketAddr,
 }
 
@@ -128,7 +128,7 @@ pub(crate) struct Watermark {
     pub(crate) owner: NodeId,
     pub(crate) interval: Duration,
     pub(crate) basis: Basis,
-    /// How long ago that time is, including delays at relays.
+    /// How long ago the time of the watermark was, including delays at relays.
     pub(crate) age: Duration,
     /// The assignment checksum of the targets covered.
     pub(crate) sum: u64,
@@ -141,9 +141,9 @@ pub(crate) struct Watermark {
 /// Why a packet was rejected. None of its sections is processed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PacketError {
-    /// Its wire version is newer than this node supports.
+    /// The packet's wire version is newer than this node supports.
     TooNew(u8),
-    /// It cannot be decoded.
+    /// The packet cannot be decoded.
     Malformed,
 }
 
@@ -394,7 +394,7 @@ pub(crate) fn watermarks_in_sections(mut watermarks: Vec<Watermark>) -> Vec<Sect
     for watermark in watermarks {
         let mut w = Writer::new();
         put_watermark(&mut w, &watermark);
-        // The extra byte covers the worst case of the grouped encoding, a group of one.
+        // The extra byte covers the worst case of the grouped encoding, a group with a single watermark.
         let size = w.finish().len() + 1;
         let previous = sections.last().and_then(|it| it.last());
         if size > left || previous.is_some_and(|it| it.basis != watermark.basis) {

@@ -22,7 +22,7 @@ pub(crate) struct Known {
     pub(crate) former: BTreeMap<NodeId, StoredMember>,
     /// Members from before the node ran alone. They stay on disk but are not counted or contacted.
     pub(crate) aside: BTreeMap<NodeId, StoredMember>,
-    /// Members that have left. They matter only because `each: all` still includes their zones.
+    /// Members that have left. They are kept only because `each: all` still includes their zones.
     pub(crate) departed: BTreeMap<NodeId, StoredMember>,
     /// Join addresses at which a member has responded.
     pub(crate) met: BTreeSet<SocketAddr>,
@@ -36,7 +36,7 @@ pub(crate) struct Known {
 pub(crate) struct StoredMember {
     pub(crate) name: Arc<str>,
     pub(crate) address: SocketAddr,
-    /// The zone whose quorum it counts for; `None` if its release has no restricted targets.
+    /// The zone in whose quorum the member counts; `None` if its release does not support `from`.
     pub(crate) zone: Option<Arc<str>>,
 }
 
@@ -56,8 +56,8 @@ impl Known {
         }
     }
 
-    /// Takes the id `fresh` if the disk was written under another name or address, and returns
-    /// those.
+    /// Switches to the id `fresh` if the disk was written under another name or address. Also returns that
+    /// previous name and address.
     ///
     /// A copied data directory must not produce two nodes with one id. A node that merely moved
     /// keeps its data but looks like a new member. The former address is still contacted, in case
@@ -121,7 +121,7 @@ impl Known {
                         zone,
                     });
                 }
-                // Older releases write only this field, not 7 and 8, which follow it.
+                // Older releases write only field 4. Newer ones may override it with 7 or 8.
                 4 => (known.never_had_peers, known.first_sync) = (true, FirstSync::NoContact),
                 7 => known.first_sync = FirstSync::NoContact,
                 8 => known.first_sync = FirstSync::Running,
@@ -170,13 +170,13 @@ fn remembered(field: &mut Reader<'_>) -> Result<(NodeId, StoredMember), DecodeEr
 /// The consequences of an update to one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Changed {
-    /// Its state has changed.
+    /// Whether the member's state has changed.
     pub(super) state: bool,
-    /// The current holder of its name: the live member with the highest incarnation.
+    /// The current holder of the member's name: the live member of that name with the highest incarnation.
     pub(super) holder: Option<NodeId>,
     /// The holder of the name has changed.
     pub(super) holder_changed: bool,
-    /// Its previous address, if that has changed.
+    /// The member's previous address, if its address has changed.
     pub(super) moved_from: Option<SocketAddr>,
 }
 
@@ -193,7 +193,7 @@ pub(super) struct Peers {
     /// When the last packet arrived from each member.
     last_packet: BTreeMap<NodeId, Time>,
     remembered: BTreeMap<NodeId, StoredMember>,
-    /// This node's former ids; `former_ids_by_node` has those that each node has published.
+    /// This node's former ids. `former_ids_by_node` holds the former ids that each node has published.
     former: BTreeMap<NodeId, StoredMember>,
     former_ids_by_node: BTreeMap<NodeId, Vec<NodeId>>,
     aside: BTreeMap<NodeId, StoredMember>,
@@ -242,7 +242,7 @@ impl Peers {
         ids.insert(id);
         self.remembered.remove(&id);
         if is_living(member.state) {
-            // If a former id of ours is alive, this disk is a copy and the original still runs.
+            // If a former id of this node is alive, this disk is a copy and the original node still runs.
             self.former.remove(&id);
         }
         // A node that lost its disk comes back with another id under its name.
@@ -451,7 +451,7 @@ impl Peers {
         self.departed.values().filter_map(|it| it.zone.as_ref())
     }
 
-    /// Forgets those members, and returns whether there were any.
+    /// Forgets the members that had left before this process started, and returns whether there were any.
     pub(super) fn forget_departed(&mut self) -> bool {
         !std::mem::take(&mut self.departed).is_empty()
     }
@@ -489,7 +489,7 @@ impl Peers {
         (live, frontier.into_iter().collect())
     }
 
-    /// Whether the lists differ from those of the previous call.
+    /// Records the store's peer lists, and returns whether they differ from those of the previous call.
     pub(super) fn have_store_peers_changed(
         &mut self,
         live: &[NodeId],

@@ -8,9 +8,9 @@ use base::{Duration, NodeId};
 use super::Cluster;
 use super::packet::{DATAGRAM_MAX, Section, contents, pack, unpack};
 
-/// An event loop that has been busy for less than this responds in time by itself.
+/// An event loop that has been busy for less than this still answers pings in time by itself.
 const BUSY: Duration = Duration::from_millis(20);
-/// After this long on one input the loop counts as stuck, and its targets must move to other nodes.
+/// After this long on one input, pings are no longer answered, so that the targets move to other nodes.
 const STUCK: Duration = Duration::from_secs(30);
 
 /// Whether failure detection may depend on this packet.
@@ -19,7 +19,7 @@ pub fn is_urgent(packet: &[u8]) -> bool {
     packet.len() <= DATAGRAM_MAX && contents(packet).any(|(kind, _)| kind == "membership")
 }
 
-/// Acknowledges pings for a node that is busy. The node must still receive the packets.
+/// Acknowledges pings for a node that is busy. The packets must still be passed to the node afterwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Responder {
     me: NodeId,

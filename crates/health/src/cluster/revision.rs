@@ -17,9 +17,9 @@ use super::choice::NEW_CLUSTER_AGE;
 use crate::definition::{self, Definition};
 use crate::scheduler::phase;
 
-/// How many earlier contents are remembered.
+/// How many checksums of earlier revisions a manifest keeps.
 const PAST: usize = 100;
-/// How many replaced contents of a section are remembered.
+/// The maximum length of `Manifest::replaced`.
 const REPLACED_MAX: usize = 1_000;
 /// An incomplete revision takes effect anyway after this long without progress.
 const INCOMPLETE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,21 +27,21 @@ const INCOMPLETE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The header of a revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Manifest {
-    /// Wall-clock milliseconds at creation, and always above the previous revision. Older releases
-    /// just increment it. 0 means that there is no revision yet.
+    /// The revision number: the wall clock at creation in milliseconds, and always above the previous number.
+    /// Older releases just increment it. 0 means that there is no revision yet.
     pub(crate) revision: u64,
-    /// The sum of its entries' hashes.
+    /// The sum of the hashes of the revision's entries.
     pub(crate) sum: u64,
     pub(crate) count: u64,
-    /// The node that wrote it.
+    /// The node that wrote the revision.
     pub(crate) by: Arc<str>,
     /// The sums of earlier revisions, newest last; kept for older releases.
     pub(crate) past: VecDeque<u64>,
-    /// The hash of the text as written; 0 from older releases.
+    /// The hash of the config text as written; 0 from older releases.
     pub(crate) written: u64,
-    /// The cluster that created it.
+    /// The cluster that created the revision.
     pub(crate) root: Root,
-    /// For a section: the sum of each replaced content and of its latest version, newest last.
+    /// For a section: pairs of an outdated content's checksum and its latest version's checksum, newest last.
     /// Files that differ per node each have their own latest version.
     pub(crate) replaced: Vec<(u64, u64)>,
 }
@@ -49,17 +49,17 @@ pub(crate) struct Manifest {
 /// A cluster's identity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Root {
-    /// Random; 0 from older releases.
+    /// A random id; 0 from older releases.
     pub(crate) id: u64,
-    /// When its first file took effect, in milliseconds of the wall clock. See [`Root::PROVISIONAL`].
+    /// When the cluster's first file took effect, in wall-clock milliseconds. See [`Root::PROVISIONAL`].
     pub(crate) since: u64,
     /// The member count. It stays 0 during the first minute, unless an operator reloads a file.
     pub(crate) size: u64,
 }
 
 impl Root {
-    /// Set in `since` while the cluster is one node that has never reached its configured peers.
-    /// It then ranks as newer than any established cluster, also in older releases.
+    /// A bit that is set in `since` while the cluster is one node that has never reached its peers. The
+    /// cluster then looks newer than any established one and loses a merge, also in older releases.
     pub(crate) const PROVISIONAL: u64 = 1 << 62;
 
     /// Whether the cluster is too new to have an established config.
@@ -139,8 +139,8 @@ impl Manifest {
         self.rank() > other.rank()
     }
 
-    /// The winner among concurrent manifests. The losers' sums are added to its `past`, as if it
-    /// had replaced them.
+    /// The winner among concurrent manifests. The losers' sums are added to its `past`, as if it replaced
+    /// them.
     pub(crate) fn of_siblings(mut all: Vec<Self>) -> Option<Self> {
         all.sort_unstable_by_key(Self::rank);
         let root = all.iter().map(|one| one.root).filter(|root| root.id != 0);
@@ -193,12 +193,12 @@ impl Manifest {
             .drain(..self.replaced.len().saturating_sub(REPLACED_MAX));
     }
 
-    /// Whether this content is the present one or one of the last hundred.
+    /// Whether `sum` is the checksum of this revision or of one of the last hundred.
     fn knows(&self, sum: u64) -> bool {
         self.revision > 0 && (self.sum == sum || self.past.contains(&sum))
     }
 
-    /// The next revision, made now, with this content.
+    /// The manifest of the next revision. `sum` holds the checksum and the number of its entries.
     pub(crate) fn next(&self, now: u64, written: u64, sum: (u64, u64), by: Arc<str>) -> Self {
         let mut past = self.past.clone();
         if self.revision > 0 {
@@ -232,14 +232,14 @@ pub(crate) fn sum_of<'a>(entries: impl Iterator<Item = &'a [u8]>) -> (u64, u64) 
 /// in schedule order, so that consecutive checks get adjacent slots.
 type Entry = ((Duration, u64), Arc<str>);
 
-/// Tracks the stored entries of the file against the newest manifest.
+/// Compares the stored target definitions with the newest manifest, to find when a revision is complete.
 #[derive(Debug, Default)]
 pub(crate) struct RevisionTracker {
     manifest: Manifest,
     /// The newest revision whose entries a live member is still writing.
     announced: Option<Manifest>,
-    /// Hashes of stored entries that differ from their rows, being pending or unreadable; `None`
-    /// for a deleted entry. All other hashes are computed from the rows.
+    /// The hashes of the stored entries that differ from their rows, because they are not applied yet or are
+    /// unreadable; `None` for a deleted entry. All other hashes are computed from the rows.
     unapplied: BTreeMap<Arc<str>, Option<u64>>,
     /// The number of stored entries, and the sum of their hashes.
     count: u64,
@@ -248,7 +248,7 @@ pub(crate) struct RevisionTracker {
     changed: BTreeSet<Entry>,
     /// The entries of the revision in effect that have yet to be applied to the targets.
     applying: BTreeSet<Entry>,
-    /// The rank of the revision in effect.
+    /// The [`Manifest::rank`] of the revision in effect.
     effective: (u64, u64),
     waiting_since: Option<Time>,
 }
@@ -305,7 +305,7 @@ impl RevisionTracker {
         let interval = interval.filter(|it| *it >= Definition::INTERVAL_MIN);
         let order = interval.map(|it| (it, phase(name, it))).unwrap_or_default();
         self.changed.insert((order, Arc::clone(name)));
-        // Entries are applied from the store, which may now hold a part of a later revision.
+        // Stop applying entries: they are read from the store, which may now mix two revisions.
         self.changed.append(&mut self.applying);
         self.waiting_since = Some(now);
     }
@@ -357,8 +357,8 @@ impl RevisionTracker {
         has_changed && self.manifest.revision > 0
     }
 
-    /// The revision that takes effect now, if any. One that matches no live node's file
-    /// (`is_vouched`) waits, because its author may already have reverted it.
+    /// The revision that takes effect now, if any. A revision that matches no live node's file (`is_vouched`
+    /// is false) waits for a timeout, because its author may already have reverted it.
     pub(crate) fn take(&mut self, now: Time, is_vouched: bool) -> Option<Effective> {
         if !self.has_news() {
             return None;
@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn applied_entries_are_kept_only_in_the_rows_and_still_count_in_the_checksum() {
+    fn the_tracker_drops_applied_entries_but_still_counts_them_in_the_checksum() {
         let hash = |content: &str| Some(hash64(content.as_bytes()));
         let mut tracker = RevisionTracker::default();
         put_entry(&mut tracker, "a", "A1");
@@ -477,7 +477,7 @@ mod tests {
     }
 
     #[test]
-    fn unapplied_entries_wait_for_a_later_revision_that_has_begun_to_arrive() {
+    fn applying_a_revision_pauses_while_the_next_revision_is_arriving() {
         let mut tracker = RevisionTracker::default();
         put_entry(&mut tracker, "a", "A1");
         put_entry(&mut tracker, "b", "B1");

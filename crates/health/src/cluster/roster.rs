@@ -18,7 +18,7 @@ pub(super) struct Roster {
     /// How long a member must be unlisted; `None` disables forgetting.
     after: Option<Duration>,
     unlisted_since: BTreeMap<NodeId, Time>,
-    /// Members that were alive without ever being listed, so the list is no evidence about them.
+    /// Members that were alive without ever being in the join list, so their absence from it means nothing.
     external: BTreeSet<NodeId>,
 }
 
@@ -41,8 +41,8 @@ struct Counted {
 }
 
 impl Cluster {
-    /// Takes the result of a fresh lookup of every join entry: the other nodes' addresses, or
-    /// `None` if the result is incomplete.
+    /// Handles a fresh lookup of the whole join list: the other nodes' addresses, or `None` if it is
+    /// incomplete.
     pub(crate) fn listed(&mut self, now: Time, listed: Option<Vec<SocketAddr>>) {
         self.now = now;
         let before = std::mem::take(&mut self.roster.unlisted_since);
@@ -66,8 +66,7 @@ impl Cluster {
             self.roster.unlisted_since.insert(member.id, since);
             let is_due = now.since(since) >= after;
             let is_dead = member.state == State::Dead;
-            // A member may have died before this node started; being in the same zone must then
-            // suffice.
+            // A member that died before this node started was never seen listed, so its zone must suffice.
             let is_sibling = member.is_in_own_zone && !self.roster.external.contains(&member.id);
             if self.peers.was_met_at(member.address) || is_dead && is_sibling {
                 listed_once.insert(member.address);
@@ -79,8 +78,8 @@ impl Cluster {
         if self.peers.replace_met(listed_once) {
             self.effects.push_back(Effect::Members);
         }
-        // A listed address without a member may be a replacement beyond a partition. One dead
-        // member stays for each, so that a minority cannot become a quorum.
+        // A listed address without a member may be a replacement node beyond a partition. Keep one dead
+        // member for each such address, so that a minority cannot become a quorum.
         for (member, is_due) in gone.into_iter().skip(vacant.len()) {
             if is_due {
                 self.forget_unlisted(member);
@@ -89,8 +88,8 @@ impl Cluster {
         self.drain();
     }
 
-    /// Live members first, because a dead member's address may have been reused. The order of the
-    /// dead is the same on all nodes, except for those that only this node's disk knows.
+    /// The peers that count towards the quorum. Live ones come first, because a dead member's address may
+    /// have been reused. All nodes order the dead alike, except those that only this node's disk knows.
     fn counted(&self) -> Vec<Counted> {
         let zone = &self.membership.me().meta.zone;
         let members = self.membership.members();

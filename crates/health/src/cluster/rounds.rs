@@ -11,14 +11,14 @@ use base::{Duration, Slot, Time};
 
 use super::packet::EXCEPTIONS_MAX;
 
-/// The round in which a slot was last done; kept with the slot.
+/// The number of the last round that a target has completed. Stored with each target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Stamp(pub(crate) u32);
 
-/// The targets of one interval.
+/// The current round of the targets of one interval.
 #[derive(Debug)]
 struct Class {
-    /// Never 0, which is the stamp of a new slot.
+    /// The number of the round. Never 0, which is the stamp of a new target.
     round: u32,
     began: Time,
     /// When the latest target was added.
@@ -32,7 +32,7 @@ struct Class {
     behind: BTreeSet<Slot>,
 }
 
-/// All intervals.
+/// The watermark rounds of all intervals.
 #[derive(Debug, Default)]
 pub(crate) struct Rounds {
     classes: BTreeMap<Duration, Class>,
@@ -73,7 +73,7 @@ impl Rounds {
         }
     }
 
-    /// Records that a check that started at `began` settled a target. Returns its new stamp.
+    /// Records that a check from `began` left a target with no verdict pending. Returns its new stamp.
     pub(crate) fn rested(
         &mut self,
         now: Time,
@@ -89,13 +89,14 @@ impl Rounds {
         let is_behind = class.behind.contains(&slot);
         let done = Stamp(class.round);
         if is_behind {
-            // A check from before the watermark cannot end the exception.
+            // A check that started before the watermark does not make the target covered by it.
             if class.watermark.is_some_and(|watermark| began < watermark) {
                 return stamp;
             }
             class.behind.remove(&slot);
             if !in_round {
-                // The check is recent enough for the current watermark but not for the next one.
+                // The check started after the current watermark but before this round, so the round needs
+                // another.
                 class.remaining += 1;
                 return Stamp(0);
             }
@@ -132,7 +133,7 @@ impl Rounds {
             .collect()
     }
 
-    /// Advances the watermarks that have only exceptions, so that their owner does not look late.
+    /// Advances the watermarks whose targets are all exceptions, so that their owner does not look late.
     pub(crate) fn advance_idle(&mut self, now: Time) {
         for (interval, class) in &mut self.classes {
             let is_idle = class.behind.len() == class.total && class.total <= EXCEPTIONS_MAX;
@@ -175,13 +176,13 @@ impl Rounds {
         })
     }
 
-    /// The intervals whose watermark is missing, will soon be stale or omits new targets, with their
-    /// numbers of targets.
+    /// The intervals whose watermark is missing, will soon be stale or omits new targets, with their target
+    /// counts.
     pub(crate) fn lagging(&self, now: Time) -> impl Iterator<Item = (Duration, usize)> {
         let lags = move |(interval, class): &(&Duration, &Class)| {
             let at = class.watermark.unwrap_or(class.began);
             let age_max = Self::age_max(**interval);
-            // After a takeover, the previous owner's evidence for them is about to expire.
+            // After a takeover, the previous owner's watermark for the new targets is about to expire.
             let omits_new = !class.behind.is_empty() && now.since(class.joined) <= age_max;
             class.behind.len() > EXCEPTIONS_MAX || now.since(at) > age_max || omits_new
         };
@@ -225,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watermark_is_the_start_of_a_round_in_which_all_targets_settled() {
+    fn a_watermark_is_the_start_of_the_last_round_in_which_all_targets_were_checked() {
         let mut rounds = Rounds::default();
         rounds.join(at(0), Slot(0), SECOND);
         rounds.join(at(0), Slot(1), SECOND);

@@ -6,7 +6,7 @@ use super::{Cluster, status_key};
 use crate::status_entry::StatusEntry;
 
 impl Cluster {
-    /// A target's stored status, as the sibling that all nodes choose, and the number of siblings.
+    /// A target's stored status and the number of its concurrent writes, among which all nodes choose alike.
     pub(crate) fn held_status(&self, name: &str) -> (Option<StatusEntry>, usize) {
         let (best, siblings) = self.held_write(name);
         (best.map(|(entry, _)| entry), siblings)

@@ -7,7 +7,7 @@
 //! - *Outvoted* if a strict majority saw the target pass.
 //! - *Unconfirmed* at the deadline. The round then stays open for late votes.
 //!
-//! A missing vote does not lower the majority. One member of a pair may have to decide alone
+//! A missing vote does not lower the majority. In a two-node cluster, a node may decide alone
 //! ([`Quorum::lost`]).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,7 +69,7 @@ pub(crate) struct VoteRound {
     pub(crate) slot: Slot,
     /// The zones that vote and form the quorum; `None` for the whole cluster.
     pub(crate) zones: Option<Zones>,
-    /// The first failure of the streak; only later votes and packets count.
+    /// The time of the streak's first failure. Only later votes and packets count.
     pub(crate) since: Time,
     pub(crate) opened: Time,
     pub(crate) until: Time,
@@ -81,8 +81,8 @@ pub(crate) struct VoteRound {
     pub(crate) voters_wanted: usize,
     /// The highest member count that a voter has reported.
     pub(crate) members: usize,
-    /// Most members were dead when the voters were chosen. Their return must not complete the
-    /// quorum, because it may also have ended the failure.
+    /// At least half of the members were dead when the voters were chosen. Their return must not complete the
+    /// quorum, because whatever brought them back may also have ended the target's failure.
     pub(crate) is_minority: bool,
     pub(crate) stage: Stage,
 }
@@ -106,7 +106,7 @@ pub(crate) struct VoteRounds {
     of_slot: BTreeMap<Slot, u64>,
     /// The next reminder or expiry of each round that is not overdue.
     due: BTreeSet<(Time, u64)>,
-    /// The first failure of each round that is not overdue.
+    /// The time of the first failure of each round that is not overdue, with the round's id.
     since: BTreeSet<(Time, u64)>,
     /// Rounds that were opened or got a vote since they were last evaluated.
     fresh: BTreeSet<u64>,
@@ -118,8 +118,8 @@ pub(crate) struct VoteRounds {
 }
 
 impl VoteRounds {
-    /// Numbers rounds from `last + 1`. The start must differ between boots, or a late vote could
-    /// match a new round about another target.
+    /// Creates a table that numbers rounds from `last + 1`. `last` must differ between boots, or a late vote
+    /// could match a new round about another target.
     pub(crate) fn beginning_at(last: u64) -> Self {
         Self {
             last,
@@ -127,8 +127,8 @@ impl VoteRounds {
         }
     }
 
-    /// Opens a round, or reopens an overdue one and keeps its votes newer than `since`. Returns
-    /// `None` if one is running for the slot or too many are open.
+    /// Opens a round and returns its id. An overdue round is reopened and keeps its votes newer than `since`.
+    /// Returns `None` if the target already has a running round or too many rounds are open.
     pub(crate) fn open(&mut self, mut vote_round: VoteRound) -> Option<u64> {
         match self.of(vote_round.slot) {
             Some(old) if old.stage != Stage::Overdue => return None,
@@ -204,7 +204,7 @@ impl VoteRounds {
         };
         if let Some(vote) = vote_round.voters.get_mut(&from) {
             vote.get_or_insert((reply.result, now));
-            // A voter that does not know the target reports the size of the whole cluster.
+            // With zones, ignore an abstaining voter's count, which may be of the whole cluster.
             if vote_round.zones.is_none() || !matches!(reply.result, CheckResult::Inconclusive(_)) {
                 vote_round.members = vote_round.members.max(usize::from(reply.members));
             }
@@ -225,7 +225,7 @@ impl VoteRounds {
         let mut candidates = std::mem::take(&mut self.fresh);
         let expired = self.due.iter().take_while(|(due, _)| *due <= now);
         candidates.extend(expired.map(|(_, id)| *id));
-        // A quorum since T is also one since any earlier time, so stop at the first miss.
+        // A quorum since time T also holds for earlier times, so stop at the first round that lacks it.
         for (zones, rounds) in &self.awaiting_quorum {
             let is_met = |(since, _): &&(Time, u64)| is_quorate(zones.as_ref(), *since, 0);
             candidates.extend(rounds.iter().take_while(is_met).map(|(_, id)| *id));
@@ -261,7 +261,6 @@ impl VoteRounds {
         decided
     }
 
-    /// All open rounds.
     pub(crate) fn all(&self) -> impl Iterator<Item = &VoteRound> {
         self.open.values()
     }
@@ -285,7 +284,7 @@ impl VoteRounds {
         reminded
     }
 
-    /// The latest first failure of all running rounds. A quorum must respond after this time.
+    /// The latest first failure among the running rounds. A quorum must send packets after this time.
     pub(crate) fn quorum_needed_since(&self) -> Option<Time> {
         self.since.last().map(|(since, _)| *since)
     }
@@ -351,8 +350,7 @@ impl VoteRound {
     }
 }
 
-/// Tracks whether more than half of the members, including this node, have sent a packet since a
-/// given time.
+/// Tracks whether more than half of the members, including this node, have sent a packet since a given time.
 ///
 /// In a cluster of more than fifty, only the fifty members whose ids hash lowest count.
 #[derive(Clone, Debug, Default)]
@@ -364,7 +362,7 @@ pub(crate) struct Quorum {
     unmet: usize,
 }
 
-/// In a pair, the peer counts as gone after this much silence. It normally sends every second.
+/// In a two-node cluster, the peer counts as gone after this much silence. It normally sends every second.
 const GONE_AFTER: Duration = Duration::from_secs(10);
 /// The maximum number of members that the quorum is computed over.
 const QUORUM_MEMBERS_MAX: usize = 50;
@@ -515,7 +513,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reminder_is_due_exactly_at_the_reported_deadline() {
+    fn vote_requests_are_repeated_exactly_at_the_reported_deadline() {
         for span in 1..100 {
             let mut vote_rounds = VoteRounds::default();
             let mut vote_round = vote_round(&[1], 1);
@@ -527,7 +525,7 @@ mod tests {
     }
 
     #[test]
-    fn late_votes_count_and_a_regained_quorum_alone_confirms_nothing() {
+    fn an_overdue_round_is_decided_by_a_late_vote_but_not_by_a_regained_quorum() {
         let mut vote_rounds = VoteRounds::default();
         let id = vote_rounds.open(vote_round(&[1, 2], 2)).unwrap();
         assert_eq!(
@@ -578,7 +576,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_quorum_decides_all_waiting_rounds_that_it_covers() {
+    fn a_late_quorum_decides_all_waiting_rounds_whose_first_failure_precedes_it() {
         let mut vote_rounds = VoteRounds::default();
         for slot in 0..10_u32 {
             let mut vote_round = vote_round(&[1], 1);
@@ -640,7 +638,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quorum_is_both_nodes_of_a_pair_or_a_standalone_node_itself() {
+    fn a_standalone_node_is_a_quorum_but_a_two_node_cluster_needs_both_nodes() {
         let mut quorum = Quorum::default();
         assert!(quorum.is_met(Time(0), 0));
         quorum.count(NodeId(0), [NodeId(1)].into_iter(), 0);
@@ -650,7 +648,7 @@ mod tests {
     }
 
     #[test]
-    fn the_quorum_counts_members_known_only_to_voters_and_silent_join_addresses() {
+    fn the_quorum_size_includes_members_that_voters_report_and_unanswered_join_addresses() {
         let mut quorum = Quorum::default();
         quorum.count(NodeId(0), [NodeId(1)].into_iter(), 0);
         quorum.record(NodeId(1), Time(10));

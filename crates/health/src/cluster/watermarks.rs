@@ -1,8 +1,8 @@
 //! The newest watermark of each owner and interval.
 //!
-//! A watermark is accepted once this node has the owner's writes up to its version and a matching
-//! assignment checksum. Until then it is pending and the previous one stays valid. Each hop adds to
-//! its age, so clocks are never compared (docs/internals/freshness.md).
+//! A watermark is accepted once this node has the owner's writes up to the watermark's version, and the same
+//! checksum of the owner's targets. Until then it is pending, and the previous watermark stays valid. Each
+//! hop adds to its age, so clocks are never compared (docs/internals/freshness.md).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -18,7 +18,7 @@ const WATERMARKS_MAX: usize = 16_384;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Held {
     pub(crate) at: Dated,
-    /// It covers targets whose assignment has not changed after this epoch.
+    /// The watermark covers the targets whose assignment has not changed after this local epoch.
     pub(crate) epoch: u32,
     pub(crate) except: Vec<u64>,
 }
@@ -30,9 +30,9 @@ struct Received {
     sum: u64,
     version: Version,
     except: Vec<u64>,
-    /// How many times it has been sent.
+    /// How many times this node has sent the watermark.
     sent: u8,
-    /// Whether it is in the send queue.
+    /// Whether the watermark is in the send queue.
     queued: bool,
 }
 
@@ -54,7 +54,7 @@ impl Received {
 /// packet would saturate the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scan {
-    /// All of them; used once or twice a second.
+    /// All pending watermarks; used once or twice a second.
     All,
     /// Only new arrivals, or all if few are pending.
     New,
@@ -63,16 +63,16 @@ pub(crate) enum Scan {
 /// Identifies a watermark by its owner, interval and basis.
 pub(crate) type WatermarkKey = (NodeId, Duration, Basis);
 
-/// All watermarks.
+/// The received and accepted watermarks of all owners, and the queue of those to send.
 #[derive(Debug, Default)]
 pub(crate) struct Watermarks {
     newest: BTreeMap<WatermarkKey, Received>,
     held: BTreeMap<WatermarkKey, Held>,
-    /// Accepted since the last call of `fresh`.
+    /// The watermarks accepted since the last call of `fresh`.
     fresh: BTreeSet<WatermarkKey>,
-    /// Received but not yet accepted.
+    /// The watermarks that were received but not yet accepted.
     pending: BTreeSet<WatermarkKey>,
-    /// Pending and not yet evaluated.
+    /// The pending watermarks that have not been evaluated yet.
     unevaluated: Vec<WatermarkKey>,
     /// The watermarks to send, in order.
     queue: VecDeque<WatermarkKey>,
@@ -99,8 +99,7 @@ impl Watermarks {
         if span > SECOND { span } else { Duration::ZERO }
     }
 
-    /// Records this node's own watermark, and queues it if the last was sent at least `spacing`
-    /// ago.
+    /// Records this node's own watermark, and queues it if the last one was sent at least `spacing` ago.
     pub(crate) fn offer(&mut self, now: Time, watermark: Watermark, spacing: Duration) {
         let key = (watermark.owner, watermark.interval, watermark.basis);
         self.take(now, watermark);
@@ -151,13 +150,13 @@ impl Watermarks {
         };
         let is_newer =
             |known: &Received| match known.sum == watermark.sum && at <= known.at.plus(SLACK) {
-                // Same round: newer only with fewer exceptions. A newly checked target must not wait
-                // for the next round, which may take an hour.
+                // Within one round, a watermark is newer only if it has fewer exceptions. Accept it, so that
+                // a newly checked target need not wait for the next round, which may take an hour.
                 true => {
                     at.plus(SLACK) >= known.at && is_strict_subset(&watermark.except, &known.except)
                 }
-                // The targets may change within a round, and jitter can make its second watermark look
-                // older than its first. The version orders them.
+                // The owner's targets may change within a round, and jitter can make the round's second
+                // watermark look older than its first. The store version then decides.
                 false => at >= known.at || at.plus(SLACK) >= known.at && has_newer_version(known),
             };
         if !known.is_none_or(is_newer) {
@@ -185,8 +184,7 @@ impl Watermarks {
         true
     }
 
-    /// Evicts watermarks that are no longer renewed because the owner has no targets at that
-    /// interval.
+    /// Evicts watermarks that are no longer renewed because the owner has no targets at that interval.
     fn sweep(&mut self, now: Time) {
         let is_expired =
             |at: Dated, (_, interval, _): &WatermarkKey| at.age(now) > *interval * 4 + EVICT_AFTER;
@@ -220,8 +218,8 @@ impl Watermarks {
             let Some(epoch) = epoch_of(key.0, key.1, received.sum) else {
                 continue;
             };
-            // The owner has returned to an earlier set of targets, and this node has yet to follow.
-            // The earlier epoch would end the coverage of every target that has moved since.
+            // The owner has returned to an earlier set of targets, and this node has not seen that change
+            // yet. Accepting the earlier epoch would end the coverage of every target that has moved since.
             let is_behind = self.held.get(key).is_some_and(|held| epoch < held.epoch);
             if is_behind || !is_seen(key.0, received.version) {
                 continue;
@@ -261,7 +259,7 @@ impl Watermarks {
         self.held.get(&key)
     }
 
-    /// Whether an owner's newest watermarks carry this origin.
+    /// Whether one of an owner's newest watermarks carries a version with this origin (writer id).
     pub(crate) fn writes_as(&self, owner: NodeId, origin: Origin) -> bool {
         self.newest_of(owner)
             .any(|(_, watermark)| watermark.version.origin == origin)
@@ -309,9 +307,9 @@ fn is_strict_subset(except: &[u64], before: &[u64]) -> bool {
     except.len() < before.len() && except.iter().all(|hash| before.contains(hash))
 }
 
-/// Watermarks this close together are the same one. Transit time is not counted, so a copy that
-/// took another path looks slightly newer and would otherwise circulate for ever. Distinct rounds
-/// start at least half a second apart.
+/// Watermarks whose times differ by less than this count as equal. Transit time is not counted, so a copy
+/// that took another path looks slightly newer and would otherwise circulate for ever. Distinct rounds start
+/// at least half a second apart.
 const SLACK: Duration = Duration::from_millis(400);
 /// A watermark older than this plus four intervals may be evicted.
 const EVICT_AFTER: Duration = Duration::from_mins(10);
@@ -320,7 +318,7 @@ const EVICT_AFTER: Duration = Duration::from_mins(10);
 const REPEAT_AFTER: Duration = Duration::from_secs(8);
 /// Up to this many pending watermarks are all evaluated on every packet.
 const FEW: usize = 32;
-/// See [`Watermarks::spacing`].
+/// The time between watermarks per unit of cluster size; see [`Watermarks::spacing`].
 const SPACING_PER_SQRT: Duration = Duration::from_millis(300);
 const SPACING_PER_PEER: Duration = Duration::from_millis(125);
 const SECOND: Duration = Duration::from_secs(1);
@@ -392,7 +390,7 @@ mod tests {
         let mut watermarks = Watermarks::default();
         let now = Time(5_000_000);
         assert!(watermarks.take(now, with(&[3, 4], 1_000)));
-        // It looks older because it was delayed or took another path.
+        // This watermark looks 100 ms older, as if it had taken another path, but has fewer exceptions.
         assert!(watermarks.take(now, with(&[4], 1_100)));
         for except in [&[4][..], &[3, 4], &[3], &[5]] {
             assert!(!watermarks.take(now, with(except, 990)), "{except:?}");
@@ -436,7 +434,7 @@ mod tests {
 
     /// Regression test: a watermark that failed its first evaluation was never evaluated again.
     #[test]
-    fn with_many_pending_watermarks_only_a_full_pass_retries_the_rejected_ones() {
+    fn with_many_pending_watermarks_only_a_full_scan_evaluates_old_ones_again() {
         let mut watermarks = Watermarks::default();
         let many = FEW as u64 + 2;
         for owner in 0..many {
@@ -524,7 +522,7 @@ mod tests {
     }
 
     #[test]
-    fn a_relayed_copy_that_looks_slightly_younger_is_not_relayed_again() {
+    fn a_copy_of_a_watermark_that_looks_slightly_newer_is_not_relayed_again() {
         let mut watermarks = Watermarks::default();
         watermarks.record(Time(5_000_000), watermark(1_000, 1, 0));
         assert_eq!(watermarks.news(Time(5_000_000), 1, 9).len(), 1);

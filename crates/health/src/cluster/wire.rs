@@ -24,7 +24,7 @@ use crate::cluster_view::Basis;
 
 pub use model::WIRE;
 
-/// The newest version written in packets. Later ones only signal support for more probes.
+/// The newest version written in packets. Later versions only signal support for more probes.
 const PACKETS: u8 = 3;
 /// The oldest wire version that this build supports.
 pub const WIRE_OLDEST: u8 = 1;
@@ -36,7 +36,7 @@ pub(super) const GROUPED: u8 = 2;
 const TOO_NEW_FOR: Duration = Duration::from_secs(3);
 /// How often the warning about too-new packets is repeated.
 const LOG_AGAIN_AFTER: Duration = Duration::from_secs(3_600);
-/// The maximum number of addresses tracked for that warning.
+/// The maximum number of addresses tracked for the warning about too-new packets.
 const REFUSED_MAX: usize = 256;
 
 /// The wire version to use for each address.
@@ -87,7 +87,7 @@ impl PeerVersions {
         if self.others.len() >= members * 2 + 64 {
             self.others.clear();
         }
-        // Without a common version any choice fails, and the peer logs it.
+        // Without a common version every choice fails, and the peer logs a warning.
         let mut common = self.newest.min(reads.1).clamp(WIRE_OLDEST, PACKETS);
         let other = self.others.get(&address);
         if let Some((_, theirs)) = other.filter(|(of, _)| *of != id && is_live_there(*of)) {
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn the_address_tables_are_bounded() {
+    fn the_tables_of_peer_versions_and_refused_addresses_are_bounded() {
         let mut ours = PeerVersions::new(WIRE);
         for nth in 0..10_000_u32 {
             let address = SocketAddr::from((nth.to_be_bytes(), 1));
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn too_new_packets_are_logged_hourly_and_only_if_they_persist() {
+    fn packets_of_a_newer_wire_version_are_logged_hourly_and_only_if_they_persist() {
         let mut ours = PeerVersions::new(1);
         let at = |seconds: u64| Time(seconds * 1_000_000);
         assert!(!ours.refuse(at(10), address(1)));

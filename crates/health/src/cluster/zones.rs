@@ -13,23 +13,23 @@ use crate::defect::Defect;
 use crate::definition::{Locations, Zones};
 use crate::uplink::Witness;
 
-/// How many members one test of the uplink contacts.
+/// How many members one uplink test pings, in addition to those needed for a quorum.
 const PINGED_MAX: usize = 3;
 
-/// Every known zone with the members that count for its quorum: alive, suspect and dead ones. A
-/// zone whose members have all left stays, without members, until they are forgotten.
+/// Every known zone with the members that count for its quorum: alive, suspect and dead ones. A zone whose
+/// members have all left stays in the table, empty, until they are forgotten.
 pub(crate) type ZoneTable = BTreeMap<Arc<str>, Vec<NodeId>>;
 
-/// A member's zone, unless its release cannot check restricted targets.
+/// A member's zone, unless its release cannot check targets that have `from`.
 pub(super) fn zone_of(member: &Member) -> Option<&Arc<str>> {
     (member.meta.wire.1 >= Locations::WIRE).then_some(&member.meta.zone)
 }
 
 impl Cluster {
-    /// Rebuilds the table from the members that count for the quorum of the whole cluster.
+    /// Rebuilds the [`ZoneTable`] from the members that count for the quorum of the whole cluster.
     pub(super) fn count_zones(&mut self, counted: impl Iterator<Item = NodeId>) {
         let left = self.membership.members().filter(|m| m.state == State::Left);
-        // A node that has come back in another zone does not keep its former zone known.
+        // Skip a node that has rejoined, so that its former zone is dropped if it has moved.
         let left = left.filter(|member| self.peers.living(&member.name).is_none());
         let left = left.filter_map(zone_of).chain(self.peers.departed_zones());
         self.zones = left.map(|zone| (Arc::clone(zone), Vec::new())).collect();
@@ -41,7 +41,7 @@ impl Cluster {
         }
     }
 
-    /// The quorum for a target that is restricted to `zones`, or to none.
+    /// The quorum among the members of `zones`, or of the whole cluster if `None`.
     pub(crate) fn quorum_in(&self, zones: Option<&Zones>) -> Cow<'_, Quorum> {
         let Some(zones) = zones.filter(|_| !Defect::QuorumIgnoresZones.is_in(self.defect)) else {
             return Cow::Borrowed(&self.quorum);
@@ -57,13 +57,13 @@ impl Cluster {
         Cow::Owned(quorum)
     }
 
-    /// Whether this node may check a target that is restricted to `zones`, or to none.
+    /// Whether this node may check a target that is restricted to `zones`. `None` means no restriction.
     pub(crate) fn is_eligible(&self, zones: Option<&Zones>) -> bool {
         let mine = zone_of(self.membership.me());
         zones.is_none_or(|zones| mine.is_some_and(|mine| zones.contains(mine)))
     }
 
-    /// How many eligible members are alive or suspect, this node included.
+    /// How many members of `zones`, or of all zones if `None`, are alive or suspect, this node included.
     pub(crate) fn living_in(&self, zones: Option<&Zones>) -> usize {
         let members = self.ownership.members();
         members.filter(|member| member.is_eligible(zones)).count()
@@ -80,7 +80,7 @@ impl Cluster {
         others.chain(self.quorum.known().filter(move |_| is_any))
     }
 
-    /// Whether a packet has arrived from such a witness since `since`.
+    /// Whether the members that form this kind of uplink witness have responded since `since`.
     pub(crate) fn has_packet_from(&self, kind: &Witness, since: Time) -> bool {
         if *kind == Witness::Quorum {
             return self.quorum.is_met(since, 0);
@@ -89,7 +89,7 @@ impl Cluster {
         members.any(|id| self.peers.last_packet_from(id) >= Some(since))
     }
 
-    /// Pings enough such witnesses, starting with those that sent a packet most recently.
+    /// Tests the uplink by pinging members of this kind of witness, those with the most recent packet first.
     pub(crate) fn call(&mut self, kind: &Witness) {
         let mut members: Vec<NodeId> = self.witnesses(kind).collect();
         members.sort_by_key(|id| Reverse(self.peers.last_packet_from(*id)));

@@ -40,7 +40,7 @@ impl ConfigSync {
             None => self.answer(request, Answer::NotFound),
             Some((false, _)) => self.answer(request, Answer::FromFile),
             Some((true, in_file)) => {
-                // If the file defines the name too, the target lives on and keeps its status.
+                // If the file defines the name too, the target still exists and keeps its status.
                 let has_status = !in_file && cx.cluster.held_status(name).0.is_some();
                 let key = definition_key(Source::Api, name);
                 let version = cx.cluster.write(now, key, None);

@@ -1,9 +1,9 @@
 //! Loads this node's config file, and publishes its checksums.
 //!
-//! A file has parts: the targets, and each other shared section. A reload writes changed parts at
-//! once. At boot they wait for the choice between files (`publish.rs`). A new node does neither before
-//! its first sync (`cluster/first_sync.rs`). The checksums are committed together with the revision or
-//! its announcement (`update.rs`), so a crash leaves both or neither.
+//! A file has parts: the targets, and each other shared section. A reload writes changed parts at once. At
+//! boot they wait for the choice between files (`publish.rs`). A new node writes nothing before its first
+//! sync (`cluster/first_sync.rs`). The checksums are committed together with the revision or its announcement
+//! (`update.rs`), so a crash leaves both or neither.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,11 +18,11 @@ use crate::context::Context;
 use crate::defect::Defect;
 use crate::file::{Cause, File, TARGETS, Targets};
 
-/// How many earlier versions of a part are published. An edit that is applied by a restart
-/// writes no revision, so only these link the file to the revision in effect.
+/// How many checksums of earlier versions of a part are published. An edit that is applied by a restart
+/// writes no revision, so only these checksums show that the file descends from the revision in effect.
 const EDITS_KEPT: usize = 16;
 
-/// By part: the hash of its text, and the checksum of its content.
+/// For each part of the file: the hash of its text, and the checksum of its parsed content.
 type Checksums = BTreeMap<Arc<str>, (u64, u64)>;
 
 /// This node's config file.
@@ -30,12 +30,11 @@ type Checksums = BTreeMap<Arc<str>, (u64, u64)>;
 pub(super) struct OwnFile {
     /// The checksums of the file as last read; they survive a restart.
     pub(super) reading: Reading,
-    /// The content, kept only while it may have to be written.
+    /// The file's targets, kept only while this node may have to write them as a revision.
     pub(super) targets: Option<Targets>,
     /// The encoded size of the targets.
     pub(super) bytes: u32,
-    /// The time of the oldest status, if this node ran alone before. Such a node has an established
-    /// config to keep.
+    /// The time of the oldest status, if this node ran alone before. Its config then counts as established.
     pub(super) past: Option<Wall>,
 }
 
@@ -43,8 +42,8 @@ impl ConfigSync {
     /// Restores the file's last checksums, also from a former identity of this data directory.
     pub(crate) fn restore_checksums(&mut self, cx: &mut Context<'_>, past: Option<Wall>) {
         let cluster = &cx.cluster;
-        let lives = std::iter::once(&cluster.me).chain(cluster.former_ids());
-        let mut readings = lives.filter_map(|id| cluster.readings.get(id));
+        let ids = std::iter::once(&cluster.me).chain(cluster.former_ids());
+        let mut readings = ids.filter_map(|id| cluster.readings.get(id));
         self.own_file.reading = readings.next().cloned().unwrap_or_default();
         self.own_file.past = past;
     }
@@ -160,8 +159,8 @@ impl ConfigSync {
             ..Reading::default()
         };
         for (part, &(written, sum)) in checksums {
-            // `since` must exceed the current revision even if this clock is behind, or the change
-            // would count as one that has already lost.
+            // `since` must exceed the current revision number even if this node's clock is behind, or the
+            // edit would look older than that revision and never be chosen.
             let now = PartChecksums {
                 written,
                 sum,
@@ -169,7 +168,7 @@ impl ConfigSync {
             };
             let mut previous = Vec::from_iter(old.sum(part).filter(|last| *last != sum));
             previous.extend(old.previous(part));
-            // A section that an older release did not publish is no successor of another node's.
+            // After an upgrade, mark the section as edited, or it would replace another node's.
             previous.extend(is_upgrade.then_some(sum));
             previous.truncate(EDITS_KEPT);
             if !previous.is_empty() {
@@ -219,8 +218,7 @@ impl ConfigSync {
         own.is_some_and(|own| own.is_in(&self.manifest(cx, part)))
     }
 
-    /// Whether the revision in effect came, or may have come, from another version than this node's
-    /// file.
+    /// Whether the revision in effect differs, or may differ, from this part of the node's previous file.
     fn is_behind(&self, cx: &Context<'_>, part: &str) -> bool {
         if !cx.cluster.may_publish() && !self.is_in_effect(cx, part) {
             return true;

@@ -1,7 +1,7 @@
 //! Computes the diff of each load in slices, and reports it once the load is in effect.
 //!
-//! Every load is reported once, in the order of arrival. One that a newer load has superseded is
-//! reported when that one is in effect.
+//! Every load is reported once, in the order of arrival. A superseded load is reported when the newer load is
+//! in effect.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub(super) struct Load {
     diff: Option<Diff>,
     /// The report waits until the newest targets are in effect.
     awaits_targets: bool,
-    /// The last write before the targets took effect, such as a `paused` status.
+    /// The store's last write when the targets took effect. The report waits until it is on disk.
     last_write: Option<Version>,
 }
 
@@ -57,7 +57,7 @@ impl Load {
     }
 }
 
-/// A pass over the rows for removed targets, and then one over the file for the others.
+/// Computes a diff in two passes: over the rows for removed targets, then over the file for all others.
 #[derive(Debug, Default)]
 struct Comparison {
     targets: Targets,
@@ -71,7 +71,7 @@ struct Comparison {
 }
 
 impl Comparison {
-    /// Returns `false` if no row is left.
+    /// Records the next row if its target was removed. Returns `false` if no row is left.
     fn visit_row(&mut self, cx: &Context<'_>) -> bool {
         if self.next_slot >= cx.targets.rows().capacity() {
             return false;
@@ -87,8 +87,8 @@ impl Comparison {
         true
     }
 
-    /// Returns `false` if no target is left. A node that has never been in a cluster reports the
-    /// changes to its checks, and a cluster member the changes to the shared file.
+    /// Compares the file's next target with its row. Returns `false` if no target is left. A node that has
+    /// never been in a cluster compares with the target in effect, and a member only with the shared file's.
     fn visit_target(&mut self, cx: &Context<'_>) -> bool {
         let is_sole = cx.cluster.is_sole;
         let order = if is_sole { Order::File } else { Order::Name };

@@ -11,7 +11,7 @@ use crate::file::TARGETS;
 
 /// How long the member count must be stable before it is recorded in the manifest.
 const SETTLED: Duration = Duration::from_secs(60);
-/// The shorter wait for collapsing sibling manifests, or recording a cluster's id or first size.
+/// Replaces [`SETTLED`] for merging concurrent manifests, and for recording a cluster's id or first size.
 const COLLAPSE: Duration = Duration::from_secs(3);
 
 impl ConfigSync {
@@ -37,8 +37,8 @@ impl ConfigSync {
         is_reload: bool,
     ) -> Manifest {
         let wall = wall_ms(cx);
-        // A peer's manifest may be in the store but not yet on disk. This write supersedes it and
-        // needs a higher number.
+        // Read the store first: a peer's manifest may be there but not yet on disk. This write supersedes
+        // that manifest, so it needs a higher revision number.
         self.manifest_stored(cx, part, &manifest_key(part));
         let before = self.manifest(cx, part);
         let by = Arc::clone(&cx.cluster.name);
@@ -60,8 +60,8 @@ impl ConfigSync {
         next
     }
 
-    /// A node that establishes a config before it has reached its configured peers must not
-    /// outrank the cluster that it is about to join.
+    /// Sets or clears [`Root::PROVISIONAL`]. A node that establishes a config before it has reached its
+    /// configured peers must not outrank the cluster that it is about to join.
     fn mark_provisional(&self, cx: &Context<'_>, before: Root, next: &mut Root) {
         if before.size == 0 && next.size > 0 && cx.cluster.awaits_contact() {
             next.since |= Root::PROVISIONAL;
@@ -70,7 +70,7 @@ impl ConfigSync {
         }
     }
 
-    /// Applies a changed manifest from the store, choosing among siblings.
+    /// Applies a changed manifest from the store, choosing the winner among concurrent writes.
     pub(crate) fn manifest_stored(&mut self, cx: &mut Context<'_>, part: &str, key: &[u8]) {
         let now = cx.now;
         let held = cx.cluster.store.entries(key);
@@ -88,11 +88,11 @@ impl ConfigSync {
         self.files_changed(cx);
     }
 
-    /// Keeps the cluster's id and size in the manifest current, and collapses sibling manifests.
+    /// Keeps the cluster's id and size in the manifest current, and merges concurrent manifests into one.
     /// Only the first node by name does this.
     pub(crate) fn update_cluster_identity(&mut self, cx: &mut Context<'_>) {
         let (now, wall) = (cx.now, wall_ms(cx));
-        // The manifest of an announced revision would replace this write.
+        // While a revision is being written, wait, because its manifest would overwrite this update.
         if !cx.cluster.is_first() || cx.cluster.revisions.announced().is_some() {
             self.identity = None;
             return;
@@ -106,13 +106,13 @@ impl ConfigSync {
         let siblings = held.len();
         let manifest = cx.cluster.revisions.manifest();
         let mut next = manifest.clone();
-        // Older releases pick the highest revision, whichever cluster wrote it.
+        // Use the highest revision number, because older releases choose by it, whichever cluster wrote it.
         next.revision = next.revision.max(last);
         if next.root.id == 0 && next.revision == 0 {
             (next.root.id, next.root.since) = (cx.cluster.me.0 | 1, wall);
         } else if next.root.id == 0 {
-            // An older release wrote it. Derive the id from the content, so that both sides of a
-            // partition get the same one.
+            // An older release wrote this manifest without a cluster id. Derive the id from the content, so
+            // that both sides of a partition get the same id.
             next.root.id = (next.revision.rotate_left(32) ^ next.sum) | 1;
         }
         if !next.root.is_young(wall) {
@@ -129,8 +129,8 @@ impl ConfigSync {
             _ => now,
         };
         let is_urgent = siblings > 1 || manifest.root.id == 0 || is_first_size;
-        let vote_timeout = if is_urgent { COLLAPSE } else { SETTLED };
-        if now.since(since) < vote_timeout {
+        let delay = if is_urgent { COLLAPSE } else { SETTLED };
+        if now.since(since) < delay {
             self.identity = Some((next, since));
             return;
         }
@@ -160,7 +160,7 @@ impl ConfigSync {
         let parts = self.sections.manifests().filter(|(_, it)| is_outdated(it));
         for part in Vec::from_iter(parts.map(|(part, _)| part.to_owned())) {
             let key = manifest_key(&part);
-            // A peer's manifest may be in the store but not yet on disk.
+            // Read the store first, because a peer's manifest may be there but not yet on disk.
             self.manifest_stored(cx, &part, &key);
             let mut next = self.manifest(cx, &part);
             (next.root.size, next.root.since) = (cluster.size, cluster.since);

@@ -13,8 +13,8 @@ use crate::context::Context;
 use crate::file::{Cause, TARGETS};
 use crate::input::Output;
 
-/// A large file takes longer to write and to commit, and a second copy costs more. The delay per
-/// rank therefore grows by this much for each byte of the targets, up to [`RANK_MAX`].
+/// A large file takes longer to write, and a duplicate write costs more. The time that a node waits for each
+/// node before it therefore grows by this much per byte of the targets, up to [`RANK_MAX`].
 const RANK_PER_BYTE: Duration = Duration::from_micros(10);
 const RANK_MAX: Duration = Duration::from_secs(30);
 /// How often files are compared when nothing happens.
@@ -31,12 +31,12 @@ pub(super) struct Publisher {
     due: BTreeMap<Arc<str>, Time>,
     /// Parts that were reloaded before this node could publish them.
     deferred: BTreeMap<Arc<str>, Cause>,
-    /// A peer's unfinished revision of the same targets that were reloaded here.
+    /// A peer's unfinished revision with the same targets as this node's reload, which waits for it.
     pub(super) awaited: Option<Manifest>,
     compare_at: Time,
     /// When this node last requested the file from the agent.
     requested: Option<Time>,
-    /// Per part: whether it was last logged as in effect, and since when that has been outdated.
+    /// For each part: whether it was last logged as in effect, and since when that log line has been wrong.
     logged: BTreeMap<Arc<str>, (bool, Option<Time>)>,
 }
 
@@ -45,21 +45,21 @@ impl Publisher {
         self.due.values().min().map(|at| (*at).max(self.compare_at))
     }
 
-    /// Keeps a reload until this node may publish.
+    /// Remembers a reloaded part until this node may publish it.
     pub(super) fn defer(&mut self, part: Arc<str>, cause: Cause) {
         if self.deferred.get(&part) != Some(&Cause::Forced) {
             self.deferred.insert(part, cause);
         }
     }
 
-    /// Skips the delay of the targets, if they are still chosen.
+    /// Makes this node write its targets without further delay, if its file is still the chosen one.
     pub(super) fn write_at_once(&mut self, now: Time) {
         self.due.insert(TARGETS.into(), now);
         self.compare_at = now;
     }
 }
 
-/// How long each node that ranks before this one gets to write a part.
+/// How long this node waits to write a part, for each node that precedes it in name order.
 fn delay_per_rank(part: &str, target_bytes: u32) -> Duration {
     let bytes = if part == TARGETS { target_bytes } else { 0 };
     (RANK + RANK_PER_BYTE * bytes).min(RANK_MAX)
@@ -83,13 +83,13 @@ impl ConfigSync {
         }
         self.publisher.compare_at = now + COMPARE_EVERY;
         if self.update.is_none() && cx.cluster.readings.contains_key(&cx.cluster.me) {
-            // Peers may send back an earlier process's checksums, which it could not save on a full
-            // disk.
+            // The store may hold the checksums of an earlier process, which failed to save them on a full
+            // disk and which peers have sent back.
             self.publish_checksums(cx);
         }
         if let Some(awaited) = self.publisher.awaited.take() {
             if awaited.outranks(&self.manifest(cx, TARGETS)) {
-                // Its author has died, and the reload here must not be lost with it.
+                // The awaited revision's author has died, so this node must publish its reload itself.
                 self.publisher.defer(TARGETS.into(), Cause::Requested);
             } else if cx.cluster.revisions.announced().is_some() {
                 self.publisher.awaited = Some(awaited);
@@ -125,10 +125,10 @@ impl ConfigSync {
             }
             return;
         };
-        // Staggered by rank, so that usually only one of the nodes with this file writes it.
+        // Nodes with this file wait in name order, so that usually only the first one writes it.
         let latest = now + delay_per_rank(part, own.bytes) * cx.cluster.before_me(part, &chosen);
         let due = self.publisher.due.entry(Arc::clone(part)).or_insert(latest);
-        // A node that ranked before this one may have failed, or turned out to have another file.
+        // Shorten the wait if a preceding node has failed, or turned out to have another file.
         *due = latest.min(*due);
         let at = *due;
         if at <= now {
@@ -139,7 +139,7 @@ impl ConfigSync {
         }
     }
 
-    /// Writes a part of the local file as the next revision. `reload`: an operator reloaded it.
+    /// Writes a part of the local file as the next revision. `reload` is set if an operator reloaded it.
     pub(super) fn write_part(
         &mut self,
         cx: &mut Context<'_>,

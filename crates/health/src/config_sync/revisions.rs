@@ -27,9 +27,9 @@ pub(super) type Overwritten = BTreeMap<Arc<str>, Option<Vec<u8>>>;
 /// some of its entries.
 #[derive(Debug)]
 enum Held {
-    /// A full copy, needed until the revision has taken effect completely.
+    /// A full copy of the targets, needed until the revision has taken effect completely.
     Whole(Targets),
-    /// The revision with this sum has been in effect. The store holds all its other entries.
+    /// The checksum of a revision that has taken effect, and its overwritten entries. The store has the rest.
     Stored(u64, Overwritten),
 }
 
@@ -37,7 +37,7 @@ enum Held {
 #[derive(Debug, Default)]
 pub(super) struct Revisions {
     held: Option<Held>,
-    /// Previous values that are no longer needed. Freeing a million takes too long for one turn.
+    /// Saved values that are no longer needed. They are freed in slices, as there may be a million.
     garbage: Vec<Overwritten>,
     /// When to rewrite missing entries, and the entries' checksum when that timer was set.
     repair_at: Option<(Time, u64)>,
@@ -68,7 +68,7 @@ impl Revisions {
         }
     }
 
-    /// Saves the value of an entry that has changed in the store; `row` was in effect before.
+    /// Saves the previous value of an entry that has changed in the store, taking it from the target's `row`.
     fn save_overwritten(&mut self, name: &Arc<str>, row: Option<&Row>) {
         if let Some(Held::Stored(_, overwritten)) = &mut self.held {
             let old = || row.map(|row| row.packed().to_vec());
@@ -142,7 +142,7 @@ impl ConfigSync {
         self.repair_revision(cx);
     }
 
-    /// Starts to write these targets as the next revision. `is_reload`: an operator reloaded the file.
+    /// Starts to write these targets as the next revision. `is_reload` is set for an operator's reload.
     pub(super) fn write_revision(
         &mut self,
         cx: &mut Context<'_>,
@@ -184,7 +184,7 @@ impl ConfigSync {
             return;
         }
         cx.cluster.write(cx.now, key, Some(manifest.encode()));
-        // Apply it before it is on disk, so that a further revision gets a higher number.
+        // Record the manifest before it is on disk, so that the next revision gets a higher number.
         cx.cluster.revisions.record(cx.now, manifest);
         self.revisions.hold(Held::Whole(targets));
     }
@@ -197,7 +197,7 @@ impl ConfigSync {
         }
     }
 
-    /// Repairs the newest revision after a concurrent or abandoned one, if this node has its content.
+    /// Restores the newest revision's entries after another revision overwrote them, if this node can.
     fn repair_revision(&mut self, cx: &Context<'_>) {
         let revisions = &cx.cluster.revisions;
         let manifest = revisions.manifest();
@@ -214,7 +214,7 @@ impl ConfigSync {
             self.revisions.repair_at = None;
             return;
         }
-        // Staggered by rank, so that usually only one node does the repair.
+        // Nodes wait in name order, so that usually only the first one does the repair.
         let restarted = (
             cx.now + REPAIR_AFTER + RANK * cx.cluster.rank(),
             revisions.sum(),

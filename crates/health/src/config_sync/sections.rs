@@ -1,8 +1,8 @@
 //! Replicates the cluster-wide sections and determines which of their items apply.
 //!
-//! The file that becomes the revision is chosen as it is for the targets. Files may also differ
-//! on purpose, so a revision lists the contents that it replaces, and the items of every other
-//! member's file are kept. Contents are stored in chunks under their hash.
+//! Sections are the shared parts of the config other than the targets. One file becomes the revision, as for
+//! the targets. Files may also differ on purpose, so a revision lists the contents that it replaces, and the
+//! items of every other member's file are kept. Contents are stored in chunks under their hash.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,10 +29,10 @@ const UNUSED_KEPT: Duration = Duration::from_mins(1);
 #[derive(Debug, Default)]
 pub(super) struct Sections {
     parts: BTreeMap<Arc<str>, Part>,
-    /// Decoded contents by hash, for as long as a file or a revision refers to them.
+    /// Decoded versions of sections by hash, kept while a file or a revision refers to them.
     contents: BTreeMap<u64, Vec<Item>>,
     stored: BTreeMap<u64, Stored>,
-    /// When this node writes a content that the store lacks, unless another does so first.
+    /// For each content that the store lacks, when this node writes it unless another node does so first.
     repair_at: BTreeMap<u64, Time>,
     pub(super) due: Time,
 }
@@ -48,11 +48,11 @@ struct Part {
     is_deleted: bool,
 }
 
-/// The chunks of one content in the store.
+/// The chunks that the store holds of one version of a section.
 #[derive(Debug, Default)]
 struct Stored {
     chunks: BTreeSet<u16>,
-    /// Whether they add up to the hash; `None` after a change.
+    /// Whether the chunks match the content's hash; `None` if that has not been checked since a change.
     is_whole: Option<bool>,
     used_at: Time,
 }
@@ -96,8 +96,7 @@ impl Sections {
 }
 
 impl ConfigSync {
-    /// Writes a section of this node's file as the next revision. `reload` is `None` if the file
-    /// was chosen without an operator's request.
+    /// Writes a section of this node's file as the next revision. `reload` is set if an operator reloaded it.
     pub(super) fn write_section(
         &mut self,
         cx: &mut Context<'_>,
@@ -124,7 +123,7 @@ impl ConfigSync {
         next.replaced.sort_by_key(|(old, _)| files.contains(old));
         next.replace(&replaced, sum);
         if reload.is_some() {
-            // No revision lists the edits that other nodes have applied only by a restart.
+            // Also replace the edits that other nodes have applied by a restart, which no revision lists.
             let is_edit = |file: &&Reading| {
                 file.previous(part)
                     .iter()
@@ -142,7 +141,7 @@ impl ConfigSync {
         self.sections.receive(cx.now, part, next);
     }
 
-    /// Writes a revision without content for a section that was deleted from the last file.
+    /// Writes an empty revision for each section that was deleted here and that no other member's file has.
     fn end_deleted_sections(&mut self, cx: &mut Context<'_>) {
         let is_in_no_file = |name: &str| {
             let mut peers = cx.cluster.peers_with_files().into_iter();
@@ -153,7 +152,7 @@ impl ConfigSync {
                     .map_or(!is_live, |file| file.sum(name).is_none())
             })
         };
-        // The delay lets the checksums of a new revision's author arrive.
+        // Wait a moment after a new revision, because its author's file checksums may still be on their way.
         let ended = self.sections.parts.iter().filter(|(name, part)| {
             part.is_deleted
                 && part.newest.count > 0
@@ -193,7 +192,7 @@ impl ConfigSync {
         self.sections.due = cx.now;
     }
 
-    /// Whether the store has all of a content. If so, it is decoded into `contents`.
+    /// Whether the store has all chunks of the content `sum`. If so, the content is decoded into `contents`.
     fn is_stored(&mut self, cx: &mut Context<'_>, sum: u64) -> bool {
         let Some(stored) = self.sections.stored.get_mut(&sum) else {
             return false;
@@ -214,7 +213,7 @@ impl ConfigSync {
         self.is_stored(cx, sum) || self.sections.contents.contains_key(&sum)
     }
 
-    /// Records the items that this node cannot use, so that the others take them over.
+    /// Records the section items that this node cannot use, so that other nodes take them over.
     pub(crate) fn set_unusable(&mut self, cx: &mut Context<'_>, items: BTreeSet<u64>) {
         self.own_file.reading.set_unusable(items);
         self.sections.due = cx.now;
@@ -259,7 +258,8 @@ impl ConfigSync {
         self.maintain_chunks(cx, &used);
     }
 
-    /// A section under `revision`; `None` if the cluster has none. Adds its sources to `used`.
+    /// Merges a section from `revision` and the members' files; `None` if the cluster has no such section.
+    /// Adds the checksums of the contents that it reads to `used`.
     fn evaluate(
         &mut self,
         cx: &mut Context<'_>,
@@ -293,11 +293,11 @@ impl ConfigSync {
                 Some(_) | None => section.is_complete = false,
             }
         }
-        // Like targets, a section outlives the nodes that had it, unless it suppresses alerts.
+        // A section outlives the files that had it, except `maintenance`, which suppresses alerts.
         if files.is_empty() && (revision.count == 0 || part == MAINTENANCE) {
             return None;
         }
-        // If the revision's content was lost, outdated files are better than no sinks at all.
+        // Keep replaced files if the revision's content is lost: outdated sinks are better than none.
         if self.has_content(cx, revision.sum) {
             files.retain(|sum| *sum != revision.sum && revision.latest(*sum) == *sum);
             section.is_file_replaced = own.is_some_and(|own| revision.latest(own) != own);
@@ -319,7 +319,7 @@ impl ConfigSync {
         Some(section)
     }
 
-    /// Writes used contents that the store lacks, and deletes those that are no longer used.
+    /// Writes the section versions in `used` that the store lacks, and deletes the chunks of unused versions.
     fn maintain_chunks(&mut self, cx: &mut Context<'_>, used: &BTreeSet<u64>) {
         let now = cx.now;
         self.sections.contents.retain(|sum, _| used.contains(sum));
@@ -332,7 +332,7 @@ impl ConfigSync {
         let in_files: BTreeSet<u64> = files.map(|part| part.sum).collect();
         self.sections.stored.retain(|sum, stored| {
             if !used.contains(sum) {
-                // Its decoded content was dropped above.
+                // The decoded content was dropped above, so `is_stored` must decode it again.
                 stored.is_whole = None;
             }
             if used.contains(sum) || in_files.contains(sum) {

@@ -3,8 +3,8 @@
 //! Each step compares one name with the current state, so a newer job can replace a running one at
 //! any point.
 //!
-//! A revision's manifest is written last, which commits it. Until then its author announces the
-//! manifest with its checksums, and other nodes leave the new entries alone. If the author dies, they
+//! A revision's manifest is written last, which commits it. Until then its author *announces* the manifest in
+//! the entry with its file checksums, and other nodes leave the new entries alone. If the author dies, they
 //! repair the previous revision. If it restarts with the same file, it resumes.
 
 use std::ops::Bound;
@@ -17,7 +17,7 @@ use crate::context::Context;
 use crate::definition::Source;
 use crate::file::{Order, Targets, decode_entry};
 
-/// The most slices that wait for the disk. One turn applies all writes that a commit confirms.
+/// The most slices that may wait for the disk. It is small because one turn applies all writes of a commit.
 const SLICES_IN_FLIGHT: usize = 4;
 
 /// The purpose of an update.
@@ -35,9 +35,9 @@ pub(super) enum Goal {
 /// losing the status.
 #[derive(Debug)]
 enum Cursor {
-    /// In the list of targets.
+    /// At this index in the list of targets.
     Target(usize),
-    /// Among the stored entries that may have no row. They precede the rows, because they can get one.
+    /// Among the stored entries that may have no row yet. They precede the rows, since they may get one.
     Unsettled(Bound<Arc<str>>),
     Row(usize),
     /// Among the entries that were overwritten since the newest revision took effect.
@@ -45,7 +45,7 @@ enum Cursor {
     End,
 }
 
-/// A name and its new definition.
+/// A target's name and its new encoded definition, or `None` to remove the target.
 type Change = (Arc<str>, Option<Vec<u8>>);
 
 /// A running update.
@@ -67,7 +67,7 @@ impl Update {
         }
     }
 
-    /// A repair from the previous values of overwritten entries.
+    /// A repair that restores the previous values of overwritten entries.
     pub(super) fn rollback() -> Self {
         Self {
             cursor: Cursor::Overwritten(Bound::Unbounded),
@@ -75,7 +75,7 @@ impl Update {
         }
     }
 
-    /// Visits one name, and returns its change if it needs one.
+    /// Advances the cursor by one target, and returns the change that this target needs, if any.
     fn step(&mut self, cx: &Context<'_>, overwritten: Option<&Overwritten>) -> Option<Change> {
         let revisions = &cx.cluster.revisions;
         let removal =
@@ -121,7 +121,7 @@ fn excluding(name: &Arc<str>) -> Bound<Arc<str>> {
     Bound::Excluded(Arc::clone(name))
 }
 
-/// The change that gives a name this definition from the file, unless it has it already.
+/// The change that sets a target's file definition to `content`; `None` if it already has that content.
 fn change(cx: &Context<'_>, name: &str, content: Option<&[u8]>) -> Option<Change> {
     let current = if cx.cluster.is_sole {
         let entry = cx.known(name).filter(|entry| entry.in_file);
@@ -138,15 +138,15 @@ impl ConfigSync {
         !self.loads.is_empty() || self.update.is_some() || self.revisions.has_garbage()
     }
 
-    /// Whether work is left that waits for nothing but the next slice.
+    /// Whether work is left that can continue in the next slice, without waiting for the disk.
     pub(crate) fn has_bulk_work(&self) -> bool {
         self.loads.iter().any(|load| load.is_comparing())
             || self.may_update()
             || self.revisions.has_garbage()
     }
 
-    /// The store shows a write only once it is on disk, so an update cannot compare its entries
-    /// while those of the previous one are in flight.
+    /// Whether the update may process another slice. The store shows a write only once it is on disk, so a
+    /// new update must wait for the previous update's writes before it compares entries.
     fn may_update(&self) -> bool {
         let limit = |it: &Update| if it.has_begun { SLICES_IN_FLIGHT } else { 1 };
         let update = self.update.as_ref();
@@ -158,7 +158,7 @@ impl ConfigSync {
         self.in_flight.retain(|last| !is_durable(cx, *last));
         let newest = cx.cluster.revisions.manifest();
         if self.publishing().is_some_and(|own| newest.outranks(own)) {
-            // The nodes that have the winning revision repair it.
+            // A newer revision has won, so stop. The nodes that have that revision repair its entries.
             self.update = None;
         }
         if self.loads.iter_mut().all(|load| load.compare(cx)) && self.may_update() {

@@ -5,18 +5,18 @@ use std::sync::Arc;
 /// The key of a record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Key {
-    /// The node's origin and last sequence number.
+    /// The origin (id) and the last sequence number of the node's event log.
     Origin,
-    /// A target's counters with its status, on a standalone node. Older releases kept all statuses of
-    /// such a node here.
+    /// A target's streak counters, with the status that they count from. In older releases, a standalone node
+    /// kept all its statuses here.
     Status(Arc<str>),
-    /// A definition made through the API, as a standalone node of an older release kept it.
+    /// A target created through the API. Only standalone nodes of older releases wrote this record.
     Definition(Arc<str>),
     /// The node's id, and the members that it knew.
     Members,
     /// A record of the replicated store.
     Store(Vec<u8>),
-    /// A published event, by its position in the ring.
+    /// A published event, by its position in the ring buffer of the event log.
     Event(u64),
     /// An alert record of an older release's standalone node, or [`Self::RESTORED`].
     Alert(Vec<u8>),
@@ -45,7 +45,7 @@ impl Key {
         [&[kind], rest].concat()
     }
 
-    /// The key of these bytes; `None` for a kind of a newer version.
+    /// Decodes a key; `None` if its kind comes from a newer release.
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (kind, rest) = bytes.split_first()?;
@@ -73,7 +73,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// Decodes a record; `None` for a kind of a newer version.
+    /// Decodes a record; `None` if its kind comes from a newer release.
     #[must_use]
     pub fn from_bytes((key, value): (Vec<u8>, Vec<u8>)) -> Option<Self> {
         Key::from_bytes(&key).map(|key| Self { key, value })

@@ -17,7 +17,7 @@ use crate::status_entry::StatusEntry;
 use crate::verdict::Counters;
 
 impl Node {
-    /// Begins the boot. The API's targets are back at once, and in a cluster those of the file too.
+    /// Begins the boot from the disk's records, which hold the API's targets and a cluster's file targets.
     pub(super) fn restore(&mut self, records: Vec<Record>) {
         let mut saved = Saved::decode(records, &self.config_sync);
         let is_first_boot = saved.members.is_none();
@@ -70,7 +70,7 @@ impl Node {
         self.orphans.keep_migrated(name, status);
     }
 
-    /// Reads the store, and migrates the definitions that an older release kept beside it.
+    /// Loads the replicated store, and migrates the API definitions that an older release kept outside it.
     fn restore_store(&mut self, older: Vec<Arc<Definition>>) {
         let keys = Vec::from_iter(
             self.shared
@@ -85,7 +85,7 @@ impl Node {
                 Some(Kind::Definition(Source::Api, name)) => api.extend(self.api_definition(&name)),
                 Some(Kind::Unable(_, target)) => {
                     self.stored(&key);
-                    // The restart may have fixed the cause.
+                    // Withdraw this node's yield, because the restart may have fixed its cause.
                     self.verdicts(|it, cx| it.take_back_target(cx, &target));
                 }
                 // A status is read when its target is defined.
@@ -138,7 +138,7 @@ impl Node {
     pub(super) fn load(&mut self, file: File) {
         self.config_sync(|it, cx| it.load(cx, file));
         if self.shared.cluster.is_sole {
-            // The boot ends here, because its slice is unlimited.
+            // The slice size is unlimited during the boot, so this call loads all targets and ends the boot.
             self.continue_loads();
         } else if self.shared.is_booting {
             self.end_boot();
@@ -146,8 +146,8 @@ impl Node {
         }
     }
 
-    /// Applies `paused` once all definitions are known. Any earlier, an API definition that the
-    /// file shadows could change the status.
+    /// Ends the boot and applies `paused` to all targets. This waits until all definitions are known, or an
+    /// API definition that the file overrides could change a status.
     pub(super) fn end_boot(&mut self) {
         if std::mem::take(&mut self.shared.is_booting) {
             for slot in self.shared.targets.slots() {

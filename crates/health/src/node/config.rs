@@ -17,16 +17,16 @@ pub struct Config {
     pub in_flight_max: u32,
     /// The most targets, from all sources together. Default 1,000,000.
     pub targets_max: u32,
-    /// The origin to take if the disk holds none; random.
+    /// A random origin (id) for the event log, used if the disk holds none.
     pub fresh_origin: Origin,
-    /// How often readers may see a new view while no request waits for one. Default 50 ms.
+    /// The minimum time between two published views, unless a request is waiting. Default 50 ms.
     pub view_every: Duration,
-    /// The most targets that one input's share of a revision or a change of members handles. At
-    /// least 1. Default 1,000.
+    /// The most targets that one input processes for a revision or a change of members. At least 1. Default
+    /// 1,000.
     pub slice: usize,
     /// Name, address and peers. Default: a standalone node.
     pub cluster: ClusterConfig,
-    /// How silences match regular expressions. Default: not at all.
+    /// How silences match regular expressions. Default: the text must equal the pattern.
     pub patterns: Patterns,
     /// Evaluates the cron schedules of `push` targets. Default: no schedule has any run.
     pub calendar: Calendar,
@@ -81,7 +81,7 @@ pub struct Totals {
     pub waiting: usize,
     /// Outcomes of checks whose target is gone or was redefined meanwhile.
     pub dropped: u64,
-    /// Records at boot that could not be read; their targets start without a status.
+    /// Stored records that could not be read. Their targets start without a status.
     pub unreadable: u64,
     /// Confirmation probes that other nodes requested.
     pub confirmation_probes: u64,

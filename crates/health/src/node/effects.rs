@@ -43,7 +43,7 @@ impl Node {
     component!(push_targets: PushTargets, apply_push_effects);
     component!(events: EventLog, apply_event_effects);
 
-    /// Applies the effects of the verdicts and of the incidents, which cause each other.
+    /// Applies the pending effects of `verdicts` and `incidents` together, since each can trigger the other.
     pub(super) fn apply_effects(&mut self) {
         while let Some(effect) = self.verdicts.poll() {
             self.apply_verdict_effect(effect);
@@ -100,7 +100,7 @@ impl Node {
     fn apply_config_effects(&mut self) {
         use config_sync::Effect;
         self.apply_effects();
-        // Taken all at once, because defining a target calls the component again.
+        // Take all effects at once, because defining a target calls `config_sync` again.
         for effect in self.config_sync.take_effects() {
             match effect {
                 Effect::Output(output) => self.outputs.push_back(output),
@@ -153,7 +153,7 @@ impl Node {
 
     fn acquired(&mut self, slot: Slot) {
         self.pause_or_resume(slot);
-        // Only the owner collapses siblings, so some may be left from before the takeover.
+        // Only an owner merges concurrent status writes, so some may be left from before the takeover.
         self.verdicts(|it, cx| it.collapse(cx, slot));
         self.verdicts.touch_overall(slot);
         let (active, defect) = (&self.shared.active[slot.index()], self.shared.defect);
@@ -245,14 +245,14 @@ impl Node {
         }
     }
 
-    /// Logs an event about the cluster. A standalone node has none.
+    /// Logs an event about the cluster, unless this is a standalone node.
     pub(super) fn log(&mut self, event: LogEvent) {
         if !self.shared.is_alone {
             self.outputs.push_back(Output::Log(Box::new(event)));
         }
     }
 
-    /// Logs an event of a kind that comes in bursts.
+    /// Logs an event subject to the rate limit, for events that come in bursts.
     fn log_limited(&mut self, event: LogEvent) {
         if self.log_limiter.admit() {
             self.outputs.push_back(Output::Log(Box::new(event)));

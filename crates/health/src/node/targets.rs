@@ -19,7 +19,7 @@ use crate::verdict::Counters;
 use crate::{orphans, scheduler, targets};
 
 impl Node {
-    /// Sets or removes one source's definition of a name.
+    /// Sets or removes the definition that the config file or the API has for a target name.
     pub(super) fn define(
         &mut self,
         name: &Arc<str>,
@@ -31,7 +31,8 @@ impl Node {
         if before.is_none() && winner.is_none() {
             return;
         }
-        // A new job of this name must inherit nothing, even if the owner has just died.
+        // The first standby of a push target also deletes its records, in case the owner has just died. A new
+        // job with the same name must not inherit them.
         let cleans_up = self.push_targets.is_push(slot) && self.is_first_standby(slot);
         let deletes_orphans = cleans_up || self.owns(slot);
         self.push_targets.define(slot, winner);
@@ -57,7 +58,7 @@ impl Node {
             (Some(before), Some(after)) => self.redefine(slot, &before, after),
             (_, None) => self.remove(slot, cleans_up),
         }
-        // During the boot, an API definition that the file will shadow may be in effect.
+        // Not during the boot, when an API definition that the file will override may be in effect.
         if deletes_orphans && !self.shared.is_booting {
             self.delete_orphans(name);
         }
@@ -123,19 +124,19 @@ impl Node {
         }
     }
 
-    /// The definition is unchanged, but its source, its shadow or its bytes in the store may be new.
+    /// Updates a row whose definition is unchanged, but whose source, `shadowed` or bytes may be new.
     fn rebind(&mut self, slot: Slot, before: &Winner, after: Winner) {
         let key = definition_key(after.source, &after.definition.name);
         if *before == after && self.shared.cluster.store.get(&key).is_none() {
             return;
         }
         let bytes = targets::encode(&mut self.shared.cluster, &after);
-        // After a rewrite, as when an origin is retired, the row must release the old bytes.
+        // The store may have rewritten the entry with equal content. The row must then release the old bytes.
         if *before == after && self.row(slot).keeps(&bytes) {
             return;
         }
         if self.row(slot).source != after.source && self.is_prepared(slot) {
-            // Trust depends on the source, so the agent prepares the probe again.
+            // The source decides whether a probe may read secrets, so the agent prepares the probe again.
             self.outputs
                 .push_back(Output::Define(slot, after.definition, after.source));
         }
@@ -190,7 +191,7 @@ impl Node {
         self.pause_or_resume(slot);
     }
 
-    /// Removes a target. Its owner deletes the status, and so does a node that `cleans_up`.
+    /// Removes a target. This node deletes the stored status if it owns the target or `cleans_up` is set.
     fn remove(&mut self, slot: Slot, cleans_up: bool) {
         let (is_prepared, role) = (
             self.is_prepared(slot),
@@ -236,7 +237,7 @@ impl Node {
         }
     }
 
-    /// A status has changed in the store.
+    /// Applies a status that was added, changed or deleted in the store.
     pub(super) fn status_stored(&mut self, name: &Arc<str>) {
         let Some(slot) = self.shared.targets.get(name).map(|entry| entry.slot) else {
             // A status can arrive before its definition, or after the definition's deletion.
@@ -253,7 +254,7 @@ impl Node {
         self.mask(slot);
     }
 
-    /// The store's bytes of a status, which the row shares.
+    /// Returns the store's bytes of a status, so that the row can share them instead of copying them.
     fn share_status(
         &mut self,
         name: &str,
@@ -277,7 +278,7 @@ impl Node {
         if is_changed {
             self.events(|it, _| it.emit_transitions(name, entry, |it| it.number > seen));
         }
-        // After a rewrite, as when an origin is retired, the row must release the old bytes.
+        // The store may have rewritten the entry with equal content. The row must then release the old bytes.
         if is_changed || !row.keeps_entry(&bytes.0) {
             self.put(row.with_entry(bytes, state));
         }
@@ -296,7 +297,7 @@ impl Node {
         }
     }
 
-    /// Resets a target whose status was deleted while its name is defined again.
+    /// Resets a target to `unknown` because its stored status was deleted although the target exists.
     fn reset_status(&mut self, slot: Slot, name: &Arc<str>) {
         let row = self.row(slot).clone();
         if row.transition() == 0 || self.verdicts.is_writing(slot) {
@@ -346,7 +347,7 @@ impl Node {
     /// Makes a target's status agree with whether it is paused.
     pub(super) fn pause_or_resume(&mut self, slot: Slot) {
         let row = self.row(slot);
-        // A changed pause is applied later in this turn, and may explain the status.
+        // Wait if a changed pause has yet to be applied to the row, which happens later in this turn.
         if self.shared.is_booting || !self.pauses.is_applied(row) {
             return;
         }
@@ -402,7 +403,7 @@ impl Node {
         }
     }
 
-    /// The source decides how far the probe is trusted, so it follows the target's.
+    /// Defines a per-zone check with its target's source, which decides how far the probe is trusted.
     fn define_zone_check(&mut self, definition: Definition, source: Source) -> Slot {
         let name = Arc::clone(&definition.name);
         self.define(&name, source, Some(Arc::new(definition)));
@@ -417,7 +418,7 @@ impl Node {
         entry.slot
     }
 
-    /// Follows changes of membership, and then evaluates the overall states that may have changed.
+    /// Updates the zones after changes of membership, and then evaluates the affected targets with `each`.
     pub(super) fn update_zones(&mut self) {
         if self.shared.targets.are_zones_old() {
             // Ownership and the table of zones must have seen the change.
@@ -436,7 +437,7 @@ impl Node {
             }
             self.apply_cluster_effects();
         }
-        // An unfinished review has used up the slice, so no evaluation sees a part of a change.
+        // An unfinished review above leaves no slice, so evaluations never see a half-applied change.
         while self.verdicts.overalls().is_due() && self.shared.cluster.slice.take() {
             self.verdicts
                 .evaluate_next(&mut self.shared.context(), self.incidents.warnings());

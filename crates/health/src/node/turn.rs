@@ -1,4 +1,4 @@
-//! The step after every input: calls the components whose work is due, and routes the cluster's effects.
+//! The *turn* after every input: calls the components that have work, and routes the cluster's effects.
 //!
 //! The order of the calls matters, because each may write to the store or change a row that a later one
 //! reads. Start reading at `Node::turn`.
@@ -84,7 +84,7 @@ impl Node {
         self.start_checks();
     }
 
-    /// Runs once a second.
+    /// Runs the periodic work of all components, once a second.
     fn housekeeping(&mut self) {
         let now = self.shared.now;
         if !self.shared.cluster.is_sole {
@@ -130,7 +130,7 @@ impl Node {
     /// The housekeeping that only a node with present or past peers needs.
     fn cluster_housekeeping(&mut self) {
         self.verdicts(Verdicts::decide_alone);
-        // Must precede the watermarks, which make receivers wait for this write.
+        // Publish the origins before the watermarks, so that receivers of a watermark wait for this write.
         self.origins
             .publish(&mut self.shared.context(), self.config.release);
         self.incidents
@@ -211,7 +211,7 @@ impl Node {
                 self.config_sync(ConfigSync::files_changed);
             }
             Effect::FirstSync => {
-                // Committed no later than the peer's first entries, so a restart resumes waiting.
+                // Save the sync state with or before the peer's entries, so a restart keeps waiting.
                 self.commits.members_changed();
                 self.save_members();
                 self.config_sync(ConfigSync::files_changed);
@@ -277,8 +277,8 @@ impl Node {
         }
     }
 
-    /// Deletes the entries with which a forgotten node yielded targets or stored gaps, unless another
-    /// member has its name. Its faults stay for a while, because it may be back with a new identity.
+    /// Deletes a forgotten node's yields and stored gaps, unless another member has its name. Its faults stay
+    /// for a while, because the node may be back with a new id.
     pub(super) fn delete_entries_of(&mut self, node: &str) {
         if !self.shared.cluster.knows(node) {
             self.incidents(|it, cx| it.delete_gaps_of(cx, node));
@@ -287,7 +287,7 @@ impl Node {
         }
     }
 
-    /// Does a slice of the work that loads and repairs have left.
+    /// Does one slice of the remaining work of config loads and revision repairs.
     pub(super) fn continue_loads(&mut self) {
         if self.config_sync.is_busy() {
             self.config_sync(ConfigSync::advance);
@@ -295,7 +295,7 @@ impl Node {
         }
     }
 
-    /// Applies a slice of the newest revision, if that is complete.
+    /// Applies a slice of the newest revision, if all its entries have arrived.
     pub(super) fn apply_revision(&mut self) {
         self.config_sync(ConfigSync::apply_revision);
         self.config_sync(ConfigSync::finish_slice);

@@ -21,8 +21,8 @@ fn restart(active: &mut ActiveCheck, state: State) {
 }
 
 impl Scheduler {
-    /// Schedules a target whose row is about to become `row`. The counters stay unless the probe or
-    /// the rules have changed.
+    /// Schedules a target whose row is about to be replaced by `row`. The target keeps its counters unless
+    /// `is_check_changed`, which means that its probe, thresholds or zones have changed.
     pub(crate) fn redefine(
         &mut self,
         cx: &mut Context<'_>,
@@ -39,16 +39,16 @@ impl Scheduler {
             restart(active, active.counters.state);
             // Check early, so that the operator sees soon whether the change works.
             active.was_checked = false;
-            // The old counters must not come back after a crash.
+            // Update the saved streak too, or a crash would restore the old counters.
             self.streak_changed(cx, slot);
         }
         let active = &mut cx.active[slot.index()];
         if row.is_paused() {
-            // The running probe belongs to no watermark round any more. The state also stops a queued
-            // check from starting.
+            // A paused target is in no watermark round, so discard its running probe. The `Paused` state also
+            // stops a queued check from starting.
             restart(active, State::Paused);
         } else if old.is_paused() && !verdicts.is_writing(slot) {
-            // If the pause has ended before its status was written, no status will reset them.
+            // The pause ended before its status was written, so no stored status will reset the counters.
             active.counters = Counters::new(row.state());
         }
         if active.role != Role::None {
@@ -56,8 +56,8 @@ impl Scheduler {
         }
     }
 
-    /// Aligns the counters with a stored status. `state` is `None` while they belong to a newer local
-    /// write. `is_first` is whether the target had no status before.
+    /// Resets a target's counters if its stored `state` differs from theirs. `state` is `None` while a newer
+    /// local write is pending. `is_first` is whether the target had no status before.
     pub(crate) fn status_stored(
         &mut self,
         cx: &mut Context<'_>,
@@ -70,14 +70,14 @@ impl Scheduler {
             (active.counters, active.has_result) = (Counters::new(state), false);
         }
         if is_first && !std::mem::replace(&mut active.was_checked, true) {
-            // Another node has checked it, so cancel the early first check.
+            // The target has a status, so another node has checked it. Cancel the early first check.
             active.waits = false;
         }
     }
 
-    /// Stops older watermarks from covering a status that the owner may not know: one written by
-    /// another node, chosen among siblings, or written before the owner's restart. Returns whether
-    /// that is the case, so that the owner must check the target before its watermark covers it.
+    /// Stops existing watermarks from covering a target whose new status its owner may not know: a status
+    /// written by another node, chosen among concurrent writes, or written before the owner's restart.
+    /// Returns `true` in those cases. The owner must then check the target before its watermark covers it.
     pub(crate) fn uncover(
         &mut self,
         cx: &mut Context<'_>,

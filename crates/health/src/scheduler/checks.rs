@@ -1,7 +1,7 @@
 //! Starts checks and matches their results.
 //!
-//! A check starts at its due time, or queues if the node is at its limit. A ticket matches the
-//! result to the check. This code runs for every check, so it borrows less than a [`Context`].
+//! A check starts at its due time, or queues if the node is at its limit. A ticket number matches the result
+//! to the check. This code runs for every check, so it takes single fields instead of a [`Context`].
 
 use base::{Duration, Slot, Time};
 
@@ -15,10 +15,10 @@ use crate::input::{Check, Probed};
 use crate::status::State;
 use crate::verdicts::Verdicts;
 
-/// An off-schedule check replaces the next scheduled one only if it started at most this long
-/// before. This bounds how far the gap between two checks can exceed the interval.
+/// An off-schedule check replaces the next scheduled check only if it started at most this long before. This
+/// bounds how far the time between two checks can exceed the interval.
 const REPLACES_FOR: Duration = Duration::from_secs(5);
-/// A target with a longer interval gets its first check ahead of the schedule.
+/// A new target whose interval is longer than this gets its first check ahead of the schedule.
 const FIRST_CHECK_AFTER: Duration = Duration::from_secs(1);
 
 /// A check that the node must make now.
@@ -30,8 +30,8 @@ pub(crate) enum Start {
     Overall(Slot),
 }
 
-/// Whether the last check is recent enough to replace the one that is due now. After a clock jump
-/// this also covers a due time that occurs a second time.
+/// Whether a target's last check is so recent that the check that is due now can be skipped. `jumped` is the
+/// time of the last clock jump, which can make the same due time occur twice.
 fn is_covered(now: Time, active: &ActiveCheck, jumped: Time) -> bool {
     if active.last_start == Time::ZERO {
         return false;
@@ -60,7 +60,7 @@ impl Scheduler {
         }
     }
 
-    /// The reverse of [`Self::schedule`].
+    /// Removes a target from the schedule at the end of the current input.
     pub(crate) fn unschedule(&mut self, slot: Slot, definition: &Definition) {
         if !definition.paused {
             self.pace.remove(definition.interval);
@@ -156,20 +156,20 @@ impl Scheduler {
         if active.role == Role::None {
             // The target is being removed from the schedule.
         } else if active.in_flight {
-            // Checks of one target never overlap; `owed_check` may still start this one.
+            // Checks of one target never overlap, but `owed_check` may start this one later.
             active.owed = true;
             self.totals.skipped += 1;
             if active.was_late {
                 self.overload.skipped();
             }
         } else if active.was_checked && is_covered(now, active, self.jumped) {
-            // The last check was late or off schedule, or the clock jumped.
+            // Skip: the last check is recent, as it was late or early, or the clock jumped.
             if active.was_late {
                 self.totals.skipped += 1;
                 self.overload.skipped();
             }
         } else if self.pace.has_capacity(now.since(due)) {
-            // A queued target starts at its due time, ahead of any backlog of first checks.
+            // If the target is also queued for its first check, this check replaces that queue entry.
             active.waits = false;
             return true;
         } else {
@@ -178,7 +178,7 @@ impl Scheduler {
                 self.totals.skipped += 1;
                 self.overload.skipped();
             } else {
-                // Also a target that waits for its first check, which may otherwise never come.
+                // Do this even if the target is queued for its first check, because that queue may not drain.
                 let needed = active.last_start + active.interval;
                 self.pace.queue_due(slot, due, needed);
             }
@@ -211,12 +211,12 @@ impl Scheduler {
         Start::Probe(Check { slot, ticket, due })
     }
 
-    /// A check or a confirmation probe has ended.
+    /// Records the end of a check or a confirmation probe, which frees capacity for another.
     pub(crate) fn probe_ended(&mut self) {
         self.pace.ended();
     }
 
-    /// Whether a result counts. It does not if its target was removed or redefined meanwhile.
+    /// Returns whether a probe result is still valid: its target was not removed or redefined meanwhile.
     pub(crate) fn accept(&mut self, checks: &mut ActiveChecks, probed: &Probed) -> bool {
         let active = &mut checks[probed.slot.index()];
         let is_current = active.is_live && active.ticket == probed.ticket && active.in_flight;
@@ -225,9 +225,9 @@ impl Scheduler {
         is_current
     }
 
-    /// Starts or queues the check that became due while the previous one was running. Otherwise an
-    /// unresponsive target would miss a check after an early one, and every other check if its
-    /// timeout equals its interval.
+    /// Starts or queues the check that became due while the target's previous check was running. Without
+    /// this, an unresponsive target would miss the scheduled check that follows an early check, and every
+    /// second check if its timeout equals its interval.
     pub(crate) fn owed_check(
         &mut self,
         cx: &mut Context<'_>,
@@ -242,7 +242,7 @@ impl Scheduler {
         let next = next_due(cx.clock.node(now), interval, phase(name, interval));
         let due = cx.clock.time(next) - interval;
         if now.since(due) > TOO_LATE {
-            // A late check indicates overload, which a further one would make worse.
+            // If the previous check was late, the node is overloaded and an extra check would make it worse.
             if !active.was_late && due.since(active.last_start) >= REPLACES_FOR {
                 self.totals.skipped -= 1;
                 self.check_soon(cx.active, slot);
@@ -285,7 +285,7 @@ impl Scheduler {
         self.overload.skipped();
     }
 
-    /// Once a second: see [`Overload::review`](super::Overload::review).
+    /// Returns [`Overload::review`](super::Overload::review) for the current totals. Call it once a second.
     pub(crate) fn review_overload(&mut self, now: Time) -> Option<Option<String>> {
         let limit = self.pace.limit_reached();
         self.overload.review(now, self.totals.started, limit)
@@ -297,9 +297,9 @@ mod tests {
     use super::*;
     use crate::testing::definition;
 
-    /// A target that was taken over and given back by one packet must not leave its slot scheduled.
+    /// One packet can give this node a target and take it away again. The slot must not stay scheduled.
     #[test]
-    fn the_last_change_of_an_input_decides_whether_a_target_is_scheduled() {
+    fn scheduling_and_unscheduling_within_one_input_keeps_only_the_last_change() {
         let (target, other) = (definition("a"), definition("gone"));
         let prepare = |it: &mut Scheduler| {
             it.prepare(Time(1), &NodeClock::default(), &mut ActiveChecks::default());
@@ -326,7 +326,7 @@ mod tests {
         }
     }
 
-    /// After a large start, most first checks become obsolete because the scheduled ones came first.
+    /// After a start with many targets, most queued first checks are overtaken by the scheduled checks.
     #[test]
     fn one_turn_drops_a_limited_number_of_obsolete_queue_entries() {
         let (mut scheduler, checks) = (Scheduler::new(1, 1), &mut ActiveChecks::default());

@@ -1,10 +1,9 @@
-//! At most one time per slot, ordered by time.
+//! A set of deadlines with at most one per slot, ordered by time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Slot, Time};
 
-/// See the module documentation.
 #[derive(Debug, Default)]
 pub(super) struct Deadlines {
     due: BTreeSet<(Time, Slot)>,

@@ -13,16 +13,16 @@ use crate::row::Row;
 
 /// How long a node can have been down before its boot without being declared dead.
 pub(super) const AWAY: Duration = Duration::from_secs(10);
-/// How soon after a node's boot its peers know that it no longer has its targets.
+/// How soon after a node's boot its peers learn of the restart and stop regarding it as an owner.
 const BOOT_KNOWN_AFTER: Duration = Duration::from_secs(1);
-/// The longest lapse assumed for a previous owner whose last packet is old, or that never sent one.
+/// The longest time for which a failed owner is assumed to have missed checks.
 pub(super) const SILENT_MAX: Duration = Duration::from_secs(30);
 /// The longest assumed transit time of a peer's last packet.
 const TRANSIT: Duration = Duration::from_millis(250);
 /// A missed check is not made up for if the next one is due within this time.
 const SOON: Duration = Duration::from_secs(1);
-/// The most by which a lost result may delay a verdict. The guarantee against silence has a margin of
-/// a minute, of which the grouping of alerts may use the rest.
+/// The longest delay of a verdict that a lost check result may cause. Alerts are guaranteed with a margin of
+/// one minute, and the grouping of alerts may use the rest of that margin.
 pub(super) const DELAY_MAX: Duration = Duration::from_secs(40);
 /// How long an owner may take to report a failure, apart from the timeouts of the check and the votes.
 const REPORT_TAKES: Duration = Duration::from_secs(3);
@@ -35,7 +35,7 @@ pub(crate) struct Lapse {
     pub(super) until: NodeTime,
 }
 
-/// Whether no check of a target has become due since a report of this age.
+/// Whether a streak reported `age` ago is still current: no check of the target has been due since.
 pub(super) fn is_latest(cx: &Context<'_>, row: &Row, age: Duration) -> bool {
     let (now, interval) = (cx.clock.node(cx.now), row.pace().0);
     let next = next_due(now, interval, phase(row.name(), interval));
@@ -43,7 +43,7 @@ pub(super) fn is_latest(cx: &Context<'_>, row: &Row, age: Duration) -> bool {
 }
 
 impl Lapse {
-    /// The lapse of the targets that are taken over from `former`.
+    /// The period in which the targets that this node takes over from `former` may have gone unchecked.
     pub(super) fn of(
         cx: &Context<'_>,
         suspects: &BTreeSet<Arc<str>>,
@@ -53,7 +53,7 @@ impl Lapse {
         let (now, began) = (cx.clock.node(cx.now), cx.clock.node(cluster.began()));
         let before = |at: NodeTime, span| NodeTime(at.0.saturating_sub(micros(span)));
         let (from, until) = match former.filter(|name| **name != cluster.name) {
-            // No other node had them, so they are unchecked since this node went down.
+            // No other node owned the targets, so they have not been checked since this node went down.
             None => (before(began, AWAY), now),
             // A live owner keeps checking during the handover. The only possible gap is around this
             // node's own restart, while peers still regarded it as the owner.
@@ -72,8 +72,8 @@ impl Lapse {
         Self { from, until }
     }
 
-    /// The last due time of a newly acquired target, if that check was missed and must be made up
-    /// for. `reported` is the age of the last streak that its owner has sent.
+    /// Returns the last due time of a newly acquired target, if that check was missed and must be made up
+    /// for. `reported` is the age of the last streak that the previous owner sent.
     pub(super) fn missed(
         self,
         cx: &Context<'_>,
@@ -89,8 +89,8 @@ impl Lapse {
         let next = next_due(now, interval, phase(row.name(), interval));
         let last = NodeTime(next.0.checked_sub(micros(interval))?);
         let is_far = next.0 - now.0 > micros(SOON);
-        // This node may have made that check as a standby, or before it handed the target over.
-        // The wall clock may have been adjusted a little since then.
+        // This node may have made the last due check itself, as a standby or before a handover. `TRANSIT`
+        // allows for small adjustments of the wall clock since then.
         let is_made =
             active.last_start != Time::ZERO && active.last_start + TRANSIT >= cx.clock.time(last);
         // A check that was still running when its owner failed is lost too.

@@ -1,15 +1,15 @@
 //! Finds out whether a node keeps up with its checks, and how much capacity it lacks.
 //!
-//! A scheduled check is skipped if the previous one is still queued, or has only just left the
-//! queue. A confirmation probe that misses its vote counts too, whatever delayed it.
+//! A scheduled check is skipped if the target's previous check is still queued, or has only just left the
+//! queue. A confirmation probe that starts too late for its vote also counts as skipped.
 
 use base::{Duration, Time};
 
 /// The period over which skipped checks are counted.
 const WINDOW: Duration = Duration::from_secs(10);
-/// How many windows in a row must agree. A burst can touch two, however short it is.
+/// How many windows in a row must agree to report or clear overload. Even a short burst can span two.
 const WINDOWS: u8 = 4;
-/// A smaller shortage, in percent, is not reported.
+/// A capacity shortage below this percentage is not reported.
 const TOLERATED: u64 = 5;
 
 /// Counts the skipped checks of the current window.
@@ -20,7 +20,7 @@ pub(super) struct Overload {
     skipped: u64,
     /// The concurrency limit, if checks have waited for it in this window.
     limit: Option<u32>,
-    /// Whether the last windows had a shortage, and how many in a row agree on that.
+    /// Whether the last window had a shortage, and how many windows in a row had the same result.
     streak: (bool, u8),
 }
 
@@ -29,8 +29,8 @@ impl Overload {
         self.skipped += 1;
     }
 
-    /// Returns the condition once enough windows agree on it: a warning, or `None` if the node
-    /// keeps up. `limit` is the concurrency limit, if checks are waiting for it.
+    /// Returns `Some(Some(warning))` if the node is overloaded, `Some(None)` if it keeps up, and `None` until
+    /// enough windows agree. `limit` is the concurrency limit, if checks are waiting for it.
     pub(super) fn review(
         &mut self,
         now: Time,
@@ -76,7 +76,7 @@ impl Overload {
 mod tests {
     use super::*;
 
-    /// The reports after windows with these numbers of skipped checks, and 200 started ones.
+    /// Runs one window per element, with that many skipped and 200 started checks. Returns each review.
     fn reports(windows: &[u64]) -> Vec<Option<Option<String>>> {
         let mut overload = Overload::default();
         assert_eq!(overload.review(Time::ZERO, 0, None), None);
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lasting_shortage_is_reported_with_its_size_until_it_has_ended() {
+    fn lasting_overload_is_reported_with_the_missing_capacity_until_it_ends() {
         let reports = reports(&[100, 100, 100, 100, 0, 0, 0, 0]);
         let warning = reports[3].clone().flatten().expect("a warning");
         assert!(warning.starts_with("it needs 50% more capacity: 100 of 300 checks in 10 s"));
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_or_small_shortage_is_not_reported() {
+    fn brief_or_slight_overload_is_not_reported() {
         let reports = reports(&[0, 500, 500, 500, 0, 8, 8, 8, 8]);
         assert!(reports.into_iter().all(|it| it.flatten().is_none()));
     }

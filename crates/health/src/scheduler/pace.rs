@@ -13,49 +13,48 @@ use base::{Duration, Slot, Time};
 
 use crate::clock::micros;
 
-/// A busy node starts this many checks together, unless that delays one too much. The limit grows
-/// with the intervals.
+/// A busy node delays checks to start up to `GROUP` together. The longest allowed delay grows with the mean
+/// interval, within `GROUPING_MAX`.
 const GROUP: u64 = 64;
 const GROUPING_MAX: RangeInclusive<Duration> =
     Duration::from_millis(16)..=Duration::from_millis(50);
 /// A check that starts this late must queue, so that it cannot add to a burst.
 const ON_TIME: Duration = Duration::from_millis(10);
 
-/// A release that is this late means that the process was stalled.
+/// If a queued check is released this much later than it could have been, the process was stalled.
 const STALL: Duration = Duration::from_secs(1);
 
-/// A longer queue of due checks drains at the catch-up rate, to empty before they are due again.
+/// If more due checks than this are queued, they drain at 1.35 × the steady rate, before they are due again.
 const LONG_QUEUE: usize = 1_000;
 
-/// One check, in the bucket's unit.
+/// The number of tokens that one check costs.
 const ONE: i64 = 1_000_000;
-/// The bucket's minimum refill per second and minimum capacity, even for very few targets.
+/// The token bucket's minimum refill per second and minimum capacity: two checks.
 const LEAST: u64 = 2_000_000;
 
-/// The minimum rate while first checks wait, so that rarely checked targets get a status soon.
+/// The minimum refill per second while first checks wait, so that rarely checked targets get a status soon.
 const FIRST: u64 = 20_000_000;
 
-/// At the concurrency limit, one in this many starts goes to a check that is not due. It is rare
-/// enough for the due checks to get more than the steady rate.
+/// At the concurrency limit, one in this many starts goes to a missed or first check. The share is small
+/// enough that due checks still start faster than the steady rate.
 const OFF_SCHEDULE_EVERY: u8 = 16;
 
-/// The limits and the queues.
+/// The concurrency limit, the token bucket, and the queues of checks that wait for them.
 #[derive(Debug)]
 pub(super) struct Pace {
-    /// Checks in flight.
     pub(super) in_flight: u32,
     in_flight_max: u32,
-    /// Checks that are due: since when their target has needed one, and their scheduled time.
+    /// Checks that are due, with their scheduled times. The most overdue target comes first.
     due: BinaryHeap<Reverse<(Time, Time, Slot)>>,
-    /// Due checks released since the last missed or first one.
+    /// How many due checks were released since the last check from `missed` or `first`.
     due_in_a_row: u8,
-    /// Checks that a former owner missed, behind all that are due.
+    /// Checks that a previous owner missed. They start after all checks in `due`.
     missed: VecDeque<Slot>,
-    /// First checks; a long file must not delay the targets that are already scheduled.
+    /// First and other early checks. They start last, so that a large reload does not delay other targets.
     first: VecDeque<Slot>,
     /// The concurrency limit was hit and its queue is not drained, so new checks queue too.
     is_crowded: bool,
-    /// Millionths of a check per second that the schedule needs.
+    /// The steady rate: the checks per second that the schedule needs, in millionths.
     steady: u64,
     /// The number of scheduled targets.
     targets: u64,
@@ -92,13 +91,13 @@ impl Pace {
         self.targets -= 1;
     }
 
-    /// Whether a check that is due now, this late, may start now.
+    /// Whether a due check that is `late` behind its scheduled time may start without queueing.
     pub(super) fn has_capacity(&mut self, late: Duration) -> bool {
         self.is_crowded |= self.in_flight >= self.in_flight_max;
         (late <= ON_TIME || late <= ON_TIME + self.grouping()) && !self.is_crowded
     }
 
-    /// Queues a check that was scheduled for `due`. Its target has needed one since `needed`.
+    /// Queues a check that was scheduled for `due`. `needed` is one interval after the target's last check.
     pub(super) fn queue_due(&mut self, slot: Slot, due: Time, needed: Time) {
         self.due.push(Reverse((needed.min(due), due, slot)));
     }
@@ -108,12 +107,11 @@ impl Pace {
         self.first.push_back(slot);
     }
 
-    /// Queues a check that a previous owner missed: behind those that are due, before first checks.
+    /// Queues a check that a previous owner missed. It starts after due checks and before first checks.
     pub(super) fn catch_up(&mut self, slot: Slot) {
         self.missed.push_back(slot);
     }
 
-    /// Counts a check as started.
     pub(super) fn started(&mut self, now: Time) {
         self.fill(now);
         self.in_flight += 1;
@@ -131,7 +129,6 @@ impl Pace {
         (self.in_flight_max - self.in_flight_max / 4).saturating_sub(self.in_flight)
     }
 
-    /// Counts a check as ended.
     pub(super) fn ended(&mut self) {
         self.in_flight = self
             .in_flight
@@ -169,8 +166,7 @@ impl Pace {
         Some(self.filled + Duration::from_micros((lacking * 1_000_000).div_ceil(self.gain())))
     }
 
-    /// After a stall, drops and returns the queued checks instead of making up for them. First
-    /// checks stay.
+    /// If the process has stalled, removes and returns the queued due and missed checks. First checks stay.
     pub(super) fn forget_if_late(&mut self, now: Time) -> Vec<Slot> {
         let could_have = self.deadline();
         if could_have.is_none_or(|at| now.since(at) < STALL) {
@@ -186,8 +182,8 @@ impl Pace {
         self.steady / 1_000_000
     }
 
-    /// How long a due check may wait for others. Waking threads for a few checks costs as much as
-    /// the checks themselves, which adds up on a node with many.
+    /// How long a due check may be delayed so that it starts together with others. Waking the threads for a
+    /// few checks costs as much CPU time as the checks themselves.
     pub(super) fn grouping(&self) -> Duration {
         match self.per_second() {
             ..GROUP => Duration::ZERO,
@@ -205,16 +201,15 @@ impl Pace {
         self.is_crowded.then_some(self.in_flight_max)
     }
 
-    /// How many checks wait.
     pub(super) fn waiting(&self) -> usize {
         self.due.len() + self.missed.len() + self.first.len()
     }
 
     /// Millionths of a check that the bucket gains per second.
     ///
-    /// Catching up adds a quarter of the steady rate. The checks that a dead owner missed must be made
-    /// within the detection time. The worst case is the survivor of a pair, which must make up for
-    /// 5 seconds at half of its new rate.
+    /// Catching up adds a quarter of the steady rate, so that the checks that a dead owner missed are made
+    /// within the time that it takes to detect the death. The worst case is the survivor of a two-node
+    /// cluster, which must make up for 5 seconds of checks of half of its targets.
     fn gain(&self) -> u64 {
         let more = if self.missed.is_empty() && self.due.len() <= LONG_QUEUE {
             0
@@ -234,7 +229,7 @@ impl Pace {
     }
 
     fn fill(&mut self, now: Time) {
-        // More than a second fills the bucket from any depth.
+        // One second refills even the emptiest bucket, so longer times can be capped.
         let passed = micros(now.since(self.filled)).min(1_000_000);
         let gained = u128::from(self.gain()) * u128::from(passed) / 1_000_000;
         self.bucket = (self.bucket + i64::try_from(gained).unwrap_or(i64::MAX)).min(self.depth());
@@ -355,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn at_the_limit_the_longest_unchecked_goes_first_and_new_targets_get_a_share() {
+    fn at_the_concurrency_limit_the_most_overdue_check_starts_first_and_new_targets_get_a_share() {
         let mut pace = pace_of(1_000, 1);
         pace.started(Time(0));
         assert!(!pace.has_capacity(Duration::ZERO));
@@ -371,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn the_deadline_is_when_the_bucket_holds_one_check() {
+    fn the_deadline_is_when_the_rate_limit_allows_the_next_queued_check() {
         let mut pace = pace_of(100, 5);
         (0..50).for_each(|i| pace.queue_early(Slot(i)));
         release_all(&mut pace, Time(1));

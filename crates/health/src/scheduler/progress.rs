@@ -1,8 +1,8 @@
-//! Computes progress watermarks, which keep an owner's targets from becoming stale on other nodes
-//! while its settled watermark is held back by many pending verdicts or new targets.
+//! Computes progress watermarks. They keep an owner's targets from becoming stale on other nodes while many
+//! pending verdicts or new targets hold back its regular (*settled*) watermark.
 //!
-//! A progress watermark is the oldest evidence that the owner has for any target of an interval. It
-//! takes a pass over the owned targets, so it is computed only while the settled one lags.
+//! A progress watermark is the time of the oldest last result among the owner's targets of one interval.
+//! Computing it takes a pass over the owned targets, so it is done only while the settled watermark lags.
 
 use std::collections::{BTreeMap, BinaryHeap};
 
@@ -18,17 +18,17 @@ use crate::status::State;
 /// How many times per interval a progress watermark is renewed, at most.
 const RENEWALS: u32 = 4;
 
-/// See the module documentation.
+/// The timers and the running pass for this node's progress watermarks.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     /// When the watermark of each lagging interval is renewed next.
     renewals: BTreeMap<Duration, Time>,
-    /// Evidence that is read early in a pass is still true at its end, but the pass must not miss a
-    /// target that the watermark will cover.
+    /// The pass over the owned targets. A result time that is read early stays valid until the end of the
+    /// pass, but the pass must not miss a target that the watermark will cover.
     pub(super) scan: Scan<Oldest>,
 }
 
-/// The targets with the oldest evidence, one more than a watermark can list as exceptions.
+/// The targets with the oldest last results. It holds one more than a watermark can list as exceptions.
 type Oldest = BinaryHeap<(Dated, Slot)>;
 
 impl Progress {
@@ -89,7 +89,7 @@ fn keep_if_old(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, active: &Activ
     if row.is_paused() || owned.is_fallback {
         return;
     }
-    // A status is written right after a check, or dates from the target's definition.
+    // The status time is a lower bound too: it dates from a check, or from the target's creation.
     let status_age = Duration::from_millis(cx.wall().0.abs_diff(row.since().0));
     let status = Dated::ago(cx.now, status_age);
     let at = own
@@ -101,7 +101,8 @@ fn keep_if_old(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, active: &Activ
     }
 }
 
-/// The last result. Failures keep a target up only for as long as its verdict takes.
+/// When this node last checked a target. While the target is up, failed checks count only for as long after
+/// the last pass as a verdict takes.
 fn own_evidence(active: &ActiveCheck) -> Option<Dated> {
     let checked = active.checked.get()?;
     if active.counters.state != State::Up {

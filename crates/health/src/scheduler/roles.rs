@@ -21,7 +21,7 @@ use crate::verdicts::Verdicts;
 /// A pass over all targets that updates this node's roles, a slice at a time.
 #[derive(Debug)]
 pub(super) struct Review {
-    /// Only the targets of this owner for which this node is first standby; `None` for all.
+    /// Limits the pass to this suspected owner's targets whose first standby is this node; `None` for all.
     suspect: Option<Arc<str>>,
     next: Slot,
 }
@@ -31,8 +31,8 @@ fn my_place(cx: &mut Context<'_>) -> u16 {
 }
 
 impl Scheduler {
-    /// The lapse after a change of a target's owners, or `None` if this node's role cannot have
-    /// changed. In a large cluster that is true of nearly all changes.
+    /// The period in which a target may have gone unchecked before a change of its owners. Returns `None` if
+    /// the change cannot affect this node's role, which is true of nearly all changes in a large cluster.
     pub(crate) fn lapse_after(
         &self,
         cx: &mut Context<'_>,
@@ -51,7 +51,7 @@ impl Scheduler {
         let mut lapse = Lapse::of(cx, &self.suspects, former);
         let (yields, row) = (verdicts.yields(), cx.row(slot));
         let has_yielded = |node: &Arc<str>| yields.has_yielded(node, row.name());
-        // Over a lossy link, an owner that took over a yielded target may vanish before its own yield.
+        // On a lossy link, the next owner of a yielded target may be lost before it can yield too.
         let has_given_up = |node: &Arc<str>| {
             has_yielded(node)
                 || cx.cluster.living(node).is_none() && yields.nodes(row.name()).next().is_some()
@@ -67,8 +67,8 @@ impl Scheduler {
         Some(lapse)
     }
 
-    /// Sets a target's role from its owners. A newly checked target makes up for a check that was
-    /// missed in `lapse`.
+    /// Updates this node's role for a target from the target's owners. If the node starts to check the
+    /// target, it makes up for a check that was missed during `lapse`.
     pub(crate) fn update_role(
         &mut self,
         cx: &mut Context<'_>,
@@ -82,7 +82,7 @@ impl Scheduler {
             second == me && self.suspects.iter().any(is_owner) || verdicts.must_retry(cx, slot);
         let ActiveCheck { role, interval, .. } = cx.active[slot.index()];
         match role {
-            // No handover either: another zone's result is no evidence about the target.
+            // This node is outside the target's zones, so its results do not count, even during a handover.
             _ if !cx.cluster.is_eligible(cx.zones_of(slot)) => self.stop_checking(cx, slot),
             Role::Owner if first == me => {}
             _ if first == me => {
@@ -112,7 +112,7 @@ impl Scheduler {
         let reported = self.streaks.age(cx.now, cx.row(slot).name());
         if cx.active[slot.index()].role != Role::None {
             cx.active[slot.index()].role = role;
-            // It may have got its previous role after the check that the owner has now given up on.
+            // This node may have begun to check the target only after the last due time, so make up for that.
             let missed = lapse.and_then(|it| it.missed(cx, slot, reported));
             if missed.is_some() && cx.active[slot.index()].interval > AWAY {
                 self.catch_up(cx.active, slot);
@@ -132,8 +132,8 @@ impl Scheduler {
             rule: definition.rule,
             is_live: true,
             role,
-            // A target with a status waits for its due time. It is checked early if no peer has covered
-            // this node's downtime.
+            // A target with a status waits for its due time, unless no peer checked it while this node was
+            // down.
             was_checked: row.transition() > 0 && !is_uncovered && !ignores_phase,
             ..ActiveCheck::default()
         };
@@ -168,7 +168,7 @@ impl Scheduler {
     /// Drops the state that only a target's owner has.
     pub(crate) fn disown(&mut self, cx: &mut Context<'_>, slot: Slot) {
         self.leave_round(cx, cx.row(slot));
-        // The successor of a node that stops may be about to stop too.
+        // A draining node keeps its saved streak, because the new owner may be about to stop too.
         if !cx.cluster.is_draining() && cx.cluster.ownership.owners(slot).next().is_some() {
             self.delete_streak(cx.row(slot).name());
         }
@@ -179,7 +179,7 @@ impl Scheduler {
         self.handovers.first().is_some_and(|due| due <= now)
     }
 
-    /// Ends one handover period, and returns its target if that is no longer checked.
+    /// Ends one expired handover. Returns the target if this node has stopped checking it as a result.
     pub(crate) fn end_handover(&mut self, cx: &mut Context<'_>) -> Option<Slot> {
         let slot = self.handovers.take_due(cx.now)?;
         (cx.active[slot.index()].role == Role::HandingOver).then(|| {
@@ -188,14 +188,13 @@ impl Scheduler {
         })
     }
 
-    /// Once a second. No lapse reaches further back than [`SILENT_MAX`].
+    /// Forgets the targets that were stopped over [`SILENT_MAX`] ago, since no lapse reaches further back.
     pub(crate) fn forget_stopped(&mut self, now: Time) {
         let expired = std::iter::from_fn(|| self.stopped.take_due(now - SILENT_MAX));
         expired.take(self.scan_max).for_each(drop);
     }
 
-    /// Returns whether the suspicion has changed, in which case a review of the member's targets
-    /// has begun.
+    /// Records whether a member is suspected. On a change, starts a review of its targets and returns `true`.
     pub(crate) fn set_suspect(&mut self, name: &Arc<str>, is_suspect: bool) -> bool {
         let is_news = if is_suspect {
             self.suspects.insert(Arc::clone(name))
@@ -208,7 +207,7 @@ impl Scheduler {
         is_news
     }
 
-    /// Begins or restarts the review of a suspect's targets, or of all.
+    /// Begins or restarts a review of this node's roles for the targets of `suspect`, or for all targets.
     pub(crate) fn begin_review(&mut self, suspect: Option<Arc<str>>) {
         self.reviews.retain(|review| review.suspect != suspect);
         let next = Slot(0);

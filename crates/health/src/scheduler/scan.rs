@@ -6,13 +6,13 @@ use base::{Duration, Slot};
 
 use crate::active_checks::{ActiveCheck, ActiveChecks, Role};
 
-/// Collects a `T` for each of some intervals.
+/// The state of one pass, which collects a `T` for each selected check interval.
 #[derive(Debug, Default)]
 pub(super) struct Scan<T> {
     found: BTreeMap<Duration, T>,
     /// The next position in the active checks.
     next: usize,
-    /// Targets that were added or changed since the last slice, perhaps behind that position.
+    /// Targets that were added or changed since the last slice. The pass may already be past their position.
     changed: Vec<Slot>,
 }
 
@@ -32,8 +32,7 @@ impl<T> Scan<T> {
         }
     }
 
-    /// Visits the next `limit` checks. Returns the collected values at the end of the pass, and
-    /// none before.
+    /// Visits the next `limit` checks. Returns the collected values if the pass has ended, else an empty map.
     pub(super) fn advance(
         &mut self,
         checks: &ActiveChecks,
@@ -64,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_target_that_is_acquired_behind_the_scans_cursor_is_still_visited() {
+    fn a_running_scan_visits_a_target_that_is_added_behind_its_cursor() {
         let owned = ActiveCheck {
             is_live: true,
             role: Role::Owner,

@@ -14,15 +14,15 @@ use super::Timing;
 use crate::clock::{NodeTime, micros};
 pub(crate) use crate::definition::phase;
 
-/// A check that is later than this is skipped: the process was stalled, not just busy.
+/// A check that would start later than this is skipped, because the process must have stalled.
 pub(super) const TOO_LATE: Duration = Duration::from_millis(100);
 /// A pass over all targets, as in a reload or a mass outage, keeps a large node busy for longer than
-/// that. Its checks may therefore be this many microseconds late for each target.
+/// `TOO_LATE`. The allowed delay is therefore at least this many microseconds per scheduled target.
 const LATE_PER_TARGET: u64 = 20;
-/// A check is skipped only if the next one is due within this time.
+/// A late check is skipped only if the target's next check is due within this time.
 pub(super) const SKIP_COSTS_MAX: Duration = Duration::from_secs(30);
 
-/// A change of a ring moves at most this many entries.
+/// The size at which a block of a ring is split. It bounds the entries that an insert or removal moves.
 const BLOCK_MAX: usize = 512;
 
 /// The due times of a node.
@@ -42,13 +42,13 @@ struct Ring {
     /// The sorted entries. No block is empty.
     blocks: Vec<Vec<Entry>>,
     len: usize,
-    /// A block and an index in it.
+    /// The next entry that is due, as the index of a block and an index within that block.
     cursor: (usize, usize),
     /// Start of the interval in which the entry at the cursor is due.
     lap: u64,
     /// No due time at or before this is returned again.
     done: u64,
-    /// Due times up to this one are late only because the clock has jumped over them.
+    /// The time after the last clock jump. Earlier due times count as late only from this time on.
     jumped_to: u64,
 }
 
@@ -151,8 +151,8 @@ impl Schedule {
         self.order.first().map(|&(due, _)| due)
     }
 
-    /// The node clock jumped to `now`: continues from there. The checks that a short jump has
-    /// passed over stay due, because their targets would wait for almost two intervals.
+    /// Continues the schedule from `now` after a jump of the node clock. Checks that a short jump has passed
+    /// over stay due, because their targets would otherwise wait for almost two intervals.
     pub(super) fn anchor(&mut self, now: NodeTime) {
         for ring in self.rings.values_mut() {
             ring.jumped_to = now.0;
@@ -185,7 +185,7 @@ impl Ring {
             self.done = now.0;
             self.blocks.push(Vec::new());
         } else if self.due().is_some_and(|due| due > now) {
-            // A new entry has missed no due time.
+            // Advance `done`, so that the earlier due times of the new entries do not count as missed.
             self.done = self.done.max(now.0.saturating_sub(micros(TOO_LATE)));
         }
         self.len += entries.len();
@@ -243,7 +243,7 @@ impl Ring {
         }
     }
 
-    /// How many due times precede the cursor's, had the ring always had its present entries.
+    /// The number of due times before the cursor since time zero, assuming that the entries never changed.
     fn position(&self) -> u64 {
         let before: usize = self.blocks[..self.cursor.0].iter().map(Vec::len).sum();
         (self.lap / self.interval)
@@ -274,7 +274,7 @@ impl Ring {
             (at + 1, 0)
         };
         self.wrap();
-        // Entries with one phase share `done`, so only the cursor distinguishes them.
+        // Targets with equal phases have the same due time, so only the cursor shows which is next.
         Some(Next::Due(slot, due))
     }
 
@@ -361,7 +361,7 @@ mod tests {
         let mut schedule = three();
         assert_eq!(drain(&mut schedule, at(5_110)), (vec![1], 0));
         assert_eq!(drain(&mut schedule, at(5_440)), (vec![], 0));
-        // Away from 5.44 s to 35.52 s: 30 checks of slot 1, 30 of slot 2, 15 of slot 3.
+        // Stalled from 5.44 s to 35.52 s, which misses 30 checks of slot 1, 30 of slot 2 and 15 of slot 3.
         let (due, missed) = drain(&mut schedule, at(35_520));
         assert_eq!(due, [2], "only what is due now");
         assert_eq!(missed, 30 + 30 + 15);
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_keep_a_ring_sorted_and_its_blocks_small() {
+    fn adding_and_removing_entries_keeps_a_ring_sorted_and_its_blocks_small() {
         let entry = |n: u32| Entry {
             phase: u64::from(n * 37 % 50),
             slot: Slot(n),

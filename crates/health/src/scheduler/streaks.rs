@@ -1,9 +1,8 @@
-//! Keeps streaks (counts of failures or successes short of a verdict) across takeovers and
-//! restarts.
+//! Keeps streaks (counts of failures or successes short of a verdict) across takeovers and restarts.
 //!
-//! An owner sends them to its standbys and its successor. All of these write the lasting ones to disk,
-//! because any of them may be the only one that returns from a restart. An inherited streak never
-//! makes a verdict without at least one new check.
+//! An owner sends its streaks to its standbys and to the next owner. Each of these nodes saves the streaks
+//! that would take long to count again, because it may be the only node that returns from a restart. An
+//! inherited streak never makes a verdict without at least one new check.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -39,11 +38,11 @@ const CURRENT_FOR: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 struct Held {
     streak: Streak,
-    /// When it was received, or read from the disk.
+    /// When the streak was received or read from the disk.
     since: Time,
-    /// Its age at that time.
+    /// The streak's age at `since`.
     age_then: Duration,
-    /// It comes from the disk.
+    /// Whether the streak was read from the disk instead of received.
     is_restored: bool,
 }
 
@@ -57,9 +56,9 @@ impl Held {
 #[derive(Debug, Default)]
 pub(super) struct Streaks {
     held: BTreeMap<Arc<str>, Held>,
-    /// The cursor of the expiry scan over `held`.
+    /// The last name in `held` that the expiry scan has examined.
     tested: Arc<str>,
-    /// Includes every target for which [`is_failing`] holds.
+    /// The owned targets that have begun to fail. It may also contain targets that no longer do.
     pub(super) failing: BTreeSet<Slot>,
     /// Targets whose streaks are on this node's disk.
     saved: BTreeSet<Arc<str>>,
@@ -70,7 +69,7 @@ pub(super) struct Streaks {
     pub(super) flush_at: Time,
     /// The targets that the running flush has not reached yet.
     flushing: VecDeque<Slot>,
-    /// Members that may have lost streaks, each with the next target to send again.
+    /// Members that may have lost streaks, each with the slot from which resending continues.
     repeats: BTreeMap<NodeId, Slot>,
 }
 
@@ -79,7 +78,7 @@ impl Streaks {
         !self.flushing.is_empty() || !self.repeats.is_empty()
     }
 
-    /// The age of the last count that an owner has reported for a target.
+    /// The age of the last streak that another owner has reported for a target.
     pub(super) fn age(&self, now: Time, name: &str) -> Option<Duration> {
         Some(self.held.get(name)?.age(now))
     }
@@ -103,13 +102,13 @@ fn streak_of(target: Arc<str>, transition: u32, counters: Counters) -> Streak {
 /// The streak to send for a target that this node checks.
 fn current_streak(row: &Row, active: &ActiveCheck) -> Streak {
     Streak {
-        // At shorter intervals, a lost check is not repeated.
+        // Only needed at long intervals, where a new owner repeats a check whose result was lost.
         is_checking: active.in_flight && active.interval > DELAY_MAX,
         ..streak_of(row.title(), row.transition(), active.counters)
     }
 }
 
-/// The streak is capped, so that a verdict needs at least one check by this node.
+/// Converts an inherited streak to counters, capped so that a verdict needs a check by this node.
 fn counters_of(streak: &Streak, state: State, rule: Rule) -> Counters {
     let mut counters = Counters::new(state);
     counters.failures = streak.failures.min(rule.fall - 1);
@@ -118,8 +117,8 @@ fn counters_of(streak: &Streak, state: State, rule: Rule) -> Counters {
     counters
 }
 
-/// Sends the streak of a target that this node has owned until now to its new owner and standbys,
-/// which have lost it if they have restarted.
+/// Sends a target's streak to its owner and standbys after they have changed, if this node was the owner
+/// until now. They may never have had the streak, or may have lost it in a restart.
 pub(crate) fn pass_on_streak(cx: &mut Context<'_>, slot: Slot) {
     let active = &cx.active[slot.index()];
     if active.role == Role::Owner && !active.counters.is_at_rest() {
@@ -128,12 +127,12 @@ pub(crate) fn pass_on_streak(cx: &mut Context<'_>, slot: Slot) {
     }
 }
 
-/// Whether a streak of this age is still valid; after that, later checks have outdated it.
+/// Whether a streak of this age may still be used. An older streak has probably missed later checks.
 fn is_valid(interval: Duration, age: Duration) -> bool {
     age < Duration::from_secs(60).max(interval * 2)
 }
 
-/// Whether counting these failures again would delay the verdict too much.
+/// Whether counting this many failures again would delay the verdict by more than [`DELAY_MAX`].
 fn is_costly(interval: Duration, failures: u16) -> bool {
     interval * failures.into() > DELAY_MAX
 }
@@ -160,7 +159,7 @@ impl Scheduler {
         if streak.is_at_rest() {
             return false;
         }
-        // No later check can have outdated the streak of a standalone node.
+        // On a standalone node the streak's age is irrelevant, because no other node has checked the target.
         let saved_at = saved_at.filter(|_| !cx.is_alone);
         let age = Duration::from_millis(saved_at.map_or(0, |at| cx.wall().0.abs_diff(at.0)));
         let held = Held {
@@ -176,7 +175,7 @@ impl Scheduler {
     pub(crate) fn receive_streak(&mut self, cx: &mut Context<'_>, streak: Streak) {
         let slot = cx.known(&streak.target).map(|entry| entry.slot);
         if let Some(slot) = slot.filter(|it| cx.is_live(*it) && cx.owns(*it)) {
-            // The previous owner may learn of the change later than this node.
+            // This node already owns the target, but the previous owner may have learned of that late.
             let is_current = streak.transition == cx.row(slot).transition();
             let active = &mut cx.active[slot.index()];
             let has_passed = active.passed.get().is_some();
@@ -188,7 +187,7 @@ impl Scheduler {
                 self.streak_changed(cx, slot);
             }
         } else {
-            // It must not pass for the result of the running check.
+            // Age the streak by one interval if it lacks a running check, so that it does not look current.
             let age = slot
                 .filter(|_| streak.is_checking)
                 .map(|it| cx.row(it).pace().0);
@@ -200,7 +199,7 @@ impl Scheduler {
     fn save_received_streak(&mut self, cx: &Context<'_>, streak: &Streak) {
         let row = cx.known(&streak.target).map(|it| cx.row(it.slot));
         let Some(row) = row.filter(|row| {
-            // Only a held streak expires.
+            // Save only streaks that are in `held`, because only those are deleted when they expire.
             self.streaks.held.contains_key(row.name())
                 && row.transition() == streak.transition
                 && !row.is_outage()
@@ -208,7 +207,7 @@ impl Scheduler {
         }) else {
             return self.delete_streak(&streak.target);
         };
-        // The time of the write would hide the running check, whose result follows anyway.
+        // A saved streak would appear to include the running check. Wait for the report of that check.
         if !streak.is_checking {
             let counters = counters_of(streak, row.state(), row.scheduled().rule);
             self.write_streak(cx, row, &row.status(), &counters);
@@ -220,8 +219,8 @@ impl Scheduler {
         self.streaks.held.contains_key(name)
     }
 
-    /// The first counters of a target that is checked here from now on. If it `is_uncovered`, no other
-    /// node has checked it while this one restarted.
+    /// The initial counters of a target that this node starts to check. `is_uncovered` means that no other
+    /// node has checked the target while this node was restarting.
     pub(super) fn inherit_streak(
         &self,
         cx: &Context<'_>,
@@ -229,7 +228,7 @@ impl Scheduler {
         is_uncovered: bool,
     ) -> Counters {
         let interval = row.pace().0;
-        // The result of a check during the restart has not reached this node.
+        // A streak from the disk is outdated if another node may have checked the target during the restart.
         let has_lasted = |it: &Held| {
             is_latest(cx, row, it.age(cx.now)) || is_uncovered && is_valid(interval, it.age_then)
         };
@@ -245,14 +244,14 @@ impl Scheduler {
         }
     }
 
-    /// Continues the streak that a new owner has inherited, or deletes the one from an earlier time.
+    /// Continues a newly owned target's inherited streak. If there is none, deletes any saved streak.
     pub(super) fn continue_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let (row, active) = (cx.row(slot), &cx.active[slot.index()]);
         let held = self.streaks.held.remove(row.name()).map(|it| it.streak);
         let held = held.filter(|it| it.transition == row.transition());
         let failures = held.map_or(0, |it| it.failures);
         let is_at_rest = active.counters.is_at_rest();
-        // The deciding check was made by a standby, or by an owner that got no further.
+        // A standby or the previous owner counted enough failures for `down`, but did not write it.
         let is_decided = failures.max(active.counters.failures) >= active.rule.fall;
         if is_decided && !is_at_rest && !row.is_outage() && active.interval > DELAY_MAX {
             let at = active.last_start + REPEAT_AFTER;
@@ -268,7 +267,7 @@ impl Scheduler {
         }
     }
 
-    /// Keeps the failures that an active standby has counted, because it may be needed again soon.
+    /// Keeps the failures that this node counted as an active standby, in case it checks the target again.
     pub(super) fn keep_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let (row, active) = (cx.row(slot), &cx.active[slot.index()]);
         if active.has_failed && active.counters.failures > 0 {
@@ -322,7 +321,7 @@ impl Scheduler {
         }
     }
 
-    /// Checks the targets that have begun to fail ahead of their schedule, unless that is frequent.
+    /// Checks the targets that have begun to fail ahead of schedule, unless their interval is short anyway.
     pub(crate) fn check_failing(&mut self, checks: &mut ActiveChecks) {
         for slot in self.streaks.failing.clone() {
             if checks[slot.index()].interval > SAVE_AFTER * 2 {
@@ -331,7 +330,7 @@ impl Scheduler {
         }
     }
 
-    /// Whether a target that this node owns or is a standby of is up or new, but has begun to fail.
+    /// Whether any target that this node owns or is a standby for has begun to fail but is not down yet.
     pub(crate) fn is_any_failing(&self, cx: &Context<'_>) -> bool {
         let is_up = |name: &str| {
             let row = cx.known(name).and_then(|it| cx.targets.rows().get(it.slot));
@@ -356,7 +355,7 @@ impl Scheduler {
         }
     }
 
-    /// A target has a new status, so a streak on disk is outdated.
+    /// Schedules an update of a target's saved streak, which its new status has made obsolete.
     pub(crate) fn streak_reset(&mut self, cx: &mut Context<'_>, slot: Slot) {
         self.update_failing(cx.active, slot);
         if self.streaks.saved.contains(cx.row(slot).name()) {
@@ -382,7 +381,7 @@ impl Scheduler {
         self.continue_flush(cx, verdicts);
     }
 
-    /// A member has restarted or refuted a suspicion, so it may lack streaks that are costly to lose.
+    /// Schedules resending the costly streaks to a member, which has restarted or was suspected.
     pub(crate) fn repeat_streaks(&mut self, member: NodeId) {
         if !self.streaks.failing.is_empty() {
             self.streaks.repeats.insert(member, Slot(0));
@@ -420,7 +419,8 @@ impl Scheduler {
             // The target may have been removed or handed over since it was marked.
             let active = &mut cx.active[slot.index()];
             let is_owner = active.role == Role::Owner;
-            // Failures that this node has discarded without a pass still count for its successor.
+            // A former owner reports its last check, but not a streak that it reset without a result. Those
+            // failures still count for the new owner.
             let is_owed =
                 active.owes_streak && (active.has_result || !active.counters.is_at_rest());
             if !std::mem::take(&mut active.dirty) || !(is_owner || is_owed) {
@@ -433,7 +433,7 @@ impl Scheduler {
             }
             if !cx.is_alone {
                 let streak = current_streak(row, &cx.active[slot.index()]);
-                // All standbys are lost together with the target's zone.
+                // With `from`, all standbys may be lost with the zone, so inform alert senders too.
                 let is_local = cx.zones_of(slot).is_some() && row.zone().is_none();
                 cx.cluster.send_streak(slot, &streak, is_local);
             }
@@ -442,8 +442,8 @@ impl Scheduler {
 
     /// Whether a streak justifies a commit, which writes about 25 kB.
     ///
-    /// Isolated failures are common, and losing one in a crash seldom delays anything, because the
-    /// standbys know it, or else the target is checked early after the start.
+    /// Isolated failures are common, and losing one in a crash seldom delays a verdict: either the standbys
+    /// have the streak, or the target is checked early after the restart.
     fn is_worth_saving(&self, cx: &Context<'_>, active: &ActiveCheck) -> bool {
         let failing_for = active.interval * active.counters.failures.saturating_sub(1).into();
         // A node in a crash loop must still reach a verdict.

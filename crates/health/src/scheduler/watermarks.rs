@@ -1,7 +1,7 @@
 //! Tracks which targets the owners' watermarks cover, and publishes this node's.
 //!
-//! Every node adds each target to its owner's assignment checksum. The owner also enters it into the
-//! rounds of `cluster/rounds.rs`.
+//! Every node adds each target to the *assignment checksum* of the target's owner, which identifies the
+//! targets that a watermark covers. The owner also adds the target to a round (`cluster/rounds.rs`).
 
 use std::collections::BTreeMap;
 
@@ -17,19 +17,18 @@ use crate::defect::Defect;
 use crate::row::Row;
 use crate::status::State;
 
-/// The search for the targets that hold up a round.
+/// The search for the targets that keep a watermark round from completing.
 #[derive(Debug, Default)]
 pub(super) struct Hanging {
     round: Stamp,
-    /// The round is overdue, so all unfinished targets count, not only those with a pending
-    /// verdict.
+    /// The round is overdue, so all unfinished targets are collected, not only those with a pending verdict.
     is_overdue: bool,
-    /// At most one more than a watermark can list as exceptions.
+    /// The targets found so far, at most one more than a watermark can list as exceptions.
     slots: Vec<Slot>,
 }
 
 impl Hanging {
-    /// The rounds that are held up and have room for exceptions.
+    /// The watermark rounds that are late and can list more targets as exceptions, by interval.
     fn rounds(cx: &Context<'_>) -> BTreeMap<Duration, Self> {
         let rounds = &cx.cluster.rounds;
         // A target with a pending verdict becomes an exception earlier, or one failure would make
@@ -62,13 +61,13 @@ impl Hanging {
     }
 }
 
-/// Whether a target belongs in its owner's watermark. One that no node can probe would hold the
-/// watermark back, and older releases assign it no owner.
+/// Whether a target belongs in its owner's watermark. A target that no node can probe is excluded, because it
+/// would hold the watermark back, and older releases assign it no owner.
 fn is_watermarked(row: &Row, owned: Owned) -> bool {
     !row.is_paused() && !owned.is_fallback
 }
 
-/// A target's ownership, with the evidence of its watermark carried over.
+/// A target's ownership record, with `carried` raised to the last check that the owner's watermarks prove.
 fn with_freshness(cx: &Context<'_>, slot: Slot) -> Owned {
     let mut owned = cx.owned(slot);
     let Some(row) = cx.targets.rows().get(slot) else {
@@ -96,7 +95,7 @@ fn covered(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> Option<Da
     shown.max(held.map(|it| it.at))
 }
 
-/// Updates a target's term in its owner's assignment checksum; returns the new epoch if it changed.
+/// Updates a target's part of its owner's assignment checksum. Returns the new epoch if the sum changed.
 pub(crate) fn recount(cx: &mut Context<'_>, slot: Slot, owned: Owned) -> Option<u32> {
     let (row, place) = (cx.targets.rows().get(slot)?, owned.three[0]);
     let of = is_watermarked(row, owned).then_some((place, row.pace().0));
@@ -131,14 +130,14 @@ impl Scheduler {
         self.effects.push_back(Effect::Owners(slot, owned));
     }
 
-    /// Keeps a watermark's evidence for a target. Call it before a new definition ends the coverage.
+    /// Saves the last check time that a target's watermark proves. Call it before redefining the target.
     pub(crate) fn carry_freshness(&mut self, cx: &Context<'_>, slot: Slot) {
         let owned = with_freshness(cx, slot);
         self.effects.push_back(Effect::Owners(slot, owned));
     }
 
-    /// Updates the assignment checksum for a target. If it changed, older watermarks stop covering
-    /// the target.
+    /// Updates the assignment checksum for a target. After a change, older watermarks stop covering the
+    /// target.
     pub(crate) fn count_assignment(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let mut owned = cx.owned(slot);
         if let Some(epoch) = recount(cx, slot, owned) {
@@ -147,7 +146,7 @@ impl Scheduler {
         }
     }
 
-    /// Enters an owned target into the current round as not yet checked.
+    /// Adds an owned target to the current watermark round, as not yet checked.
     pub(crate) fn join_round(&mut self, cx: &mut Context<'_>, slot: Slot) {
         self.join_round_as(cx, slot, cx.owned(slot));
     }
@@ -180,7 +179,7 @@ impl Scheduler {
         }
     }
 
-    /// Once a second: lets overdue rounds complete by listing their hanging targets as exceptions.
+    /// Once a second: lets late watermark rounds complete by listing unfinished targets as exceptions.
     pub(crate) fn except_hanging(&mut self, cx: &mut Context<'_>) {
         cx.cluster.rounds.advance_idle(cx.now);
         if !self.hanging.is_running() {

@@ -22,9 +22,9 @@ const NAMED_MAX: usize = 5;
 
 #[derive(Debug, Default)]
 pub(super) struct ZoneIndex {
-    /// How many targets name each list of zones. Targets share these lists.
+    /// For each list of zones, how many targets use it. Those targets share the list's allocation.
     named: BTreeMap<Zones, usize>,
-    /// The targets with `each: all`, and the zones that this stands for.
+    /// The targets with `each: all`. The next field caches the zones that `all` stands for.
     everywhere: BTreeSet<Slot>,
     all: Option<Zones>,
     /// The zones with a live node; `None` until this node has caught up with the cluster.
@@ -32,7 +32,7 @@ pub(super) struct ZoneIndex {
     are_members_old: bool,
     /// The next target with `each: all` whose per-zone checks may not match `all`.
     next_to_define: Option<Slot>,
-    /// The next restricted target whose mask may not match `live`.
+    /// The next target with `from` that may have to be masked or unmasked after a change of `live`.
     next_to_mask: Option<Slot>,
     /// The real rows of masked targets.
     masked: BTreeMap<Slot, Row>,
@@ -47,7 +47,7 @@ pub(crate) fn zone_check(target: &Definition, zone: &Arc<str>) -> Definition {
     }
 }
 
-/// Moves a cursor past `next`, and returns that if the slice allows one more target.
+/// Returns `next` and moves the cursor past it, unless the slice is used up.
 fn advance(cursor: &mut Option<Slot>, next: Option<Slot>, slice: &mut Slice) -> Option<Slot> {
     if next.is_some() && !slice.take() {
         return None;
@@ -116,7 +116,7 @@ impl Targets {
         Arc::clone(all)
     }
 
-    /// Follows a change of members, and begins a review of the targets that it concerns.
+    /// Updates the zones after a change of members, and begins a review of the affected targets.
     pub(crate) fn update_zones(&mut self, cluster: &Cluster) {
         self.zones.are_members_old = false;
         let before = self.zones.all.take();
@@ -134,14 +134,14 @@ impl Targets {
         self.zones.next_to_define.is_some() || self.zones.next_to_mask.is_some()
     }
 
-    /// The next target in this slice whose per-zone checks must follow the zones of `each: all`.
+    /// The next target with `each: all` whose per-zone checks must be updated in this slice.
     pub(crate) fn next_to_define(&mut self, cluster: &mut Cluster) -> Option<Slot> {
         let index = &mut self.zones;
         let next = index.everywhere.range(index.next_to_define?..).next();
         advance(&mut index.next_to_define, next.copied(), &mut cluster.slice)
     }
 
-    /// The next target in this slice whose mask may have to change.
+    /// The next target that may have to be masked or unmasked; `None` if the slice is used up.
     pub(crate) fn next_to_mask(&mut self, cluster: &mut Cluster) -> Option<Slot> {
         let cursor = &mut self.zones.next_to_mask;
         let next = cluster.ownership.restricted_from((*cursor)?).next();
@@ -161,7 +161,7 @@ impl Targets {
             return None;
         }
         let row = self.row(slot).clone();
-        // The transitions stay, so an outage that was notified is neither ended nor repeated.
+        // Keep the transitions, so that an outage that was notified is neither ended nor repeated.
         let mut status = Status {
             state: State::Paused,
             since,
@@ -204,7 +204,7 @@ impl Targets {
         let is_in = |zones: &Zones| zones.iter().any(|named| **named == *zone);
         let named = index.named.iter().filter(|(zones, _)| is_in(zones));
         let named: usize = named.map(|(_, count)| count).sum();
-        // Per-zone checks name their zone too, but must not count.
+        // The per-zone checks of `each: all` are counted in `named` too, so they must be discounted.
         let derived = usize::from(index.all.as_ref().is_some_and(is_in)) * index.everywhere.len();
         named > derived || derived > 0 && cluster.zones.get(zone).is_some_and(|it| !it.is_empty())
     }

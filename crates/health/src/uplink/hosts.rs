@@ -1,7 +1,7 @@
-//! The targets as each other's witnesses, for a node that has no better ones.
+//! Uses the hosts of other targets as witnesses, for a node that has no witness servers.
 //!
-//! One silent host is an outage, and several are a lost uplink. If no other host has responded
-//! since a target began to fail, one that used to respond is probed ahead of its schedule.
+//! If one host stops responding, it is down. If several do, the uplink is lost. If no other host has
+//! responded since a target began to fail, a host that used to respond is probed ahead of its schedule.
 
 use std::net::IpAddr;
 
@@ -12,26 +12,25 @@ use super::{Attempt, Location, Proof};
 /// A host that has not responded to its probe after this long counts as silent.
 const PROBE_MAX: Duration = Duration::from_secs(15);
 
-/// An address, and a target that has it.
+/// A host's address, and the slot of a target with that address.
 pub(crate) type Host = (IpAddr, Slot);
 
 /// What the hosts of one location show about the path to it.
 #[derive(Debug, Default)]
 pub(super) struct Hosts {
     responded: Time,
-    /// The last two that have responded and not timed out since, latest first.
+    /// The last two hosts that have responded and have not timed out since, latest first.
     responsive: [Option<Host>; 2],
     /// The target that is being probed ahead of its schedule, and since when.
     probing: Option<(Slot, Time)>,
-    /// The first host that has stopped responding since the last response, and whether another has
-    /// too.
+    /// The first host that has stopped responding since the last response, and whether a second host has too.
     silent: Option<(Option<IpAddr>, bool)>,
     is_lost: bool,
     restored: Time,
 }
 
 impl Hosts {
-    /// `host` is given only if it may be probed as a witness.
+    /// Records a response. `host` is the responding host, if it may be probed as a witness.
     pub(super) fn responded(&mut self, now: Time, host: Option<Host>) {
         if self.is_lost {
             self.restored = now;
@@ -46,7 +45,7 @@ impl Hosts {
         }
     }
 
-    /// A host that is known to be silent proves nothing about the uplink.
+    /// Stops using a host that has timed out as a witness, since probing it proves nothing about the uplink.
     pub(super) fn timed_out(&mut self, address: Option<IpAddr>) {
         for host in &mut self.responsive {
             host.take_if(|host| Some(host.0) == address);
@@ -84,7 +83,7 @@ impl Hosts {
             && self.responded < attempt.failing_since
     }
 
-    /// The target whose probe a pending timeout waits for, unless it has been started.
+    /// The target to probe as a witness for a pending timeout; `None` if such a probe is already running.
     pub(super) fn take_probe(&mut self, now: Time, attempt: &Attempt) -> Option<Slot> {
         if self.probing.is_some() || !self.lacks_response(attempt) {
             return None;
@@ -94,8 +93,8 @@ impl Hosts {
         Some(slot)
     }
 
-    /// Returns whether a timeout was waiting for this probe. A host that timed out is probed again
-    /// at the next loss of the uplink. Any other is a witness again only if it has responded.
+    /// Records the end of a probe, and returns whether a timeout was waiting for it. A host that timed out
+    /// stays a candidate for the next probe. Otherwise it is removed until its next recorded response.
     pub(super) fn probed(&mut self, slot: Slot, is_timeout: bool) -> bool {
         let is_awaited = self.probing.take_if(|it| it.0 == slot).is_some();
         self.is_lost |= is_awaited && is_timeout && self.silent.is_some();

@@ -3,13 +3,13 @@
 /// Where a target on another machine is, judging by its address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Location {
-    /// It has a private address in this node's subnet, and is restricted to this node's zone.
+    /// A private address in this node's subnet, for a target that is restricted to this node's zone.
     Site,
-    /// It has such an address, and is not restricted.
+    /// A private address in this node's subnet, for any other target.
     Private,
-    /// It has another private address, which may be at the far end of a VPN.
+    /// A private address outside this node's subnet, which may be at the far end of a VPN.
     Routed,
-    /// It has another address, or none.
+    /// A public address, or no address.
     Public,
 }
 

@@ -137,7 +137,7 @@ fn a_target_that_responds_while_the_witnesses_are_silent_needs_no_witness() {
             .responded(harness.now, location(PRIVATE), None, &mut responses);
     }
     assert_eq!(harness.times_out(PRIVATE, responses), Proof::Given);
-    // The next loss of the uplink may be of another kind.
+    // The earlier responses do not count for the next uplink outage, which may have another cause.
     harness.silent.clear();
     harness.wait(10);
     harness.silent = vec![server("chat")];
@@ -145,14 +145,14 @@ fn a_target_that_responds_while_the_witnesses_are_silent_needs_no_witness() {
 }
 
 #[test]
-fn a_sink_behind_a_firewall_hides_no_outage() {
+fn a_timeout_counts_after_a_minute_if_the_only_sink_has_never_responded() {
     let (mut harness, mut responses) = (Harness::default(), Responses::default());
     harness.silent = vec![server("chat")];
     harness
         .uplink
         .responded(harness.now, location(PUBLIC), None, &mut responses);
     harness.handle(sinks(&["chat"]));
-    // At first, the link may be lossy instead.
+    // For the first minute the timeout does not count, because the link may only be lossy.
     assert_eq!(harness.times_out(PUBLIC, responses), Proof::Missing);
     harness.wait(60);
     assert_eq!(harness.times_out(PUBLIC, responses), Proof::Given);
@@ -179,7 +179,7 @@ fn without_witnesses_one_silent_host_is_down_but_several_indicate_an_uplink_fail
 }
 
 #[test]
-fn a_sink_is_avoided_after_an_uplink_outage_until_the_node_has_caught_up() {
+fn a_sink_gets_no_notifications_for_a_while_after_the_uplink_returns() {
     let mut harness = Harness::with([sinks(&["chat"])]);
     harness.silent = vec![server("chat")];
     assert!(!harness.counts(PUBLIC));
@@ -200,14 +200,14 @@ fn sinks_are_tested_when_the_configured_servers_stop_responding() {
 }
 
 #[test]
-fn working_sinks_are_not_contacted_without_a_reason() {
+fn reachable_sinks_are_tested_only_once_while_no_check_times_out() {
     let mut harness = Harness::with([sinks(&["chat", "chat", "pager"])]);
     harness.wait(3_600);
     assert_eq!(harness.tests, 2);
 }
 
 #[test]
-fn a_restarted_node_knows_that_its_servers_have_responded_unless_they_have_changed() {
+fn after_a_restart_a_silent_sink_means_a_lost_uplink_only_if_it_responded_before() {
     let before = Harness::with([sinks(&["chat"])]).uplink.responded_servers();
     for (sink, is_disconnected) in [("chat", true), ("blocked", false)] {
         let mut harness = Harness {
@@ -222,7 +222,7 @@ fn a_restarted_node_knows_that_its_servers_have_responded_unless_they_have_chang
 }
 
 #[test]
-fn a_server_that_has_always_refused_proves_the_return_of_the_uplink() {
+fn a_refusal_by_a_server_that_never_accepted_connections_proves_that_the_uplink_is_back() {
     let mut harness = Harness {
         refuses: true,
         ..Harness::default()

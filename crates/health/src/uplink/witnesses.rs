@@ -14,23 +14,23 @@ use super::{Connection, Location, Scope};
 /// The least time between two rounds of tests.
 const ROUND_EVERY: Duration = Duration::from_secs(1);
 const URGENT_ROUND_EVERY: Duration = Duration::from_millis(150);
-/// How often configured witnesses, and those that have failed, are tested without demand.
+/// How often the servers of `node.uplink`, and witnesses that have failed, are tested without a request.
 const RETEST_EVERY: Duration = Duration::from_secs(5);
 /// How long peers have to respond.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
-/// How many prompt tests may succeed by chance on a link that keeps losing packets.
+/// On a link that keeps losing packets, this many passed tests in a row are ignored as possible chance.
 const PROBATION: u8 = 2;
-/// A server that has failed for this long is avoided for [`SETTLE`] after its return.
+/// A server that has failed for this long gets no notifications for [`SETTLE`] after it returns.
 const OUTAGE_MIN: Duration = Duration::from_secs(5);
 /// The time that a reconnected node needs to find its peers and to check its targets again.
 const SETTLE: Duration = Duration::from_secs(20);
-/// The wait is halved down to this while the uplink keeps failing before it is over.
+/// If the uplink fails again during [`SETTLE`], the next wait is halved, down to this minimum.
 const SETTLE_MIN: Duration = Duration::from_secs(5);
-/// A failed test adds this to a link's losses, and a slow one subtracts 1. They grow on a link that
-/// loses most packets, and stay near zero on one that loses a quarter.
+/// A failed test adds this to a link's loss score, and a slow test subtracts 1. The score grows on a link
+/// that loses most packets, and stays near zero on one that loses a quarter.
 const LOSS_PER_FAILURE: u8 = 3;
 const LOSSES_MAX: u8 = 12;
-/// A link that stays lossy for this long may be the best that the node has.
+/// After a link has been lossy for this long, its servers are no longer avoided: there may be no better link.
 const LOSSY_MAX: Duration = Duration::from_mins(5);
 
 /// The servers to which notifications must not be sent.
@@ -38,8 +38,8 @@ const LOSSY_MAX: Duration = Duration::from_mins(5);
 pub(crate) struct Avoided {
     /// Servers that cannot be reached now, with their errors.
     pub(crate) unreachable: BTreeMap<Arc<str>, Arc<str>>,
-    /// Servers that some requests reach. They must not be notified of the gaps that the lossy link
-    /// itself causes.
+    /// Servers behind a link that loses most packets. They are not notified of the gaps that this link
+    /// causes.
     pub(crate) lossy: BTreeSet<Arc<str>>,
 }
 
@@ -93,17 +93,17 @@ impl Rank {
     }
 }
 
-/// Whether a server beyond the uplink accepts connections.
+/// Whether a server accepts connections. Used to detect a router that resets all connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Acceptance {
-    /// It really refuses them, or is not beyond the uplink. Its refusals count as responses.
+    /// The server itself refuses connections, or is not beyond the uplink. Its refusals count as responses.
     Unknown,
-    /// Also the assumption at the start, when the router may be resetting connections already.
+    /// The server accepts connections. Assumed at the start too, in case the router is already resetting.
     Accepts,
-    /// It has refused connections since this time, or else the router is resetting all connections.
+    /// Connections have been refused since this time, either by the server or by the router.
     Refuses(Time),
-    /// A public target has responded since, at this time. Either the uplink is back, or the
-    /// next refusal is real.
+    /// A public target responded at this time despite the refusals. Either the uplink is back, or the server
+    /// itself refuses, which the next test shows.
     Contradicted(Time),
 }
 
@@ -114,14 +114,14 @@ pub(super) struct Tests {
     rank: Option<Rank>,
     /// The start of the test in progress.
     running: Option<Time>,
-    /// The start of the latest prompt test.
+    /// The start of the latest test that passed, which means that the witness responded promptly.
     pub(super) proven: Option<Time>,
     pub(super) last: Option<Connection>,
     acceptance: Acceptance,
     has_accepted: bool,
-    /// How many prompt tests must still follow before one counts.
+    /// How many more passed tests are ignored; see [`PROBATION`].
     probation: u8,
-    /// See [`LOSS_PER_FAILURE`].
+    /// The link's loss score; see [`LOSS_PER_FAILURE`].
     losses: u8,
     /// Since when, and until when, the link counts as lossy: it loses most packets, but not all.
     lossy: Option<(Time, Time)>,
@@ -129,7 +129,7 @@ pub(super) struct Tests {
     failing_since: Option<Time>,
     /// Until when the server is avoided after an outage, with the last error.
     settling: Option<(Time, Arc<str>)>,
-    /// The end and the length of the latest such wait.
+    /// The end and the length of the latest `settling` period.
     settled: Option<(Time, Duration)>,
 }
 
@@ -138,7 +138,7 @@ impl Tests {
         self.rank.is_some_and(Rank::is_server)
     }
 
-    /// Whether its tests can show if the router resets connections.
+    /// Whether this witness's tests can reveal a router that resets all connections.
     pub(super) fn shows_resets(&self) -> bool {
         match self.acceptance {
             Acceptance::Unknown => false,
@@ -147,7 +147,7 @@ impl Tests {
         }
     }
 
-    /// The start of the latest prompt test, unless the server is refusing connections.
+    /// The start of the latest passed test, unless the server is refusing connections.
     pub(super) fn accepted(&self) -> Option<Time> {
         self.proven
             .filter(|_| matches!(self.acceptance, Acceptance::Accepts | Acceptance::Unknown))
@@ -162,20 +162,20 @@ impl Tests {
     }
 }
 
-/// All witnesses.
+/// All witnesses with their test results, and the timers of the next tests.
 #[derive(Debug, Default)]
 pub(super) struct Witnesses {
     all: BTreeMap<Witness, Tests>,
-    /// A round is requested, this long after the last one.
+    /// Set if a round of tests is requested: the minimum time since the last round.
     requested: Option<Duration>,
     last_round: Option<Time>,
     retest_at: Time,
-    /// A public target has been refused, and none has responded otherwise since.
+    /// A connection to a public target was refused, and no public target has sent another response since.
     is_target_refused: bool,
 }
 
 impl Witnesses {
-    /// Replaces the witnesses. New ones are tested at once, because one that never works must be
+    /// Replaces the witnesses. New ones are tested at once, because a witness that never responds must be
     /// recognized before a target fails.
     pub(super) fn replace(&mut self, new: BTreeMap<Witness, Rank>) {
         self.all.retain(|witness, tests| {
@@ -207,7 +207,7 @@ impl Witnesses {
         }
     }
 
-    /// The lowest rank that proves the path to a location; `None` without any such witness.
+    /// The lowest rank of witness that proves the path to a location; `None` if no witness ranks that high.
     pub(super) fn needed(&self, location: Location) -> Option<Rank> {
         let best = self.all.values().filter_map(|tests| tests.rank).max()?;
         let needed = match location {
@@ -216,7 +216,7 @@ impl Witnesses {
             Location::Private if self.all.contains_key(&Witness::OtherZone) => Rank::OtherZone,
             Location::Routed if best >= Rank::OtherZone => Rank::OtherZone,
             Location::Private | Location::Routed => Rank::PrivateSink,
-            // Only the best kind counts, because the others may share the uplink.
+            // Only the highest rank counts, because lower-ranked witnesses may be on this side of the uplink.
             Location::Public => best.max(Rank::Quorum),
         };
         (best >= needed).then_some(needed)
@@ -268,13 +268,13 @@ impl Witnesses {
         Some(self.last_round.map_or(Time::ZERO, |at| at + pause))
     }
 
-    /// A public target has been refused, so a server that refuses too may be unreachable.
+    /// Records that a public target refused a connection, so refusals by servers may come from the router.
     pub(super) const fn suspect_refusals(&mut self) {
         self.is_target_refused = true;
     }
 
-    /// A check that started at this time has reached a public address. Returns whether any server
-    /// was refusing then.
+    /// Records that a check from `started` reached a public address. Returns whether a server was refusing
+    /// then.
     pub(super) fn contradict_refusals(&mut self, now: Time, started: Time) -> bool {
         self.is_target_refused = false;
         let mut is_contradicted = false;
@@ -339,7 +339,7 @@ impl Witnesses {
             }
             (connection, acceptance) => {
                 let accepts = is_beyond && matches!(connection, Connection::Prompt(_));
-                // A router that lets a test time out is not the one that has been refusing.
+                // A resetting router would refuse at once, so any other result ends the suspicion of resets.
                 tests.has_accepted |= accepts;
                 let is_expected =
                     accepts || tests.has_accepted && acceptance != Acceptance::Unknown;
@@ -355,10 +355,10 @@ impl Witnesses {
         } else if let Some(since) = tests.failing_since.take()
             && now.since(since) >= OUTAGE_MIN
             && let Some(Connection::Failed(_, error)) = tests.last.take()
-            // Where packets are lost, one failure is no outage, and more must not prolong the wait.
+            // On a lossy link, a single failure is no outage, and further failures must not extend the wait.
             && (tests.probation == 0 || tests.losses > LOSS_PER_FAILURE && tests.settling.is_none())
         {
-            // A failure is found only by the next check that times out.
+            // A failure is noticed only at the next timeout, so one just after the wait also interrupts it.
             let interrupted = tests.settled.filter(|(end, _)| since <= *end + SETTLE_MIN);
             let wait = interrupted.map_or(SETTLE, |(_, wait)| SETTLE_MIN.max(wait / 2));
             (tests.settling, tests.settled) = (Some((now + wait, error)), Some((now + wait, wait)));
@@ -391,7 +391,7 @@ impl Witnesses {
         }
     }
 
-    /// Fails the tests of peers that have timed out, and ends the waits that are over. Returns
+    /// Fails the tests of peers that have timed out, and ends expired `settling` and `lossy` periods. Returns
     /// whether anything has changed.
     pub(super) fn expire(&mut self, now: Time) -> bool {
         let mut has_changed = false;
@@ -430,7 +430,7 @@ impl Witnesses {
                 Some(Connection::Failed(_, error)) => error,
                 _ => &tests.settling.as_ref()?.1,
             };
-            // A server on this machine is not tested again, so its failure would never end.
+            // Never avoid a server on this machine: it is not tested again, so its failure would never end.
             tests.rank?;
             Some((Arc::clone(server), Arc::clone(error)))
         });

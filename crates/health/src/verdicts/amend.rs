@@ -1,4 +1,4 @@
-//! Keeps the votes of a stored status current: adds late votes and clears `contested`.
+//! Updates the votes of a stored status: adds late votes, and clears `contested` (the owner was outvoted).
 //!
 //! An amendment rewrites the status with the same transition number, so it causes no event and
 //! loses against any concurrent transition.
@@ -17,8 +17,8 @@ use crate::outcome::CheckResult;
 use crate::status::State;
 use crate::status_entry::StatusEntry;
 
-/// The most decided rounds that accept late votes; the oldest is dropped first. A voter queues no
-/// more requests than this.
+/// The most decided vote rounds that still accept late votes; the oldest is dropped first. It equals the
+/// number of requests that a voter can queue.
 const INCOMPLETE_MAX: usize = 10_000;
 /// The most late votes for `down` that are stored in a second. Each writes the status again, which
 /// would double the traffic of a mass outage.
@@ -28,11 +28,11 @@ const AGREEING_MAX: u32 = 10;
 /// store before it is used.
 #[derive(Debug, Default)]
 pub(super) struct Amendments {
-    /// Derived from the store on every node, so that it survives restarts and takeovers.
+    /// The targets whose owner was outvoted. Derived from the store, so it survives restarts and takeovers.
     contested: BTreeSet<Slot>,
-    /// Rounds that were decided with votes missing, by id, and the status that they belong to.
+    /// Vote rounds that were decided with votes missing, by id, with their target and its status (`age_of`).
     incomplete: BTreeMap<u64, (Slot, (u32, Wall, u8))>,
-    /// Late votes that wait for their status to reach the disk, and with it the store.
+    /// Late votes that wait until their target's status is on disk, and can be read from the store.
     parked: BTreeMap<Slot, BTreeMap<NodeId, VoteReply>>,
     unparked: Vec<(NodeId, VoteReply)>,
     /// The end of the current second, and the number of late failures stored in it.
@@ -66,7 +66,7 @@ fn is_contested(entry: &StatusEntry) -> bool {
 }
 
 impl Verdicts {
-    /// Drops the votes of a contested target whose check has passed: the owner agrees again.
+    /// Clears the `contested` votes of a target, because the owner's check now passes too.
     pub(super) fn clear_contested(&mut self, cx: &mut Context<'_>, slot: Slot) {
         if !self.amendments.contested.contains(&slot) || !cx.owns(slot) {
             return;
@@ -115,7 +115,7 @@ impl Verdicts {
             parked.insert(from, reply.clone());
         }
         let entry = self.amendable(cx, slot)?;
-        // The missing vote of a pair triggers a new round, which can also revoke the `down`.
+        // Skip a `down` that one of two nodes declared alone. A new vote round confirms or revokes it.
         if age_of(&entry.status) != status || entry.sole_voter().is_some() {
             return None;
         }
@@ -130,7 +130,7 @@ impl Verdicts {
         Some(())
     }
 
-    /// The stored status, if this node may write it and has no other write of it under way.
+    /// A target's stored status, if this node may rewrite it and has no pending write of it.
     fn amendable(&self, cx: &Context<'_>, slot: Slot) -> Option<StatusEntry> {
         let may_write = matches!(
             cx.active[slot.index()].role,

@@ -18,8 +18,8 @@ use crate::status::State;
 const CUT_OFF: Duration = Duration::from_secs(10);
 /// An owner that has just returned from a partition is late until its next watermark.
 const LATE_MIN: Duration = Duration::from_secs(20);
-/// The targets of a late owner become stale one by one, so all are examined this often. Each target
-/// adds to that time, and to the least time between two such passes.
+/// A late owner's targets become stale one by one, so all targets are reviewed for gaps this often. The time
+/// between two reviews also grows by `REVIEW_PER_TARGET` for each target.
 const REVIEW_LATE_EVERY: Duration = Duration::from_secs(10);
 const REVIEW_PER_TARGET: Duration = Duration::from_micros(200);
 
@@ -59,10 +59,9 @@ impl Verdicts {
         late.any(|it| cx.cluster.ownership.is_owner(slot, it)) && is_stale()
     }
 
-    /// Once a second. A node without contact to any peer slows its failure detector, and needs
-    /// about ten seconds for each member that it declares dead. Its gaps must not wait for that.
-    /// Over a lossy uplink, packets still arrive, but peers are suspected and their results do not
-    /// get through.
+    /// Updates `is_cut_off`; call it once a second. Gaps must not wait for the failure detector, which slows
+    /// down without contact to any peer and needs about ten seconds per dead member. A lossy uplink also
+    /// counts: some packets arrive, but peers are suspected and their results do not get through.
     pub(super) fn update_contact(&mut self, cx: &Context<'_>) {
         let is_silent =
             cx.cluster.living_in(None) > 1 && cx.now.since(cx.cluster.last_packet) > CUT_OFF;
@@ -75,7 +74,7 @@ impl Verdicts {
         }
     }
 
-    /// Notes another owner's count of failures. They count towards the wait of a gap that follows.
+    /// Records the failures that another owner reports. They shorten the wait before a later gap is notified.
     pub(crate) fn streak_received(&mut self, cx: &Context<'_>, streak: &Streak) {
         let Some(slot) = cx.known(&streak.target).map(|it| it.slot) else {
             return;
@@ -92,7 +91,7 @@ impl Verdicts {
         };
     }
 
-    /// Why no node that this one knows of can check a target.
+    /// The cause of a target's gap, or `None` if some node can check the target.
     pub(crate) fn gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
         let mut cause = self.missing_results(cx, slot)?;
         cause.delay = cause
@@ -104,7 +103,7 @@ impl Verdicts {
     /// For how long a target has been failing according to the peer that owns it.
     fn reported_failure(&self, cx: &Context<'_>, slot: Slot) -> Option<Duration> {
         let &(at, lasted) = self.failing_elsewhere.get(&slot)?;
-        // The report of a later pass may have been lost.
+        // An old report expires, because the owner's report of a later pass may have been lost.
         let is_current = cx.now.since(at) < cx.row(slot).pace().0 + CUT_OFF * 2;
         (is_current && !cx.owns(slot)).then(|| lasted + cx.now.since(at))
     }
@@ -129,7 +128,7 @@ impl Verdicts {
         }
         let checks = self.overalls.zone_checks(slot).iter();
         if checks.len() > 0 {
-            // A zone that sees a failure is no evidence for a target that is up.
+            // For a target that is up, ignore the failing zones: they do not support its status.
             let is_up = row.state() == State::Up;
             let checks = checks.filter(|check| {
                 !is_up || !cx.row(**check).is_outage() || cx.masked(**check).is_some()
@@ -155,8 +154,8 @@ impl Verdicts {
         self.yields.with_relay(cx.now, slot, cause)
     }
 
-    /// Whether a recent check has confirmed a target's status. A check by another node must be
-    /// later than `since`.
+    /// Whether a recent check has confirmed a target's status. Another node's check must be later than
+    /// `since`.
     pub(crate) fn has_result(&self, cx: &Context<'_>, slot: Slot, since: Option<Time>) -> bool {
         let (active, checks) = (&cx.active[slot.index()], self.overalls.zone_checks(slot));
         let row = cx.row(slot);
@@ -176,8 +175,8 @@ impl Verdicts {
         freshness.is_some_and(|it| !it.is_stale && it.checked >= since)
     }
 
-    /// Why a target with `each` is down in some zone, if it has recovered in none since then. It may
-    /// be up only because other zones have returned.
+    /// The reason why a target with `each` is down in some zone, unless a zone has recovered after `since`.
+    /// Such a target may be up overall only because other zones have come back online.
     pub(crate) fn lasting_failure(
         &self,
         cx: &Context<'_>,

@@ -13,12 +13,12 @@ use crate::status::State;
 use crate::uplink::{self, Attempt, Connection, Host, Location, Proof, Responses, Scope, Witness};
 use crate::verdict;
 
-/// A failure waits this long for an uplink test only if the process was stalled. The target is then
-/// checked again.
+/// A failed check waits at most this long for an uplink test, after which the target is checked again. Only a
+/// stalled process reaches this limit.
 const UNPROVEN_MAX: Duration = Duration::from_secs(10);
 /// With `fall: 1`, the uplink is tested once a check has run this long.
 const SLOW_CHECK: Duration = Duration::from_secs(1);
-/// A node gets an input every second, so a silence this long may have been a sleep.
+/// A node gets an input every second, so a longer pause than this suggests that the machine was asleep.
 const SLEEP_MIN: Duration = Duration::from_secs(5);
 const NO_ROUTE: &str = "the node has no route to private addresses outside its subnet";
 
@@ -31,8 +31,8 @@ fn host_of(probed: &Probed) -> Option<Host> {
 }
 
 impl Verdicts {
-    /// Notes a regular check. With `fall: 1` no earlier failure causes a test of the uplink, and one
-    /// after the timeout would miss a loss that has ended by then.
+    /// Schedules an uplink test during a check with `fall: 1`, where no earlier failure triggers one. A test
+    /// after the timeout would miss an uplink outage that has ended by then.
     pub(crate) fn check_started(&mut self, cx: &Context<'_>, check: &Check) {
         let active = &cx.active[check.slot.index()];
         if active.rule.fall == 1
@@ -44,7 +44,7 @@ impl Verdicts {
         }
     }
 
-    /// The network of a machine that has been asleep may take a few seconds to return.
+    /// Tests the uplink if the machine may have slept for `idle`, because its network may not be back yet.
     pub(crate) fn note_stall(&mut self, now: Time, idle: Duration) {
         if idle > SLEEP_MIN {
             self.uplink.handle(now, uplink::Input::StrongSuspicion);
@@ -110,7 +110,7 @@ impl Verdicts {
             _ if probed.local => return Proof::Given,
             CheckResult::Inconclusive(_) => return Proof::Given,
             _ if is_timeout || is_refusal && self.uplink.needs_test_for_refusal(location) => {}
-            // A plugin or a name server may or may not depend on the uplink.
+            // Without an address (a plugin, a failed lookup), a failure may be due to the uplink, so test it.
             CheckResult::Failed(_) if probed.address.is_none() && self.uplink.has_servers() => {}
             CheckResult::Failed(Reason::Exit(_)) if self.uplink.has_nodes() => {}
             _ if probed.address.is_none() => {
@@ -127,11 +127,11 @@ impl Verdicts {
             }
         }
         let (mut counters, rule, role) = (active.counters, active.rule, active.role);
-        // After a failure other than a timeout, reusing the uplink test of the previous failure
-        // saves a wait.
+        // A repeated failure that is not a timeout reuses the previous failure's uplink test, to avoid
+        // waiting.
         let is_repeated = !is_timeout && counters.failures > 0;
         let since = match is_timeout && rule.fall == 1 && probed.timeout >= SLOW_CHECK * 2 {
-            // The uplink may have failed after the test during the check.
+            // The uplink may have failed after the test that ran during this check, so require a new test.
             true => cx.now,
             false => active.last_start - active.interval * u32::from(is_repeated),
         };
@@ -145,7 +145,7 @@ impl Verdicts {
             interval: active.interval,
             is_up: match result {
                 CheckResult::Failed(Reason::Exit(_)) => false,
-                // A node may start for the first time while its router resets connections.
+                // New targets count too, because a node may first start while its router resets connections.
                 CheckResult::Failed(Reason::Refused) => counters.state != State::Down,
                 _ => counters.state == State::Up,
             },
@@ -158,9 +158,9 @@ impl Verdicts {
             Proof::Pending => {}
             proof => return proof,
         }
-        // Single timeouts are common, so only the last two before a verdict cause a test.
-        // After a sleep or a gap, the first one also confirms an old outage.
-        // A target that another node has yielded must be passed on without delay.
+        // Single timeouts are common, so only the last two before a verdict trigger an uplink test. The first
+        // timeout after a sleep or a gap needs a test too if it would confirm an existing outage, or if
+        // another node has yielded the target, which must then move on without delay.
         let has_result = active.has_result;
         let is_yielded = || {
             self.yields
@@ -188,7 +188,7 @@ impl Verdicts {
         Proof::Pending
     }
 
-    /// Probes another host ahead of its schedule if a timeout has no better witness.
+    /// Probes another host ahead of its schedule to test the uplink, if this node has no witness servers.
     fn probe_other_host(&mut self, cx: &mut Context<'_>, attempt: &Attempt) {
         match self.uplink.take_host_to_probe(cx.now, attempt) {
             Some(slot) if cx.is_live(slot) && cx.may_probe(slot) => {
@@ -200,7 +200,7 @@ impl Verdicts {
     }
 
     fn location(&self, cx: &Context<'_>, probed: &Probed) -> Location {
-        // The per-zone checks of a target with `each` are restricted too, but it is in no zone.
+        // Per-zone checks of a target with `each` have zones too, but the target is not in them.
         let is_in_zone = || {
             let row = cx
                 .zones_of(probed.slot)
@@ -215,8 +215,8 @@ impl Verdicts {
         }
     }
 
-    /// The vote for the result of a confirmation probe. The owner has proven its own uplink and
-    /// reaches this node, so this node abstains only if other nodes have contradicted its failures.
+    /// Converts the result of a confirmation probe to a vote. The requesting owner has proven its uplink and
+    /// reaches this node, so this node abstains on a timeout only if peers keep contradicting its timeouts.
     pub(super) fn prove_vote(
         &mut self,
         cx: &mut Context<'_>,
@@ -242,7 +242,7 @@ impl Verdicts {
         result
     }
 
-    /// Passes a change of the config, or the like, to the uplink.
+    /// Passes an input, such as a config change, to the uplink.
     pub(crate) fn update_uplink(&mut self, now: Time, input: uplink::Input) {
         self.uplink.handle(now, input);
     }
@@ -270,7 +270,7 @@ impl Verdicts {
         let input = uplink::Input::Peers { any, other_zones };
         self.uplink.handle(cx.now, input);
         if cx.cluster.missing().next().is_some() {
-            // The cause may be this node's uplink, whose loss must be known before it returns.
+            // A lost uplink may be why a member is missing. Test now, before the outage ends.
             self.suspect_uplink(cx);
         }
     }
@@ -330,7 +330,7 @@ impl Verdicts {
             self.apply_result(cx, slot, result, probed.detail);
         }
         if !self.unproven.is_empty() {
-            // The test may have been running already when these checks started.
+            // The test that just ended may have started before these checks, so request another.
             self.suspect_uplink(cx);
         }
     }

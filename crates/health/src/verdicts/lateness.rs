@@ -7,7 +7,7 @@ use crate::cluster::LogEvent;
 use crate::cluster_view::{Basis, is_stale};
 use crate::context::Context;
 
-/// Reviews are a second apart unless the process is stalled.
+/// Reviews run every second, so a longer pause than this means that the process was stalled or asleep.
 const SLEEP: Duration = Duration::from_secs(10);
 
 impl Verdicts {
@@ -16,8 +16,8 @@ impl Verdicts {
         self.late_watermarks.iter().map(|(owner, _)| *owner)
     }
 
-    /// Updates the late watermarks, and returns what to log. `is_out` returns whether a node already
-    /// has an alert.
+    /// Updates the set of late watermarks, and returns the events to log. `is_out` returns whether the named
+    /// node already has an alert.
     pub(crate) fn review_watermarks(
         &mut self,
         cx: &Context<'_>,
@@ -31,7 +31,7 @@ impl Verdicts {
         let excused = std::mem::take(&mut self.excused_watermarks);
         let has_slept = now.since(std::mem::replace(&mut self.watermarks_reviewed, now)) > SLEEP;
         for (&(owner, interval, basis), held) in watermarks.held() {
-            // Only the newer of an owner's two watermarks counts.
+            // An owner may have a settled and a progress watermark for an interval. Only the newer counts.
             let other = match basis {
                 Basis::Settled => Basis::Progress,
                 Basis::Progress => Basis::Settled,
@@ -45,7 +45,7 @@ impl Verdicts {
             let place = (owner, interval);
             let name = cx.cluster.name_of(owner);
             let (count, _) = cx.cluster.assignments.of(&name, interval);
-            // An owner needs an interval to check the targets that it has only now, or has slept through.
+            // Restart the timer if the owner has no targets or has slept: it needs time to check.
             let excused = match count == 0 || has_slept && owner == cx.cluster.me {
                 true => Some(now),
                 false => excused.get(&place).copied(),
@@ -57,7 +57,7 @@ impl Verdicts {
                 continue;
             }
             let age = held.at.age(now);
-            // The time before a node's boot, at which its incarnation starts, does not count.
+            // Do not count the time before the owner's boot. Its incarnation is about its boot time in ms.
             let booted = cx
                 .cluster
                 .membership
@@ -69,7 +69,7 @@ impl Verdicts {
                 _ => age,
             };
             let counted = excused.map_or(counted, |at| counted.min(now.since(at)));
-            // The interval is the longest possible timeout, so late means that all are stale.
+            // Assume the longest timeout (the interval), so that "late" means all targets are stale.
             let is_late = is_stale(Some(counted), (interval, interval), spacing);
             let was_late = late.remove(&place);
             if is_late {

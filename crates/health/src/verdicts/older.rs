@@ -20,7 +20,7 @@ impl Verdicts {
     /// Once a second: scans further targets while a member runs an older release.
     pub(crate) fn yield_for_older(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
-        // For each wire version, the members below it for which this node is responsible.
+        // For each wire version, the members that lack it and for which this node must write the yields.
         let behind = |wire| match cx.cluster.is_first_since(wire) {
             true => cx.cluster.older_than(wire),
             false => Vec::new(),

@@ -1,8 +1,8 @@
 //! Writes the overall status and the warnings of a target with `each`.
 //!
-//! Such a target has an owner and a schedule like any other. In place of a probe, the owner
-//! evaluates the per-zone checks, and it does so again whenever one of them changes. The rules are
-//! in `docs/internals/zones.md`.
+//! Such a target is checked separately from each zone, and has an owner and a schedule like any other.
+//! Instead of probing, the owner evaluates the per-zone checks, on schedule and whenever one of them changes.
+//! The rules are in `docs/internals/zones.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,22 +19,22 @@ use crate::outcome::{CheckResult, InconclusiveReason, Reason};
 use crate::overall::{Data, ZoneState, by_fresh, decide, describe, lasts};
 use crate::status::{State, Status};
 
-/// How long a zone without a live node is awaited: long enough for a restart.
+/// How long an evaluation waits for a zone that has no live node: long enough for a restart.
 const RESTART: Duration = Duration::from_secs(20);
 /// The time allowed for a status to reach the other zones.
 const SPREAD: Duration = Duration::from_secs(2);
-/// The longest delay of a `down` for zones that may be about to agree.
+/// The longest time that a `down` is delayed in case the zones that still see the target up fail too.
 const GATHER_MAX: Duration = Duration::from_secs(5);
 
 /// All targets with `each`.
 #[derive(Debug, Default)]
 pub(crate) struct Overalls {
     all: BTreeMap<Slot, Overall>,
-    /// To be evaluated now, and to be evaluated in a second because a timer is running.
+    /// The targets to evaluate now (`touched`), and in a second because a timer is running (`waiting`).
     touched: BTreeSet<Slot>,
     waiting: BTreeSet<Slot>,
-    /// Since when a per-zone check has had no fresh data, a target has been down from too few
-    /// zones, and a `down` has been delayed. Losing these only delays a change.
+    /// Timers: since when a per-zone check has had no fresh data (`stale`), a target has been down in too few
+    /// zones (`partial`), and a `down` has been delayed (`falling`). Losing them only delays a change.
     stale: BTreeMap<Slot, Time>,
     partial: BTreeMap<Slot, Time>,
     falling: BTreeMap<Slot, Time>,
@@ -56,7 +56,7 @@ struct Rules {
 }
 
 impl Rules {
-    /// How long a zone with a live node is awaited.
+    /// The longest time that a zone with a live node needs for a verdict. Evaluations wait that long for it.
     fn verdict_time(self, (interval, timeout): (Duration, Duration)) -> Duration {
         RESTART.max(interval * (u32::from(self.checks) + 1) + timeout)
     }
@@ -71,7 +71,7 @@ impl Overalls {
         self.all.get(&slot).map_or(&[], |overall| &overall.checks)
     }
 
-    /// Notes a slot's definition and per-zone checks, or that it has none any more.
+    /// Records a target's definition and per-zone checks. `None` means that the target has no `each`.
     pub(super) fn define(&mut self, slot: Slot, overall: Option<(Arc<Definition>, Box<[Slot]>)>) {
         self.forget_timers(slot);
         self.all.remove(&slot);
@@ -103,7 +103,7 @@ impl Overalls {
         }
     }
 
-    /// Once a second.
+    /// Marks the targets with a running timer for evaluation. Call it once a second.
     pub(super) fn retry(&mut self) {
         self.touched.append(&mut self.waiting);
     }
@@ -113,7 +113,7 @@ impl Overalls {
     }
 }
 
-/// Runs a timer while `condition` holds, and returns its time.
+/// Returns how long `condition` has held for a slot. The start times are kept in `all`.
 fn timer(all: &mut BTreeMap<Slot, Time>, slot: Slot, now: Time, condition: bool) -> Duration {
     if condition {
         return now.since(*all.entry(slot).or_insert(now));
@@ -123,7 +123,7 @@ fn timer(all: &mut BTreeMap<Slot, Time>, slot: Slot, now: Time, condition: bool)
 }
 
 impl Verdicts {
-    /// Notes a slot's definition and per-zone checks, or that it has none any more.
+    /// Records a target's definition and per-zone checks. `None` means that the target has no `each`.
     pub(crate) fn define_overall(
         &mut self,
         slot: Slot,
@@ -132,8 +132,8 @@ impl Verdicts {
         self.overalls.define(slot, overall);
     }
 
-    /// For how long a target has been down in some zone without an outage or a warning. Unlike the
-    /// timers, this does not restart when an owner behind a lossy link is replaced.
+    /// How long a target has been down in some zone without an outage or a warning. It is derived from the
+    /// stored statuses, so unlike the timers it does not restart when the owner changes.
     fn unreported_for(
         &self,
         cx: &Context<'_>,
@@ -150,8 +150,8 @@ impl Verdicts {
         Some(lasted.min(cx.cluster.awake_for()))
     }
 
-    /// The time since a target last went down in some zone or changed its overall state, if it is
-    /// down in any zone.
+    /// If a target is down in any zone, the time since it last went down in a zone or changed its overall
+    /// state.
     fn down_for(&self, cx: &Context<'_>, slot: Slot) -> Option<Duration> {
         let checks = self.overalls.zone_checks(slot).iter().map(|it| cx.row(*it));
         let down = checks.filter(|it| it.state() == State::Down);
@@ -166,8 +166,8 @@ impl Verdicts {
         checks.any(|it| cx.row(*it).state() == State::Down && self.has_result(cx, *it, None))
     }
 
-    /// For a zone's failure that another owner has yet to report: for how long it has lasted, and
-    /// after how long the target has a gap. An owner behind a lossy link may never learn of it.
+    /// If a target is down in some zone and its owner, another node, has not reported that yet: how long this
+    /// has lasted, and how long it may last before it is a gap. An owner on a lossy link may never report it.
     pub(crate) fn awaited_report(
         &self,
         cx: &Context<'_>,
@@ -190,7 +190,7 @@ impl Verdicts {
         self.overalls.touch(slot);
     }
 
-    /// A row or its warnings have changed.
+    /// Schedules an evaluation of the target with `each` that a changed row belongs to, if there is one.
     pub(crate) fn touch_overall_of(&mut self, cx: &mut Context<'_>, slot: Slot) {
         if !self.overalls.all.is_empty()
             && let Some(entry) = cx.known(split_zone(cx.row(slot).name()).0)
@@ -206,15 +206,15 @@ impl Verdicts {
         }
     }
 
-    /// The scheduled evaluation.
+    /// Evaluates a target with `each` at its scheduled time.
     pub(crate) fn check_overall(&mut self, cx: &mut Context<'_>, slot: Slot, warnings: &Warnings) {
         if self.evaluate_overall(cx, slot, warnings) {
-            // The schedule runs last in a turn, and only another turn sends the writes on.
+            // Checks start last in a turn, so force another turn that sends the evaluation's writes.
             self.overalls.touch(slot);
         }
     }
 
-    /// Returns whether it wrote anything.
+    /// Evaluates a target with `each`, and returns whether it wrote a status or warnings.
     fn evaluate_overall(&mut self, cx: &mut Context<'_>, slot: Slot, warnings: &Warnings) -> bool {
         let overall = self.overalls.all.get(&slot);
         let is_mine = overall.is_some() && cx.owns(slot) && !cx.row(slot).is_paused();
@@ -246,8 +246,8 @@ impl Verdicts {
         }
         self.effects
             .push_back(Effect::Output(Output::Overall(slot, result)));
-        // The evaluation counts for the watermark even without data. The zones' freshness depends
-        // on watermarks, so holding this one back could block them for ever.
+        // The evaluation counts as a check for the watermark even if no zone has fresh data. The zones'
+        // freshness depends on watermarks, so holding the watermark back could block them for ever.
         let active = &mut cx.active[slot.index()];
         (active.last_start, active.was_checked) = (cx.now, true);
         active.counters = crate::verdict::Counters::new(active.counters.state);
@@ -291,7 +291,7 @@ impl Verdicts {
         }
     }
 
-    /// Writes a new overall status if the zones call for one, and returns what counts for uptime.
+    /// Writes a new overall status if the zones call for one. Returns the result for the uptime history.
     fn update_status(
         &mut self,
         cx: &mut Context<'_>,
@@ -326,7 +326,7 @@ impl Verdicts {
         if state != status.state || state == State::Unknown && reason != status.reason {
             self.declare(cx, slot, state, reason, detail);
         } else if (reason, &detail) != (status.reason, &status.detail) {
-            // The same transition number: no event, and any concurrent transition wins.
+            // Keep the transition number, so that there is no event and any concurrent transition wins.
             self.write_entry(
                 cx,
                 slot,
@@ -368,7 +368,7 @@ impl Verdicts {
         let down = zones.iter().filter(|zone| zone.is_fresh(State::Down));
         let reason = down.map(|zone| zone.reason).min_by_key(|it| it.is_silent());
         match (decide(down_if, zones), reason) {
-            // Losing the zones that saw it up does not make a partial outage a full one.
+            // Losing the zones that saw the target up does not turn a partial outage into a full one.
             (Some(State::Down), _)
                 if !is_complete
                     && partial_since
@@ -401,10 +401,10 @@ impl Verdicts {
         }
     }
 
-    /// Whether another node's verdict or warning from this time has arrived before the zone's
-    /// status that caused it.
+    /// Whether a `down` or a warning from time `at` has no visible cause, because it may have been replicated
+    /// to this node before the per-zone status that caused it.
     fn lacks_cause(&self, cx: &Context<'_>, slot: Slot, at: Wall, zones: &[ZoneState<'_>]) -> bool {
-        // That zone may have recovered just before the verdict.
+        // Look back 10 s, because the failing zone may have recovered just before the verdict.
         let since = Wall(at.0 - 10_000);
         let may_lag = cx.wall().0.abs_diff(at.0) < 45_000
             || zones.iter().any(|zone| zone.data != Data::Fresh);
@@ -413,14 +413,14 @@ impl Verdicts {
             && !self.has_turned(cx, slot, State::Up, since)
     }
 
-    /// Whether the target has entered `state` in some zone since then.
+    /// Whether the target has entered `state` in some zone at or after `since`.
     fn has_turned(&self, cx: &Context<'_>, slot: Slot, state: State, since: Wall) -> bool {
         let checks = self.overalls.zone_checks(slot).iter();
         let mut checks = checks.map(|it| cx.row(*it));
         checks.any(|check| check.state() == state && check.since() >= since)
     }
 
-    /// Keeps the warning about a partial outage, and passes on the zones' own warnings.
+    /// Raises or ends the warning about a partial outage, and copies the zones' warnings to the target.
     fn update_overall_warnings(
         &mut self,
         cx: &mut Context<'_>,
@@ -456,7 +456,7 @@ impl Verdicts {
         let may_fail = |zone: &ZoneState<'_>| {
             zone.state == State::Down || zone.state != State::Up && zone.data != Data::Missing
         };
-        // An outage does not end the warning: that would read like a recovery.
+        // A full outage does not end the partial warning, because its end would read like a recovery.
         let is_open = |warning: &Warning| {
             state != State::Up
                 || zones.iter().any(may_fail)
@@ -481,8 +481,8 @@ impl Verdicts {
         }
     }
 
-    /// Whether the verdict waits for a zone that is up, only because its first watermark since this
-    /// node's start takes up to two intervals.
+    /// Whether the overall verdict waits only for the first watermark of a zone that is up. That watermark
+    /// can take two intervals to arrive after this node's start.
     fn awaits_only_watermarks(
         &self,
         cx: &Context<'_>,
@@ -499,7 +499,7 @@ impl Verdicts {
             && checks.all(|it| self.gap_cause(cx, *it).is_none())
     }
 
-    /// The warning of a paused target would otherwise be sent again when it is resumed.
+    /// Ends a paused target's partial-outage warning, which would otherwise be sent again when it is resumed.
     fn drop_partial_warning(&mut self, cx: &mut Context<'_>, slot: Slot, warnings: &Warnings) {
         let stored = warnings.get(cx.row(slot).name());
         let mut warnings = stored.map_or_else(Vec::new, |all| all.to_vec());
@@ -511,11 +511,11 @@ impl Verdicts {
         }
     }
 
-    /// Whether a partial outage is more than the start or the end of a full one.
+    /// Whether a partial outage has lasted too long to be merely the start or the end of a full outage.
     fn is_settled(&self, cx: &Context<'_>, slot: Slot, rules: Rules, lasted: Duration) -> bool {
         let ((interval, timeout), status) = (cx.row(slot).pace(), self.newest(cx, slot));
         let up_for = Duration::from_millis(cx.wall().0.abs_diff(status.since.0));
-        // The timer starts again after a takeover.
+        // `lasted` restarts after a takeover, so also use the time from the stored statuses.
         lasted.max(self.down_for(cx, slot).unwrap_or_default()) >= interval + timeout + SPREAD
             && (status.transition <= 1 || up_for.max(lasted) >= rises_in(rules, interval, timeout))
             && !Defect::PartialIsSilent.is_in(cx.defect)

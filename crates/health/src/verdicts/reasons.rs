@@ -16,7 +16,7 @@ use crate::status::State;
 const RECENT_CONTACT: Duration = Duration::from_mins(1);
 
 impl Verdicts {
-    /// Whether a target that is down has now failed in another way as often as it takes to go down.
+    /// Counts a down target's failure, and returns whether it has failed `fall` times for a new reason.
     pub(super) fn has_new_reason(
         &mut self,
         cx: &mut Context<'_>,

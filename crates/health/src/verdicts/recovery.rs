@@ -1,7 +1,7 @@
 //! Decides whether a pass on this node is evidence that an outage is over.
 //!
-//! A target may fail from some places only. A node that has never seen it fail would end the outage
-//! at a takeover, so its passes are inconclusive, and it yields the target to a node that has.
+//! A target may fail from some places only. A new owner that has never seen it fail would wrongly end the
+//! outage, so that owner's passes are inconclusive, and it yields the target to a node that saw the failure.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ impl Verdicts {
             return None;
         }
         let entry = row.entry();
-        // All nodes evaluate the same heartbeat. A single vote in a pair awaits the partner's.
+        // Push targets look the same from every node. A `down` by one of two nodes needs the other's check.
         if row.definition().probe.is_push() || entry.sole_voter().is_some() {
             return None;
         }
@@ -41,7 +41,7 @@ impl Verdicts {
         if failed.contains(&me) {
             return None;
         }
-        // The death of those nodes is no recovery to one for which the target has passed all along.
+        // A node that voted for a pass cannot show a recovery, even if the other voters have died.
         let has_passed = (votes.iter()).any(|it| it.node == *me && it.passed == Some(true));
         failed.retain(|name| {
             let mut members = cx.cluster.ownership.members();

@@ -32,8 +32,8 @@ impl Verdicts {
                 if cause.is_some_and(Cause::is_no_uplink) && !self.uplink.is_lost() {
                     self.end_gap(cx, slot);
                 }
-                // Waiting for a heartbeat counts for the watermark, but is no evidence that a job
-                // is up.
+                // Waiting for a heartbeat advances the watermark, unless that would confirm that the job is
+                // up.
                 if cx.row(slot).state() != State::Up {
                     self.advance_watermark(cx, slot);
                 }
@@ -51,12 +51,12 @@ impl Verdicts {
         let before = active.counters;
         active.has_failed = !passed || active.has_failed && before.state != State::Up;
         let next = active.counters.step(active.rule, passed);
-        // A verdict is a result only once it is shown, and it may need votes first.
+        // A check that reaches a verdict is no result yet: the verdict may need votes, and must be stored.
         let has_result = next.is_none() && active.counters.is_at_rest();
         active.has_result = has_result;
-        // A failure ends a gap only with an outage, because nothing would be due in between.
+        // A failure ends a gap only once the target has an outage, or no incident would be open in between.
         let ends_gap = has_result || next == Some(State::Up) || cx.row(slot).is_outage();
-        // A standby that took over at its first verdict would interrupt the owner's.
+        // A standby takes the target back only at its second verdict, so as not to interrupt the owner's.
         let is_overdue = next.is_some() && !cx.owns(slot) && self.yields.repeats_verdict(slot);
         if ends_gap {
             self.end_gap(cx, slot);
@@ -72,8 +72,7 @@ impl Verdicts {
         self.conclude(cx, slot, (before, next), (reason, detail));
     }
 
-    /// Acts on a conclusive outcome. `before` are the counters before it, `next` the new state that
-    /// they call for, if any.
+    /// Acts on a conclusive result. `before` holds the counters before it, and `next` the new state, if any.
     pub(super) fn conclude(
         &mut self,
         cx: &mut Context<'_>,
@@ -96,7 +95,7 @@ impl Verdicts {
                 self.effects.push_back(Effect::CountersChanged(slot));
                 self.request_votes(cx, slot, why);
             }
-            // One node of a pair declared it down alone, and the partner is back to confirm it.
+            // This node or its only peer declared the target down alone. Both are alive again, so vote now.
             (Role::Owner | Role::HandingOver, None)
                 if why.0 != Reason::None && self.can_be_confirmed_now(cx, slot) =>
             {
@@ -122,14 +121,14 @@ impl Verdicts {
         self.advance_watermark(cx, slot);
     }
 
-    /// Counts the last check towards the progress watermark and, unless a verdict is pending, towards
-    /// the settled one.
+    /// Counts the last check towards the progress watermark and, if no verdict is pending, the settled
+    /// watermark.
     pub(super) fn advance_watermark(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let now = cx.now;
         let active = &mut cx.active[slot.index()];
         active.checked.raise(Dated::of(active.last_start));
         let active = &cx.active[slot.index()];
-        // An unconfirmed outage keeps its failure count, but its status has been written.
+        // An unconfirmed outage keeps its failure count, but no verdict is pending: its status is written.
         let is_written = active.counters.state == State::Unknown && self.is_unconfirmed(cx, slot);
         let ignores = Defect::WatermarkIgnoresPending.is_in(cx.defect);
         if active.role != Role::Owner || !(active.counters.is_at_rest() || is_written || ignores) {
@@ -140,7 +139,7 @@ impl Verdicts {
             return;
         }
         if self.awaited.contains(&slot) {
-            // The watermark would vouch for a status that is not shown yet.
+            // The watermark must not cover the target before its new status is shown.
             return;
         }
         let active = &mut cx.active[slot.index()];

@@ -27,8 +27,8 @@ impl Verdicts {
         self.newest(cx, slot).is_unconfirmed()
     }
 
-    /// The newest known status, including those not yet on disk or shown. The next status must be
-    /// derived from it, because a write supersedes everything that the store holds.
+    /// A target's newest known status, even if it is not on disk or shown yet. The next status must be
+    /// derived from this status, because a write supersedes everything that the store holds.
     pub(crate) fn newest_of(&self, row: &Row, cluster: &Cluster) -> Status {
         let known = self.ahead.get(&row.slot).cloned();
         let known = known.unwrap_or_else(|| row.status());
@@ -103,8 +103,7 @@ impl Verdicts {
         cx.cluster.write(now, key, Some(entry.encode()));
     }
 
-    /// Replaces concurrent status writes with the winner, keeping its transition number and
-    /// `since`.
+    /// Replaces concurrent status writes with the winner, keeping its transition number and `since`.
     pub(crate) fn collapse(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let name = cx.row(slot).title();
         let (Some(entry), siblings) = cx.cluster.held_status(&name) else {

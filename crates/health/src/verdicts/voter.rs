@@ -1,7 +1,7 @@
 //! The voter's side of a vote round: probes made at another owner's request.
 //!
-//! They are limited to twice the node's own check rate, which suffices if every target fails. A node
-//! near its concurrency limit makes only 50 a second, so the queue avoids wasted probes:
+//! These *confirmation probes* are limited to twice the node's own check rate, which suffices if every target
+//! fails. A node near its concurrency limit makes only 50 a second, so the queue avoids wasted probes:
 //!
 //! - A repeated request keeps its position and is answered for its newest round.
 //! - Old requests for targets that are already down are dropped.
@@ -31,7 +31,7 @@ use crate::verdict;
 const REQUESTS_MAX: usize = 10_000;
 /// The lower bound of the rate limit, in probes per second.
 const CONFIRMATION_PROBES: u64 = 50;
-/// How often per second the queue is served at least.
+/// The queue is served at least this many times per second.
 const TURNS: u64 = 50;
 /// After a request has waited this long, other voters may have decided its round.
 const OLD: Duration = Duration::from_millis(500);
@@ -92,7 +92,7 @@ impl ConfirmationProbes {
 
     fn fill(&mut self, now: Time, rate: u64) {
         let gained = crate::clock::micros(now.since(self.filled)) * rate / 1_000_000;
-        // `filled` moves only with a whole token, or frequent calls would never gain one.
+        // Advance `filled` only when a whole token is gained, or frequent calls would never gain one.
         if gained > 0 {
             (self.tokens, self.filled) = ((self.tokens + gained).min(rate), now);
         }
@@ -129,8 +129,8 @@ impl Verdicts {
         }
     }
 
-    /// Starts as many queued probes as the rate limit allows. The node makes `own_rate` checks a
-    /// second, and has room for `spare` more concurrent probes.
+    /// Starts as many queued probes as the rate limit allows. `own_rate` is this node's checks per second,
+    /// and `spare` is how many more probes may run concurrently.
     pub(crate) fn make_confirmation_probes(
         &mut self,
         cx: &mut Context<'_>,
@@ -253,7 +253,7 @@ impl Verdicts {
         }
     }
 
-    /// Consumes the outcome if it belongs to a confirmation probe, and returns whether it did.
+    /// If `probed` is the result of a confirmation probe, sends the vote and returns `true`.
     pub(crate) fn take_confirmation(&mut self, cx: &mut Context<'_>, probed: &Probed) -> bool {
         let key = (probed.slot, probed.ticket);
         let Some((from, vote_round)) = self.confirmation_probes.running.remove(&key) else {

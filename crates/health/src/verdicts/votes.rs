@@ -1,7 +1,7 @@
 //! The owner's side of a vote round. An owner requests its peers' votes before it writes `down`.
 //!
-//! The voting rules are in `cluster/votes.rs`. If a majority sees the target pass, its status stays
-//! and is shown as contested, since the fault is probably the owner's.
+//! The voting rules are in `cluster/votes.rs`. If a majority sees the target pass, its status stays and is
+//! shown as contested, since the problem is probably on the owner's side.
 
 use std::sync::Arc;
 
@@ -21,10 +21,10 @@ use crate::verdict::Counters;
 
 /// How often a missing quorum is logged.
 const LOG_EVERY: Duration = Duration::from_secs(60);
-/// With a longer interval, missing votes are requested again when a round expires.
+/// For targets with a longer interval than this, missing votes are requested again when a round expires.
 const REPEAT_ABOVE: Duration = Duration::from_secs(10);
-/// How long the votes on a missed heartbeat are awaited. A silent voter may have received it, and
-/// within this time it either responds or counts as missing.
+/// How long to wait for votes on a missed heartbeat. A voter that has not responded may have received the
+/// heartbeat. Within this time it either responds or counts as missing.
 const HEARTBEAT_WAIT: Duration = Duration::from_secs(9);
 /// An owner that is outvoted this many times in a row yields the target to the next node.
 const OUTVOTED_MAX: u8 = 3;
@@ -42,13 +42,13 @@ impl Verdicts {
         self.unproven.remove(&slot);
     }
 
-    /// Whether the target was declared down by one node of a pair alone.
+    /// Whether one node of a two-node cluster declared the target down without the other's vote.
     fn is_down_on_one_vote(&self, cx: &Context<'_>, slot: Slot) -> bool {
         let row = cx.row(slot);
         row.state() == State::Down && row.entry().sole_voter().is_some()
     }
 
-    /// Whether such a target can now be confirmed because a peer is alive again.
+    /// Whether a target that is down on a single vote can now be confirmed, because a peer is alive again.
     pub(super) fn can_be_confirmed_now(&self, cx: &Context<'_>, slot: Slot) -> bool {
         self.is_down_on_one_vote(cx, slot) && cx.cluster.living_in(cx.zones_of(slot)) > 1
     }
@@ -162,7 +162,7 @@ impl Verdicts {
             self.repeat_request(cx, &vote_round);
         }
         for (vote_round, decision) in decided {
-            // A vote may have been lost, and the next failure may be minutes away.
+            // Repeat the request now: a vote may have been lost, and the next check may be minutes away.
             let interval = cx.active[vote_round.slot.index()].interval;
             if decision == Decision::Unconfirmed && interval > REPEAT_ABOVE {
                 self.repeat_request(cx, &vote_round);
@@ -182,13 +182,12 @@ impl Verdicts {
         for (id, _) in silent {
             cx.cluster
                 .send_section(*id, &Section::VoteRequest(request.clone()));
-            // A voter with a long probe queue can still respond to a `Ping`, which counts for the
-            // quorum.
+            // A voter with a long probe queue can still respond to a `Ping`, which counts for the quorum.
             cx.cluster.send_section(*id, &Section::Ping);
         }
     }
 
-    /// In a pair whose other member is gone, writes `down` without a vote.
+    /// Writes `down` without a vote for each open round if this node's only peer is gone.
     pub(crate) fn decide_alone(&mut self, cx: &mut Context<'_>) {
         let cluster = &mut *cx.cluster;
         let rounds = cluster.vote_rounds.all();
@@ -215,7 +214,8 @@ impl Verdicts {
         }
         let is_contradicted = self.outvoted_at > Some(vote_round.opened);
         if is_timeout && is_contradicted && decision == Decision::Unconfirmed {
-            // Peers reach other targets that this node cannot, and have too many votes to cast.
+            // Peers have just reached another target that timed out here. The votes are probably missing
+            // because this node's route is broken and it has flooded the voters, so yield the target.
             cx.cluster.vote_rounds.drop(slot);
             return self.yield_target(cx, slot, Unable::Outvoted);
         }
@@ -270,7 +270,7 @@ impl Verdicts {
                 cx.cluster.vote_rounds.drop(slot);
                 Decision::Outvoted
             }
-            // A peer has a heartbeat that has not reached this node yet.
+            // A peer has received the job's heartbeat, and its record has not been replicated here yet.
             Decision::Unconfirmed
                 if !is_down
                     && vote_round.reason == Reason::Missed
@@ -335,7 +335,7 @@ impl Verdicts {
         });
         let mut votes: Vec<Vote> = [mine].into_iter().chain(others).collect();
         if decision == Decision::Alone && votes.len() == 1 {
-            // No voter was left. List the partner as silent so that readers see who is missing.
+            // No voter was alive. List the only peer as not responding, so that readers see who is missing.
             let partner = cx.cluster.lost_partner(vote_round.zones.as_ref());
             votes.extend(partner.map(|node| Vote { node, passed: None }));
         }

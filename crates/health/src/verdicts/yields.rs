@@ -25,53 +25,52 @@ const YIELD: Duration = Duration::from_mins(10);
 /// How long a target stays yielded after the uplink has returned. A lossy link fails and returns
 /// repeatedly, and a target that moved each time would get neither a verdict nor a gap.
 const AFTER_RETURN: Duration = Duration::from_mins(1);
-/// An inconclusive check is repeated once after this, and a transient fault may last this long.
+/// An inconclusive check is repeated once after this time. A problem that lasts longer causes a yield.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
-/// A node that has received nothing from any peer for this long has no peer to yield to.
+/// A node that has received no packet from any peer for this long does not yield, as no peer would know.
 const CONTACT: Duration = Duration::from_millis(2_500);
-/// A node that takes over a yielded target yields it too within this time and the check's timeout,
-/// unless it gets a result.
+/// A node that takes over a yielded target and gets no result yields it within this time plus the timeout.
 const PASS_ON_MAX: Duration = Duration::from_secs(20);
-/// A relay causes a gap once it has outlasted the time to a verdict by this much.
+/// A [`Relay`] counts as a gap once it has lasted this much longer than a verdict takes.
 const RELAY_MAX: Duration = Duration::from_secs(35);
 
 /// Why a node yields one of its targets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unable {
-    /// This node cannot probe it.
+    /// This node cannot probe the target.
     CannotProbe,
-    /// Only this node sees it fail.
+    /// Only this node sees the target fail.
     Outvoted,
-    /// This process did not write the entry: it predates a lost disk, or a peer wrote it.
+    /// This process did not write the yield: it predates the loss of the disk, or a peer wrote it.
     Inherited,
 }
 
-/// A target that one node after another is yielding for lack of a result. Its gap must not wait
-/// until it has passed every node.
+/// A target that passes from node to node, because each yields it for lack of a result. It is tracked so that
+/// its gap can be reported before every node has yielded it.
 #[derive(Debug)]
 struct Relay {
-    /// The first yield, and its cause.
+    /// The time of the first yield, and its cause.
     began: Time,
     cause: Cause,
-    /// Until when the current owner may yield it too.
+    /// The relay ends at this time, unless the current owner yields the target too.
     until: Time,
-    /// At the latest yield, the target had been without a result for too long.
+    /// Whether the target had been without a result for long enough to have a gap, as of the latest yield.
     is_long: bool,
 }
 
 /// The yields of all nodes, and this node's inconclusive checks.
 #[derive(Debug, Default)]
 pub(crate) struct Yields {
-    /// Which nodes cannot probe which targets.
+    /// For each target, the nodes that have yielded it.
     unable: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
     /// The targets that this node has yielded: until when, and why.
     yielded: BTreeMap<Arc<str>, (Time, Unable)>,
     /// The targets that have had no result here since an inconclusive check: since when, and why.
     inconclusive: BTreeMap<Slot, (Time, Cause)>,
     relays: BTreeMap<Slot, Relay>,
-    /// The inconclusive targets that have failed here since then, often enough for a verdict.
+    /// The targets in `inconclusive` that have since failed here often enough for a verdict.
     failed: BTreeSet<Slot>,
-    /// When such checks are repeated ahead of the schedule.
+    /// Extra checks ahead of the schedule, by the time at which they are due.
     retries: BTreeSet<(Time, Slot)>,
     /// The yielded target that was last probed to see whether the route works again.
     tried: Arc<str>,
@@ -83,12 +82,12 @@ impl Yields {
         self.inconclusive.get(&slot).map(|(_, cause)| cause)
     }
 
-    /// Returns whether the target was being relayed.
+    /// Forgets a target's [`Relay`], and returns whether it had one.
     pub(super) fn end_relay(&mut self, slot: Slot) -> bool {
         self.relays.remove(&slot).is_some()
     }
 
-    /// Adds the duration of a target's relay to the cause of its gap. A long relay is a cause itself.
+    /// Adds the duration of a target's [`Relay`] to `cause`. A long relay is itself a cause of a gap.
     pub(super) fn with_relay(&self, now: Time, slot: Slot, cause: Option<Cause>) -> Option<Cause> {
         let Some(relay) = self.relays.get(&slot) else {
             return cause;
@@ -128,7 +127,7 @@ impl Yields {
         inconclusive.is_some()
     }
 
-    /// Notes a standby's verdict, and returns whether it is not its first.
+    /// Records that this node, as a standby, has reached a verdict. Returns whether it had done so before.
     pub(super) fn repeats_verdict(&mut self, slot: Slot) -> bool {
         !self.failed.insert(slot)
     }
@@ -139,8 +138,8 @@ impl Yields {
     }
 }
 
-/// The value of a yield. Older releases write none and ignore it. Only a node that has had results
-/// writes the delay, because the yields of others do not show that the results have ceased.
+/// Encodes the store value of a yield; older releases leave it empty and ignore it. The delay is included
+/// only if this node has had results, because only then does the yield show that results have stopped.
 fn encode(cause: &Cause, had_results: bool) -> Vec<u8> {
     let mut w = Writer::new();
     w.bytes(cause.reason.as_bytes());
@@ -192,7 +191,7 @@ impl Verdicts {
         if let Some(entry) = cx.known(target) {
             let slot = entry.slot;
             if !is_unable && self.yields.end_relay(slot) {
-                // The node has had a result.
+                // The yield was withdrawn, so that node has probably had a result.
                 self.effects.push_back(Effect::GapChanged(slot));
             }
             if is_new && let Some((cause, delay)) = cx.cluster.store.get(key).and_then(decode) {
@@ -228,8 +227,8 @@ impl Verdicts {
         }
     }
 
-    /// Re-applies a returning member's yields, which ownership dropped when the member left, and
-    /// starts or stops retries, which depend on whether it is draining.
+    /// Passes a returning member's yields to ownership again, which dropped them when the member left. Also
+    /// starts or stops retrying the targets that this node has yielded to it, in case it is draining.
     pub(crate) fn member_returned(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
         let now = cx.now;
         let targets = self.yields.targets(name);
@@ -247,7 +246,7 @@ impl Verdicts {
         }
     }
 
-    /// Whether this node has yielded the target but cannot rely on its owner, which cannot probe it
+    /// Whether this node must keep checking a target that it has yielded, because the owner cannot probe it
     /// either or is draining. A node that is still joining, or is isolated, counts as draining.
     pub(crate) fn must_retry(&self, cx: &Context<'_>, slot: Slot) -> bool {
         let is_draining = |owner: &ownership::Member| owner.standing == Standing::Draining;
@@ -278,8 +277,8 @@ impl Verdicts {
         cause.delay = active.interval * u32::from(failures);
         active.has_result = false;
         if inconclusive == InconclusiveReason::NothingAnswers && active.counters.failures > 0 {
-            // The uplink may have caused the failures before it was found to be lost. The standbys
-            // keep them, because the next owner's own check shows whether they were real.
+            // Reset the streak, because the lost uplink may have caused the earlier failures too. Standbys
+            // keep their copy: the next owner's check shows whether they were real.
             active.counters = Counters::new(active.counters.state);
             self.effects.push_back(Effect::CountersReset(slot));
             cx.cluster.vote_rounds.drop(slot);
@@ -335,7 +334,7 @@ impl Verdicts {
         self.effects
             .extend(held.map(|(slot, _)| Effect::GapChanged(slot)));
         if self.uplink.is_contradicted() {
-            // This node may have yielded everything, and needs a response to take it back.
+            // This node may have yielded all its targets. Probe one in turn, to notice when the route works.
             let Yields { yielded, tried, .. } = &mut self.yields;
             let later = yielded.range::<str, _>((Excluded(&**tried), Unbounded));
             *tried = later
@@ -363,7 +362,7 @@ impl Verdicts {
         )
     }
 
-    /// A target has a result again.
+    /// Ends a target's gap and this node's yield of it, because the target has a result again.
     pub(super) fn end_gap(&mut self, cx: &mut Context<'_>, slot: Slot) {
         self.end_yield_if_able(cx, slot);
         if self.yields.end_relay(slot) | self.yields.remove(slot) {
@@ -371,8 +370,8 @@ impl Verdicts {
         }
     }
 
-    /// Takes a yielded target back after a conclusive result. An outvoted node had such results all
-    /// along, so it does this only if no other node checks the target.
+    /// Takes a yielded target back after a conclusive result. If the node yielded because it was outvoted, a
+    /// result proves nothing, so it takes the target back only if no other node can check it.
     pub(super) fn end_yield_if_able(&mut self, cx: &mut Context<'_>, slot: Slot) {
         if self.yields.yielded.is_empty() || Defect::EveryNodeYields.is_in(cx.defect) {
             return;
@@ -389,7 +388,7 @@ impl Verdicts {
     pub(super) fn yield_target(&mut self, cx: &mut Context<'_>, slot: Slot, why: Unable) {
         let now = cx.now;
         let name = cx.row(slot).title();
-        // Even the only node of a zone yields, so that the sender of a sink learns of the gap.
+        // Even the only node of a zone yields, so that the nodes that send alerts learn of the gap.
         if cx.cluster.others() == 0 || self.yields.yielded.contains_key(&name) {
             return;
         }
@@ -419,8 +418,8 @@ impl Verdicts {
         self.check_inconclusive(cx);
     }
 
-    /// Like [`Self::try_all_again`], after the uplink's return. Other nodes keep their targets for
-    /// a while.
+    /// Checks the targets without a result again after the uplink has returned. Yields last up to a minute
+    /// more.
     pub(super) fn uplink_returned(&mut self, cx: &mut Context<'_>) {
         let yielded = self.yields.yielded.values_mut();
         for (until, _) in yielded.filter(|(_, why)| *why != Unable::Outvoted) {
@@ -443,14 +442,14 @@ impl Verdicts {
         let now = cx.now;
         self.take_back(cx, |(until, _)| until <= now);
         for (until, _) in self.yields.yielded.values_mut() {
-            // The remaining ones are being retried, and need no lookup in every second.
+            // Expired yields that are left are being retried. Avoid looking them up every second.
             if *until <= now {
                 *until = now + RETRY_AFTER * 6;
             }
         }
     }
 
-    /// Ends the selected yields, apart from those that the next result will end.
+    /// Ends the yields that `selects` accepts. Targets that are being retried stay yielded until a result.
     fn take_back(&mut self, cx: &mut Context<'_>, selects: impl Fn((Time, Unable)) -> bool) {
         let is_retried = |name: &str| {
             cx.known(name)

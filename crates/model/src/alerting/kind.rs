@@ -1,9 +1,9 @@
-//! The kinds of incidents, with everything that is the same for all incidents of a kind.
+//! The kinds of incidents, with the number, names and phrases of each kind.
 //!
-//! A new fault of a node needs a row in the table and a call that reports it. Every match on a
-//! target's kinds is exhaustive, so the compiler lists the places that a new one needs.
+//! To add a fault of a node, add a row to the table and a call that reports the fault. Every match on the
+//! kinds of a target is exhaustive, so the compiler lists the places that a new kind needs.
 
-/// One row of the table.
+/// The constants of one kind of incident, from the `kinds!` table below.
 struct Row {
     number: u8,
     name: &'static str,
@@ -12,7 +12,7 @@ struct Row {
     ends: &'static str,
 }
 
-/// Declares the enums together with their lists and rows, so that none can be incomplete.
+/// Declares `Kind` and `Fault` together with their `ALL` lists and rows, so that none can be incomplete.
 macro_rules! kinds {
     (
         targets { $($(#[$doc:meta])* $kind:ident $row:tt,)* }
@@ -52,7 +52,7 @@ macro_rules! kinds {
     };
 }
 
-// The stored number, the name, the name in Alertmanager, and the predicates for its beginning and end.
+// Columns: stored number, name, name in Alertmanager, and the title phrases for the beginning and the end.
 kinds! {
     targets {
         /// A target is down or cannot be checked, or a node is missing.
@@ -89,18 +89,18 @@ kinds! {
 }
 
 impl Kind {
-    /// Its name in messages and labels.
+    /// The kind's name in messages and labels.
     #[must_use]
     pub const fn name(self) -> &'static str {
         self.row().name
     }
 
-    /// Its name in Alertmanager. Missing nodes and zones have their own; see [`super::alert_name`].
+    /// The alert name in Alertmanager. Missing nodes and zones have their own; see [`super::alert_name`].
     pub const fn alert_name(self) -> &'static str {
         self.row().alert_name
     }
 
-    /// What a title says about several subjects whose incidents have begun, or have ended.
+    /// The phrase for a title about several subjects, such as "are down", or "are up again" if `has_ended`.
     #[must_use]
     pub const fn predicate(self, has_ended: bool) -> &'static str {
         match has_ended {
@@ -109,13 +109,13 @@ impl Kind {
         }
     }
 
-    /// Whether it is a fault of a node's own operation.
+    /// Whether this kind is a fault of a node's own operation.
     #[must_use]
     pub const fn is_fault(self) -> bool {
         matches!(self, Self::Fault(_))
     }
 
-    /// Its number in stored records.
+    /// The kind's number in stored records.
     #[must_use]
     pub fn number(self) -> u64 {
         self.row().number.into()

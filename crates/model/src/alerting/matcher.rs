@@ -36,7 +36,7 @@ impl std::fmt::Debug for Patterns {
     }
 }
 
-/// All implementations are equivalent.
+/// Always equal, because function pointers cannot be compared reliably.
 impl PartialEq for Patterns {
     fn eq(&self, _: &Self) -> bool {
         true
@@ -80,13 +80,13 @@ impl Matcher {
         }
     }
 
-    /// Whether it matches an incident of a subject. A missing label counts as empty.
+    /// Whether the matcher matches an incident of a subject. A missing label counts as empty.
     #[must_use]
     pub fn holds(&self, subject: &Subject, kind: Kind, patterns: Patterns) -> bool {
         self.matches(Labels::of(subject, kind), patterns)
     }
 
-    /// Whether it would match an incident of this target.
+    /// Whether the matcher would match an incident of this target.
     #[must_use]
     pub fn selects(&self, target: &Definition, kind: Kind, patterns: Patterns) -> bool {
         let labels = Labels {
@@ -188,8 +188,8 @@ impl<'a> Labels<'a> {
         }
     }
 
-    /// The value of a label. There are two if the target's own label has a built-in name, so that
-    /// neither hides the other.
+    /// The values of a label. There are two if the target's own label has a built-in name, so that neither
+    /// hides the other.
     pub fn values(self, label: &str) -> impl Iterator<Item = &'a str> {
         let exact = self.own.iter().find(|(name, _)| **name == *label);
         let own = exact.or_else(|| {

@@ -42,15 +42,15 @@ pub struct Item {
     pub kind: Kind,
     /// When the incident began; for a certificate, when it expires.
     pub began: Wall,
-    /// How often this was sent before.
+    /// How many times this incident was sent before.
     pub times: u16,
-    /// Identifies the message that first reported it.
+    /// Identifies the message that first reported the incident.
     pub group: u64,
-    /// No other incident of that message is still open.
+    /// Whether no other incident of the message that `group` identifies is still open.
     pub closes_group: bool,
-    /// When it ended, and how.
+    /// When the incident ended, and how.
     pub ended: Option<(Wall, End)>,
-    /// The silence or maintenance window that has delayed it.
+    /// The silence or maintenance window that has delayed the notification.
     pub held_by: Option<Arc<str>>,
 }
 
@@ -80,7 +80,7 @@ pub enum End {
 }
 
 impl End {
-    /// The description for people.
+    /// A human-readable description.
     #[must_use]
     pub const fn description(self) -> &'static str {
         match self {

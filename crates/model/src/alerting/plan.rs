@@ -13,7 +13,7 @@ use super::quiet::Silence;
 /// The `alerts` and `maintenance` of the config in effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// Every sink once, by name.
+    /// The sinks, with unique names.
     pub sinks: Vec<Sink>,
     /// Sinks of the cluster that this node cannot send to, because it lacks a secret or a file.
     pub elsewhere: Vec<Arc<str>>,
@@ -28,7 +28,7 @@ pub struct Plan {
 pub struct Sink {
     /// Unique; 1 to [`Sink::NAME_MAX`] bytes, no control characters.
     pub name: Arc<str>,
-    /// Which kinds of alerts it receives.
+    /// Which kinds of alerts the sink receives.
     pub subscriptions: Subscriptions,
     /// The labels that an alert must have; empty for all alerts.
     pub of: Box<[Matcher]>,
@@ -40,7 +40,7 @@ pub struct Sink {
     pub repeat: Option<Duration>,
     /// The timeout of a request, after which its result is unknown.
     pub deadline: Duration,
-    /// The receiver tracks incidents by group key, so all items of a message must share one.
+    /// Whether the receiver tracks incidents by group key, so that a message's items must share one key.
     pub is_keyed: bool,
     /// The `HOST:PORT` of each server or proxy that its requests connect to.
     pub servers: Vec<Arc<str>>,
@@ -50,7 +50,7 @@ impl Sink {
     /// The longest name in bytes. It must fit into a store key together with a target's name.
     pub const NAME_MAX: usize = 100;
 
-    /// A sink that receives everything at once.
+    /// A sink that receives all alerts without delay.
     #[must_use]
     pub fn new(name: &str) -> Self {
         Self {

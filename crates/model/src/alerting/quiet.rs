@@ -32,7 +32,7 @@ pub struct Silence {
     pub why: Arc<str>,
     /// The type.
     pub kind: Quieting,
-    /// When it was last changed.
+    /// When the silence was last changed.
     pub updated: Wall,
 }
 
@@ -48,7 +48,7 @@ pub enum Quieting {
 }
 
 impl Silence {
-    /// For this long after its end, changes during a silence could be mistaken for flapping.
+    /// For this long after a silence ends, state changes during the silence could be mistaken for flapping.
     pub const AFFECTS_FLAPPING: Duration = FLAPS_FOR.saturating_mul(2);
 
     /// The window's name, or the silence's comment.
@@ -61,19 +61,19 @@ impl Silence {
         }
     }
 
-    /// Whether it is in effect.
+    /// Whether the silence is in effect.
     #[must_use]
     pub fn is_active(&self, now: Wall) -> bool {
         self.from <= now && now < self.until
     }
 
-    /// Whether it suppresses notifications of this incident now.
+    /// Whether the silence suppresses notifications of this incident now.
     #[must_use]
     pub fn covers(&self, subject: &Subject, kind: Kind, now: Wall, patterns: Patterns) -> bool {
         let is_its_outage = match self.kind {
             Quieting::Acknowledgement(outage) => {
                 let incident = subject.incident(Kind::Outage);
-                // Another target may have a `target` label with this value.
+                // Compare the name too, because the matchers may also select another target by its own label.
                 let is_named = self.of.iter().any(|m| *m.value == *subject.name);
                 is_named && incident.is_some_and(|incident| outage >= incident.floor)
             }
@@ -83,7 +83,7 @@ impl Silence {
         self.is_active(now) && is_its_outage && of.all(|m| m.holds(subject, kind, patterns))
     }
 
-    /// Encodes it for the store.
+    /// Encodes the silence for the store.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
@@ -164,14 +164,14 @@ impl Quiet {
             .max_by_key(|silence| silence.until)
     }
 
-    /// Whether any of them is in effect.
+    /// Whether any silence, acknowledgement or window is in effect.
     #[must_use]
     pub fn is_any_active(&self, now: Wall) -> bool {
         let mut all = self.silences.values().chain(&self.windows);
         all.any(|silence| silence.is_active(now))
     }
 
-    /// When the next of them begins or ends.
+    /// The next time at which a silence, acknowledgement or window begins or ends.
     pub fn next(&self, now: Wall) -> Option<Wall> {
         let all = self.silences.values().chain(&self.windows);
         all.flat_map(|silence| [silence.from, silence.until])

@@ -1,7 +1,6 @@
 //! Subjects of alerts (targets and nodes) and their current incidents.
 //!
-//! An incident is identified by its kind and start time, so it has the same key whichever node sends
-//! it. Does not know what was delivered.
+//! An incident is identified by its kind and start time, so it has the same key whichever node sends it.
 
 use std::sync::Arc;
 
@@ -18,43 +17,43 @@ use crate::status::{State, Status, Transition};
 pub struct Subject {
     /// The target's name, or the node's.
     pub name: Arc<str>,
-    /// Whether it is a node.
+    /// Whether the subject is a node.
     pub is_node: bool,
-    /// Whether it stands for all nodes of the zone `name`; then `is_node` is set too.
+    /// Whether the subject stands for all nodes of the zone `name`; then `is_node` is set too.
     pub is_zone: bool,
-    /// Whether it is checked from several zones; then `detail` has the state from each.
+    /// Whether the target is checked from several zones; then `detail` has the state from each.
     pub is_overall: bool,
-    /// Whether no node can check it; then `reason` and `detail` give the cause.
+    /// Whether no node can check the target; then `reason` and `detail` give the cause.
     pub is_unchecked: bool,
-    /// Its group.
+    /// The target's group.
     pub group: Option<Arc<str>>,
-    /// Its labels.
+    /// The target's labels.
     pub labels: Box<[(Arc<str>, Arc<str>)]>,
     /// The targets whose outage suppresses this one's alerts.
     pub depends_on: Box<[Arc<str>]>,
-    /// The address of its probe, with variables unexpanded.
+    /// The address of the target's probe, with variables unexpanded.
     pub address: Arc<str>,
-    /// Its state.
+    /// The current state.
     pub state: State,
-    /// When it entered that state.
+    /// When the subject entered `state`.
     pub since: Wall,
-    /// The description of the failure; empty when it is up.
+    /// The description of the failure; empty while the subject is up.
     pub reason: Arc<str>,
     /// Values that explain the failure.
     pub detail: Option<Arc<str>>,
-    /// Its latency and `warn.latency`, while it is too slow.
+    /// The target's latency and its `warn.latency`, while the target is too slow.
     pub slow: Option<(Duration, Duration)>,
-    /// Its open incidents, worst first.
+    /// The open incidents, worst first.
     pub incidents: Box<[Incident]>,
-    /// Targets that fail from the same cause are detected within this: an interval plus a probe.
+    /// The interval plus the timeout and 1 s. Targets that fail together are all noticed within this time.
     pub falls_in: Duration,
-    /// How long it takes to be up again once it is reachable.
+    /// How long the target takes to be marked as up once it is reachable again.
     pub rises_in: Duration,
-    /// When it went down, while it flaps.
+    /// The times at which the target went down, if it is flapping.
     pub downs: Box<[Wall]>,
-    /// When it stops flapping unless it changes again.
+    /// When the target stops flapping, unless its state changes again.
     pub look_at: Option<Wall>,
-    /// Its definition was deleted.
+    /// Whether the target's definition was deleted.
     pub is_gone: bool,
 }
 
@@ -65,9 +64,9 @@ pub struct Incident {
     pub kind: Kind,
     /// When it began; for a certificate, when it expires.
     pub began: Wall,
-    /// Severity. A rise is sent as a new message.
+    /// The severity. An increase is sent as a new message.
     pub level: u8,
-    /// Delivery records of this kind that began earlier belong to another incident.
+    /// Records of notifications that began before this time belong to an earlier incident of this kind.
     pub floor: Wall,
 }
 
@@ -89,7 +88,7 @@ pub const PENDING: u8 = 0;
 pub const UNCERTAIN: u8 = 1;
 /// The level of a confirmed outage.
 pub const CERTAIN: u8 = 2;
-/// The reason of a gap that this node's own uplink causes.
+/// The `reason` of a gap that is caused by the loss of this node's own uplink.
 pub const NO_UPLINK: &str = "no uplink";
 
 impl Subject {
@@ -104,11 +103,11 @@ impl Subject {
         let mut incidents: Vec<Incident> = outage(status).into_iter().collect();
         let downs = flaps(&status.recent, now).unwrap_or_default();
         let flaps = downs.first().copied();
-        let is_asked = status.state != State::Paused;
-        if let Some(began) = flaps.filter(|_| is_asked) {
+        let is_checked = status.state != State::Paused;
+        if let Some(began) = flaps.filter(|_| is_checked) {
             incidents.push(Incident::warning(Kind::Flapping, began));
         }
-        if is_asked {
+        if is_checked {
             incidents.extend(warnings.iter().map(Warning::incident));
         }
         let last = status.recent.last().map_or(status.since, |last| last.at);
@@ -143,8 +142,8 @@ impl Subject {
         }
     }
 
-    /// This target, which no node has been able to check since `began`. The incidents of `zones`
-    /// explain that to the sinks that receive them.
+    /// Adds the incident of a gap: no node has been able to check this target since `began`. The target also
+    /// depends on `zones`, so that a sink that is notified of a lost zone is not notified of its targets.
     pub fn unchecked(
         self,
         (began, floor): (Wall, Wall),
@@ -171,7 +170,7 @@ impl Subject {
         }
     }
 
-    /// This target while the zone in which its outage `began` has not seen it recover.
+    /// Keeps the outage that started at `began` open, because the zone that saw it has not seen a recovery.
     pub fn still_down(self, began: Wall, reason: Reason) -> Self {
         let outage = Incident {
             level: PENDING,
@@ -186,7 +185,7 @@ impl Subject {
         }
     }
 
-    /// This subject while its outage is [`PENDING`].
+    /// Sets the level of this subject's outage to [`PENDING`].
     pub fn pending(mut self) -> Self {
         let outages = self
             .incidents
@@ -196,7 +195,7 @@ impl Subject {
         self
     }
 
-    /// Lets an outage continue the gap that preceded it, so that the `after` of sinks does not restart.
+    /// Backdates an outage to `began`, the start of the preceding gap, so a sink's `after` does not restart.
     pub fn continuing(mut self, began: Option<Wall>) -> Self {
         for outage in self
             .incidents
@@ -209,12 +208,12 @@ impl Subject {
         self
     }
 
-    /// Whether a lost uplink keeps it from being checked.
+    /// Whether the target cannot be checked because this node's uplink is lost.
     pub fn lacks_uplink(&self) -> bool {
         self.is_unchecked && *self.reason == *NO_UPLINK
     }
 
-    /// The targets that it depends on.
+    /// The targets that this subject depends on, without nodes and zones.
     pub fn dependencies(&self) -> impl Iterator<Item = &Arc<str>> {
         self.depends_on.iter().filter(|id| !is_node(id))
     }
@@ -271,7 +270,7 @@ impl Subject {
         }
     }
 
-    /// This subject after its definition was deleted.
+    /// Marks this subject as deleted, which ends its incidents.
     pub fn gone(self, now: Wall) -> Self {
         Self {
             incidents: Box::default(),
@@ -282,7 +281,7 @@ impl Subject {
         }
     }
 
-    /// A deleted subject, of which only a delivery record with this ID is left.
+    /// A placeholder for a deleted subject, of which only the record of a notification with this ID is left.
     pub fn forgotten(id: &Arc<str>, now: Wall) -> Self {
         if let Some(node) = node_of_fault(id) {
             return Self::returned_node(&node.into(), now);
@@ -330,7 +329,7 @@ pub fn node_as_zone(name: &str) -> Option<&str> {
     name.strip_prefix(ZONE)
 }
 
-/// Whether a record is of a node.
+/// Whether a subject id is that of a node or a zone.
 pub fn is_node(id: &str) -> bool {
     id.starts_with('\u{1}')
 }
@@ -340,8 +339,7 @@ pub fn after(at: Wall, span: Duration) -> Wall {
     Wall(at.0.saturating_add(i64::try_from(span.as_millis()).unwrap_or(i64::MAX)))
 }
 
-/// The tolerance, in milliseconds, between the timestamps of two concurrent first statuses of a
-/// target.
+/// The tolerance, in milliseconds, between the timestamps of two concurrent first statuses of a target.
 const TOGETHER: i64 = 10 * 60_000;
 
 /// The current outage, if any. It spans all consecutive `down` and unconfirmed statuses.
@@ -357,13 +355,13 @@ pub fn outage(status: &Status) -> Option<Incident> {
         .rposition(|t| !is_out(t))
         .map_or(0, |at| at + 1);
     let first = recent.get(began)?;
-    // A wait for a result does not end a gap, whose incident this outage then continues.
+    // Skip `unknown`: the target may have had a gap then, whose incident this outage continues.
     let well = recent[..began].iter().rfind(|t| t.to != State::Unknown);
     let floor = match well {
         Some(well) => well.at,
         // Two nodes may have written the first status concurrently, with different clocks.
         None if first.number == 1 => Wall(first.at.0.saturating_sub(TOGETHER)),
-        // The outage is older than the stored transitions, so any earlier record belongs to it.
+        // The outage began before the stored transitions, so every earlier notification belongs to it.
         None => Wall(i64::MIN),
     };
     Some(Incident {
@@ -390,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_began_when_the_target_was_last_well() {
+    fn an_outage_begins_at_the_first_failing_transition_after_the_target_was_last_up() {
         let (up, down, unknown) = (State::Up, State::Down, State::Unknown);
         let refused = Reason::Refused;
         let status = |steps: &[_]| outage(&status(steps));
@@ -406,7 +404,7 @@ mod tests {
         assert_eq!((found.began, found.floor), (Wall(7), Wall(5)));
         assert_eq!(found.level, CERTAIN);
         assert_eq!(status(&steps[..2]).unwrap().level, UNCERTAIN);
-        // The clock was set back between the two.
+        // The clock was set back between the two transitions.
         let found = status(&[(up, 9_000, Reason::None), (down, 20, refused)]).unwrap();
         assert_eq!((found.began, found.floor), (Wall(9_000), Wall(9_000)));
         // Never up, so the outage began with the first status, which several nodes may have written.

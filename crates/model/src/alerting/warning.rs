@@ -1,6 +1,6 @@
 //! Warnings: expiring certificates, slow responses and flapping.
 //!
-//! Only the owner knows certificate and latency, and writes those warnings to the store when they
+//! Only a target's owner sees its certificate and latency, so it writes those warnings to the store when they
 //! change. Every node derives flapping from the status.
 
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ pub enum Warning {
     Certificate(Wall, u8),
     /// The start of the slowness, the latency and `warn.latency`.
     Slow(Wall, Duration, Duration),
-    /// Since then it has been down from some zones, but from too few to be down overall.
+    /// Since this time, the target has been down from some zones, but from too few to be down overall.
     Partial(Wall),
 }
 
@@ -33,7 +33,7 @@ pub const FLAPS: usize = 3;
 pub const FLAPS_FOR: Duration = Duration::from_mins(10);
 
 impl Warning {
-    /// Decodes concurrent values. One side of a partition must not end the other's warning.
+    /// Decodes and merges concurrent values, so that one side of a partition cannot end the other's warning.
     pub fn merge(values: &[Vec<u8>]) -> Option<Arc<[Self]>> {
         let mut all = BTreeMap::new();
         for value in values.iter().filter_map(|it| Self::decode_all(it).ok()) {
@@ -52,7 +52,7 @@ impl Warning {
         is_soon.then_some(Self::Certificate(ends, passed))
     }
 
-    /// The incident that it causes.
+    /// The incident that this warning causes.
     pub fn incident(&self) -> Incident {
         match *self {
             Self::Certificate(ends, passed) => Incident {
@@ -75,7 +75,7 @@ impl Warning {
                     w.signed(ends.0);
                     w.number(u64::from(*passed));
                 }),
-                // Field 3 is the threshold, which the node appends.
+                // Tag 3 is reserved for the threshold, which the `health` crate appends.
                 Self::Partial(since) => w.field(4, |w| w.signed(since.0)),
                 Self::Slow(since, took, most) => w.field(2, |w| {
                     w.signed(since.0);
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn warnings_come_back_from_bytes() {
+    fn warnings_round_trip_through_their_encoding() {
         let second = Duration::from_secs(1);
         let all = [
             Warning::Certificate(Wall(-5), 3),
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn who_goes_down_three_times_in_ten_minutes_flaps_until_it_is_calm() {
+    fn three_outages_in_ten_minutes_are_flapping_until_ten_minutes_pass_without_a_change() {
         let minute = 60_000;
         let mut status = Status::new(Wall(0));
         for n in 0..6 {

@@ -116,7 +116,7 @@ pub fn is_overall_in(bytes: &[u8]) -> bool {
     first.is_some_and(|(tag, _)| tag == 1)
 }
 
-/// The field follows the name, so that looking for it costs other targets little.
+/// The encoded `from` field, if any. It directly follows the name, so its absence is cheap to detect.
 fn locations_field(bytes: &[u8]) -> Option<Reader<'_>> {
     let (tag, field) = fields_in(bytes).nth(1)?;
     (tag == FROM).then_some(field)
@@ -174,11 +174,11 @@ fn fields_in(bytes: &[u8]) -> impl Iterator<Item = (u64, Reader<'_>)> {
 }
 
 const FROM: u64 = 41;
-/// Holds the probe of a target with `from`. An older node would ignore the zones. It finds no probe
-/// instead, and so never checks the target or votes on it.
+/// The tag that wraps the probe of a target with `from`. An older node would ignore the zones, so the probe
+/// is hidden from it, and it never checks the target or votes on it.
 const RESTRICTED_PROBE: u64 = 42;
 
-/// The values of absent fields.
+/// The interval and timeout of an encoded definition that lacks these fields.
 const INTERVAL: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(2);
 

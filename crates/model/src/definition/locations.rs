@@ -13,21 +13,21 @@ pub type Zones = Arc<[Arc<str>]>;
 /// Where a target is checked from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Locations {
-    /// One node of these zones checks it, and only nodes of these zones vote.
+    /// One node of these zones checks the target, and only nodes of these zones vote.
     Only(Zones),
-    /// Each of these zones checks it; `None` stands for every zone of the cluster.
+    /// Each of these zones checks the target; `None` stands for every zone of the cluster.
     Each(Option<Zones>, DownIf),
 }
 
 /// How many of the zones with fresh data must report a target as down for it to be down overall.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DownIf {
-    /// At least one.
+    /// At least one zone.
     Any = 0,
-    /// More than half.
+    /// More than half of the zones.
     #[default]
     Majority = 1,
-    /// All of them.
+    /// All zones.
     All = 2,
 }
 
@@ -49,7 +49,7 @@ impl DownIf {
 impl Locations {
     /// The most zones in one list.
     pub const ZONES_MAX: usize = 64;
-    /// The first wire version whose nodes can check such targets.
+    /// The first wire version whose nodes can check targets with `from`.
     pub const WIRE: u8 = 4;
 
     /// Sorts names and removes duplicates.
@@ -110,7 +110,7 @@ impl Locations {
     }
 }
 
-/// A control character, which neither a target's name nor a zone contains.
+/// Separates target and zone in the name of a per-zone check. Neither may contain control characters.
 const SEPARATOR: char = '\u{1f}';
 
 /// The internal name of the check of `target` from `zone`.

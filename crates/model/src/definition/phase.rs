@@ -4,11 +4,11 @@ use base::{Duration, hash64};
 
 use super::split_zone;
 
-/// The time between two groups of checks, and the fewest groups that an interval has.
+/// Checks start in groups `GROUP_EVERY` apart, or closer if an interval would have under `GROUPS_MIN` groups.
 const GROUP_EVERY: Duration = Duration::from_millis(30);
 const GROUPS_MIN: u32 = 50;
 
-/// Where in its interval a target of this name is checked. All zones check a target at the same
+/// The offset of a target's checks within its interval, in microseconds. All zones check a target at the same
 /// time, so that they notice an outage together.
 #[must_use]
 pub fn phase(name: &str, interval: Duration) -> u64 {

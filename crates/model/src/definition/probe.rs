@@ -58,7 +58,7 @@ impl ProbeSpec {
 }
 
 impl fmt::Debug for ProbeSpec {
-    /// The bytes may contain secrets.
+    /// Omits the bytes, which may contain secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "ProbeSpec({}, {} bytes)", self.tag, self.bytes.len())
     }
@@ -116,7 +116,7 @@ impl Default for ProbeKinds {
     }
 }
 
-/// Function addresses cannot be compared reliably, and a process has only one table.
+/// Always equal: function addresses cannot be compared reliably, and a process has only one `ProbeKinds`.
 impl PartialEq for ProbeKinds {
     fn eq(&self, _: &Self) -> bool {
         true
