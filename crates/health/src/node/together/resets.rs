@@ -4,7 +4,7 @@ use super::*;
 
 /// Node 1 joins a cluster that has collected a delete, and receives a write during its reset.
 fn write_during_reset() -> TestCluster {
-    let file = (0..6_000).map(|i| Definition {
+    let file = (0..15_000).map(|i| Definition {
         interval: Duration::from_hours(1),
         ..Definition::clone(&target(&format!("t{i}"), 0))
     });
