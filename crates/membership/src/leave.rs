@@ -1,6 +1,6 @@
 //! Leaving gracefully, and rejoining afterwards.
 
-use base::{NodeId, Time};
+use base::Time;
 
 use crate::probe::Purpose;
 use crate::timers::Timer;
@@ -19,12 +19,8 @@ pub(crate) enum Phase {
     New,
     /// An active member.
     Running,
-    /// Announcing its leave; `acks` of `wanted` members have acknowledged.
-    Leaving {
-        acks: usize,
-        wanted: usize,
-        attempt: u32,
-    },
+    /// Announcing its leave, until `missing_acks` more members have acknowledged.
+    Leaving { missing_acks: usize, attempt: u32 },
     /// Has left, and ignores all packets until it joins again.
     Left,
     /// Lost a name conflict, and ignores all packets permanently.
@@ -49,10 +45,8 @@ impl Membership {
         self.config.me.state = State::Left;
         self.announce(Incarnation(0));
         self.probes.clear();
-        let wanted = self.table.living().len().min(ACKS_NEEDED);
         self.phase = Phase::Leaving {
-            acks: 0,
-            wanted,
+            missing_acks: self.table.living().len().min(ACKS_NEEDED),
             attempt: 0,
         };
         self.leave_due(now);
@@ -62,23 +56,18 @@ impl Membership {
     /// apart.
     pub(crate) fn leave_due(&mut self, now: Time) {
         let Phase::Leaving {
-            acks,
-            wanted,
+            missing_acks,
             attempt,
-        } = self.phase
+        } = &mut self.phase
         else {
             return;
         };
-        if attempt == MAX_ATTEMPTS || acks >= wanted {
+        if *attempt == MAX_ATTEMPTS || *missing_acks == 0 {
             self.end();
             return;
         }
-        self.phase = Phase::Leaving {
-            acks,
-            wanted,
-            attempt: attempt + 1,
-        };
-        let me: NodeId = self.config.me.id;
+        *attempt += 1;
+        let me = self.config.me.id;
         for id in self.table.random(&mut self.rng, FAN_OUT, me) {
             self.probe(now, id, Purpose::Leave);
         }
@@ -87,19 +76,9 @@ impl Membership {
     }
 
     pub(crate) fn on_leave_acked(&mut self) {
-        if let Phase::Leaving {
-            acks,
-            wanted,
-            attempt,
-        } = self.phase
-        {
-            let acks = acks + 1;
-            self.phase = Phase::Leaving {
-                acks,
-                wanted,
-                attempt,
-            };
-            if acks >= wanted {
+        if let Phase::Leaving { missing_acks, .. } = &mut self.phase {
+            *missing_acks = missing_acks.saturating_sub(1);
+            if *missing_acks == 0 {
                 self.end();
             }
         }

@@ -63,6 +63,20 @@ pub(crate) struct Probe {
 }
 
 impl Probe {
+    const fn new(record: &Record, purpose: Purpose, sent: Time, timeout: Duration) -> Self {
+        Self {
+            target: record.member.id,
+            address: record.member.address,
+            purpose,
+            incarnation: record.member.incarnation,
+            born: record.born,
+            sent,
+            timeout,
+            helpers: None,
+            silent: [None; HELPERS],
+        }
+    }
+
     pub(crate) fn is_for_name_conflict(&self) -> bool {
         self.purpose == Purpose::Name
     }
@@ -158,24 +172,13 @@ impl Membership {
         let Some(record) = self.table.get(id) else {
             return;
         };
-        let member = &record.member;
         let scale = match purpose {
             // Unscaled, so that an answered pull is evidence of good local health.
             Purpose::Pull => 1,
             _ => self.awareness.scale(),
         };
-        let probe = Probe {
-            target: id,
-            address: member.address,
-            purpose,
-            incarnation: member.incarnation,
-            born: record.born,
-            sent: now,
-            timeout: record.rtt.timeout(self.config.probe_every) * scale,
-            helpers: None,
-            silent: [None; HELPERS],
-        };
-        self.begin(probe);
+        let timeout = record.rtt.timeout(self.config.probe_every) * scale;
+        self.begin(Probe::new(record, purpose, now, timeout));
     }
 
     /// Lets timely pulls improve local health. Regular probes slow down as health gets worse, so
@@ -193,33 +196,15 @@ impl Membership {
 
     /// Probes another node with this node's name, which need not be in the table.
     pub(crate) fn probe_name_holder(&mut self, now: Time, other: &Record) {
-        let probe = Probe {
-            target: other.member.id,
-            address: other.member.address,
-            purpose: Purpose::Name,
-            incarnation: other.member.incarnation,
-            born: other.born,
-            sent: now,
-            timeout: self.config.probe_every / 4 * self.awareness.scale(),
-            helpers: None,
-            silent: [None; HELPERS],
-        };
-        self.begin(probe);
+        let timeout = self.config.probe_every / 4 * self.awareness.scale();
+        self.begin(Probe::new(other, Purpose::Name, now, timeout));
     }
 
     fn begin(&mut self, probe: Probe) {
-        let Probe {
-            target,
-            address,
-            purpose,
-            sent,
-            timeout,
-            ..
-        } = probe;
         let is_running = self
             .probes
             .values()
-            .any(|p| p.target == target && p.purpose == purpose);
+            .any(|p| p.target == probe.target && p.purpose == probe.purpose);
         if is_running || self.probes.len() >= MAX_PROBES {
             self.counters.probes_skipped += 1;
             return;
@@ -227,8 +212,9 @@ impl Membership {
         self.counters.probes += 1;
         let seq = self.seq();
         self.probes.insert(seq, probe);
-        self.timers.set(sent + timeout, Timer::AckTimeout(seq));
-        self.ping(sent, seq, target, address, Way::Datagram);
+        self.timers
+            .set(probe.sent + probe.timeout, Timer::AckTimeout(seq));
+        self.ping(probe.sent, seq, probe.target, probe.address, Way::Datagram);
     }
 
     fn seq(&mut self) -> u32 {
