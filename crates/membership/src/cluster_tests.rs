@@ -1,14 +1,29 @@
 //! Tests of small simulated clusters, over many seeds.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
-use base::{Duration, NodeId};
+use base::{Duration, NodeId, Way};
 
-use crate::testing::{TestCluster, address, member};
-use crate::{Config, Defect, Incarnation, Input, Meta, Output, Standing, State};
+use crate::message::{Claim, Message, encode};
+use crate::testing::{TestCluster, address, member, seconds};
+use crate::{Config, Defect, Incarnation, Input, Member, Meta, Output, Packet, Standing, State};
 
-const fn seconds(n: u64) -> Duration {
-    Duration::from_secs(n)
+/// Node `id`, started in this incarnation.
+fn booted(id: u64, incarnation: u64) -> Member {
+    let incarnation = Incarnation(incarnation);
+    Member {
+        incarnation,
+        ..member(id)
+    }
+}
+
+/// Node 50, which has the name of node 3.
+fn namesake(incarnation: u64) -> Member {
+    Member {
+        name: member(3).name,
+        ..booted(50, incarnation)
+    }
 }
 
 #[test]
@@ -34,26 +49,22 @@ fn one_live_seed_among_nine_is_found_by_the_third_attempt() {
     }
 }
 
+/// For each seed, how long a healthy cluster of `n` takes to detect the crash of `ids`; sorted.
+fn detection_times(n: u64, ids: RangeInclusive<u64>, seeds: u64, span: Duration) -> Vec<Duration> {
+    let time = |seed| {
+        let mut cluster = TestCluster::of(n, seed);
+        cluster.run(seconds(5));
+        assert_eq!(cluster.deaths(), [], "seed {seed}");
+        cluster.time_to_detect(ids.clone(), span)
+    };
+    let mut times: Vec<Duration> = (0..seeds).map(time).collect();
+    times.sort_unstable();
+    times
+}
+
 #[test]
 fn every_node_detects_a_crash_within_seven_seconds() {
-    let mut worst = Vec::new();
-    for seed in 0..60 {
-        let mut cluster = TestCluster::of(30, seed);
-        cluster.run(seconds(5));
-        let from = cluster.now();
-        cluster.crash(7);
-        cluster.run(seconds(12));
-        let deaths = cluster.deaths();
-        let by: BTreeSet<NodeId> = deaths.iter().map(|&(_, by, _)| by).collect();
-        let of: BTreeSet<NodeId> = deaths.iter().map(|&(_, _, of)| of).collect();
-        assert_eq!(
-            (by.len(), of),
-            (29, BTreeSet::from([NodeId(7)])),
-            "seed {seed}"
-        );
-        worst.push(deaths.last().expect("29 of them").0.since(from));
-    }
-    worst.sort_unstable();
+    let worst = detection_times(30, 7..=7, 60, seconds(12));
     assert!(
         worst[30] <= seconds(4) && worst[59] <= seconds(7),
         "{worst:?}"
@@ -98,21 +109,9 @@ fn survivors_soon_detect_a_simultaneous_crash_of_most_nodes() {
     let alone = [(3, 1, 17), (4, 1, 17), (5, 1, 18)];
     let few = [(5, 2, 7), (7, 3, 8), (7, 2, 10), (10, 4, 10), (30, 10, 16)];
     for (n, left, limit) in alone.into_iter().chain(few) {
-        let mut times = Vec::new();
-        for seed in 0..40 {
-            let mut cluster = TestCluster::of(n, seed);
-            cluster.run(seconds(5));
-            let from = cluster.now();
-            (left + 1..=n).for_each(|id| cluster.crash(id));
-            cluster.run(seconds(60));
-            let deaths = cluster.deaths();
-            let count = (n - left) * left;
-            assert_eq!(deaths.len() as u64, count, "{left} of {n}, seed {seed}");
-            let last = deaths.last().expect("they are dead").0.since(from);
-            times.push(last);
-        }
+        let times = detection_times(n, left + 1..=n, 40, seconds(60));
         // With two survivors of seven, about 3% of seeds take longer, up to 14.3 s.
-        times.sort_unstable();
+
         let is_soon = times[38] < seconds(limit) && times[39] < seconds(limit + 5);
         assert!(is_soon, "{left} of {n}: {times:?}");
     }
@@ -152,21 +151,22 @@ fn a_stalled_node_declares_no_peer_dead_and_recovers_within_two_seconds() {
     }
 }
 
+/// Splits `n` nodes in half for an hour. Ten seconds later they must agree, without further deaths.
+pub(crate) fn assert_a_long_partition_heals(n: u64, seed: u64) {
+    let mut cluster = TestCluster::of(n, seed);
+    cluster.partition(1..=n / 2, seconds(3_600));
+    cluster.run(seconds(3_600));
+    assert_eq!(cluster.node(1).living() as u64, n / 2, "seed {seed}");
+    let deaths = cluster.deaths().len();
+    cluster.run(seconds(10));
+    assert!(cluster.is_converged(), "seed {seed}");
+    assert_eq!(cluster.deaths().len(), deaths, "seed {seed}");
+}
+
 #[test]
 fn the_cluster_converges_within_ten_seconds_after_an_hour_long_partition() {
     for seed in world::seeds(1).take(4) {
-        let mut cluster = TestCluster::of(20, seed);
-        cluster.partition(1..=10, seconds(3_600));
-        cluster.run(seconds(3_600));
-        assert_eq!(cluster.node(1).living(), 10, "seed {seed}");
-        let before = cluster.deaths().len();
-        cluster.run(seconds(10));
-        assert!(cluster.is_converged(), "seed {seed}");
-        assert_eq!(
-            cluster.deaths().len(),
-            before,
-            "seed {seed}: healing the partition must not cause deaths"
-        );
+        assert_a_long_partition_heals(20, seed);
     }
 }
 
@@ -220,33 +220,17 @@ fn a_node_that_left_can_rejoin() {
 }
 
 #[test]
-fn a_restarted_node_rejoins_with_a_higher_incarnation() {
-    let mut cluster = TestCluster::of(5, 1);
-    cluster.crash(3);
-    cluster.run(seconds(10));
-    assert_eq!(
-        cluster.node(1).member(NodeId(3)).map(|m| m.state),
-        Some(State::Dead)
-    );
-    let mut again = member(3);
-    again.incarnation = Incarnation(60_000);
-    cluster.start(Config::lan(again, 99));
-    cluster.input(3, Input::Join(vec![address(1)]));
-    cluster.run(seconds(2));
-    assert!(cluster.is_converged());
-}
-
-#[test]
-fn a_node_restarted_with_a_lower_incarnation_still_rejoins() {
-    let mut cluster = TestCluster::of(5, 1);
-    cluster.crash(3);
-    cluster.run(seconds(10));
-    let mut again = member(3);
-    again.incarnation = Incarnation(3);
-    cluster.start(Config::lan(again, 99));
-    cluster.input(3, Input::Join(vec![address(1)]));
-    cluster.run(seconds(3));
-    assert!(cluster.is_converged());
+fn a_restarted_node_rejoins_with_a_higher_or_a_lower_incarnation() {
+    for (incarnation, within) in [(60_000, 2), (3, 3)] {
+        let mut cluster = TestCluster::of(5, 1);
+        cluster.crash(3);
+        cluster.run(seconds(10));
+        let state = cluster.node(1).member(NodeId(3)).map(|m| m.state);
+        assert_eq!(state, Some(State::Dead));
+        cluster.join(Config::lan(booted(3, incarnation), 99), [1]);
+        cluster.run(seconds(within));
+        assert!(cluster.is_converged(), "incarnation {incarnation}");
+    }
 }
 
 #[test]
@@ -279,10 +263,7 @@ fn a_forgotten_member_is_removed_on_every_node_until_it_rejoins() {
     assert!(cluster.nodes().all(|node| node.member(NodeId(2)).is_none()));
     let digests: BTreeSet<u64> = cluster.nodes().map(|node| node.digest()).collect();
     assert_eq!(digests.len(), 1);
-    let mut again = member(2);
-    again.incarnation = Incarnation(60_000);
-    cluster.start(Config::lan(again, 99));
-    cluster.input(2, Input::Join(vec![address(1)]));
+    cluster.join(Config::lan(booted(2, 60_000), 99), [1]);
     cluster.run(seconds(3));
     assert!(cluster.is_converged());
 }
@@ -298,15 +279,13 @@ fn a_request_to_forget_a_live_member_is_rejected() {
 
 /// Starts a node with a new id at a dead member's name and address, with `seeds` as its seed
 /// addresses.
-fn replace_dead_member(seed: u64, seeds: Vec<std::net::SocketAddr>) -> TestCluster {
+fn replace_dead_member(seed: u64, seeds: &[u64]) -> TestCluster {
     let mut cluster = TestCluster::of(6, seed);
     cluster.crash(3);
     cluster.run(seconds(15));
-    let mut late = member(50);
-    (late.name, late.address) = (member(3).name, address(3));
-    late.incarnation = Incarnation(90_000);
-    cluster.start(Config::lan(late, seed));
-    cluster.input(3, Input::Join(seeds));
+    let mut late = namesake(90_000);
+    late.address = address(3);
+    cluster.join(Config::lan(late, seed), seeds.iter().copied());
     cluster.run(seconds(5));
     cluster
 }
@@ -315,7 +294,7 @@ fn replace_dead_member(seed: u64, seeds: Vec<std::net::SocketAddr>) -> TestClust
 #[test]
 fn a_node_at_a_dead_members_address_joins_despite_outdated_seeds() {
     for seed in 0..20 {
-        let cluster = replace_dead_member(seed, vec![address(70), address(71)]);
+        let cluster = replace_dead_member(seed, &[70, 71]);
         assert!(cluster.is_converged(), "seed {seed}");
         assert_eq!(cluster.node(3).living(), 6, "seed {seed}");
     }
@@ -323,7 +302,7 @@ fn a_node_at_a_dead_members_address_joins_despite_outdated_seeds() {
 
 #[test]
 fn a_node_without_seeds_does_not_join_the_cluster_that_used_its_address() {
-    let cluster = replace_dead_member(1, vec![]);
+    let cluster = replace_dead_member(1, &[]);
     assert_eq!(cluster.node(3).living(), 1);
 }
 
@@ -339,11 +318,7 @@ fn a_node_with_a_live_members_name_is_refused_regardless_of_its_clock() {
     for (seed, boot) in [(1, 5), (2, 1_000), (3, 90_000)] {
         let mut cluster = TestCluster::of(6, seed);
         cluster.run(seconds(5));
-        let mut late = member(50);
-        late.name = member(3).name;
-        late.incarnation = Incarnation(boot);
-        cluster.start(Config::lan(late, seed));
-        cluster.input(50, Input::Join(vec![address(1), address(3)]));
+        cluster.join(Config::lan(namesake(boot), seed), [1, 3]);
         cluster.run(seconds(3));
         assert_eq!(refused(&cluster), [NodeId(50)], "boot {boot}");
         cluster.crash(50);
@@ -357,11 +332,7 @@ fn a_new_node_takes_over_the_name_of_a_member_that_just_crashed() {
         let mut cluster = TestCluster::of(6, seed);
         cluster.run(seconds(5));
         cluster.crash(3);
-        let mut late = member(50);
-        late.name = member(3).name;
-        late.incarnation = Incarnation(90_000);
-        cluster.start(Config::lan(late, seed));
-        cluster.input(50, Input::Join(vec![address(1)]));
+        cluster.join(Config::lan(namesake(90_000), seed), [1]);
         cluster.run(seconds(4));
         assert_eq!(refused(&cluster), [], "seed {seed}");
         assert!(cluster.is_converged(), "seed {seed}");
@@ -375,11 +346,9 @@ fn exactly_one_of_two_nodes_joining_under_the_same_name_remains() {
         let mut cluster = TestCluster::of(6, seed);
         cluster.run(seconds(1));
         for id in [50, 51] {
-            let mut twin = member(id);
+            let mut twin = booted(id, 5_000 + id % 3);
             twin.name = "twin".into();
-            twin.incarnation = Incarnation(5_000 + id % 3);
-            cluster.start(Config::lan(twin, seed + id));
-            cluster.input(id, Input::Join(vec![address(1 + id % 2)]));
+            cluster.join(Config::lan(twin, seed + id), [1 + id % 2]);
         }
         cluster.run(seconds(5));
         let ended = refused(&cluster);
@@ -408,8 +377,7 @@ fn a_mass_loss_is_reported_once() {
 fn a_seed_node_that_starts_late_is_found() {
     let mut cluster = TestCluster::new(1);
     for id in [2, 3] {
-        cluster.start(Config::lan(member(id), id));
-        cluster.input(id, Input::Join(vec![address(1)]));
+        cluster.join(Config::lan(member(id), id), [1]);
     }
     cluster.run(seconds(120));
     assert_eq!(cluster.node(2).living(), 1);
@@ -441,24 +409,9 @@ fn an_idle_node_sends_less_than_300_bytes_per_second() {
     }
 }
 
-/// Twenty nodes, with `tweak` applied to the settings of all, or of `only` one.
-fn cluster_with(tweak: impl Fn(&mut Config), only: Option<u64>, seed: u64) -> TestCluster {
-    let mut cluster = TestCluster::new(seed);
-    for id in 1..=20 {
-        let mut config = Config::lan(member(id), seed ^ (id << 32));
-        if only.is_none_or(|only| only == id) {
-            tweak(&mut config);
-        }
-        cluster.start(config);
-        cluster.input(id, Input::Join(vec![address(1)]));
-    }
-    cluster.run(seconds(2));
-    cluster
-}
-
 #[test]
 fn without_refutation_a_stalled_node_stays_dead() {
-    let mut cluster = cluster_with(|config| config.defect = Defect::NoRefutation, None, 1);
+    let mut cluster = TestCluster::configured(20, 1, |config| config.defect = Defect::NoRefutation);
     cluster.pause(3, seconds(8));
     cluster.run(seconds(60));
     assert!(!cluster.is_converged());
@@ -466,7 +419,7 @@ fn without_refutation_a_stalled_node_stays_dead() {
 
 #[test]
 fn a_partition_never_heals_once_dead_members_have_expired() {
-    let mut cluster = cluster_with(|config| config.remember_dead = seconds(30), None, 1);
+    let mut cluster = TestCluster::configured(20, 1, |config| config.remember_dead = seconds(30));
     cluster.partition(1..=10, seconds(200));
     cluster.run(seconds(200));
     // Seed addresses are retried indefinitely, but node 1 has none, and the other addresses have
@@ -480,7 +433,11 @@ fn a_partition_never_heals_once_dead_members_have_expired() {
 fn without_stall_detection_a_stalled_node_declares_healthy_peers_dead() {
     let wrongly_dead = |defect| -> usize {
         let of_seed = |seed| {
-            let mut cluster = cluster_with(|config| config.defect = defect, Some(3), seed);
+            let mut cluster = TestCluster::configured(20, seed, |config| {
+                if config.me.id == NodeId(3) {
+                    config.defect = defect;
+                }
+            });
             cluster.set_loss(40);
             for _ in 0..20 {
                 // The node stalls with suspicions pending, for longer than their timeout.
@@ -503,10 +460,7 @@ fn without_stall_detection_a_stalled_node_declares_healthy_peers_dead() {
 fn a_refused_node_cannot_join_again() {
     let mut cluster = TestCluster::of(4, 1);
     cluster.run(seconds(5));
-    let mut late = member(50);
-    late.name = member(3).name;
-    cluster.start(Config::lan(late, 1));
-    cluster.input(50, Input::Join(vec![address(1)]));
+    cluster.join(Config::lan(namesake(1_000), 1), [1]);
     cluster.run(seconds(2));
     assert_eq!(refused(&cluster), [NodeId(50)]);
     cluster.input(50, Input::Join(vec![address(1)]));
@@ -515,65 +469,47 @@ fn a_refused_node_cannot_join_again() {
     assert!(cluster.is_converged());
 }
 
+/// A gossip packet from node `sender` with one claim.
+fn gossip(sender: u64, member: Member) -> Input {
+    let claim = Claim::About {
+        member,
+        born: Incarnation(1),
+        accusers: Vec::new(),
+        age_s: 0,
+    };
+    let packet = Packet {
+        sender: NodeId(sender),
+        message: Message::Gossip,
+        claims: vec![claim],
+    };
+    Input::Received(address(sender), Way::Datagram, encode(&packet))
+}
+
 #[test]
 fn a_claim_with_an_incarnation_too_high_to_refute_is_ignored() {
     let mut cluster = TestCluster::of(3, 1);
-    let mut claimed = member(2);
-    claimed.incarnation = Incarnation(1 << 62);
+    let mut claimed = booted(2, 1 << 62);
     claimed.state = State::Dead;
-    let (born, accusers) = (Incarnation(1), Vec::new());
-    let claim = crate::message::Claim::About {
-        member: claimed,
-        born,
-        accusers,
-        age_s: 0,
-    };
-    let message = crate::message::Message::Gossip;
-    let packet = crate::Packet {
-        sender: NodeId(9),
-        message,
-        claims: vec![claim],
-    };
-    let bytes = crate::message::encode(&packet);
-    cluster.input(2, Input::Received(address(9), base::Way::Datagram, bytes));
+    cluster.input(2, gossip(9, claimed));
     assert_eq!(cluster.node(2).me().incarnation, Incarnation(1_000));
 }
 
 #[test]
 fn a_flood_of_fake_members_is_capped_and_evicts_no_real_member() {
-    let mut cluster = TestCluster::new(1);
-    for id in 1..=3 {
-        let mut config = Config::lan(member(id), id);
+    let mut cluster = TestCluster::configured(3, 1, |config| {
+        config.seed = config.me.id.0;
         config.max_members = 10;
-        cluster.start(config);
-        cluster.input(id, Input::Join(vec![address(1)]));
-    }
-    cluster.run(Duration::from_secs(2));
+    });
     for id in 100..1_100 {
-        let claim = crate::message::Claim::About {
-            member: member(id),
-            born: Incarnation(1),
-            accusers: Vec::new(),
-            age_s: 0,
-        };
-        let packet = crate::Packet {
-            sender: NodeId(id),
-            message: crate::message::Message::Gossip,
-            claims: vec![claim],
-        };
-        let bytes = crate::message::encode(&packet);
-        cluster.input(2, Input::Received(address(id), base::Way::Datagram, bytes));
+        cluster.input(2, gossip(id, member(id)));
     }
     assert_eq!(cluster.node(2).members().count(), 11);
     assert_eq!(cluster.node(2).counters().over_bounds, 1_000 - 8);
     // The fake members never respond; the real ones stay alive.
-    cluster.run(Duration::from_secs(60));
+    cluster.run(seconds(60));
     for id in 1..=3 {
-        let lives = |other: u64| {
-            let found = cluster.node(id).members().find(|m| m.id == NodeId(other));
-            found.is_some_and(|m| m.state == State::Alive)
-        };
-        assert!((1..=3).all(lives), "{id}");
+        let state = |other| cluster.node(id).member(NodeId(other)).map(|m| m.state);
+        assert_eq!([1, 2, 3].map(state), [Some(State::Alive); 3], "{id}");
     }
 }
 
@@ -582,17 +518,16 @@ fn distant_pair() -> TestCluster {
     let mut cluster = TestCluster::new(1);
     cluster.delay(Duration::from_millis(300));
     for id in 1..=2 {
-        cluster.start(Config::lan(member(id), id));
-        cluster.input(id, Input::Join(vec![address(1)]));
+        cluster.join(Config::lan(member(id), id), [1]);
     }
-    cluster.run(Duration::from_secs(10));
+    cluster.run(seconds(10));
     cluster
 }
 
 /// Crashes a member, and returns how long node 1 suspects it.
 fn time_to_refute(mut cluster: TestCluster, id: u64) -> Duration {
     cluster.crash(id);
-    cluster.run(Duration::from_secs(30));
+    cluster.run(seconds(30));
     let since = |state: State| {
         let found = cluster.seen.iter().rfind(|(_, by, output)| {
             matches!(output, Output::Changed(it) if (by.0, it.id.0, it.state) == (1, id, state))
@@ -605,17 +540,16 @@ fn time_to_refute(mut cluster: TestCluster, id: u64) -> Duration {
 #[test]
 fn a_suspect_whose_acks_are_always_late_has_time_to_reconnect() {
     let time = time_to_refute(distant_pair(), 2);
-    assert!(time >= Duration::from_secs(4), "{time:?}");
+    assert!(time >= seconds(4), "{time:?}");
 }
 
 #[test]
 fn a_suspect_without_rtt_samples_gets_the_same_timeout_as_measured_peers() {
     let mut cluster = distant_pair();
-    cluster.start(Config::lan(member(3), 3));
-    cluster.input(3, Input::Join(vec![address(1)]));
+    cluster.join(Config::lan(member(3), 3), [1]);
     while cluster.node(1).living() < 3 {
         cluster.run(Duration::from_millis(10));
     }
     let time = time_to_refute(cluster, 3);
-    assert!(time >= Duration::from_secs(4), "{time:?}");
+    assert!(time >= seconds(4), "{time:?}");
 }

@@ -85,10 +85,8 @@ mod tests {
         assert_eq!(limits, [4, 4, 8, 8, 12, 12, 16]);
     }
 
-    #[test]
-    fn an_update_is_transmitted_exactly_limit_times() {
-        let mut queue = GossipQueue::default();
-        queue.add(NodeId(1), 0);
+    /// Transmits with a limit of 4 until the queue is empty, and counts the transmissions.
+    fn drain(queue: &mut GossipQueue) -> u32 {
         let mut times = 0;
         while !queue.is_empty() {
             queue.transmit(4, 9, |_| {
@@ -96,7 +94,14 @@ mod tests {
                 Some(true)
             });
         }
-        assert_eq!(times, 4);
+        times
+    }
+
+    #[test]
+    fn an_update_is_transmitted_exactly_limit_times() {
+        let mut queue = GossipQueue::default();
+        queue.add(NodeId(1), 0);
+        assert_eq!(drain(&mut queue), 4);
     }
 
     #[test]
@@ -121,13 +126,6 @@ mod tests {
             queue.transmit(4, 9, |_| Some(true));
         }
         queue.add(NodeId(1), 0);
-        let mut times = 0;
-        while !queue.is_empty() {
-            queue.transmit(4, 9, |_| {
-                times += 1;
-                Some(true)
-            });
-        }
-        assert_eq!(times, 4);
+        assert_eq!(drain(&mut queue), 4);
     }
 }

@@ -2,11 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 
 use base::{Duration, NodeId, Time, Way};
 use world::{Effect, Fault, Host, Link, Node, World};
 
 use crate::{Config, Incarnation, Input, Member, Membership, Meta, Output, Standing, State};
+
+pub(crate) const fn seconds(n: u64) -> Duration {
+    Duration::from_secs(n)
+}
 
 /// The address of node `id`.
 pub(crate) fn address(id: u64) -> SocketAddr {
@@ -77,13 +82,26 @@ impl TestCluster {
 
     /// Starts `count` nodes that join through node 1, and runs for two seconds.
     pub(crate) fn of(count: u64, seed: u64) -> Self {
+        Self::configured(count, seed, |_| {})
+    }
+
+    /// Like [`Self::of`], with `adjust` applied to each node's settings.
+    pub(crate) fn configured(count: u64, seed: u64, adjust: impl Fn(&mut Config)) -> Self {
         let mut cluster = Self::new(seed);
         for id in 1..=count {
-            cluster.start(Config::lan(member(id), seed ^ (id << 32)));
-            cluster.input(id, Input::Join(vec![address(1)]));
+            let mut config = Config::lan(member(id), seed ^ (id << 32));
+            adjust(&mut config);
+            cluster.join(config, [1]);
         }
-        cluster.run(Duration::from_secs(2));
+        cluster.run(seconds(2));
         cluster
+    }
+
+    /// Starts a node that joins through the addresses of `peers`.
+    pub(crate) fn join(&mut self, config: Config, peers: impl IntoIterator<Item = u64>) {
+        let host = self.world.host_at(config.me.address);
+        self.start(config);
+        self.deliver(host, Input::Join(peers.into_iter().map(address).collect()));
     }
 
     pub(crate) fn start(&mut self, config: Config) {
@@ -133,6 +151,22 @@ impl TestCluster {
 
     pub(crate) fn crash(&mut self, id: u64) {
         self.world.kill(self.host(id));
+    }
+
+    /// Crashes `ids`, and returns how long the last survivor takes to detect that. Within `span`,
+    /// each survivor must declare exactly these nodes dead, once each.
+    pub(crate) fn time_to_detect(&mut self, ids: RangeInclusive<u64>, span: Duration) -> Duration {
+        let (from, earlier) = (self.now(), self.deaths().len());
+        ids.clone().for_each(|id| self.crash(id));
+        self.run(span);
+        let deaths = self.deaths().split_off(earlier);
+        let reported: BTreeSet<_> = deaths.iter().map(|&(_, by, of)| (by, of)).collect();
+        let reports_of = |by| ids.clone().map(move |of| (by, NodeId(of)));
+        let expected: BTreeSet<_> = self.nodes().flat_map(|n| reports_of(n.me().id)).collect();
+        let seed = self.world.plan().seed;
+        assert_eq!(reported, expected, "seed {seed}");
+        assert_eq!(deaths.len(), expected.len(), "seed {seed}");
+        deaths.last().expect("a survivor").0.since(from)
     }
 
     pub(crate) fn pause(&mut self, id: u64, span: Duration) {

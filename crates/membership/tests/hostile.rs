@@ -155,10 +155,23 @@ fn packets() -> impl Strategy<Value = Packet> {
     })
 }
 
+/// An encoded gossip packet.
+fn gossip(sender: u64, claims: Vec<Claim>) -> Vec<u8> {
+    encode(&Packet {
+        sender: NodeId(sender),
+        message: Message::Gossip,
+        claims,
+    })
+}
+
+fn datagram(bytes: Vec<u8>) -> Input {
+    let from = SocketAddr::from(([127, 0, 0, 1], 7_001));
+    Input::Received(from, Way::Datagram, bytes)
+}
+
 /// Delivers a packet, advances half a second, and checks the invariants.
 fn feed(node: &mut Membership, at: &mut u64, bytes: Vec<u8>) {
-    let from = SocketAddr::from(([127, 0, 0, 1], 7_001));
-    node.handle(Time(*at), Input::Received(from, Way::Datagram, bytes));
+    node.handle(Time(*at), datagram(bytes));
     let until = *at + 500_000;
     while let Some(due) = node.deadline().filter(|due| due.0 <= until) {
         *at = due.0.max(*at);
@@ -221,10 +234,7 @@ proptest! {
             let claim = Claim::About {
                 born: Incarnation(1), accusers: Vec::new(), age_s: 0, member,
             };
-            let sender = NodeId(77);
-            let packet = Packet { sender, message: Message::Gossip, claims: vec![claim] };
-            let from = SocketAddr::from(([127, 0, 0, 1], 7_001));
-            node.handle(Time(2), Input::Received(from, Way::Datagram, encode(&packet)));
+            node.handle(Time(2), datagram(gossip(77, vec![claim])));
         };
         let others: Vec<Member> = updates.into_iter().filter(|m| m.id != NodeId(1)).collect();
         let (mut a, mut b) = (node(), node());
@@ -245,12 +255,7 @@ proptest! {
 
 #[test]
 fn packets_of_a_newer_version_are_counted_and_dropped() {
-    let packet = Packet {
-        sender: NodeId(2),
-        message: Message::Gossip,
-        claims: Vec::new(),
-    };
-    let mut bytes = encode(&packet);
+    let mut bytes = gossip(2, Vec::new());
     bytes[0] = WIRE_VERSION + 1;
     assert_eq!(decode(&bytes), Err(PacketError::TooNew(WIRE_VERSION + 1)));
     let mut node = node();
@@ -261,12 +266,7 @@ fn packets_of_a_newer_version_are_counted_and_dropped() {
 #[test]
 fn every_kind_of_bad_packet_has_its_counter() {
     let mut node = node();
-    let packet = Packet {
-        sender: NodeId(1),
-        message: Message::Gossip,
-        claims: Vec::new(),
-    };
-    let good = encode(&packet);
+    let good = gossip(1, Vec::new());
     feed(&mut node, &mut 1, good.clone());
     let mut bad = good;
     bad[2] ^= 1;
@@ -313,11 +313,7 @@ fn the_longest_member_fits_into_the_smallest_packet() {
         message,
         claims: claims.to_vec(),
     };
-    let from = SocketAddr::from(([127, 0, 0, 1], 7_001));
-    node.handle(
-        Time(2),
-        Input::Received(from, Way::Datagram, encode(&packet)),
-    );
+    node.handle(Time(2), datagram(encode(&packet)));
     let answer = std::iter::from_fn(|| node.poll()).find_map(|output| match output {
         Output::Send(_, _, bytes) => decode(&bytes).ok().filter(|p| p.claims.len() == 2),
         _ => None,

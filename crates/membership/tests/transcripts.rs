@@ -57,21 +57,21 @@ type Events = Vec<Output>;
 type Sent = Vec<(SocketAddr, Way, Packet)>;
 
 impl Script {
+    /// Alice, with Bob, Carol and Dave in her member table.
     fn new(defect: Defect) -> Self {
         let mut config = Config::lan(member(ALICE, State::Alive, 100), 1);
         config.defect = defect;
         let alice = Membership::new(config).expect("settings within their bounds");
         let mut script = Self { alice, now: 1_000 };
         script.alice.handle(Time(script.now), Input::Tick);
-        script.drain();
+        let claims = [BOB, CAROL, DAVE].map(|id| about(id, State::Alive, 100, &[]));
+        script.gossip(CAROL, &claims);
         script
     }
 
-    /// Alice, with Bob, Carol and Dave in her member table.
+    /// Like [`Self::new`] without a defect, once Alice is idle.
     fn with_others() -> Self {
         let mut script = Self::new(Defect::None);
-        let claims = [BOB, CAROL, DAVE].map(|id| about(id, State::Alive, 100, &[]));
-        script.receive(CAROL, Message::Gossip, &claims);
         // Let the gossip round about them end, so that the next one can start immediately.
         script.advance(50);
         script
@@ -86,6 +86,10 @@ impl Script {
         let input = Input::Received(at(sender), Way::Datagram, encode(&packet));
         self.alice.handle(Time(self.now), input);
         self.drain()
+    }
+
+    fn gossip(&mut self, sender: NodeId, claims: &[Claim]) -> (Events, Sent) {
+        self.receive(sender, Message::Gossip, claims)
     }
 
     fn advance(&mut self, ms: u64) -> (Events, Sent) {
@@ -119,12 +123,8 @@ impl Script {
 #[test]
 fn equal_incarnation_does_not_refute_a_suspicion() {
     let mut script = Script::with_others();
-    script.receive(
-        CAROL,
-        Message::Gossip,
-        &[about(BOB, State::Suspect, 100, &[CAROL])],
-    );
-    let (events, _) = script.receive(BOB, Message::Gossip, &[about(BOB, State::Alive, 100, &[])]);
+    script.gossip(CAROL, &[about(BOB, State::Suspect, 100, &[CAROL])]);
+    let (events, _) = script.gossip(BOB, &[about(BOB, State::Alive, 100, &[])]);
     assert_eq!(events, []);
     assert_eq!(script.state_of(BOB), Some((State::Suspect, 100)));
 }
@@ -132,14 +132,10 @@ fn equal_incarnation_does_not_refute_a_suspicion() {
 #[test]
 fn a_refuted_suspicion_never_becomes_death() {
     let mut script = Script::with_others();
-    script.receive(
-        CAROL,
-        Message::Gossip,
-        &[about(BOB, State::Suspect, 100, &[CAROL])],
-    );
-    script.receive(BOB, Message::Gossip, &[about(BOB, State::Alive, 101, &[])]);
+    script.gossip(CAROL, &[about(BOB, State::Suspect, 100, &[CAROL])]);
+    script.gossip(BOB, &[about(BOB, State::Alive, 101, &[])]);
     let again = about(BOB, State::Suspect, 100, &[CAROL, DAVE]);
-    let (events, _) = script.receive(DAVE, Message::Gossip, &[again]);
+    let (events, _) = script.gossip(DAVE, &[again]);
     assert_eq!(events, []);
     assert_eq!(script.state_of(BOB), Some((State::Alive, 101)));
 }
@@ -148,7 +144,7 @@ fn a_refuted_suspicion_never_becomes_death() {
 fn each_accuser_is_reported_once_with_the_suspected_incarnation() {
     let mut script = Script::with_others();
     let claim = about(BOB, State::Suspect, 100, &[CAROL]);
-    let (events, _) = script.receive(CAROL, Message::Gossip, std::slice::from_ref(&claim));
+    let (events, _) = script.gossip(CAROL, std::slice::from_ref(&claim));
     let accused = |by| Output::Accused {
         member: BOB,
         by,
@@ -156,19 +152,16 @@ fn each_accuser_is_reported_once_with_the_suspected_incarnation() {
     };
     let suspect = member(BOB, State::Suspect, 100);
     assert_eq!(events, [Output::Changed(suspect), accused(CAROL)]);
-    assert_eq!(script.receive(CAROL, Message::Gossip, &[claim]).0, []);
+    assert_eq!(script.gossip(CAROL, &[claim]).0, []);
     let more = about(BOB, State::Suspect, 100, &[CAROL, DAVE]);
-    assert_eq!(
-        script.receive(DAVE, Message::Gossip, &[more]).0,
-        [accused(DAVE)]
-    );
+    assert_eq!(script.gossip(DAVE, &[more]).0, [accused(DAVE)]);
 }
 
 #[test]
 fn a_new_suspect_is_pinged_immediately() {
     let mut script = Script::with_others();
     let claim = about(BOB, State::Suspect, 100, &[CAROL]);
-    let (_, sent) = script.receive(CAROL, Message::Gossip, &[claim]);
+    let (_, sent) = script.gossip(CAROL, &[claim]);
     let pinged = sent.iter().find(|(to, _, packet)| {
         *to == at(BOB) && matches!(packet.message, Message::Ping { to: BOB, .. })
     });
@@ -188,53 +181,40 @@ fn a_node_refutes_a_wrong_claim_about_itself_with_a_higher_incarnation() {
     ] {
         let mut script = Script::with_others();
         let claim = about(ALICE, state, incarnation, &[]);
-        let (events, sent) = script.receive(BOB, Message::Gossip, &[claim]);
+        let (events, sent) = script.gossip(BOB, &[claim]);
         assert_eq!(
             events,
             [Output::Changed(member(ALICE, State::Alive, higher))]
         );
-        let gossiped = sent.iter().flat_map(|packet| &packet.2.claims);
-        assert!(
-            gossiped
-                .into_iter()
-                .any(|claim| claim.rank() == (Incarnation(higher), 0))
-        );
+        let mut gossiped = sent.iter().flat_map(|packet| &packet.2.claims);
+        assert!(gossiped.any(|claim| claim.rank() == (Incarnation(higher), 0)));
     }
 }
 
 #[test]
 fn a_node_refutes_a_claim_with_a_wrong_address_for_itself() {
     let mut script = Script::with_others();
-    let mut elsewhere = member(ALICE, State::Alive, 100);
-    elsewhere.address = at(DAVE);
-    let born = Incarnation(100);
-    let claim = Claim::About {
-        member: elsewhere,
-        born,
-        accusers: Vec::new(),
-        age_s: 0,
-    };
-    script.receive(BOB, Message::Gossip, &[claim]);
+    let mut claim = about(ALICE, State::Alive, 100, &[]);
+    if let Claim::About { member, .. } = &mut claim {
+        member.address = at(DAVE);
+    }
+    script.gossip(BOB, &[claim]);
     assert_eq!(script.state_of(ALICE), Some((State::Alive, 101)));
 }
 
 #[test]
 fn a_correct_or_outdated_alive_claim_is_not_refuted() {
     let mut script = Script::with_others();
-    let (events, _) = script.receive(
-        BOB,
-        Message::Gossip,
-        &[about(ALICE, State::Alive, 100, &[])],
-    );
+    let (events, _) = script.gossip(BOB, &[about(ALICE, State::Alive, 100, &[])]);
     assert_eq!(events, []);
     let old = about(ALICE, State::Alive, 40, &[]);
-    assert_eq!(script.receive(BOB, Message::Gossip, &[old]).0, []);
+    assert_eq!(script.gossip(BOB, &[old]).0, []);
 }
 
 #[test]
 fn the_ack_to_a_dead_member_carries_the_claim_that_it_is_dead() {
     let mut script = Script::with_others();
-    script.receive(CAROL, Message::Gossip, &[about(BOB, State::Dead, 100, &[])]);
+    script.gossip(CAROL, &[about(BOB, State::Dead, 100, &[])]);
     let ping = Message::Ping {
         seq: 9,
         to: ALICE,
@@ -282,14 +262,14 @@ fn local_health_recovers_within_seconds_once_acks_arrive_in_time() {
         );
         for _ in 0..20 {
             let (_, sent) = script.advance(5);
-            for (to, _, packet) in sent {
-                let Message::Ping { seq, .. } = packet.message else {
+            for (_, _, packet) in sent {
+                let Message::Ping {
+                    seq, to: sender, ..
+                } = packet.message
+                else {
                     continue;
                 };
-                let sender = NodeId(match to {
-                    SocketAddr::V4(to) => to.ip().octets()[3].into(),
-                    SocketAddr::V6(_) => unreachable!("all have addresses of four bytes"),
-                });
+
                 let digest = script.alice.digest();
                 let settled = true;
                 let ack = Message::Ack {
@@ -306,8 +286,6 @@ fn local_health_recovers_within_seconds_once_acks_arrive_in_time() {
 #[test]
 fn without_nacks_local_health_never_worsens() {
     let mut script = Script::new(Defect::NoNacks);
-    let claims = [BOB, CAROL, DAVE].map(|id| about(id, State::Alive, 100, &[]));
-    script.receive(CAROL, Message::Gossip, &claims);
     script.advance(5_000);
     assert_eq!(script.alice.health(), 0);
 }
@@ -315,12 +293,12 @@ fn without_nacks_local_health_never_worsens() {
 #[test]
 fn a_ping_req_pings_the_target_and_is_nacked_on_timeout() {
     let mut script = Script::with_others();
-    let patience_ms = 200;
+
     let indirect = Message::Ask {
         seq: 5,
         target: BOB,
         address: at(BOB),
-        patience_ms,
+        patience_ms: 200,
     };
     let (_, sent) = script.receive(CAROL, indirect, &[]);
     assert!(
@@ -340,11 +318,7 @@ fn a_dead_member_is_remembered_for_a_day_and_no_longer() {
     if let Claim::About { age_s, .. } = &mut claim {
         *age_s = 86_400 - 2;
     }
-    script.receive(
-        CAROL,
-        Message::Gossip,
-        &[about(CAROL, State::Left, 100, &[]), claim],
-    );
+    script.gossip(CAROL, &[about(CAROL, State::Left, 100, &[]), claim]);
     let (events, _) = script.advance(2_500);
     assert!(events.contains(&Output::Forgotten(BOB)), "{events:?}");
     assert_eq!(script.state_of(CAROL), Some((State::Left, 100)));
@@ -353,14 +327,14 @@ fn a_dead_member_is_remembered_for_a_day_and_no_longer() {
 #[test]
 fn stale_gossip_does_not_restore_a_member_that_left() {
     let mut script = Script::with_others();
-    script.receive(BOB, Message::Gossip, &[about(BOB, State::Left, 101, &[])]);
+    script.gossip(BOB, &[about(BOB, State::Left, 101, &[])]);
     for old in [
         about(BOB, State::Alive, 101, &[]),
         about(BOB, State::Dead, 101, &[]),
     ] {
-        assert_eq!(script.receive(CAROL, Message::Gossip, &[old]).0, []);
+        assert_eq!(script.gossip(CAROL, &[old]).0, []);
     }
-    script.receive(BOB, Message::Gossip, &[about(BOB, State::Alive, 102, &[])]);
+    script.gossip(BOB, &[about(BOB, State::Alive, 102, &[])]);
     assert_eq!(script.state_of(BOB), Some((State::Alive, 102)));
 }
 
@@ -385,9 +359,7 @@ fn a_stall_is_detected_and_extends_the_suspicion_timeout() {
     );
     let outcome = |defect| {
         let mut script = Script::new(defect);
-        let claims = [BOB, CAROL, DAVE].map(|id| about(id, State::Alive, 100, &[]));
-        script.receive(CAROL, Message::Gossip, &claims);
-        script.receive(CAROL, Message::Gossip, std::slice::from_ref(&suspect));
+        script.gossip(CAROL, std::slice::from_ref(&suspect));
         script.now += 5_000_000;
         script.alice.handle(Time(script.now), Input::Tick);
         (script.state_of(BOB), script.alice.counters().stalls)
