@@ -7,10 +7,10 @@ mod transfer;
 
 use std::collections::BTreeMap;
 
-use base::{Duration, NodeId, Origin, Rng, Time, Way};
+use base::{Duration, NodeId, Origin, Rng, Time};
 use crdts::{CmRDT, CvRDT};
 
-use self::cluster::TestCluster;
+use self::cluster::{TestCluster, datagram, lone_store, peers};
 use crate::{Config, Defect, FlushId, Input, Message, Output, Record, Store};
 
 /// The oracle is an observed-remove set of (key, value) from `crdts` 7, in which a write removes
@@ -221,26 +221,6 @@ fn a_restart_from_a_rolled_back_disk_loses_no_write_and_reuses_no_dot() {
 }
 
 #[test]
-fn a_retired_origin_leaves_the_digest_and_its_entries_stay() {
-    let mut cluster = TestCluster::new(3, 1);
-    cluster.put(3, "k", "v");
-    cluster.run(2 * SECOND);
-    let gone = cluster.store(3).version().expect("it has written").origin;
-    cluster.take_offline(3);
-    cluster.connect_all();
-    for id in 1..=2 {
-        cluster.input(id, Input::Retire(gone));
-    }
-    cluster.run(20 * SECOND);
-    for store in cluster.stores() {
-        assert_eq!(store.get(b"k"), Some(&b"v"[..]));
-        let vector = store.vector();
-        assert!(vector.seen.iter().all(|(origin, _)| *origin != gone));
-        assert!(vector.retired.iter().any(|(origin, _)| *origin == gone));
-    }
-}
-
-#[test]
 fn replicas_converge_despite_packet_loss_and_restarts() {
     for seed in 0..300 {
         let mut rng = Rng::new(seed);
@@ -283,12 +263,8 @@ fn a_large_backlog_is_replicated_completely() {
 
 #[test]
 fn a_write_is_neither_sent_nor_claimed_before_it_is_on_disk() {
-    let mut store = Store::new(Config::lan(NodeId(1), Origin(1), 1), Vec::new()).unwrap();
-    let peers = Input::Peers {
-        live: vec![NodeId(2)],
-        frontier: vec![NodeId(2)],
-    };
-    store.handle(Time(1), peers);
+    let mut store = lone_store();
+    store.handle(Time(1), peers(&[2]));
     while store.poll().is_some() {}
     store.handle(Time(2), Input::Put(b"k".to_vec(), b"v".to_vec()));
     let mut flush = None;

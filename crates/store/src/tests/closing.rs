@@ -1,5 +1,7 @@
 //! Regression tests from the simulator: closed origins, late copies and slow disks.
 
+use base::Version;
+
 use super::cluster::is_push;
 use super::*;
 
@@ -23,17 +25,24 @@ fn is_closed(store: &Store, origin: Origin) -> bool {
     closed.iter().any(|(other, _)| *other == origin)
 }
 
+#[test]
+fn a_retired_origin_is_closed_and_its_entries_stay() {
+    let (cluster, _, gone) = closed_while_away();
+    for store in cluster.stores() {
+        assert_eq!(store.get(b"k"), Some(&b"v"[..]));
+        let open = store.vector().seen;
+        assert!(open.iter().all(|(origin, _)| *origin != gone));
+        assert!(is_closed(store, gone));
+    }
+}
+
 /// Regression test: the write was ignored, and the entry that it replaced was claimed but not held.
 #[test]
 fn a_write_under_a_closed_origin_reopens_it_and_is_replicated() {
     let (mut cluster, away, origin) = closed_while_away();
     assert!(is_closed(cluster.store(1), origin));
     cluster.bring_online(3, away);
-    let alone = Input::Peers {
-        live: Vec::new(),
-        frontier: Vec::new(),
-    };
-    cluster.input(3, alone);
+    cluster.input(3, peers(&[]));
     cluster.put(3, "other", "written while away");
     cluster.connect_all();
     cluster.join(1, 3);
@@ -122,21 +131,28 @@ fn a_copy_of_a_superseded_entry_is_dropped_on_both_sides_of_a_sync() {
     }
 }
 
+/// The last of `size` stores writes and deletes a key, and goes offline. The write is superseded
+/// before it is sent, so the peers receive only the delete, whose version is returned.
+fn delete_beyond_a_gap(size: u64) -> (TestCluster, Version) {
+    let mut cluster = TestCluster::new(size, 1);
+    cluster.set_loss(100);
+    cluster.put(size, "k", "v");
+    cluster.delete(size, "k");
+    cluster.set_loss(0);
+    cluster.world.skip(SECOND);
+    cluster.input(size, Input::Tick);
+    let delete = cluster.store(size).version().expect("it has written");
+    assert!(cluster.store(size).has_all_up_to(delete));
+    cluster.take_offline(size);
+    cluster.deliver_pushes();
+    (cluster, delete)
+}
+
 /// Regression test: an owner's last write was taken to imply all earlier ones, so responses that
 /// lacked one of them were reported as fresh.
 #[test]
 fn seeing_a_write_beyond_a_gap_does_not_imply_the_earlier_writes() {
-    let mut cluster = TestCluster::new(2, 1);
-    cluster.set_loss(100);
-    cluster.put(2, "k", "v");
-    cluster.delete(2, "k");
-    cluster.set_loss(0);
-    cluster.world.skip(SECOND);
-    cluster.input(2, Input::Tick);
-    let last = cluster.store(2).version().expect("it has written");
-    assert!(cluster.store(2).has_all_up_to(last));
-    cluster.take_offline(2);
-    cluster.deliver_pushes();
+    let (cluster, last) = delete_beyond_a_gap(2);
     assert!(cluster.store(1).is_satisfied(last));
     assert!(!cluster.store(1).has_all_up_to(last));
     assert!(!cluster.store(1).claims_all_up_to(last));
@@ -146,17 +162,7 @@ fn seeing_a_write_beyond_a_gap_does_not_imply_the_earlier_writes() {
 /// stayed open.
 #[test]
 fn a_delete_beyond_a_gap_does_not_keep_its_origin_open() {
-    let mut cluster = TestCluster::new(3, 1);
-    // The first write is superseded before it is sent, so the peers receive only the delete.
-    cluster.set_loss(100);
-    cluster.put(3, "k", "v");
-    cluster.delete(3, "k");
-    cluster.set_loss(0);
-    cluster.world.skip(SECOND);
-    cluster.input(3, Input::Tick);
-    let origin = cluster.store(3).origin().expect("it has written");
-    cluster.take_offline(3);
-    cluster.deliver_pushes();
+    let (mut cluster, Version { origin, .. }) = delete_beyond_a_gap(3);
     let seen = cluster.store(1).vector().seen;
     assert!(
         seen.iter()
@@ -189,8 +195,7 @@ fn garbage_collection_does_not_wait_for_writes_lost_in_a_disk_rollback() {
         answer: false,
         vector: cluster.store(2).claimed(),
     };
-    let from = NodeId(2);
-    cluster.input(1, Input::Received(from, Way::Datagram, vector.encode()));
+    cluster.input(1, datagram(2, &vector));
     cluster.world.skip(SECOND);
     cluster.input(1, Input::Tick);
     assert_eq!(cluster.store(1).len(), 1);
@@ -205,13 +210,11 @@ fn garbage_collection_does_not_wait_for_writes_lost_in_a_disk_rollback() {
 /// Regression test: with a slow disk, each pull queued another marker, and all were sent at once.
 #[test]
 fn only_the_oldest_and_the_newest_marker_for_each_peer_wait_for_the_disk() {
-    let mut store = Store::new(Config::lan(NodeId(1), Origin(1), 1), Vec::new()).unwrap();
+    let mut store = lone_store();
     store.handle(Time(1), Input::Put(b"k".to_vec(), b"v".to_vec()));
     store.handle(Time(2), Input::Persisted(FlushId(1)));
     store.handle(Time(3), Input::Put(b"slow".to_vec(), b"v".to_vec()));
-    let peers = vec![NodeId(2), NodeId(3)];
-    let (live, frontier) = (peers.clone(), peers);
-    store.handle(Time(4), Input::Peers { live, frontier });
+    store.handle(Time(4), peers(&[2, 3]));
     while store.poll().is_some() {}
     for n in 0..50 {
         let request = Message::Vector {
@@ -219,11 +222,7 @@ fn only_the_oldest_and_the_newest_marker_for_each_peer_wait_for_the_disk() {
             answer: false,
             vector: crate::Vector::default(),
         };
-        let from = NodeId(2 + u64::from(n % 2));
-        store.handle(
-            Time(5),
-            Input::Received(from, Way::Datagram, request.encode()),
-        );
+        store.handle(Time(5), datagram(2 + u64::from(n % 2), &request));
     }
     let is_sent = |output: &Output| matches!(output, Output::Send(..));
     assert!(!std::iter::from_fn(|| store.poll()).any(|o| is_sent(&o)));

@@ -17,6 +17,22 @@ fn id_at(address: SocketAddr) -> u64 {
     address.port().into()
 }
 
+/// Store 1 outside a cluster, so that the test decides when its disk confirms a write.
+pub(super) fn lone_store() -> Store {
+    Store::new(Config::lan(NodeId(1), Origin(1), 1), Vec::new()).expect("valid settings")
+}
+
+/// Makes these stores the live peers and the frontier.
+pub(super) fn peers(ids: &[u64]) -> Input {
+    let live: Vec<NodeId> = ids.iter().copied().map(NodeId).collect();
+    let frontier = live.clone();
+    Input::Peers { live, frontier }
+}
+
+pub(super) fn datagram(from: u64, message: &Message) -> Input {
+    Input::Received(NodeId(from), Way::Datagram, message.encode())
+}
+
 pub(super) fn is_push(packet: &Packet) -> bool {
     matches!(Message::decode(&packet.bytes), Ok(Message::News { .. }))
 }
@@ -149,10 +165,9 @@ impl TestCluster {
     /// Sets every running store's peers to exactly the running stores.
     pub(super) fn connect_all(&mut self) {
         let addresses = self.world.nodes().map(|(host, _)| self.world.address(host));
-        let all: Vec<NodeId> = addresses.map(id_at).map(NodeId).collect();
-        for id in &all {
-            let (live, frontier) = (all.clone(), all.clone());
-            self.input(id.0, Input::Peers { live, frontier });
+        let all: Vec<u64> = addresses.map(id_at).collect();
+        for &id in &all {
+            self.input(id, peers(&all));
         }
     }
 
@@ -208,10 +223,10 @@ impl TestCluster {
     pub(super) fn join(&mut self, a: u64, b: u64) {
         self.world.intercept();
         let requester = self.world.node_mut(self.host(a)).expect("it runs");
-        let pull = Message::Pull(requester.hash()).encode();
+        let pull = Message::Pull(requester.hash());
         // Let earlier exchanges time out.
         self.world.skip(Duration::from_secs(11));
-        self.input(b, Input::Received(NodeId(a), Way::Datagram, pull));
+        self.input(b, datagram(a, &pull));
         let takes_part = |address| [a, b].contains(&id_at(address));
         loop {
             let mut packets = self.world.intercept();

@@ -1,12 +1,12 @@
 //! Tests of the cost of replication on slow and broken links.
 
-use base::{Duration, NodeId, Origin, Time, Way};
+use base::{Duration, NodeId, Time, Way};
 use world::{Link, Packet};
 
 use super::SECOND;
-use super::cluster::TestCluster;
+use super::cluster::{TestCluster, datagram, lone_store, peers};
 use crate::exchange::PART_MAX;
-use crate::{Config, Input, Message, Output, Store, Vector};
+use crate::{Input, Message, Output, Store, Vector};
 
 const MILLI: Duration = Duration::from_millis(1);
 
@@ -126,10 +126,7 @@ fn a_reset_whose_live_dots_exceed_a_message_is_complete_and_drops_only_deleted_e
     cluster.connect_all();
     let mut has_lost_one = false;
     converge(&mut cluster, |cluster, _| {
-        cluster.input(
-            2,
-            Input::Received(NodeId(1), Way::Datagram, Message::Pull(0).encode()),
-        );
+        cluster.input(2, datagram(1, &Message::Pull(0)));
         deliver_except(cluster, |packet| {
             assert!(packet.bytes.len() <= PART_MAX);
             let is_live = matches!(Message::decode(&packet.bytes), Ok(Message::Part { marker: Some(it), .. }) if it.is_piece());
@@ -191,8 +188,7 @@ fn a_slow_link_has_at_most_three_seconds_of_data_queued() {
 fn frequent_pulls_do_not_restart_a_slow_exchange() {
     let mut cluster = backlog(link(600, 1_000), 2_000, 500, false);
     converge(&mut cluster, |cluster, _| {
-        let pull = Message::Pull(0).encode();
-        cluster.input(2, Input::Received(NodeId(1), Way::Datagram, pull));
+        cluster.input(2, datagram(1, &Message::Pull(0)));
     });
     assert!(cluster.sent(1) < 1_400_000, "{}", cluster.sent(1));
 }
@@ -309,8 +305,7 @@ fn a_receiver_that_cannot_resume_gets_consecutive_parts() {
 
 /// Feeds a store a message at `millis`, and returns the id of the request that it sends.
 fn request_after(store: &mut Store, millis: u64, message: &Message) -> Option<u32> {
-    let input = Input::Received(NodeId(2), Way::Datagram, message.encode());
-    store.handle(Time(millis * 1_000), input);
+    store.handle(Time(millis * 1_000), datagram(2, message));
     let outputs: Vec<Output> = std::iter::from_fn(|| store.poll()).collect();
     outputs.iter().find_map(|output| match output {
         Output::Send(_, _, bytes) => match Message::decode(bytes) {
@@ -323,9 +318,8 @@ fn request_after(store: &mut Store, millis: u64, message: &Message) -> Option<u3
 
 #[test]
 fn the_request_timeout_rises_and_falls_with_the_latency() {
-    let mut store = Store::new(Config::lan(NodeId(1), Origin(1), 1), Vec::new()).unwrap();
-    let (live, frontier) = (vec![NodeId(2)], vec![NodeId(2)]);
-    store.handle(Time::ZERO, Input::Peers { live, frontier });
+    let mut store = lone_store();
+    store.handle(Time::ZERO, peers(&[2]));
     let pull = Message::Pull(1);
     let mut now = 0;
     let mut timeout_after = |latencies: &[u64]| {
