@@ -65,13 +65,11 @@ impl Tracker {
                 .eq(members.iter().copied())
                 && counts.values().all(|count| *count == each)
         };
-        let wait = async {
-            while !even() {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        let waited = tokio::time::timeout(Duration::from_secs(60), wait).await;
-        assert!(waited.is_ok(), "{members:?} x {each}: {:?}", self.counts());
+        assert!(
+            eventually(even).await,
+            "{members:?} x {each}: {:?}",
+            self.counts()
+        );
         let seen = self.0.lock().expect("the lock is not poisoned");
         assert!(seen.overlaps.is_empty(), "{:?}", seen.overlaps);
     }
@@ -108,15 +106,19 @@ fn config(group: &Group, name: &str) -> Config {
     group.config().named(name)
 }
 
-/// Waits for a condition.
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
+/// Whether a condition comes to hold within a minute.
+async fn eventually(mut holds: impl FnMut() -> bool) -> bool {
     let wait = async {
         while !holds() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
     let waited = tokio::time::timeout(Duration::from_secs(60), wait).await;
-    assert!(waited.is_ok(), "timed out waiting until {what}");
+    waited.is_ok()
+}
+
+async fn until(what: &str, holds: impl FnMut() -> bool) {
+    assert!(eventually(holds).await, "timed out waiting until {what}");
 }
 
 fn numbered(count: usize) -> impl Iterator<Item = String> {
@@ -162,13 +164,8 @@ async fn a_handler_that_panics_or_returns_is_called_again_under_a_new_token() {
         }
     });
     let member = member.expect("the config is valid");
-    let three = async {
-        while tokens.lock().expect("not poisoned").len() < 3 {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    let waited = tokio::time::timeout(Duration::from_secs(60), three).await;
-    assert!(waited.is_ok());
+    let calls = || tokens.lock().expect("not poisoned").len();
+    until("the third call", || calls() >= 3).await;
     member.leave().await;
 }
 

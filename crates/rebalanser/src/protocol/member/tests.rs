@@ -14,6 +14,7 @@ use super::super::{
     BootInfo, Config, Ending, Input, LogEvent, Member, Output, Request, Response, Silence, Strategy,
 };
 
+const SECOND: Duration = Duration::from_secs(1);
 const TTL: Duration = Duration::from_secs(10);
 
 struct TestMember {
@@ -61,6 +62,16 @@ fn config(name: &str) -> Config {
     config
 }
 
+fn waits(mut config: Config) -> Config {
+    config.silence = Silence::Wait;
+    config
+}
+
+fn barrier(mut config: Config) -> Config {
+    config.strategy = Strategy::GlobalBarrier;
+    config
+}
+
 fn names(prefix: &str, count: usize) -> Vec<String> {
     (0..count).map(|at| format!("{prefix}{at}")).collect()
 }
@@ -73,10 +84,15 @@ impl Cluster {
         cluster
     }
 
+    /// Ann and Ben, once they share these resources.
+    fn pair(resources: &[&str]) -> Self {
+        let mut cluster = Self::new(resources, &[config("ann"), config("ben")]);
+        cluster.advance(SECOND * 2);
+        cluster
+    }
+
     fn fill(&mut self, resources: usize, members: usize, adjust: impl Fn(Config) -> Config) {
-        for name in names("r", resources) {
-            self.put(&RecordId::Resource(name.into()), b"{}");
-        }
+        self.add(&names("r", resources));
         for name in names("m", members) {
             self.join(adjust(config(&name)));
         }
@@ -100,9 +116,7 @@ impl Cluster {
             failover: Duration::ZERO,
             wall_micros: 1_000_000_000,
         };
-        for name in resources {
-            cluster.put(&RecordId::Resource((*name).into()), b"{}");
-        }
+        cluster.add(resources);
         for config in members {
             cluster.join(config.clone());
         }
@@ -128,6 +142,12 @@ impl Cluster {
         self.perform_all();
     }
 
+    fn add(&mut self, resources: &[impl AsRef<str>]) {
+        for name in resources {
+            self.put(&RecordId::Resource(name.as_ref().into()), b"{}");
+        }
+    }
+
     fn put(&mut self, id: &RecordId, value: &[u8]) {
         self.write(vec![Change::Put(Keys::new("g").at(id), value.into())]);
     }
@@ -138,6 +158,21 @@ impl Cluster {
         let keys = self.state.entries(&shared);
         keys.map(|entry| entry.key[shared.len()..].to_owned())
             .collect()
+    }
+
+    fn leave(&mut self, at: usize) {
+        self.members[at].core.handle(self.now, Input::Leave);
+        self.perform_all();
+    }
+
+    /// Deletes a member's heartbeat, and runs until the member has noticed.
+    fn evict(&mut self, at: usize) {
+        let heartbeat = Keys::new("g").heartbeat(self.members[at].core.session());
+        let (compares, changes) = (Vec::new(), vec![Change::Delete(heartbeat)]);
+        self.state.apply(&Op::Write { compares, changes });
+        while !matches!(self.members[at].logged.last(), Some(LogEvent::Lost { .. })) {
+            self.advance(Duration::from_millis(50));
+        }
     }
 
     fn connect(&mut self, at: usize, connected: bool) {
@@ -250,6 +285,11 @@ impl Cluster {
         }
     }
 
+    /// How often work has been started, on all members together.
+    fn starts(&self) -> usize {
+        self.members.iter().map(|member| member.starts).sum()
+    }
+
     fn counts(&self) -> Vec<usize> {
         self.members
             .iter()
@@ -260,10 +300,9 @@ impl Cluster {
 
 #[test]
 fn a_crashed_members_resources_are_served_again_within_a_ttl_and_a_second() {
-    let mut cluster = Cluster::new(&["a", "b", "c", "d"], &[config("ann"), config("ben")]);
-    cluster.advance(Duration::from_secs(2));
+    let mut cluster = Cluster::pair(&["a", "b", "c", "d"]);
     assert_eq!(cluster.counts(), [2, 2]);
-    (cluster.members[0].sends, cluster.members[0].receives) = (false, false);
+    cluster.connect(0, false);
     cluster.advance(TTL + Duration::from_millis(1_500));
     assert_eq!(cluster.counts(), [0, 4]);
 }
@@ -288,25 +327,9 @@ fn work_stops_a_stop_budget_before_others_may_take_over() {
 
 #[test]
 fn an_evicted_member_stops_all_work_and_acquires_nothing_for_a_ttl() {
-    let mut cluster = Cluster::new(&["a", "b"], &[config("ann"), config("ben")]);
-    cluster.advance(Duration::from_secs(2));
+    let mut cluster = Cluster::pair(&["a", "b"]);
     let session = cluster.members[0].core.session();
-    let heartbeat = Keys::new("g").heartbeat(session);
-    let gone = vec![Change::Delete(heartbeat)];
-    let compares = Vec::new();
-    cluster.state.apply(&Op::Write {
-        compares,
-        changes: gone,
-    });
-    let is_lost = |cluster: &Cluster| {
-        matches!(
-            cluster.members[0].logged.last(),
-            Some(LogEvent::Lost { .. })
-        )
-    };
-    while !is_lost(&cluster) {
-        cluster.advance(Duration::from_millis(50));
-    }
+    cluster.evict(0);
     assert_eq!(cluster.counts()[0], 0);
     cluster.advance(TTL - Duration::from_millis(100));
     assert_eq!(cluster.counts()[0], 0);
@@ -378,10 +401,6 @@ fn a_second_member_with_the_same_name_waits_and_logs_why() {
 
 #[test]
 fn the_name_of_a_member_with_the_wait_policy_is_reused_only_after_its_end_is_confirmed() {
-    let waits = |mut config: Config| {
-        config.silence = Silence::Wait;
-        config
-    };
     let mut cluster = Cluster::of(1, 1, waits);
     cluster.connect(0, false);
     cluster.join(waits(config("m0")));
@@ -398,10 +417,7 @@ fn the_name_of_a_member_with_the_wait_policy_is_reused_only_after_its_end_is_con
 
 #[test]
 fn a_silent_member_with_the_wait_policy_gains_no_resources_and_its_own_count_as_unserved() {
-    let mut cluster = Cluster::of(6, 3, |mut config| {
-        config.silence = Silence::Wait;
-        config
-    });
+    let mut cluster = Cluster::of(6, 3, waits);
     cluster.connect(2, false);
     // The plan still counts on the silent member.
     cluster.put(&RecordId::Drain("m1".into()), b"{}");
@@ -417,42 +433,17 @@ fn a_silent_member_with_the_wait_policy_gains_no_resources_and_its_own_count_as_
 }
 
 #[test]
-fn a_leaving_member_first_hands_over_all_resources() {
-    let mut cluster = Cluster::new(&["a", "b"], &[config("ann"), config("ben")]);
-    cluster.advance(Duration::from_secs(2));
-    cluster.members[0].core.handle(cluster.now, Input::Leave);
-    cluster.perform_all();
-    cluster.advance(Duration::from_millis(500));
-    assert_eq!(cluster.counts(), [0, 2]);
-    assert_eq!(cluster.members[0].ended, Some(Ending::Left));
-}
-
-#[test]
 fn an_evicted_member_detects_the_next_crash_within_a_ttl() {
-    let mut cluster = Cluster::new(&["a", "b"], &[config("ann"), config("ben")]);
-    cluster.advance(Duration::from_secs(2));
-    let heartbeat = Keys::new("g").heartbeat(cluster.members[0].core.session());
-    let changes = vec![Change::Delete(heartbeat)];
-    let compares = Vec::new();
-    cluster.state.apply(&Op::Write { compares, changes });
-    while !matches!(
-        cluster.members[0].logged.last(),
-        Some(LogEvent::Lost { .. })
-    ) {
-        cluster.advance(Duration::from_millis(50));
-    }
-    (cluster.members[1].sends, cluster.members[1].receives) = (false, false);
+    let mut cluster = Cluster::pair(&["a", "b"]);
+    cluster.evict(0);
+    cluster.connect(1, false);
     cluster.advance(TTL + Duration::from_millis(1_500));
     assert_eq!(cluster.counts(), [2, 0]);
 }
 
 #[test]
 fn members_do_not_wait_for_a_round_that_a_restored_registry_has_lost() {
-    let with_rounds = |name| {
-        let mut config = config(name);
-        config.strategy = Strategy::GlobalBarrier;
-        config
-    };
+    let with_rounds = |name| barrier(config(name));
     let mut cluster = Cluster::new(&["a", "b"], &[with_rounds("ann"), with_rounds("ben")]);
     cluster.advance(Duration::from_secs(2));
     assert_eq!(cluster.counts(), [1, 1]);
@@ -468,29 +459,28 @@ fn members_do_not_wait_for_a_round_that_a_restored_registry_has_lost() {
 }
 
 #[test]
-fn resources_that_stop_together_are_released_in_one_write() {
-    let resources = ["a", "b", "c", "d"];
-    let mut cluster = Cluster::new(&resources, &[config("ann"), config("ben")]);
-    cluster.advance(Duration::from_secs(2));
-    cluster.members[0].core.handle(cluster.now, Input::Leave);
-    cluster.perform_all();
-    cluster.advance(Duration::from_millis(500));
-    assert_eq!(cluster.counts(), [0, 4]);
-    let prefix = Keys::new("g").lock("");
-    let locks = cluster.state.entries(&prefix).map(|lock| lock.revision);
-    let mut writes: Vec<_> = locks.collect();
-    writes.sort_unstable();
-    writes.dedup();
-    // One write released ann's resources, and one had acquired ben's.
-    assert_eq!(writes.len(), 2, "{writes:?}");
+fn a_leaving_member_first_hands_over_all_resources_in_one_write() {
+    for resources in [&["a", "b"][..], &["a", "b", "c", "d"]] {
+        let mut cluster = Cluster::pair(resources);
+        cluster.leave(0);
+        cluster.advance(Duration::from_millis(500));
+        assert_eq!(cluster.counts(), [0, resources.len()]);
+        assert_eq!(cluster.members[0].ended, Some(Ending::Left));
+        let prefix = Keys::new("g").lock("");
+        let locks = cluster.state.entries(&prefix).map(|lock| lock.revision);
+        let mut writes: Vec<_> = locks.collect();
+        writes.sort_unstable();
+        writes.dedup();
+        // One write released ann's resources, and one had acquired ben's.
+        assert_eq!(writes.len(), 2, "{writes:?}");
+    }
 }
 
 #[test]
 fn a_member_that_rejoins_with_a_lower_resource_limit_never_exceeds_it() {
     let mut cluster = Cluster::new(&["a", "b", "c"], &[config("ann")]);
     cluster.advance(Duration::from_secs(1));
-    cluster.members[0].core.handle(cluster.now, Input::Leave);
-    cluster.perform_all();
+    cluster.leave(0);
     cluster.advance(Duration::from_secs(1));
     cluster.tokens.clear();
     let mut smaller = config("ann");
@@ -502,8 +492,7 @@ fn a_member_that_rejoins_with_a_lower_resource_limit_never_exceeds_it() {
 
 #[test]
 fn members_keep_their_resources_after_an_hour_long_registry_outage() {
-    let mut cluster = Cluster::new(&["a", "b", "c", "d"], &[config("ann"), config("ben")]);
-    cluster.advance(Duration::from_secs(2));
+    let mut cluster = Cluster::pair(&["a", "b", "c", "d"]);
     let anns = |cluster: &Cluster| cluster.members[0].works.keys().cloned().collect::<Vec<_>>();
     let before = anns(&cluster);
     for (is_there, span, each) in [(false, TTL * 360, 0), (true, TTL / 2, 2)] {
@@ -536,9 +525,7 @@ fn a_wiped_or_restored_registry_is_logged_and_work_resumes_with_newer_tokens() {
         assert_eq!(cluster.counts(), [0, 0]);
         let mut logged = cluster.members[0].logged.iter();
         assert!(logged.any(|logged| logged.to_string().contains("wiped, or restored")));
-        for name in ["a", "b"] {
-            cluster.put(&RecordId::Resource(name.into()), b"{}");
-        }
+        cluster.add(&["a", "b"]);
         cluster.advance(TTL * 3);
         assert_eq!(cluster.counts(), [1, 1]);
         assert!(

@@ -2,15 +2,9 @@
 
 use super::*;
 
-const SECOND: Duration = Duration::from_secs(1);
-
 fn join_broken(cluster: &mut Cluster, name: &str) {
     cluster.join(config(name));
     cluster.members.last_mut().unwrap().fails = |_| true;
-}
-
-fn starts(cluster: &Cluster) -> usize {
-    cluster.members.iter().map(|member| member.starts).sum()
 }
 
 #[test]
@@ -20,7 +14,7 @@ fn a_broken_member_interrupts_only_its_share_is_retried_with_backoff_and_recover
     cluster.advance(SECOND * 3);
     assert_eq!(cluster.counts(), [30, 30, 0]);
     // Three attempts at each of its 20 resources, and one start where each returns.
-    assert_eq!(starts(&cluster), 20 * 4);
+    assert_eq!(cluster.starts(), 20 * 4);
     let mut retries = Vec::new();
     for second in 3..500 {
         let before = cluster.members[2].starts;
@@ -53,7 +47,7 @@ fn a_resource_that_fails_everywhere_is_not_served_moves_slowly_and_disturbs_no_o
     for member in &mut cluster.members {
         member.fails = |name| name == "poison";
     }
-    cluster.put(&RecordId::Resource("poison".into()), b"{}");
+    cluster.add(&["poison"]);
     let tokens = cluster.tokens.clone();
     cluster.advance(SECOND * 50);
     let view = cluster.members[0].core.view();

@@ -2,21 +2,11 @@
 
 use super::*;
 
-const SECOND: Duration = Duration::from_secs(1);
-
 fn remove(cluster: &mut Cluster, names: &[String]) {
     let keys = Keys::new("g");
     let changes = names.iter().map(|name| Change::Delete(keys.resource(name)));
     cluster.write(changes.collect());
     cluster.perform_all();
-}
-
-fn add_and_remove(cluster: &mut Cluster, names: &[String]) {
-    for name in names {
-        cluster.put(&RecordId::Resource(name.as_str().into()), b"{}");
-    }
-    cluster.advance(SECOND);
-    remove(cluster, names);
 }
 
 #[test]
@@ -27,7 +17,10 @@ fn removed_resources_leave_no_keys_or_state_behind() {
     fresh.push("floor".to_owned());
     fresh.sort();
     for batch in 0..5 {
-        add_and_remove(&mut cluster, &names(&format!("job{batch}-"), 100));
+        let jobs = names(&format!("job{batch}-"), 100);
+        cluster.add(&jobs);
+        cluster.advance(SECOND);
+        remove(&mut cluster, &jobs);
     }
     cluster.advance(TTL * 7);
     assert_eq!(cluster.keys(), fresh);
@@ -48,11 +41,10 @@ fn a_token_rises_after_its_lock_was_deleted_even_if_the_next_clock_is_far_behind
     remove(&mut cluster, &names("r", 1));
     cluster.advance(SECOND * 3);
     assert!(!cluster.keys().contains(&"lock/r0".to_owned()));
-    cluster.members[0].core.handle(cluster.now, Input::Leave);
-    cluster.perform_all();
+    cluster.leave(0);
     cluster.wall_micros = 1;
     cluster.join(config("late"));
-    cluster.put(&RecordId::Resource("r0".into()), b"{}");
+    cluster.add(&["r0"]);
     cluster.advance(SECOND);
     assert_eq!(cluster.counts(), [0, 1]);
 }
@@ -61,7 +53,7 @@ fn a_token_rises_after_its_lock_was_deleted_even_if_the_next_clock_is_far_behind
 fn a_lock_is_not_created_from_a_view_that_lacks_the_latest_floor() {
     let mut cluster = Cluster::of(0, 1, |config| config);
     cluster.rejects = |op| format!("{op:?}").contains("/lock/");
-    cluster.put(&RecordId::Resource("a".into()), b"{}");
+    cluster.add(&["a"]);
     cluster.advance(SECOND);
     // Unseen by the member, the resource is used elsewhere, removed, collected and added again.
     let keys = Keys::new("g");
@@ -116,10 +108,6 @@ fn a_lock_stays_while_its_holder_stops_or_a_member_of_the_first_release_is_prese
 
 #[test]
 fn departed_members_leave_nothing_behind_but_the_drain_marks_of_fixed_names() {
-    let barrier = |mut config: Config| {
-        config.strategy = Strategy::GlobalBarrier;
-        config
-    };
     let mut cluster = Cluster::of(2, 2, barrier);
     let mut unnamed = barrier(config("x"));
     unnamed.name = None;

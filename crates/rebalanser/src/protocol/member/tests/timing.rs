@@ -69,19 +69,10 @@ fn only_three_members_of_a_healthy_group_read_the_heartbeats() {
 fn a_registry_that_limits_the_size_of_writes_stops_no_work_and_gets_smaller_ones() {
     let mut cluster = Cluster::of(2, 2, |config| config);
     cluster.rejects = |op| matches!(op, Op::Write { compares, .. } if compares.len() > 8);
-    for name in names("more", 100) {
-        cluster.put(&RecordId::Resource(name.into()), b"{}");
-    }
+    cluster.add(&names("more", 100));
     cluster.advance(TTL);
     assert_eq!(cluster.counts(), [51, 51]);
-    assert_eq!(
-        cluster
-            .members
-            .iter()
-            .map(|member| member.starts)
-            .sum::<usize>(),
-        100
-    );
+    assert_eq!(cluster.starts(), 100);
 }
 
 #[test]
@@ -91,9 +82,7 @@ fn a_write_that_is_always_rejected_blocks_neither_heartbeats_nor_evictions() {
         let is_lock = |change: &Change| change.key().contains("/lock/");
         matches!(op, Op::Write { changes, .. } if changes.iter().any(is_lock))
     };
-    for name in names("more", 2) {
-        cluster.put(&RecordId::Resource(name.into()), b"{}");
-    }
+    cluster.add(&names("more", 2));
     cluster.advance(TTL * 3);
     cluster.connect(1, false);
     cluster.advance(TTL * 2);
@@ -106,9 +95,7 @@ fn large_writes_that_time_out_become_smaller_and_one_rejected_lock_blocks_no_oth
     let mut cluster = Cluster::of(0, 1, |config| config);
     cluster.loses = |op| matches!(op, Op::Write { changes, .. } if changes.len() > 10);
     cluster.rejects = |op| format!("{op:?}").contains("/lock/a0");
-    for name in names("a", 50) {
-        cluster.put(&RecordId::Resource(name.into()), b"{}");
-    }
+    cluster.add(&names("a", 50));
     cluster.advance(TTL * 2);
     assert_eq!(cluster.counts(), [49]);
 }
@@ -140,7 +127,7 @@ fn a_heartbeat_that_reappears_after_its_member_left_is_evicted_and_stops_no_work
         let key = Keys::new("g").heartbeat(super::super::SessionId(0xdead));
         cluster.write(vec![Change::Put(key, heartbeat.as_bytes().into())]);
         cluster.put(&RecordId::Lead, br#"{"epoch":9,"life":"dead"}"#);
-        cluster.put(&RecordId::Resource("new".into()), b"{}");
+        cluster.add(&["new"]);
         for _ in 0..(TTL + Duration::from_secs(3)).div_duration_f32(STEP) as u32 {
             cluster.advance(STEP);
             assert!(cluster.members[0].works.contains_key("r0"));
