@@ -11,7 +11,7 @@ mod transport;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use self::connection::Connector;
 use self::growth::Growth;
@@ -93,20 +93,14 @@ impl Registry for Etcd {
     fn identity(&self) -> Answer<'_, Identity> {
         Box::pin(async {
             let stored = identity::stored(self).await?;
-            let link = self
-                .pool
-                .acquire(&mut (Instant::now() + REQUEST_TIMEOUT))
-                .await?;
+            let link = self.pool.link().await?;
             Ok(Identity(stored.0 ^ u128::from(link.connection.cluster)))
         })
     }
 
     fn warnings(&self) -> Answer<'_, Vec<String>> {
         Box::pin(async {
-            let link = self
-                .pool
-                .acquire(&mut (Instant::now() + REQUEST_TIMEOUT))
-                .await?;
+            let link = self.pool.link().await?;
             let (key, tls) = (self.key().clone(), self.pool.backend.tls.as_ref());
             let mut growth = self.growth.lock().await;
             // After a timeout, the earlier warnings remain.

@@ -221,11 +221,13 @@ impl<B: Backend> Pool<B> {
         response
     }
 
+    /// Waits for a verified connection for as long as a request would.
+    pub(crate) async fn link(self: &Arc<Self>) -> Result<Shared<B>, Refusal> {
+        self.acquire(&mut (Instant::now() + REQUEST_TIMEOUT)).await
+    }
+
     /// Waits for a verified connection. Until the first one exists, the time that this takes moves `until`.
-    pub(crate) async fn acquire(
-        self: &Arc<Self>,
-        until: &mut Instant,
-    ) -> Result<Shared<B>, Refusal> {
+    async fn acquire(self: &Arc<Self>, until: &mut Instant) -> Result<Shared<B>, Refusal> {
         let (began, is_first) = (Instant::now(), self.update(|state| !state.has_connected()));
         let wait = async {
             loop {
@@ -276,7 +278,7 @@ impl<B: Backend> Pool<B> {
         let (pool, generation) = (self.clone(), self.update(|state| state.generation()));
         feed::fed(after, |feed| async move {
             loop {
-                let link = pool.acquire(&mut (Instant::now() + REQUEST_TIMEOUT)).await;
+                let link = pool.link().await;
                 if pool.update(|state| state.generation()) != generation {
                     return;
                 }

@@ -23,7 +23,7 @@ mod write;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use self::session::Connector;
 use crate::pool::{Pool, REQUEST_TIMEOUT};
@@ -87,10 +87,7 @@ impl Registry for ZooKeeper {
 
     fn warnings(&self) -> Answer<'_, Vec<String>> {
         Box::pin(async {
-            let link = self
-                .pool
-                .acquire(&mut (Instant::now() + REQUEST_TIMEOUT))
-                .await?;
+            let link = self.pool.link().await?;
             let exhausted = timeout(REQUEST_TIMEOUT, follow::exhausted(&link.connection)).await;
             let mut warnings = self.pool.warnings();
             warnings.extend(exhausted.into_iter().flatten().flatten());

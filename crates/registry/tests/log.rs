@@ -27,19 +27,23 @@ struct Trio {
 }
 
 fn three_addresses() -> Vec<String> {
-    // All at once, so that no port is given twice.
     (0..3)
         .map(|_| testkit::free_address().to_string())
         .collect()
 }
 
 impl Trio {
-    async fn start() -> Self {
-        let mut trio = Self {
+    /// Three addresses at which nothing runs yet.
+    fn stopped() -> Self {
+        Self {
             addresses: three_addresses(),
             folder: TempDir::new().expect("a folder"),
             members: vec![None, None, None],
-        };
+        }
+    }
+
+    async fn start() -> Self {
+        let mut trio = Self::stopped();
         for at in 0..3 {
             trio.begin(at, &at.to_string()).await;
         }
@@ -57,6 +61,13 @@ impl Trio {
             .expect("a running member")
             .stop()
             .await;
+    }
+
+    /// Waits until every running server is ready and reaches three voters.
+    async fn until_complete(&self) {
+        for member in self.members.iter().flatten() {
+            until_size(member, 3, 0).await;
+        }
     }
 
     fn log(&self) -> Log {
@@ -195,35 +206,20 @@ async fn a_minority_serves_no_requests_and_a_member_without_its_disk_rejoins() {
     trio.begin(0, "0").await;
     written(&log, "k3").await;
     trio.begin(1, "new").await;
-    let joined = async {
-        while trio.members[1]
-            .as_ref()
-            .is_some_and(|member| member.members().len() != 3)
-        {
-            sleep(Duration::from_millis(50)).await;
-        }
-    };
-    timeout(Duration::from_secs(60), joined)
-        .await
-        .expect("a member again");
+    let has_rejoined = || (trio.member(1).members().len() == 3).then_some(());
+    until("a member again", has_rejoined).await;
     trio.end(2).await;
     written(&log, "k4").await;
     let keys = keys(&log).await;
-    assert!(
-        ["k1", "k3", "k4"]
-            .iter()
-            .all(|key| keys.iter().any(|found| found == key)),
-        "{keys:?}"
-    );
+    for key in ["k1", "k3", "k4"] {
+        assert!(keys.contains(&key.to_owned()), "{keys:?}");
+    }
 }
 
 /// Otherwise two logs would each count the other's members as their own.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_with_different_peer_lists_form_no_log() {
-    let (one, two) = (
-        TempDir::new().expect("a folder"),
-        TempDir::new().expect("a folder"),
-    );
+    let [one, two] = [(); 2].map(|()| TempDir::new().expect("a folder"));
     let addresses = [(); 2].map(|()| testkit::free_address().to_string());
     let unreachable = "127.0.0.1:1".to_owned();
     let three = [addresses[0].clone(), addresses[1].clone(), unreachable];

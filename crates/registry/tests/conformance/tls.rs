@@ -13,6 +13,8 @@ use tempfile::TempDir;
 use crate::fixture::{Server, etcd, free_port, until_ready};
 use crate::steps::{put, read, text, written};
 
+const WRONG_HOST: &str = "is valid for localhost, not for 127.0.0.1";
+
 type Authority = CertifiedIssuer<'static, KeyPair>;
 
 fn authority(name: &str) -> Authority {
@@ -27,6 +29,14 @@ fn authority(name: &str) -> Authority {
 struct Folder(TempDir);
 
 impl Folder {
+    fn new() -> Self {
+        Self(TempDir::new().expect("a folder"))
+    }
+
+    fn write(&self, name: &str, text: String) {
+        fs::write(self.path(name), text).expect("a file");
+    }
+
     fn path(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
     }
@@ -39,8 +49,8 @@ impl Folder {
         params.extended_key_usages = vec![purpose];
         let key = KeyPair::generate().expect("a key");
         let cert = params.signed_by(&key, by).expect("a certificate");
-        fs::write(self.path(&format!("{name}.pem")), cert.pem()).expect("a file");
-        fs::write(self.path(&format!("{name}.key")), key.serialize_pem()).expect("a file");
+        self.write(&format!("{name}.pem"), cert.pem());
+        self.write(&format!("{name}.key"), key.serialize_pem());
     }
 
     fn tls(&self, cacert: &str, own: Option<&str>) -> Tls {
@@ -58,12 +68,11 @@ async fn serve(files: &Folder, data: &Path) -> Result<(Server, u16), String> {
     let plain = etcd(port, "http", data, &[])?;
     until_ready(&*open(&format!("etcd://127.0.0.1:{port}")).expect("an address")).await;
     // While the server runs without TLS, test a client that uses TLS.
-    let error = refused(
-        &format!("etcds://localhost:{port}"),
-        &files.tls("ca.pem", None),
-    )
-    .await;
-    assert!(error.contains("use etcd:// or http://"), "{error}");
+    let (url, tls) = (
+        format!("etcds://localhost:{port}"),
+        files.tls("ca.pem", None),
+    );
+    assert_refused(&url, &tls, "use etcd:// or http://").await;
     let server = [format!("http://127.0.0.1:{port}")];
     let mut root = etcd_client::Client::connect(server, None)
         .await
@@ -88,20 +97,25 @@ async fn request(url: &str, tls: &Tls) -> Result<(), Error> {
     registry.identity().await.map(drop)
 }
 
-/// Returns the error message of a request that must fail.
-async fn refused(url: &str, tls: &Tls) -> String {
+#[track_caller]
+fn assert_mentions(error: &str, why: &str) {
+    assert!(error.contains(why), "{error:?} does not mention {why:?}");
+}
+
+/// Requires that a request fails in the handshake, with an error that mentions `why`.
+async fn assert_refused(url: &str, tls: &Tls, why: &str) {
     match request(url, tls).await {
-        Err(Error::Refused(Refusal::Handshake(why))) => why,
+        Err(Error::Refused(Refusal::Handshake(error))) => assert_mentions(&error, why),
         other => panic!("{url} with {tls:?}: {other:?}"),
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn etcd_is_used_over_tls_and_certificate_errors_are_explained() {
-    let files = Folder(TempDir::new().expect("a folder"));
+    let files = Folder::new();
     let (ours, theirs) = (authority("Ours"), authority("Theirs"));
-    fs::write(files.path("ca.pem"), ours.pem()).expect("a file");
-    fs::write(files.path("other-ca.pem"), theirs.pem()).expect("a file");
+    files.write("ca.pem", ours.pem());
+    files.write("other-ca.pem", theirs.pem());
     let client = ExtendedKeyUsagePurpose::ClientAuth;
     let server = ExtendedKeyUsagePurpose::ServerAuth;
     files.issue(&ours, "server", &["localhost"], server);
@@ -127,36 +141,23 @@ async fn etcd_is_used_over_tls_and_certificate_errors_are_explained() {
     );
 
     let address = format!("etcds://{user}");
-    let (elsewhere, plain) = (
-        format!("etcds://root:secret@127.0.0.1:{port}"),
-        format!("etcd://{user}"),
-    );
-    let (foreign, anonymous, stranger) = (
-        files.tls("other-ca.pem", Some("me")),
-        files.tls("ca.pem", None),
-        files.tls("ca.pem", Some("stranger")),
-    );
+    let elsewhere = format!("etcds://root:secret@127.0.0.1:{port}");
+    let plain = format!("etcd://{user}");
+    let foreign = files.tls("other-ca.pem", Some("me"));
+    let anonymous = files.tls("ca.pem", None);
+    let stranger = files.tls("ca.pem", Some("stranger"));
     let none = Tls::default();
-    let error = tokio::join!(
-        refused(&address, &foreign),
-        refused(&elsewhere, &mine),
-        refused(&plain, &none),
-        refused(&address, &anonymous),
-        refused(&address, &stranger),
-    );
-    let wanted = [
-        (error.0, r#"issued by "CN=Ours", but no CA"#),
-        (error.1, "is valid for localhost, not for 127.0.0.1"),
-        (error.2, "use etcds:// or https://"),
-        (
-            error.3,
-            "requires a client certificate; specify cert and key",
+    tokio::join!(
+        assert_refused(&address, &foreign, r#"issued by "CN=Ours", but no CA"#),
+        assert_refused(&elsewhere, &mine, WRONG_HOST),
+        assert_refused(&plain, &none, "use etcds:// or https://"),
+        assert_refused(
+            &address,
+            &anonymous,
+            "requires a client certificate; specify cert and key"
         ),
-        (error.4, "stranger.pem"),
-    ];
-    for (error, why) in wanted {
-        assert!(error.contains(why), "{error:?} does not mention {why:?}");
-    }
+        assert_refused(&address, &stranger, "stranger.pem"),
+    );
 
     // A certificate that is renewed under its old name is used without a restart.
     let waiting = open_with(&address, &stranger).expect("an address");
@@ -169,29 +170,22 @@ async fn etcd_is_used_over_tls_and_certificate_errors_are_explained() {
 
     // etcd reads its files for each connection, too.
     files.issue(&ours, "server", &[], ExtendedKeyUsagePurpose::ServerAuth);
-    let error = refused(&address, &mine).await;
-    assert!(
-        error.contains("issue one with a subjectAltName for localhost"),
-        "{error}"
-    );
+    let advice = "issue one with a subjectAltName for localhost";
+    assert_refused(&address, &mine, advice).await;
 }
 
 /// As `openssl req -x509` makes it: marked as an authority, and signed by itself.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_self_signed_server_certificate_can_be_trusted_directly() {
-    let files = Folder(TempDir::new().expect("a folder"));
+    let files = Folder::new();
     let mut params = CertificateParams::new(["localhost".to_owned()]).expect("names");
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let key = KeyPair::generate().expect("a key");
     let own = params.self_signed(&key).expect("a certificate");
-    let another = authority("Another");
-    for (name, text) in [
-        ("own.pem", own.pem()),
-        ("own.key", key.serialize_pem()),
-        ("other.pem", another.pem()),
-    ] {
-        fs::write(files.path(name), text).expect("a file");
-    }
+
+    files.write("own.pem", own.pem());
+    files.write("own.key", key.serialize_pem());
+    files.write("other.pem", authority("Another").pem());
     let port = free_port();
     let options = ["cert-file=own.pem", "key-file=own.key"].map(|option| {
         let (name, file) = option.split_once('=').expect("two parts");
@@ -207,72 +201,41 @@ async fn a_self_signed_server_certificate_can_be_trusted_directly() {
     until_ready(&*open_with(&address, &trusted).expect("an address")).await;
     let elsewhere = format!("etcds://127.0.0.1:{port}");
     let other = files.tls("other.pem", None);
-    let error = tokio::join!(refused(&elsewhere, &trusted), refused(&address, &other));
-    assert!(
-        error
-            .0
-            .contains("is valid for localhost, not for 127.0.0.1"),
-        "{}",
-        error.0
-    );
-    assert!(
-        error.1.contains("set cacert to that certificate"),
-        "{}",
-        error.1
+    tokio::join!(
+        assert_refused(&elsewhere, &trusted, WRONG_HOST),
+        assert_refused(&address, &other, "set cacert to that certificate")
     );
 }
 
 #[test]
 fn unusable_tls_files_are_reported_immediately() {
-    let files = Folder(TempDir::new().expect("a folder"));
+    let files = Folder::new();
     let ours = authority("Ours");
-    fs::write(files.path("ca.pem"), ours.pem()).expect("a file");
+    files.write("ca.pem", ours.pem());
     for name in ["a", "b"] {
         files.issue(&ours, name, &[], ExtendedKeyUsagePurpose::ClientAuth);
     }
-    let file = |name: &str| Some(files.path(name));
-    let good = files.tls("ca.pem", Some("a"));
-    let cases = [
+    for (cacert, key, why) in [
+        ("none.pem", Some("a.key"), "none.pem: No such file"),
+        ("a.key", Some("a.key"), "a.key contains no certificate"),
         (
-            Tls {
-                cacert: file("none.pem"),
-                ..good.clone()
-            },
-            "none.pem: No such file",
-        ),
-        (
-            Tls {
-                cacert: file("a.key"),
-                ..good.clone()
-            },
-            "a.key contains no certificate",
-        ),
-        (
-            Tls {
-                key: file("b.key"),
-                ..good.clone()
-            },
+            "ca.pem",
+            Some("b.key"),
             "b.key does not match the certificate in",
         ),
         (
-            Tls {
-                key: file("a.pem"),
-                ..good.clone()
-            },
+            "ca.pem",
+            Some("a.pem"),
             "contains no usable private key; convert it",
         ),
-        (
-            Tls {
-                key: None,
-                ..good.clone()
-            },
-            "requires a private key",
-        ),
-    ];
-    for (tls, why) in cases {
+        ("ca.pem", None, "requires a private key"),
+    ] {
+        let mut tls = files.tls(cacert, Some("a"));
+        tls.key = key.map(|key| files.path(key));
         let error = open_with("etcds://localhost:1", &tls).err();
         let error = error.map(|error| error.to_string()).unwrap_or_default();
-        assert!(error.contains(why), "{error:?} does not mention {why:?}");
+        assert_mentions(&error, why);
     }
+    let good = files.tls("ca.pem", Some("a"));
     assert!(open_with("etcds://localhost:1", &good).is_ok());
 }

@@ -11,20 +11,16 @@ use crate::{
 impl Trio {
     /// The first server starts alone, and the others join it.
     async fn grown() -> Self {
-        let (addresses, folder) = (three_addresses(), TempDir::new().expect("a folder"));
-        let mut members = Vec::new();
-        for (at, address) in addresses.iter().enumerate() {
-            let (join, folder) = (&addresses[..at.min(1)], folder.path().join(at.to_string()));
-            members.push(Some(member(address, join, &folder).await));
+        let mut trio = Self::stopped();
+        for (at, address) in trio.addresses.iter().enumerate() {
+            let (join, folder) = (
+                &trio.addresses[..at.min(1)],
+                trio.folder.path().join(at.to_string()),
+            );
+            trio.members[at] = Some(member(address, join, &folder).await);
         }
-        for member in members.iter().flatten() {
-            until_size(member, 3, 0).await;
-        }
-        Self {
-            addresses,
-            folder,
-            members,
-        }
+        trio.until_complete().await;
+        trio
     }
 
     async fn begin_alone(&mut self, folder: &str) {

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use registry::log::Log;
 use registry::{Error, Notice, Op, Registry, Reply};
-use tempfile::TempDir;
+
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::{Trio, keys, member, put, three_addresses, until, until_size, written};
+use crate::{Trio, keys, member, put, until, written};
 
 /// A port in front of a server that delays all bytes, and holds them back while it is frozen.
 struct Relay {
@@ -83,29 +83,15 @@ async fn pass(
 
 /// Three servers that clients and peers reach only through relays.
 async fn relayed(round_trip: Duration) -> (Trio, Vec<Relay>) {
-    let (addresses, folder) = (three_addresses(), TempDir::new().expect("a folder"));
-    let (mut members, mut relays) = (Vec::new(), Vec::new());
-    for (at, address) in addresses.iter().enumerate() {
-        let member = member(
-            "127.0.0.1:0",
-            &addresses,
-            &folder.path().join(at.to_string()),
-        )
-        .await;
+    let (mut trio, mut relays) = (Trio::stopped(), Vec::new());
+    for (at, address) in trio.addresses.iter().enumerate() {
+        let folder = trio.folder.path().join(at.to_string());
+        let member = member("127.0.0.1:0", &trio.addresses, &folder).await;
         relays.push(Relay::start(address, member.address().to_string(), round_trip / 2).await);
-        members.push(Some(member));
+        trio.members[at] = Some(member);
     }
-    for member in members.iter().flatten() {
-        until_size(member, 3, 0).await;
-    }
-    (
-        Trio {
-            addresses,
-            folder,
-            members,
-        },
-        relays,
-    )
+    trio.until_complete().await;
+    (trio, relays)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -173,13 +159,16 @@ async fn a_follower_forwards_and_reports_a_write_as_refused_only_if_it_was_not_s
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_and_its_watch_leave_a_server_that_stops_responding() {
     let trio = Trio::start().await;
-    for member in trio.members.iter().flatten() {
-        until_size(member, 3, 0).await;
-    }
-    let (leader, front) = (trio.leader().await, testkit::free_address().to_string());
-    let relay = Relay::start(&front, trio.addresses[leader].clone(), Duration::ZERO).await;
+    trio.until_complete().await;
+    let (leader, relay_address) = (trio.leader().await, testkit::free_address().to_string());
+    let relay = Relay::start(
+        &relay_address,
+        trio.addresses[leader].clone(),
+        Duration::ZERO,
+    )
+    .await;
     let mut addresses = trio.addresses.clone();
-    addresses[leader] = front;
+    addresses[leader] = relay_address;
     let log = Log::new(addresses);
     let Ok(Reply::Written(revision)) = put(&log, "k0".to_owned()).await else {
         panic!("no first write");

@@ -8,9 +8,9 @@ use tokio::time::sleep;
 
 use crate::{Trio, keys, member, single, until, until_problem, until_size, written};
 
-async fn rejected(log: &Log, address: &str) -> String {
+async fn assert_not_removed(log: &Log, address: &str, cause: &str) {
     match log.remove_server(address).await {
-        Err(Error::Refused(Refusal::Invalid(why))) => why,
+        Err(Error::Refused(Refusal::Invalid(why))) if why.contains(cause) => {}
         other => panic!("{address}: {other:?}"),
     }
 }
@@ -24,39 +24,24 @@ async fn a_removal_must_keep_the_quorum() {
     let (down, up) = ((leader + 1) % 3, (leader + 2) % 3);
     trio.end(down).await;
     let has_noticed = || {
-        trio.member(leader)
-            .statistics()
-            .servers
-            .iter()
-            .any(|it| !it.is_reachable)
+        let servers = trio.member(leader).statistics().servers;
+        servers.into_iter().find(|it| !it.is_reachable)
     };
-    until("an unreachable server", || has_noticed().then_some(())).await;
+    until("an unreachable server", has_noticed).await;
     let servers = log.servers().await.expect("a list");
     assert_eq!(servers.len(), 3);
     for server in servers {
         assert_eq!(server.is_leader, server.address == trio.addresses[leader]);
         assert_eq!(server.is_reachable, server.address != trio.addresses[down]);
     }
-    assert!(
-        rejected(&log, "other:1")
-            .await
-            .contains(&trio.addresses[up])
-    );
-    assert!(
-        rejected(&log, &trio.addresses[up])
-            .await
-            .contains("lose the quorum")
-    );
+    assert_not_removed(&log, "other:1", &trio.addresses[up]).await;
+    assert_not_removed(&log, &trio.addresses[up], "lose the quorum").await;
     for at in [down, up] {
         log.remove_server(&trio.addresses[at])
             .await
             .expect("a removal");
     }
-    assert!(
-        rejected(&log, &trio.addresses[leader])
-            .await
-            .contains("only voter")
-    );
+    assert_not_removed(&log, &trio.addresses[leader], "only voter").await;
     // It missed its removal, and still considers itself a voter.
     let term = trio.member(leader).statistics().term;
     trio.begin(down, &down.to_string()).await;
