@@ -30,6 +30,9 @@ trap 'exit 0' TERM
 sleep 1000 & wait
 "#;
 
+const WORKER: [&str; 5] = ["sh", "-c", COMMAND, "worker", "{resource}"];
+const SLEEP: [&str; 2] = ["sleep", "300"];
+
 /// One group on a registry of its own.
 struct Place {
     folder: TempDir,
@@ -60,45 +63,61 @@ impl Place {
         place
     }
 
+    fn with_resources(resources: &[&str]) -> Self {
+        let place = Self::new();
+        place.says(&[&["add"], resources].concat());
+        place
+    }
+
+    /// A group that no member has joined yet.
     fn unopened() -> Self {
-        let address = testkit::free_address().to_string();
-        let folder = TempDir::new().expect("a folder");
-        let serve = program()
-            .args(["serve", "--listen", &address, "--data"])
-            .arg(folder.path().join("registry"))
-            .stderr(log(folder.path(), "serve"))
-            .spawn();
-        let place = Self {
-            registry: format!("log://{address}"),
-            serve: Process(serve.expect("the program")),
-            folder,
-        };
-        place.wait("the registry answers", || {
+        let place = Self::start_registry(&testkit::free_address().to_string(), &[]);
+        place.wait("the registry responds", || {
             place.ask(&["status"]).status.success()
         });
         place
     }
 
+    /// Does not wait until the registry responds.
+    fn start_registry(address: &str, flags: &[&str]) -> Self {
+        let folder = TempDir::new().expect("a folder");
+        let serve = program()
+            .args(["serve", "--listen", address])
+            .args(flags)
+            .arg("--data")
+            .arg(folder.path().join("registry"))
+            .stderr(log(folder.path(), "serve"))
+            .spawn();
+        Self {
+            registry: format!("log://{address}"),
+            serve: Process(serve.expect("the program")),
+            folder,
+        }
+    }
+
+    /// Starts a process that logs to `NAME.log`, and finds the test's folder in `$PLACE`.
+    fn spawn(&self, name: &str, command: &mut Command) -> Process {
+        command.env("PLACE", self.folder.path());
+        let child = command.stderr(log(self.folder.path(), name)).spawn();
+        Process(child.expect("the process starts"))
+    }
+
     fn member(&self, name: &str, arguments: &[&str], command: &[&str]) -> Process {
-        let mut member = program();
-        member
-            .args(["run", "--name", name, "--registry", &self.registry])
-            .args(["--group", "orders"])
-            .args(arguments);
+        let mut member = self.command(&["run", "--name", name]);
+        member.args(arguments);
         if !arguments.contains(&"--ttl") {
             member.args(["--ttl", "4s"]);
         }
-        let member = member
-            .arg("--")
-            .args(command)
-            .env("PLACE", self.folder.path())
-            .stderr(log(self.folder.path(), name))
-            .spawn();
-        Process(member.expect("the program"))
+        self.spawn(name, member.arg("--").args(command))
+    }
+
+    /// A member whose command is a shell script.
+    fn shell(&self, name: &str, arguments: &[&str], script: &str) -> Process {
+        self.member(name, arguments, &["sh", "-c", script])
     }
 
     fn worker(&self, name: &str) -> Process {
-        self.member(name, &[], &["sh", "-c", COMMAND, "worker", "{resource}"])
+        self.member(name, &[], &WORKER)
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
@@ -117,6 +136,37 @@ impl Place {
         let output = self.ask(arguments);
         assert_eq!(output.status.code(), Some(1), "{arguments:?}: {output:?}");
         String::from_utf8(output.stderr).expect("text")
+    }
+
+    /// The output of a subcommand that must fail, with `--json`.
+    fn fails_with_json(&self, arguments: &[&str]) -> Value {
+        let output = self.ask(&[arguments, &["--json"]].concat());
+        assert_eq!(output.status.code(), Some(1), "{arguments:?}: {output:?}");
+        serde_json::from_slice(&output.stdout).expect("JSON")
+    }
+
+    /// Adds the resources in `list` through standard input.
+    fn add_list(&self, list: &str) {
+        let path = self.folder.path().join("list");
+        fs::write(&path, list).expect("a list");
+        let list = fs::File::open(path).expect("the list");
+        let added = self.command(&["add", "-"]).stdin(list).output();
+        assert!(added.expect("the program").status.success());
+    }
+
+    fn wait_for_lines(&self, file: &str, count: usize) {
+        let what = format!("{file} has {count} lines");
+        self.wait(&what, || self.read(file).lines().count() == count);
+    }
+
+    fn wait_for_log(&self, text: &str) {
+        self.wait(text, || self.logs().contains(text));
+    }
+
+    /// Waits until `member` is the first on which the resource at this index keeps failing.
+    fn wait_until_failing(&self, resource: usize, member: &str) {
+        let is_failing = || self.status()["resources"][resource]["failing_on"][0] == member;
+        self.wait("the resource keeps failing", is_failing);
     }
 
     fn wait_for_members(&self, count: usize) {
@@ -204,22 +254,17 @@ fn resources_move_from_who_crashes_and_from_who_leaves_and_never_work_twice() {
     // A crash: the guards end what alice has left.
     alice.signal(Signal::KILL);
     place.wait("two share", || place.holds(&members) == [0, 3, 3]);
-    bob.signal(Signal::TERM);
-    assert!(bob.0.wait().expect("an end").success(), "{}", place.logs());
+    assert!(bob.terminate(), "{}", place.logs());
     place.wait("carol has all", || place.holds(&members) == [0, 0, 6]);
     place.assert_no_doubles();
     // Who starts later has the larger token.
     let starts = place.read("starts");
     for resource in ["a", "b", "c", "d", "e", "f"] {
-        let tokens = starts
-            .lines()
-            .filter_map(|line| line.strip_prefix(resource));
-        let tokens = tokens.map(|line| {
-            line.split_whitespace()
-                .next()
-                .and_then(|t| t.parse::<u64>().ok())
-        });
-        let tokens: Vec<u64> = tokens.map(|token| token.expect("a token")).collect();
+        let token = |line: &str| {
+            let token = line.strip_prefix(resource)?.split_whitespace().next();
+            Some(token.and_then(|it| it.parse().ok()).expect("a token"))
+        };
+        let tokens: Vec<u64> = starts.lines().filter_map(token).collect();
         assert!(tokens.is_sorted_by(|a, b| a < b), "{resource}: {starts}");
     }
     carol.signal(Signal::TERM);
@@ -227,8 +272,7 @@ fn resources_move_from_who_crashes_and_from_who_leaves_and_never_work_twice() {
 
 #[test]
 fn a_command_that_does_not_stop_is_killed_before_others_take_over() {
-    let place = Place::new();
-    place.says(&["add", "a"]);
+    let place = Place::with_resources(&["a"]);
     // Ignores the word, and has a process in a session of its own.
     let stubborn = format!(
         "trap '' TERM; setsid sleep 1000 9>&- & {}",
@@ -244,11 +288,7 @@ fn a_command_that_does_not_stop_is_killed_before_others_take_over() {
         place.holds(&["alice"]) == [1] && !place.read("starts").is_empty()
     });
     let _bob = place.worker("bob");
-    place.wait("bob is there", || {
-        place.status()["members"]
-            .as_array()
-            .is_some_and(|all| all.len() == 2)
-    });
+    place.wait_for_members(2);
     place.says(&["drain", "alice"]);
     place.wait("bob has it", || place.holds(&["alice", "bob"]) == [0, 1]);
     place.wait("bob works", || place.read("starts").contains("bob"));
@@ -259,41 +299,34 @@ fn a_command_that_does_not_stop_is_killed_before_others_take_over() {
 /// Broken by leaving processes of other sessions alone.
 #[test]
 fn nothing_of_a_command_outlives_its_killed_guard() {
-    let place = Place::new();
-    place.says(&["add", "q1"]);
+    let place = Place::with_resources(&["q1"]);
     let command = "echo $PPID > $PLACE/guard; setsid sleep 1111 & echo $! >> $PLACE/left; wait";
-    let _ann = place.member("ann", &[], &["sh", "-c", command]);
+    let _ann = place.shell("ann", &[], command);
     place.wait("it runs", || !place.read("left").is_empty());
-    let pid =
-        |text: &str| Pid::from_raw(text.trim().parse().expect("a number")).expect("a process");
-    let left = pid(&place.read("left"));
-    kill_process(pid(&place.read("guard")), Signal::KILL).expect("a guard");
+    let left = place.last_pid("left");
+    kill_process(place.last_pid("guard"), Signal::KILL).expect("a guard");
     place.wait("what it left has ended", || {
         test_kill_process(left).is_err()
     });
-    place.wait("it runs again", || place.read("left").lines().count() == 2);
+    place.wait_for_lines("left", 2);
 }
 
 #[test]
 fn a_member_lives_as_it_was_started() {
-    let place = Place::new();
     let names: Vec<String> = (0..40).map(|at| format!("r{at}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    place.says(&[&["add"], &names[..]].concat());
+    let place = Place::with_resources(&names);
     // Few files, and a terminal that may close, as after `nohup`.
     let script = "trap '' HUP; ulimit -Sn 64; exec \"$@\"";
     let command = "ulimit -Sn >> $PLACE/limits; exec sleep 1000";
-    let run = program();
-    let member = Command::new("sh")
+    let mut shell = Command::new("sh");
+    shell
         .args(["-c", script, "sh"])
-        .arg(run.get_program())
+        .arg(program().get_program())
         .args(["run", "--name", "ann", "--ttl", "4s", "--group", "orders"])
-        .args(["--registry", &place.registry, "--", "sh", "-c", command])
-        .env("PLACE", place.folder.path())
-        .stderr(log(place.folder.path(), "ann"))
-        .spawn();
-    let member = Process(member.expect("a shell"));
-    place.wait("all run", || place.read("limits").lines().count() == 40);
+        .args(["--registry", &place.registry, "--", "sh", "-c", command]);
+    let member = place.spawn("ann", &mut shell);
+    place.wait_for_lines("limits", 40);
     assert!(place.read("limits").lines().all(|limit| limit == "64"));
     for signal in [Signal::HUP, Signal::USR1, Signal::USR2] {
         member.signal(signal);
@@ -305,11 +338,10 @@ fn a_member_lives_as_it_was_started() {
 /// Broken by giving work no longer to stop than others wait for a silent member.
 #[test]
 fn work_that_ends_slowly_is_waited_for() {
-    let place = Place::new();
-    place.says(&["add", "q1"]);
+    let place = Place::with_resources(&["q1"]);
     let command = "trap 'sleep 6; echo saved >> $PLACE/saved; exit' TERM; sleep 1000 & wait";
     let slow = ["--stop-timeout", "20s"];
-    let _ann = place.member("ann", &slow, &["sh", "-c", command]);
+    let _ann = place.shell("ann", &slow, command);
     place.wait("it runs", || place.holds(&["ann"]) == [1]);
     place.says(&["remove", "q1"]);
     place.wait("it has ended in peace", || !place.read("saved").is_empty());
@@ -318,27 +350,18 @@ fn work_that_ends_slowly_is_waited_for() {
 /// Broken by waiting until a dead member's time to live is over, though its process is known to be gone.
 #[test]
 fn a_member_that_crashes_and_starts_again_keeps_what_it_had() {
-    let place = Place::new();
-    place.says(&["add", "a", "b", "c", "d"]);
+    let place = Place::with_resources(&["a", "b", "c", "d"]);
     let _bob = place.worker("bob");
     place.wait("bob works", || place.holds(&["bob"]) == [4]);
     // Longer than this test waits for anything.
     let patient = ["--ttl", "200s"];
-    let command = ["sh", "-c", COMMAND, "worker", "{resource}"];
-    let alice = place.member("alice", &patient, &command);
-    let works = |begins: usize| {
-        let starts = place.read("starts");
-        starts
-            .lines()
-            .filter(|line| line.ends_with("alice"))
-            .count()
-            == begins
-    };
+    let alice = place.member("alice", &patient, &WORKER);
+    let works = |count| place.read("starts").matches(" alice\n").count() == count;
     place.wait("they share", || works(2));
     alice.signal(Signal::KILL);
     drop(alice);
     let before = place.read("starts").len();
-    let _alice = place.member("alice", &patient, &command);
+    let _alice = place.member("alice", &patient, &WORKER);
     place.wait("alice works again", || works(4));
     let after = place.read("starts");
     assert!(!after[before..].contains("bob"), "{after}");
@@ -348,11 +371,9 @@ fn a_member_that_crashes_and_starts_again_keeps_what_it_had() {
 /// Broken by believing what stands in the registry.
 #[test]
 fn a_dead_member_is_not_shown_as_present() {
-    let place = Place::new();
-    place.says(&["add", "a"]);
+    let place = Place::with_resources(&["a"]);
     let waited = ["--silence", "wait"];
-    let command = ["sh", "-c", COMMAND, "worker", "{resource}"];
-    let alice = place.member("alice", &waited, &command);
+    let alice = place.member("alice", &waited, &WORKER);
     place.wait("alice has it", || place.holds(&["alice"]) == [1]);
     let status = place.says(&["status"]);
     assert!(!status.contains("silent") && !status.contains("unresponsive"));
@@ -373,51 +394,24 @@ fn a_dead_member_is_not_shown_as_present() {
 #[test]
 fn operators_see_and_say_what_moves() {
     let place = Place::new();
-    let list = place.folder.path().join("list");
-    fs::write(&list, "\u{feff}queue 1\r\nqueue 2\r\n").expect("a list");
-    let added = program()
-        .args([
-            "add",
-            "--registry",
-            &place.registry,
-            "--group",
-            "orders",
-            "-",
-        ])
-        .stdin(fs::File::open(&list).expect("the list"))
-        .output();
-    assert!(added.expect("the program").status.success());
+    place.add_list("\u{feff}queue 1\r\nqueue 2\r\n");
     let _alice = place.worker("alice");
     place.wait("alice has both", || place.holds(&["alice"]) == [2]);
-    assert!(
-        place.says(&["status"]).contains("queue 1"),
-        "{}",
-        place.says(&["status"])
-    );
+    let status = place.says(&["status"]);
+    assert!(status.contains("queue 1"), "{status}");
     assert_eq!(place.says(&["plan"]), "nothing would move\n");
     place.says(&["pause"]);
     let _bob = place.worker("bob");
-    place.wait("bob is there", || {
-        place.status()["members"]
-            .as_array()
-            .is_some_and(|all| all.len() == 2)
-    });
+    place.wait_for_members(2);
     assert_eq!(place.status()["paused"], true);
     assert_eq!(place.holds(&["alice", "bob"]), [2, 0]);
     place.says(&["resume"]);
     place.wait("they share", || place.holds(&["alice", "bob"]) == [1, 1]);
     place.says(&["remove", "queue 1"]);
-    place.wait("one is left", || {
-        place.status()["resources"]
-            .as_array()
-            .is_some_and(|all| all.len() == 1)
-    });
-    let unknown = place.ask(&["drain", "nobody"]);
-    let said = String::from_utf8_lossy(&unknown.stderr);
-    assert!(
-        !unknown.status.success() && said.contains("has no member nobody"),
-        "{said}"
-    );
+    let resources = || place.status()["resources"].as_array().map(Vec::len);
+    place.wait("one is left", || resources() == Some(1));
+    let error = place.fails(&["drain", "nobody"]);
+    assert!(error.contains("has no member nobody"), "{error}");
     place.assert_no_doubles();
 }
 
@@ -478,8 +472,7 @@ fn what_cannot_work_is_refused_with_the_way_out() {
 /// Broken by killing what is left as soon as the wrapper has ended.
 #[test]
 fn work_behind_a_wrapper_script_has_its_time_to_stop_and_the_log_says_why() {
-    let place = Place::new();
-    place.says(&["add", "env", "setsid"]);
+    let place = Place::with_resources(&["env", "setsid"]);
     let work =
         "trap 'sleep 0.3; echo >> $PLACE/saved; exit' TERM; sleep 1000 & echo >> $PLACE/up; wait";
     let wrapper = "$REBALANSER_RESOURCE sh -c \"$0\"; true";
@@ -487,8 +480,7 @@ fn work_behind_a_wrapper_script_has_its_time_to_stop_and_the_log_says_why() {
     place.wait("both run", || place.read("up").len() == 2);
     place.fails(&["drain", "ann"]);
     assert!(place.says(&["status"]).contains("capacity for 0 of 2"));
-    ann.signal(Signal::TERM);
-    assert!(ann.0.wait().expect("an end").success());
+    assert!(ann.terminate());
     assert_eq!(place.read("saved").len(), 2, "{}", place.logs());
     let logs = place.logs();
     assert!(logs.contains("why=\"this member is leaving\""));
@@ -514,15 +506,8 @@ fn a_member_that_keeps_its_own_registry_works_though_nobody_reads_its_log() {
     let registry = format!("log://{address}");
     let ann = program()
         .args(["run", "--name", "ann", "--ttl", "4s", "--group", "orders"])
-        .args([
-            "--registry",
-            &registry,
-            "--serve",
-            &address,
-            "--",
-            "sleep",
-            "1000",
-        ])
+        .args(["--registry", &registry, "--serve", &address])
+        .args(["--", "sleep", "1000"])
         .current_dir(folder.path())
         .stderr(std::os::fd::OwnedFd::from(full))
         .spawn();
@@ -536,8 +521,7 @@ fn a_member_that_keeps_its_own_registry_works_though_nobody_reads_its_log() {
     place.wait("ann has it", || place.holds(&["ann"]) == [1]);
     let forgotten = place.ask(&["forget", "ann"]);
     assert!(String::from_utf8_lossy(&forgotten.stderr).contains("ann is alive"));
-    place.serve.signal(Signal::TERM);
-    assert!(place.serve.0.wait().expect("an end").success());
+    assert!(place.serve.terminate());
 }
 
 #[test]
@@ -560,20 +544,10 @@ fn host_names_load_no_nss_module() {
     for name in ["in-hosts", "in-dns", "nss-only"] {
         let [address, http] =
             [(); 2].map(|()| format!("{name}:{}", testkit::free_address().port()));
-        let folder = TempDir::new().expect("a folder");
-        let serve = program()
-            .args(["serve", "--listen", &address, "--http", &http, "--data"])
-            .arg(folder.path().join("registry"))
-            .stderr(log(folder.path(), "serve"))
-            .spawn();
-        let mut place = Place {
-            registry: format!("log://{address}"),
-            serve: Process(serve.expect("the program")),
-            folder,
-        };
+        let mut place = Place::start_registry(&address, &["--http", &http]);
         place.wait("it responds", || place.ask(&["add", "a"]).status.success());
         // `run` reaps all children, including `getent`.
-        let _ann = place.member("ann", &[], &["sleep", "300"]);
+        let _ann = place.member("ann", &[], &SLEEP);
         place.wait_for_members(1);
         place.registry = "log://unknown:1".to_owned();
         assert!(place.fails(&["status"]).contains("name not found"));

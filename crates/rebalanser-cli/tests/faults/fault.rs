@@ -128,7 +128,7 @@ impl Cluster {
         let name = &member.name;
         self.note(&format!("{name} and its commands pause for {pause:?}"));
         self.judge.puts_to_sleep(name);
-        let frozen = Frozen::all_of(member.process.0.id());
+        let frozen = Frozen::all_of(&member.process);
         sleep(pause);
         drop(frozen);
         self.rejoins_by = Instant::now() + self.ttl();

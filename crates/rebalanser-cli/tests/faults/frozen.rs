@@ -1,36 +1,22 @@
 //! Stops a process and all its descendants.
 
-use std::fs;
-
 use rustix::process::{Pid, Signal, kill_process};
+
+use crate::process::{Process, children};
 
 /// The processes stay stopped until this is dropped.
 pub(crate) struct Frozen(Vec<Pid>);
 
 impl Frozen {
-    pub(crate) fn all_of(pid: u32) -> Self {
+    pub(crate) fn all_of(process: &Process) -> Self {
         let mut frozen = Self(Vec::new());
-        let mut next = vec![pid];
+        let mut next = vec![Pid::from_child(&process.0)];
         while let Some(pid) = next.pop() {
-            let Some(process) = i32::try_from(pid).ok().and_then(Pid::from_raw) else {
-                continue;
-            };
             // Stop the parent first, so that it cannot start more children.
-            if kill_process(process, Signal::STOP).is_ok() {
-                frozen.0.push(process);
+            if kill_process(pid, Signal::STOP).is_ok() {
+                frozen.0.push(pid);
             }
-            let tasks = fs::read_dir(format!("/proc/{pid}/task"))
-                .into_iter()
-                .flatten()
-                .flatten();
-            for task in tasks {
-                let children = fs::read_to_string(task.path().join("children")).unwrap_or_default();
-                next.extend(
-                    children
-                        .split_whitespace()
-                        .filter_map(|pid| pid.parse::<u32>().ok()),
-                );
-            }
+            next.extend(children(pid).unwrap_or_default());
         }
         frozen
     }

@@ -33,6 +33,20 @@ struct Use {
     at: Instant,
 }
 
+impl Use {
+    /// Parses `PID TOKEN MEMBER RESOURCE`, and returns the use with its resource.
+    fn parse(line: &str) -> Option<(Self, &str)> {
+        let mut fields = line.splitn(4, ' ');
+        let parsed = Self {
+            pid: fields.next()?.parse().ok()?,
+            token: fields.next()?.parse().ok()?,
+            member: fields.next()?.to_owned(),
+            at: Instant::now(),
+        };
+        Some((parsed, fields.next()?))
+    }
+}
+
 impl std::fmt::Display for Use {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} (pid {})", self.member, self.pid)
@@ -118,22 +132,11 @@ impl Judge {
 impl Ledger {
     /// Whether the resource takes this use.
     fn take(&mut self, line: &str, is_first: bool) -> bool {
-        let words: Vec<&str> = line.splitn(4, ' ').collect();
-        let [pid, token, member, resource] = words[..] else {
-            self.wrong.push(format!("who says {line:?}?"));
+        let Some((this, resource)) = Use::parse(line) else {
+            self.wrong.push(format!("malformed line: {line:?}"));
             return false;
         };
-        let (Ok(pid), Ok(token)) = (pid.parse(), token.parse()) else {
-            self.wrong.push(format!("who says {line:?}?"));
-            return false;
-        };
-        let (member, at) = (member.to_owned(), Instant::now());
-        let this = Use {
-            pid,
-            token,
-            member,
-            at,
-        };
+        let (pid, token) = (this.pid, this.token);
         if let Some(before) = self.latest.get(resource) {
             let slept = self.asleep.contains(&this.member);
             if token < before.token {

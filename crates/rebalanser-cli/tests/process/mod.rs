@@ -5,7 +5,7 @@
     reason = "not every test needs all of it"
 )]
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -25,6 +25,12 @@ impl Process {
     pub(crate) fn signal(&self, signal: Signal) {
         kill_process(Pid::from_child(&self.0), signal).expect("a living process");
     }
+
+    /// Sends SIGTERM, and returns whether the process exits successfully.
+    pub(crate) fn terminate(&mut self) -> bool {
+        self.signal(Signal::TERM);
+        self.0.wait().expect("an exit").success()
+    }
 }
 
 pub(crate) fn program() -> Command {
@@ -39,4 +45,13 @@ pub(crate) fn log(folder: &Path, name: &str) -> File {
         .append(true)
         .open(folder.join(format!("{name}.log")));
     file.expect("a log")
+}
+
+/// The children of a process, or `None` if it does not exist.
+pub(crate) fn children(pid: Pid) -> Option<Vec<Pid>> {
+    let tasks = fs::read_dir(format!("/proc/{}/task", pid.as_raw_pid())).ok()?;
+    let read = |task: fs::DirEntry| fs::read_to_string(task.path().join("children")).ok();
+    let lists: Vec<String> = tasks.flatten().filter_map(read).collect();
+    let pids = lists.iter().flat_map(|list| list.split_whitespace());
+    pids.map(|pid| Pid::from_raw(pid.parse().ok()?)).collect()
 }

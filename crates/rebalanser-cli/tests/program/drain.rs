@@ -1,17 +1,14 @@
 //! `drain` reports whether it can finish.
 
 use rustix::process::Signal;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::Place;
 use super::monitoring::metric;
-
-const SLEEP: [&str; 2] = ["sleep", "300"];
+use super::{Place, SLEEP, WORKER};
 
 #[test]
 fn a_drain_fails_until_other_members_have_capacity() {
-    let place = Place::new();
-    place.says(&["add", "q1", "q2"]);
+    let place = Place::with_resources(&["q1", "q2"]);
     let _ann = place.member("ann", &[], &SLEEP);
     place.wait("ann has both", || place.holds(&["ann"]) == [2]);
     let error = place.fails(&["drain", "ann"]);
@@ -21,9 +18,7 @@ fn a_drain_fails_until_other_members_have_capacity() {
     );
     let _bob = place.member("bob", &["--most", "1"], &SLEEP);
     place.wait("bob takes one", || place.holds(&["ann", "bob"]) == [1, 1]);
-    let output = place.ask(&["drain", "ann", "--wait", "--json"]);
-    let result: Value = serde_json::from_slice(&output.stdout).expect("JSON");
-    assert_eq!(output.status.code(), Some(1));
+    let result = place.fails_with_json(&["drain", "ann", "--wait"]);
     assert_eq!(result["remaining"]["reason"], "no_capacity");
     let status = place.status();
     let resources = status["resources"].as_array().expect("resources");
@@ -57,8 +52,7 @@ fn a_drain_fails_until_other_members_have_capacity() {
 
 #[test]
 fn a_drain_fails_if_a_member_that_it_depends_on_is_silent() {
-    let place = Place::new();
-    place.says(&["add", "q1", "q2"]);
+    let place = Place::with_resources(&["q1", "q2"]);
     let http = testkit::free_address().to_string();
     let ann = place.member("ann", &["--silence", "wait", "--http", &http], &SLEEP);
     place.wait("ann has both", || place.holds(&["ann"]) == [2]);
@@ -83,24 +77,19 @@ fn a_drain_fails_if_a_member_that_it_depends_on_is_silent() {
 
 #[test]
 fn a_drain_names_a_resource_that_fails_on_all_other_members() {
-    let place = Place::new();
-    place.says(&["add", "q1"]);
+    let place = Place::with_resources(&["q1"]);
     let _bob = place.member("bob", &[], &["false"]);
-    place.wait("it fails on bob", || {
-        place.status()["resources"][0]["failing_on"][0] == "bob"
-    });
+    place.wait_until_failing(0, "bob");
     let _ann = place.member("ann", &[], &SLEEP);
     place.wait_for_members(2);
     place.wait("ann has it", || place.holds(&["ann"]) == [1]);
-    let output = place.ask(&["drain", "ann", "--json"]);
-    let result: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    let result = place.fails_with_json(&["drain", "ann"]);
     assert_eq!(result["remaining"]["reason"], "fails_elsewhere");
 }
 
 #[test]
 fn the_wait_for_a_heartbeat_ends_with_the_timeout_of_drain_and_is_reported_by_forget() {
-    let place = Place::new();
-    place.says(&["add", "q1"]);
+    let place = Place::with_resources(&["q1"]);
     let ann = place.member("ann", &["--silence", "wait", "--ttl", "6s"], &SLEEP);
     place.wait("ann has it", || place.holds(&["ann"]) == [1]);
     ann.signal(Signal::KILL);
@@ -114,10 +103,8 @@ fn the_wait_for_a_heartbeat_ends_with_the_timeout_of_drain_and_is_reported_by_fo
 
 #[test]
 fn forget_waits_until_a_silent_members_commands_have_ended() {
-    let place = Place::new();
-    place.says(&["add", "q1"]);
-    let command = ["sh", "-c", super::COMMAND, "worker", "{resource}"];
-    let ann = place.member("ann", &["--silence", "wait", "--ttl", "8s"], &command);
+    let place = Place::with_resources(&["q1"]);
+    let ann = place.member("ann", &["--silence", "wait", "--ttl", "8s"], &WORKER);
     place.wait("ann works", || place.read("starts").contains("ann"));
     let _ben = place.worker("ben");
     place.wait_for_members(2);

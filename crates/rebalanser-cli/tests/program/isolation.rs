@@ -5,8 +5,8 @@ use std::process::Command;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{Place, is_alive};
-use crate::process::{Process, log, program};
+use super::{Place, WORKER, is_alive};
+use crate::process::{children, program};
 
 /// Records its guard, and leaves a process with an empty environment in a session of its own.
 const ELUSIVE: &str = r#"
@@ -19,10 +19,9 @@ wait
 
 #[test]
 fn a_process_without_environment_does_not_outlive_its_guard() {
-    let place = Place::new();
-    place.says(&["add", "a"]);
-    let start = || place.member("ann", &["--silence", "wait"], &["sh", "-c", ELUSIVE]);
-    let runs = |count| place.wait("it runs", || place.read("left").lines().count() == count);
+    let place = Place::with_resources(&["a"]);
+    let start = || place.shell("ann", &["--silence", "wait"], ELUSIVE);
+    let runs = |count| place.wait_for_lines("left", count);
     let ann = start();
     runs(1);
     // `run` cleans up after a killed guard.
@@ -42,9 +41,8 @@ fn a_process_without_environment_does_not_outlive_its_guard() {
 
 #[test]
 fn a_suspended_guard_still_kills_its_command() {
-    let place = Place::new();
-    place.says(&["add", "a"]);
-    let _ann = place.member("ann", &["--stop-timeout", "300ms"], &["sh", "-c", ELUSIVE]);
+    let place = Place::with_resources(&["a"]);
+    let _ann = place.shell("ann", &["--stop-timeout", "300ms"], ELUSIVE);
     place.wait("it runs", || !place.read("left").is_empty());
     kill_process(place.last_pid("guards"), Signal::STOP).expect("a guard");
     place.says(&["remove", "a"]);
@@ -53,20 +51,14 @@ fn a_suspended_guard_still_kills_its_command() {
 
 #[test]
 fn a_namesake_takes_over_once_the_first_process_dies_later() {
-    let place = Place::new();
-    place.says(&["add", "a"]);
-    let command = ["sh", "-c", super::COMMAND, "worker", "{resource}"];
-    let start = || place.member("ann", &["--silence", "wait"], &command);
+    let place = Place::with_resources(&["a"]);
+    let start = || place.member("ann", &["--silence", "wait"], &WORKER);
     let first = start();
     place.wait("it runs", || !place.read("starts").is_empty());
     let _second = start();
-    place.wait("the second waits", || {
-        place.logs().contains("waiting for the local process")
-    });
+    place.wait_for_log("waiting for the local process");
     drop(first);
-    place.wait("the second runs", || {
-        place.read("starts").lines().count() == 2
-    });
+    place.wait_for_lines("starts", 2);
     place.assert_no_doubles();
 }
 
@@ -88,34 +80,14 @@ fn in_container() -> Option<Command> {
     Some(unshare())
 }
 
-fn children(pid: Pid) -> Vec<Pid> {
-    let tasks = fs::read_dir(format!("/proc/{}/task", pid.as_raw_pid())).expect("a process");
-    let lists = tasks
-        .flatten()
-        .filter_map(|task| fs::read_to_string(task.path().join("children")).ok());
-    let all = lists.collect::<Vec<_>>().join(" ");
-    all.split_whitespace()
-        .filter_map(|pid| Pid::from_raw(pid.parse().ok()?))
-        .collect()
-}
-
 #[test]
 fn pid_1_reaps_orphans_and_still_gets_the_exit_codes_of_commands() {
-    let place = Place::new();
-    place.says(&["add", "a"]);
+    let place = Place::with_resources(&["a"]);
     let address = testkit::free_address().to_string();
     let command = "[ -e failed ] && { touch up; exec sleep 300; }; touch failed; exit 3";
-    let run = [
-        "run",
-        "--group",
-        "orders",
-        "--registry",
-        &place.registry,
-        "--",
-        "sh",
-        "-c",
-        command,
-    ];
+    let run = ["run", "--group", "orders", "--registry", &place.registry];
+    let run = [&run[..], &["--", "sh", "-c", command]].concat();
+    let children = |pid| children(pid).expect("a process");
     for (arguments, guards) in [
         (&run[..], 1),
         (&["serve", "--listen", &address, "--data-dir", "data"], 0),
@@ -130,10 +102,7 @@ fn pid_1_reaps_orphans_and_still_gets_the_exit_codes_of_commands() {
             .args(["sh", "-c", orphans, "sh"])
             .arg(program().get_program())
             .args(arguments);
-        container
-            .current_dir(place.folder.path())
-            .stderr(log(place.folder.path(), "init"));
-        let container = Process(container.spawn().expect("unshare"));
+        let container = place.spawn("init", container.current_dir(place.folder.path()));
         let has_started = || place.folder.path().join(["data", "up"][guards]).exists();
         place.wait("it runs", has_started);
         let init = children(Pid::from_child(&container.0))[0];
@@ -152,8 +121,7 @@ fn pid_1_reaps_orphans_and_still_gets_the_exit_codes_of_commands() {
 /// Process ids in another container prove nothing, even if the same id is free or belongs to a newer process there.
 #[test]
 fn a_namesake_in_another_container_is_not_a_successor() {
-    let place = Place::new();
-    place.says(&["add", "a"]);
+    let place = Place::with_resources(&["a"]);
     let Some(mut container) = in_container() else {
         return;
     };
@@ -164,12 +132,7 @@ fn a_namesake_in_another_container_is_not_a_successor() {
         .arg(program().get_program())
         .args(["run", "--name", "ann", "--group", "orders"]);
     container.args(["--registry", &place.registry, "--", "true"]);
-    let _twin = Process(
-        container
-            .stderr(log(place.folder.path(), "twin"))
-            .spawn()
-            .expect("unshare"),
-    );
+    let _twin = place.spawn("twin", &mut container);
     place.wait("the twin waits", || {
         place.read("twin.log").contains("cannot be inspected")
     });
@@ -179,8 +142,7 @@ fn a_namesake_in_another_container_is_not_a_successor() {
 /// A log has no logins, so the password is in a variable that `--registry` overrides.
 #[test]
 fn neither_commands_nor_guards_inherit_the_password() {
-    let place = Place::new();
-    place.says(&["add", "a"]);
+    let place = Place::with_resources(&["a"]);
     let command = "cat /proc/$$/environ /proc/$PPID/environ /proc/$PPID/cmdline > seen.tmp; mv seen.tmp seen; exec sleep 300";
     for flags in [&[][..], &["--multiplex"]] {
         let mut member = place.command(&[&["run"], flags].concat());
@@ -188,12 +150,7 @@ fn neither_commands_nor_guards_inherit_the_password() {
         member
             .env("REBALANSER_REGISTRY", "etcd://app:made-up@a:1")
             .current_dir(place.folder.path());
-        let _member = Process(
-            member
-                .stderr(log(place.folder.path(), "ann"))
-                .spawn()
-                .expect("the program"),
-        );
+        let _member = place.spawn("ann", &mut member);
         place.wait("it runs", || !place.read("seen").is_empty());
         let seen = place.read("seen");
         assert_eq!(seen.matches("REBALANSER_REGISTRY=etcd://a:1\0").count(), 2);
@@ -204,10 +161,9 @@ fn neither_commands_nor_guards_inherit_the_password() {
 
 #[test]
 fn a_flag_passes_the_registry_to_commands() {
-    let place = Place::new();
-    place.says(&["add", "a"]);
+    let place = Place::with_resources(&["a"]);
     let command = "echo $REBALANSER_REGISTRY > $PLACE/seen; exec sleep 300";
-    let _ann = place.member("ann", &["--pass-registry-login"], &["sh", "-c", command]);
+    let _ann = place.shell("ann", &["--pass-registry-login"], command);
     place.wait("it runs", || !place.read("seen").is_empty());
     assert_eq!(place.read("seen").trim(), place.registry);
 }

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use rustix::process::Signal;
 
-use super::Place;
+use super::{Place, SLEEP};
 use crate::process::program;
 
 /// The status and the body. The status is 0 while nothing listens.
@@ -35,11 +35,10 @@ pub(super) fn metric(address: &str, name: &str) -> f64 {
 
 #[test]
 fn a_member_without_its_registry_is_healthy_but_not_ready() {
-    let place = Place::new();
-    place.says(&["add", "a", "b"]);
+    let place = Place::with_resources(&["a", "b"]);
     place.serve.signal(Signal::STOP);
     let http = testkit::free_address().to_string();
-    let _ann = place.member("ann", &["--http", &http], &["sleep", "300"]);
+    let _ann = place.member("ann", &["--http", &http], &SLEEP);
     place.wait("it listens", || {
         get(&http, "/readyz").1.contains("has not joined")
     });
@@ -54,15 +53,10 @@ fn a_member_without_its_registry_is_healthy_but_not_ready() {
     for name in ["resources_running", "resources_assigned", "group_resources"] {
         assert_eq!(metric(&http, name), 2.0, "{name}");
     }
-    let second = place
-        .command(&["run", "--metrics-listen", &http])
-        .args(["--", "true"])
-        .output();
-    let second = second.expect("the program");
-    assert!(
-        !second.status.success()
-            && String::from_utf8_lossy(&second.stderr).contains("cannot listen on")
-    );
+    let mut second = place.command(&["run", "--metrics-listen", &http]);
+    let second = second.args(["--", "true"]).output().expect("the program");
+    let error = String::from_utf8_lossy(&second.stderr);
+    assert!(!second.status.success() && error.contains("cannot listen on"));
     place.serve.signal(Signal::STOP);
     place.wait("all work stops", || {
         metric(&http, "resources_running") == 0.0
@@ -84,23 +78,11 @@ fn promtool_accepts_the_metrics_and_the_manual_lists_them() {
     let place = Place::unopened();
     let http = testkit::free_address().to_string();
     let mut member = program();
-    member.args([
-        "run",
-        "--group",
-        "a\"b\\c\nü",
-        "--registry",
-        &place.registry,
-        "--log",
-        "off",
-        "--",
-        "true",
-    ]);
-    let _member = crate::Process(
-        member
-            .env("REBALANSER_HTTP", &http)
-            .spawn()
-            .expect("the program"),
-    );
+    member
+        .args(["run", "--group", "a\"b\\c\nü"])
+        .args(["--registry", &place.registry, "--log", "off", "--", "true"])
+        .env("REBALANSER_HTTP", &http);
+    let _member = place.spawn("ann", &mut member);
     place.wait("it is ready", || get(&http, "/readyz").0 == 200);
     let (metrics, manual) = (get(&http, "/metrics").1, manual());
     let names = metrics
@@ -150,13 +132,10 @@ fn manual() -> String {
 
 #[test]
 fn a_command_that_keeps_failing_is_not_served_until_it_moves() {
-    let place = Place::new();
-    place.says(&["add", "a"]);
+    let place = Place::with_resources(&["a"]);
     let http = testkit::free_address().to_string();
-    let _ann = place.member("ann", &["--http", &http], &["sh", "-c", "exit 3"]);
-    place.wait("it is failing", || {
-        place.status()["resources"][0]["failing_on"][0] == "ann"
-    });
+    let _ann = place.shell("ann", &["--http", &http], "exit 3");
+    place.wait_until_failing(0, "ann");
     assert_eq!(place.status()["resources"][0]["served"], false);
     let status = place.says(&["status"]);
     assert!(
@@ -168,21 +147,16 @@ fn a_command_that_keeps_failing_is_not_served_until_it_moves() {
         metric(&http, "group_resources_unserved") == 1.0
     });
     assert_eq!(metric(&http, "resources_failing"), 1.0);
-    let _bob = place.member("bob", &[], &["sleep", "300"]);
+    let _bob = place.member("bob", &[], &SLEEP);
     place.wait("it moves", || place.holds(&["ann", "bob"]) == [0, 1]);
     assert_eq!(place.status()["resources"][0]["served"], true);
 }
 
 #[test]
 fn a_job_that_succeeds_is_restarted_and_is_not_failing() {
-    let place = Place::new();
-    place.says(&["add", "a"]);
+    let place = Place::with_resources(&["a"]);
     let http = testkit::free_address().to_string();
-    let _ann = place.member(
-        "ann",
-        &["--http", &http],
-        &["sh", "-c", "echo >> $PLACE/runs; sleep 1.1"],
-    );
+    let _ann = place.shell("ann", &["--http", &http], "echo >> $PLACE/runs; sleep 1.1");
     place.wait("it runs again", || place.read("runs").len() >= 2);
     assert_eq!(metric(&http, "work_failures_total"), 0.0);
 }

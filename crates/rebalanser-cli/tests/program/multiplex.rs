@@ -1,13 +1,13 @@
 //! `run --multiplex`, with a child whose responses the test writes.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::Write;
 use std::process::Command;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::{Place, is_alive};
+use super::{Place, SLEEP, is_alive};
 use crate::process::Process;
 
 /// Records its input and relays a FIFO to its output. It ignores SIGTERM and has a descendant that is hard to find.
@@ -44,11 +44,8 @@ impl<'a> Puppet<'a> {
     }
 
     fn member(&self, flags: &[&str]) -> Process {
-        self.place.member(
-            "ann",
-            &[&["--multiplex"], flags].concat(),
-            &["sh", "-c", CHILD],
-        )
+        let flags = [&["--multiplex"], flags].concat();
+        self.place.shell("ann", &flags, CHILD)
     }
 
     /// The next request, which must have this type.
@@ -86,7 +83,7 @@ fn a_resource_is_released_only_by_stopped_with_its_token() {
     child.stopped(&first);
     let second = child.expect("start");
     assert!(token(&second) > token(&first));
-    let _bob = place.member("bob", &[], &["sleep", "300"]);
+    let _bob = place.member("bob", &[], &SLEEP);
     place.wait_for_members(2);
     place.says(&["drain", "ann"]);
     let stop = child.expect("stop");
@@ -117,8 +114,7 @@ fn a_resource_is_released_only_by_stopped_with_its_token() {
 
 #[test]
 fn a_child_that_misses_a_deadline_crashes_or_closes_its_output_is_replaced() {
-    let place = Place::new();
-    place.says(&["add", "kept"]);
+    let place = Place::with_resources(&["kept"]);
     let mut child = Puppet::new(&place);
     let _ann = child.member(&["--stop-timeout", "500ms"]);
     let mut last = child.expect("start");
@@ -154,13 +150,12 @@ fn a_child_that_misses_a_deadline_crashes_or_closes_its_output_is_replaced() {
 
 #[test]
 fn a_child_is_dead_before_others_take_over_from_a_paused_member() {
-    let place = Place::new();
-    place.says(&["add", "a"]);
+    let place = Place::with_resources(&["a"]);
     let mut child = Puppet::new(&place);
     let ann = child.member(&[]);
     child.expect("start");
     let check = r#"flock -n "$PLACE/child.held" true || echo bob >> "$PLACE/doubles"; echo >> "$PLACE/bob"; exec sleep 300"#;
-    let _bob = place.member("bob", &[], &["sh", "-c", check]);
+    let _bob = place.shell("bob", &[], check);
     place.wait_for_members(2);
     ann.signal(Signal::STOP);
     place.wait("bob takes over", || !place.read("bob").is_empty());
@@ -170,8 +165,7 @@ fn a_child_is_dead_before_others_take_over_from_a_paused_member() {
 /// With `--silence wait`, only the proof that the first child is dead lets the second member start.
 #[test]
 fn a_restarted_member_waits_for_the_child_of_its_killed_predecessor() {
-    let place = Place::new();
-    place.says(&["add", "a"]);
+    let place = Place::with_resources(&["a"]);
     let mut child = Puppet::new(&place);
     let first = child.member(&["--silence", "wait"]);
     child.expect("start");
@@ -186,13 +180,10 @@ fn a_restarted_member_waits_for_the_child_of_its_killed_predecessor() {
 
 #[test]
 fn only_the_resource_that_crashes_the_child_keeps_failing() {
-    let place = Place::new();
-    place.says(&["add", "a", "poison", "z"]);
+    let place = Place::with_resources(&["a", "poison", "z"]);
     let script = "while read -r line; do case $line in *poison*) exit 1;; esac; done";
-    let _ann = place.member("ann", &["--multiplex"], &["sh", "-c", script]);
-    place.wait("the poison keeps failing", || {
-        place.status()["resources"][1]["failing_on"][0] == "ann"
-    });
+    let _ann = place.shell("ann", &["--multiplex"], script);
+    place.wait_until_failing(1, "ann");
     for healthy in [0, 2] {
         assert_eq!(
             place.status()["resources"][healthy]["failing_on"],
@@ -204,12 +195,8 @@ fn only_the_resource_that_crashes_the_child_keeps_failing() {
 #[test]
 fn all_resources_keep_failing_if_the_child_always_crashes() {
     let cases = ["exit 1", "read -r line", "read -r line; sleep 1.5"].map(|script| {
-        let place = Place::new();
-        place.says(&["add", "a", "b", "c"]);
-        (
-            place.member("ann", &["--multiplex"], &["sh", "-c", script]),
-            place,
-        )
+        let place = Place::with_resources(&["a", "b", "c"]);
+        (place.shell("ann", &["--multiplex"], script), place)
     });
     for (_, place) in &cases {
         place.wait("all keep failing", || {
@@ -226,31 +213,16 @@ fn the_python_example_reports_cancelled_work() {
     };
     let source = include_str!("../../examples/multiplex.py")
         .replace("await asyncio.sleep(1)", "raise asyncio.CancelledError");
-    let place = Place::new();
-    place.says(&["add", "a"]);
-    let _ann = place.member(
-        "ann",
-        &["--multiplex"],
-        &[
-            python.to_str().expect("a path"),
-            "-c",
-            &source.replace("{resource", "{ resource"),
-        ],
-    );
-    place.wait("the failure is logged", || {
-        place.logs().contains("CancelledError()")
-    });
+    let place = Place::with_resources(&["a"]);
+    let source = source.replace("{resource", "{ resource");
+    let command = [python.to_str().expect("a path"), "-c", &source];
+    let _ann = place.member("ann", &["--multiplex"], &command);
+    place.wait_for_log("CancelledError()");
 }
 
 fn add_many(place: &Place, count: usize, length: usize) {
-    let list = place.folder.path().join("list");
     let names: String = (0..count).map(|at| format!("ü\"{at:0length$}\n")).collect();
-    fs::write(&list, names).expect("a list");
-    let added = place
-        .command(&["add", "-"])
-        .stdin(File::open(list).expect("the list"))
-        .output();
-    assert!(added.expect("the program").status.success());
+    place.add_list(&names);
 }
 
 #[test]
@@ -286,8 +258,7 @@ fn python_example_shares(count: usize, ttl: &str) {
         lines("bob", "working on") == count / 2
     });
     assert_eq!(lines("ann", "finished"), count / 2);
-    ann.signal(Signal::TERM);
-    assert!(ann.0.wait().expect("an exit").success());
+    assert!(ann.terminate());
     assert_eq!(lines("ann", "finished"), count);
     place.wait("bob works on all", || lines("bob", "working on") == count);
     assert_eq!(
