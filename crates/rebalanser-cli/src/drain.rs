@@ -105,9 +105,9 @@ async fn wait(
 /// The state of the drain, or `None` if it was undone.
 async fn check(group: &Group, member: &str) -> Result<Option<Progress>, registry::Error> {
     // Finding the silent members takes until the next heartbeat, and a drain that finishes earlier does not need them.
-    let mut finding = std::pin::pin!(group.silent());
+    let mut detection = std::pin::pin!(group.silent());
     loop {
-        let silent = timeout(POLL_INTERVAL, &mut finding)
+        let silent = timeout(POLL_INTERVAL, &mut detection)
             .await
             .ok()
             .transpose()?;
@@ -148,7 +148,7 @@ fn report(drain: &Drain, progress: &Progress, json: bool) -> Result<ExitCode, Fa
     }
     match text {
         Ok(_) if json => {}
-        Ok(text) => out::say(out::plain(&text)),
+        Ok(text) => out::print(out::plain(&text)),
         Err(text) => {
             let text = format!("{text}. {member} stays marked as drained until `drain --undo`");
             return Err(Failure::other(out::plain(&text)));
@@ -193,13 +193,13 @@ impl Progress {
 
 /// The resources that the member holds or is assigned.
 fn remaining(view: &View, member: &str) -> BTreeSet<Name> {
-    let Some(life) = view.cards.get(member).and_then(|card| card.value.life) else {
+    let Some(session) = view.cards.get(member).and_then(|record| record.value.life) else {
         return BTreeSet::new();
     };
     let assigned = view
         .share_of(member)
         .filter(|name| view.resources.contains_key(*name));
-    view.held_by(life).chain(assigned).cloned().collect()
+    view.held_by(session).chain(assigned).cloned().collect()
 }
 
 /// `None` if it concerns no resource.
@@ -220,7 +220,7 @@ fn blocker(
     let present = view
         .cards
         .iter()
-        .filter(|(_, card)| card.value.life.is_some());
+        .filter(|(_, record)| record.value.life.is_some());
     if present.clone().all(|(name, _)| silent.contains_key(name)) {
         let message =
             "no member is sending heartbeats, so the group has no coordinator; start a member";
@@ -234,8 +234,8 @@ fn blocker(
     }
     let unmovable: BTreeSet<Name> = view.cannot_move(member).into_iter().collect();
     let available: Vec<&Name> = present
-        .filter(|(name, card)| {
-            !card.value.leaving && !view.drained.contains(*name) && !silent.contains_key(*name)
+        .filter(|(name, record)| {
+            !record.value.leaving && !view.drained.contains(*name) && !silent.contains_key(*name)
         })
         .map(|(name, _)| name)
         .collect();

@@ -105,7 +105,7 @@ pub(crate) fn exec(command: &[OsString]) -> Result<ExitCode, Failure> {
     let _ = rustix::process::set_parent_process_death_signal(Some(Signal::KILL));
     let error = Command::new(program).args(arguments).exec();
     let program = program.to_string_lossy();
-    out::complain(format!("rebalanser: cannot start {program}: {error}"));
+    out::print_error(format!("rebalanser: cannot start {program}: {error}"));
     Ok(ExitCode::from(127))
 }
 

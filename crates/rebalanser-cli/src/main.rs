@@ -69,7 +69,7 @@ fn main() -> ExitCode {
             code
         }
         Err(failure) => {
-            out::complain(format!("rebalanser: {}", failure.text));
+            out::print_error(format!("rebalanser: {}", failure.text));
             ExitCode::from(failure.code)
         }
     }

@@ -116,17 +116,17 @@ async fn join(
         "joins"
     );
     while let Some(predecessor) = &predecessor {
-        let life = tokio::select! {
+        let session = tokio::select! {
             biased;
             _ = member.joined() => break,
-            life = predecessor.gone(known) => life,
+            session = predecessor.gone(known) => session,
         };
         info!(
             event = "predecessor_replaced",
             "the previous process with this name is gone; replacing it"
         );
-        member.replace(life);
-        known = Some(life);
+        member.replace(session);
+        known = Some(session);
     }
     member.joined().await.map_err(Failure::other)
 }

@@ -22,16 +22,16 @@ pub(crate) async fn operate(verb: &Operate, json: bool) -> Result<ExitCode, Fail
         } => add(place, resources, *weight).await?,
         Operate::Remove { place, resources } => remove(place, resources).await?,
         Operate::Pause { place } => {
-            there(place, group(place)?.pause(true).await)?;
+            require_group(place, group(place)?.pause(true).await)?;
             let text = "paused: resources move only when their member fails, leaves or is drained";
             (text.to_owned(), json!({ "paused": true }))
         }
         Operate::Resume { place } => {
-            there(place, group(place)?.pause(false).await)?;
+            require_group(place, group(place)?.pause(false).await)?;
             ("resumed".to_owned(), json!({ "paused": false }))
         }
         Operate::Rebalance { place } => {
-            there(place, group(place)?.rebalance().await)?;
+            require_group(place, group(place)?.rebalance().await)?;
             let text = "requested a new plan; `status` shows the result";
             (text.to_owned(), json!({ "asked": true }))
         }
@@ -51,12 +51,12 @@ async fn add(place: &Place, resources: &[String], weight: Option<u32>) -> Result
     let (group, given) = (group(place)?, names.len());
     let Some(weight) = weight else {
         let added = group.add(&names).await.map_err(explain)?;
-        let there = if added < given {
+        let note = if added < given {
             "; the others already exist"
         } else {
             ""
         };
-        let text = format!("added {added} of {given}{there}");
+        let text = format!("added {added} of {given}{note}");
         return Ok((text, json!({ "added": added, "given": given })));
     };
     let set = group.set(names.iter().map(|name| (name, weight))).await;
@@ -106,7 +106,7 @@ async fn forget_when_expired(group: &Group, member: &str) -> Result<Forgotten, E
     if let Ok(result) = tokio::time::timeout(Duration::from_millis(1_500), &mut waiting).await {
         return result;
     }
-    out::complain(out::plain(&format!(
+    out::print_error(out::plain(&format!(
         "waiting up to the TTL of {member} for a heartbeat; --force skips this check"
     )));
     waiting.await
@@ -114,7 +114,7 @@ async fn forget_when_expired(group: &Group, member: &str) -> Result<Forgotten, E
 
 async fn set_strategy(place: &Place, strategy: Strategy) -> Result<Done, Failure> {
     let group = group(place)?;
-    there(place, group.view().await.map(|view| view.charter.is_some()))?;
+    require_group(place, group.view().await.map(|view| view.charter.is_some()))?;
     if !group.set_strategy(strategy).await.map_err(explain)? {
         return Err(Failure::other(
             "cannot change the strategy while the group has members; stop them first, and \
@@ -125,7 +125,7 @@ async fn set_strategy(place: &Place, strategy: Strategy) -> Result<Done, Failure
     Ok((text, json!({ "strategy": strategy })))
 }
 
-fn there(place: &Place, done: Result<bool, Error>) -> Result<(), Failure> {
+fn require_group(place: &Place, done: Result<bool, Error>) -> Result<(), Failure> {
     if done.map_err(explain)? {
         return Ok(());
     }

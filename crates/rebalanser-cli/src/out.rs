@@ -40,13 +40,13 @@ pub(crate) fn log(arguments: &Arguments) {
 }
 
 /// One line of a result. If the reader has gone, the program exits quietly.
-pub(crate) fn say(line: impl AsRef<str>) {
+pub(crate) fn print(line: impl AsRef<str>) {
     let mut stdout = io::stdout().lock();
     match writeln!(stdout, "{}", line.as_ref()).and_then(|()| stdout.flush()) {
         Ok(()) => {}
         Err(error) if error.kind() == ErrorKind::BrokenPipe => process::exit(0),
         Err(error) => {
-            complain(format!(
+            print_error(format!(
                 "rebalanser: cannot write to standard output: {error}"
             ));
             process::exit(1);
@@ -56,7 +56,7 @@ pub(crate) fn say(line: impl AsRef<str>) {
 
 /// One JSON document, on a line of its own.
 pub(crate) fn json(document: &impl serde::Serialize) {
-    say(serde_json::to_string(document).expect("answers have text keys and finite numbers"));
+    print(serde_json::to_string(document).expect("answers have text keys and finite numbers"));
 }
 
 /// A result in the format that `--json` selects.
@@ -64,7 +64,7 @@ pub(crate) fn result(is_json: bool, text: &str, document: &impl serde::Serialize
     if is_json {
         json(document);
     } else {
-        say(plain(text));
+        print(plain(text));
     }
 }
 
@@ -81,7 +81,7 @@ pub(crate) fn list(names: impl IntoIterator<Item: AsRef<str>>) -> String {
 }
 
 /// One line on standard error.
-pub(crate) fn complain(line: impl AsRef<str>) {
+pub(crate) fn print_error(line: impl AsRef<str>) {
     let line = format!("{}\n", line.as_ref());
     let _ = match SPOOL.get() {
         Some(spool) => spool.clone().write_all(line.as_bytes()),
@@ -109,18 +109,18 @@ pub(crate) fn table<const N: usize>(headings: [&str; N], rows: &[[String; N]]) {
         let line: Vec<String> = cells
             .map(|(cell, width)| format!("{cell:<width$}"))
             .collect();
-        say(line.join("  ").trim_end());
+        print(line.join("  ").trim_end());
     }
 }
 
 /// Replaces the characters in a name that would control a terminal.
 pub(crate) fn plain(text: &str) -> String {
-    let steers = |c: char| {
+    let is_control = |c: char| {
         c.is_control()
             || matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
     };
     text.chars()
-        .map(|c| if steers(c) { '\u{fffd}' } else { c })
+        .map(|c| if is_control(c) { '\u{fffd}' } else { c })
         .collect()
 }
 
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_cannot_steer_the_terminal() {
+    fn a_name_cannot_control_the_terminal() {
         assert_eq!(
             plain("a\u{1b}[31mb\n\u{202e}é"),
             "a\u{fffd}[31mb\u{fffd}\u{fffd}é"

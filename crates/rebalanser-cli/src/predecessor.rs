@@ -9,7 +9,7 @@ use std::fs;
 use std::time::Duration;
 
 use rebalanser::Group;
-use rebalanser::protocol::Life;
+use rebalanser::protocol::SessionId;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, getpid, getuid, kill_process, test_kill_process};
 use tokio::task::spawn_blocking;
@@ -126,26 +126,29 @@ pub(crate) struct Predecessor {
 
 impl Predecessor {
     /// As [`Self::gone`], but returns `None` unless the proof takes only a moment, as it does after a crash.
-    pub(crate) async fn gone_now(&self) -> Option<Life> {
+    pub(crate) async fn gone_now(&self) -> Option<SessionId> {
         let proof = async {
-            let (life, identity) = self.holder().await?;
+            let (session, identity) = self.holder().await?;
             self.await_exit(identity?).await;
-            Some(life)
+            Some(session)
         };
         timeout(FIRST_ATTEMPT, proof).await.ok()?
     }
 
     /// Returns the session that holds the name, other than `known`, once its process and all descendants are provably
     /// gone. Keeps trying while the registry is unreachable.
-    pub(crate) async fn gone(&self, known: Option<Life>) -> Life {
+    pub(crate) async fn gone(&self, known: Option<SessionId>) -> SessionId {
         let mut reported = None;
         loop {
-            let holder = self.holder().await.filter(|(life, _)| Some(*life) != known);
-            let Some((life, identity)) = holder else {
+            let holder = self
+                .holder()
+                .await
+                .filter(|(session, _)| Some(*session) != known);
+            let Some((session, identity)) = holder else {
                 sleep(READ_INTERVAL).await;
                 continue;
             };
-            if reported.replace(life) != Some(life) {
+            if reported.replace(session) != Some(session) {
                 report(&self.name, identity.as_ref());
             }
             let Some(identity) = identity else {
@@ -156,20 +159,20 @@ impl Predecessor {
                 .await
                 .is_ok()
             {
-                return life;
+                return session;
             }
         }
     }
 
     /// The other session that holds the name, and its process if that is a local one.
-    async fn holder(&self) -> Option<(Life, Option<Identity>)> {
+    async fn holder(&self) -> Option<(SessionId, Option<Identity>)> {
         let view = self.group.view().await.ok()?;
-        let card = &view.cards.get(self.name.as_str())?.value;
-        let process = card.process.as_deref();
+        let record = &view.cards.get(self.name.as_str())?.value;
+        let process = record.process.as_deref();
         if process.is_some() && process == own().as_deref() {
             return None;
         }
-        Some((card.life?, process.and_then(Identity::local)))
+        Some((record.life?, process.and_then(Identity::local)))
     }
 
     async fn await_exit(&self, identity: Identity) {

@@ -82,7 +82,7 @@ async fn remove(log: &Log, address: &str, json: bool) -> Result<ExitCode, Failur
     if json {
         out::json(&json!({ "removed": address }));
     } else {
-        out::say(format!(
+        out::print(format!(
             "removed {}; stop that server if it is still running",
             out::plain(address)
         ));

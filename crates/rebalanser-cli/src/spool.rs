@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 /// The queue's capacity, enough for a few thousand commands that start at once.
 const LINES: usize = 16_384;
 /// How long the program waits for the reader before it exits.
-const PATIENCE: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Takes one line with each write, and never waits.
 #[derive(Clone, Debug)]
@@ -50,7 +50,7 @@ impl Spool {
     /// Waits, for a moment at most, until all lines are written.
     pub(crate) fn drain(&self) {
         let begin = Instant::now();
-        while self.waiting.load(SeqCst) > 0 && begin.elapsed() < PATIENCE {
+        while self.waiting.load(SeqCst) > 0 && begin.elapsed() < DRAIN_TIMEOUT {
             thread::sleep(Duration::from_millis(1));
         }
     }

@@ -73,21 +73,21 @@ pub(crate) async fn status(group: &Group, json: bool) -> Result<ExitCode, Failur
     }
     let served = status.resources.iter().filter(|r| r.served).count();
     let paused = if status.paused { ", paused" } else { "" };
-    out::say(format!(
+    out::print(format!(
         "{} members, {} resources, {served} of them served{paused}",
         status.members.len(),
         status.resources.len()
     ));
     for line in &status.warnings {
-        out::say(out::plain(line));
+        out::print(out::plain(line));
     }
     if !status.members.is_empty() {
-        out::say("");
+        out::print("");
         let rows: Vec<_> = status.members.iter().map(Member::row).collect();
         out::table(["MEMBER", "STATE", "HOLDS", "SHARE", "MOST"], &rows);
     }
     if !status.resources.is_empty() {
-        out::say("");
+        out::print("");
         let rows: Vec<_> = status.resources.iter().map(Resource::row).collect();
         let headings = [
             "RESOURCE", "MEMBER", "NEXT", "WEIGHT", "TOKEN", "STARTED", "RESTARTS", "STATE",
@@ -112,7 +112,7 @@ pub(crate) async fn plan(group: &Group, json: bool) -> Result<ExitCode, Failure>
     if json {
         out::json(&moves);
     } else if moves.is_empty() {
-        out::say("nothing would move");
+        out::print("nothing would move");
     } else {
         let row = |m: &Move| [m.resource.to_string(), or_nobody(&m.from), or_nobody(&m.to)];
         let rows: Vec<_> = moves.iter().map(row).collect();
@@ -131,19 +131,19 @@ impl Status {
         for member in resources.iter().filter_map(|r| r.member.as_ref()) {
             *holds.entry(member).or_default() += 1;
         }
-        let members = view.cards.iter().map(|(name, card)| Member {
+        let members = view.cards.iter().map(|(name, record)| Member {
             name: name.clone(),
-            state: match &card.value {
-                card if card.life.is_none() => "away",
+            state: match &record.value {
+                record if record.life.is_none() => "away",
                 _ if silent.contains_key(name) => "silent",
-                card if card.leaving => "leaving",
+                record if record.leaving => "leaving",
                 _ if view.drained.contains(name) => "drained",
                 _ if lead == Some(name) => "coordinates",
                 _ => "present",
             },
             holds: holds.get(name).copied().unwrap_or(0),
-            share: card.value.share,
-            most: card.value.most,
+            share: record.value.share,
+            most: record.value.most,
             drain: view
                 .drained
                 .contains(name)

@@ -1,5 +1,5 @@
-//! The program as an operator uses it: a registry of its own, members that come, go and crash, and a command that
-//! tells when two of it work on one resource.
+//! Runs the program as an operator would, with its own registry and members that join, leave and
+//! crash.
 
 #[path = "program/drain.rs"]
 mod drain;
@@ -21,11 +21,12 @@ use tempfile::TempDir;
 
 use process::{Process, log, program};
 
-/// Holds a file of the resource as long as any process of it lives, also the one that it leaves behind.
+/// Locks a file for its resource, and records an overlap if the file is locked already. Its child
+/// process inherits the lock.
 const COMMAND: &str = r#"
-exec 9>"$PLACE/$1.held"
-flock -n 9 || echo "$1" >> "$PLACE/doubles"
-echo "$1 $REBALANSER_TOKEN $REBALANSER_MEMBER" >> "$PLACE/starts"
+exec 9>"$TEST_DIR/$1.held"
+flock -n 9 || echo "$1" >> "$TEST_DIR/overlaps"
+echo "$1 $REBALANSER_TOKEN $REBALANSER_MEMBER" >> "$TEST_DIR/starts"
 trap 'exit 0' TERM
 sleep 1000 & wait
 "#;
@@ -33,8 +34,8 @@ sleep 1000 & wait
 const WORKER: [&str; 5] = ["sh", "-c", COMMAND, "worker", "{resource}"];
 const SLEEP: [&str; 2] = ["sleep", "300"];
 
-/// One group on a registry of its own.
-struct Place {
+/// One group with its own registry, and a folder for the files that its commands write.
+struct TestGroup {
     folder: TempDir,
     registry: String,
     serve: Process,
@@ -46,36 +47,36 @@ fn is_alive(pid: Pid) -> bool {
     stat.is_ok_and(|stat| !stat.contains(") Z "))
 }
 
-impl Place {
+impl TestGroup {
     /// A group that is open already, so that its first member does not wait for a TTL.
     fn new() -> Self {
-        let place = Self::unopened();
+        let group = Self::unopened();
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");
         runtime.block_on(async {
-            let registry = registry::open(&place.registry).expect("a registry");
-            let group = rebalanser::Group::new(registry, "orders");
-            let mut config = group.config();
+            let registry = registry::open(&group.registry).expect("a registry");
+            let library = rebalanser::Group::new(registry, "orders");
+            let mut config = library.config();
             config.wary = false;
-            let member = group.join_with(config, |_| async {}).expect("a member");
+            let member = library.join_with(config, |_| async {}).expect("a member");
             member.joined().await.expect("a group");
             member.leave().await;
         });
-        place
+        group
     }
 
     fn with_resources(resources: &[&str]) -> Self {
-        let place = Self::new();
-        place.says(&[&["add"], resources].concat());
-        place
+        let group = Self::new();
+        group.succeeds(&[&["add"], resources].concat());
+        group
     }
 
     /// A group that no member has joined yet.
     fn unopened() -> Self {
-        let place = Self::start_registry(&testkit::free_address().to_string(), &[]);
-        place.wait("the registry responds", || {
-            place.ask(&["status"]).status.success()
+        let group = Self::start_registry(&testkit::free_address().to_string(), &[]);
+        group.wait("the registry responds", || {
+            group.output(&["status"]).status.success()
         });
-        place
+        group
     }
 
     /// Does not wait until the registry responds.
@@ -95,9 +96,9 @@ impl Place {
         }
     }
 
-    /// Starts a process that logs to `NAME.log`, and finds the test's folder in `$PLACE`.
+    /// Starts a process that logs to `NAME.log`, and finds the test's folder in `$TEST_DIR`.
     fn spawn(&self, name: &str, command: &mut Command) -> Process {
-        command.env("PLACE", self.folder.path());
+        command.env("TEST_DIR", self.folder.path());
         let child = command.stderr(log(self.folder.path(), name)).spawn();
         Process(child.expect("the process starts"))
     }
@@ -127,20 +128,20 @@ impl Place {
         command
     }
 
-    fn ask(&self, arguments: &[&str]) -> Output {
+    fn output(&self, arguments: &[&str]) -> Output {
         self.command(arguments).output().expect("the program")
     }
 
     /// The error of a subcommand that must exit with 1.
     fn fails(&self, arguments: &[&str]) -> String {
-        let output = self.ask(arguments);
+        let output = self.output(arguments);
         assert_eq!(output.status.code(), Some(1), "{arguments:?}: {output:?}");
         String::from_utf8(output.stderr).expect("text")
     }
 
     /// The output of a subcommand that must fail, with `--json`.
     fn fails_with_json(&self, arguments: &[&str]) -> Value {
-        let output = self.ask(&[arguments, &["--json"]].concat());
+        let output = self.output(&[arguments, &["--json"]].concat());
         assert_eq!(output.status.code(), Some(1), "{arguments:?}: {output:?}");
         serde_json::from_slice(&output.stdout).expect("JSON")
     }
@@ -184,15 +185,15 @@ impl Place {
         pid.and_then(Pid::from_raw).expect("a process id")
     }
 
-    fn says(&self, arguments: &[&str]) -> String {
-        let said = self.ask(arguments);
-        let complaint = String::from_utf8_lossy(&said.stderr);
-        assert!(said.status.success(), "{arguments:?}: {complaint}");
-        String::from_utf8(said.stdout).expect("text")
+    fn succeeds(&self, arguments: &[&str]) -> String {
+        let printed = self.output(arguments);
+        let error = String::from_utf8_lossy(&printed.stderr);
+        assert!(printed.status.success(), "{arguments:?}: {error}");
+        String::from_utf8(printed.stdout).expect("text")
     }
 
     fn status(&self) -> Value {
-        serde_json::from_str(&self.says(&["status", "--json"])).expect("JSON")
+        serde_json::from_str(&self.succeeds(&["status", "--json"])).expect("JSON")
     }
 
     /// How many resources each of these members holds.
@@ -233,32 +234,32 @@ impl Place {
             .collect()
     }
 
-    fn assert_no_doubles(&self) {
-        assert_eq!(self.read("doubles"), "", "{}", self.logs());
+    fn assert_no_overlaps(&self) {
+        assert_eq!(self.read("overlaps"), "", "{}", self.logs());
     }
 }
 
 #[test]
-fn resources_move_from_who_crashes_and_from_who_leaves_and_never_work_twice() {
-    let place = Place::unopened();
+fn resources_move_after_a_crash_and_a_leave_and_never_have_two_owners() {
+    let group = TestGroup::unopened();
     assert_eq!(
-        place.says(&["add", "a", "b", "c", "d", "e", "f"]),
+        group.succeeds(&["add", "a", "b", "c", "d", "e", "f"]),
         "added 6 of 6\n"
     );
-    let alice = place.worker("alice");
-    place.wait("alice has all", || place.holds(&["alice"]) == [6]);
-    let mut bob = place.worker("bob");
-    let carol = place.worker("carol");
+    let alice = group.worker("alice");
+    group.wait("alice has all", || group.holds(&["alice"]) == [6]);
+    let mut bob = group.worker("bob");
+    let carol = group.worker("carol");
     let members = ["alice", "bob", "carol"];
-    place.wait("three share", || place.holds(&members) == [2, 2, 2]);
-    // A crash: the guards end what alice has left.
+    group.wait("three share", || group.holds(&members) == [2, 2, 2]);
+    // After a crash, the guards end alice's commands.
     alice.signal(Signal::KILL);
-    place.wait("two share", || place.holds(&members) == [0, 3, 3]);
-    assert!(bob.terminate(), "{}", place.logs());
-    place.wait("carol has all", || place.holds(&members) == [0, 0, 6]);
-    place.assert_no_doubles();
-    // Who starts later has the larger token.
-    let starts = place.read("starts");
+    group.wait("two share", || group.holds(&members) == [0, 3, 3]);
+    assert!(bob.terminate(), "{}", group.logs());
+    group.wait("carol has all", || group.holds(&members) == [0, 0, 6]);
+    group.assert_no_overlaps();
+    // Each start has a higher token than the previous one.
+    let starts = group.read("starts");
     for resource in ["a", "b", "c", "d", "e", "f"] {
         let token = |line: &str| {
             let token = line.strip_prefix(resource)?.split_whitespace().next();
@@ -272,152 +273,153 @@ fn resources_move_from_who_crashes_and_from_who_leaves_and_never_work_twice() {
 
 #[test]
 fn a_command_that_does_not_stop_is_killed_before_others_take_over() {
-    let place = Place::with_resources(&["a"]);
-    // Ignores the word, and has a process in a session of its own.
+    let group = TestGroup::with_resources(&["a"]);
+    // This command ignores SIGTERM, and starts a process in a separate session.
     let stubborn = format!(
         "trap '' TERM; setsid sleep 1000 9>&- & {}",
         COMMAND.replace("exit 0", ":")
     );
     let stubborn = stubborn.replace("& wait", "& while :; do wait; done");
-    let alice = place.member(
+    let alice = group.member(
         "alice",
         &[],
         &["sh", "-c", &stubborn, "worker", "{resource}"],
     );
-    place.wait("alice has it", || {
-        place.holds(&["alice"]) == [1] && !place.read("starts").is_empty()
+    group.wait("alice has it", || {
+        group.holds(&["alice"]) == [1] && !group.read("starts").is_empty()
     });
-    let _bob = place.worker("bob");
-    place.wait_for_members(2);
-    place.says(&["drain", "alice"]);
-    place.wait("bob has it", || place.holds(&["alice", "bob"]) == [0, 1]);
-    place.wait("bob works", || place.read("starts").contains("bob"));
-    place.assert_no_doubles();
+    let _bob = group.worker("bob");
+    group.wait_for_members(2);
+    group.succeeds(&["drain", "alice"]);
+    group.wait("bob has it", || group.holds(&["alice", "bob"]) == [0, 1]);
+    group.wait("bob works", || group.read("starts").contains("bob"));
+    group.assert_no_overlaps();
     drop(alice);
 }
 
-/// Broken by leaving processes of other sessions alone.
+/// Fails if processes in other sessions are not killed.
 #[test]
-fn nothing_of_a_command_outlives_its_killed_guard() {
-    let place = Place::with_resources(&["q1"]);
-    let command = "echo $PPID > $PLACE/guard; setsid sleep 1111 & echo $! >> $PLACE/left; wait";
-    let _ann = place.shell("ann", &[], command);
-    place.wait("it runs", || !place.read("left").is_empty());
-    let left = place.last_pid("left");
-    kill_process(place.last_pid("guard"), Signal::KILL).expect("a guard");
-    place.wait("what it left has ended", || {
-        test_kill_process(left).is_err()
-    });
-    place.wait_for_lines("left", 2);
+fn no_process_of_a_command_outlives_its_killed_guard() {
+    let group = TestGroup::with_resources(&["q1"]);
+    let command =
+        "echo $PPID > $TEST_DIR/guard; setsid sleep 1111 & echo $! >> $TEST_DIR/left; wait";
+    let _ann = group.shell("ann", &[], command);
+    group.wait("it runs", || !group.read("left").is_empty());
+    let left = group.last_pid("left");
+    kill_process(group.last_pid("guard"), Signal::KILL).expect("a guard");
+    group.wait("its orphan has exited", || test_kill_process(left).is_err());
+    group.wait_for_lines("left", 2);
 }
 
 #[test]
-fn a_member_lives_as_it_was_started() {
+fn commands_inherit_the_file_limit_and_a_member_survives_hup_and_user_signals() {
     let names: Vec<String> = (0..40).map(|at| format!("r{at}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let place = Place::with_resources(&names);
-    // Few files, and a terminal that may close, as after `nohup`.
+    let group = TestGroup::with_resources(&names);
+    // A low file limit, and SIGHUP ignored as under `nohup`.
     let script = "trap '' HUP; ulimit -Sn 64; exec \"$@\"";
-    let command = "ulimit -Sn >> $PLACE/limits; exec sleep 1000";
+    let command = "ulimit -Sn >> $TEST_DIR/limits; exec sleep 1000";
     let mut shell = Command::new("sh");
     shell
         .args(["-c", script, "sh"])
         .arg(program().get_program())
         .args(["run", "--name", "ann", "--ttl", "4s", "--group", "orders"])
-        .args(["--registry", &place.registry, "--", "sh", "-c", command]);
-    let member = place.spawn("ann", &mut shell);
-    place.wait_for_lines("limits", 40);
-    assert!(place.read("limits").lines().all(|limit| limit == "64"));
+        .args(["--registry", &group.registry, "--", "sh", "-c", command]);
+    let member = group.spawn("ann", &mut shell);
+    group.wait_for_lines("limits", 40);
+    assert!(group.read("limits").lines().all(|limit| limit == "64"));
     for signal in [Signal::HUP, Signal::USR1, Signal::USR2] {
         member.signal(signal);
     }
     std::thread::sleep(Duration::from_millis(500));
-    assert_eq!(place.holds(&["ann"]), [40]);
+    assert_eq!(group.holds(&["ann"]), [40]);
 }
 
-/// Broken by giving work no longer to stop than others wait for a silent member.
+/// Fails if the time to stop is limited to the TTL.
 #[test]
-fn work_that_ends_slowly_is_waited_for() {
-    let place = Place::with_resources(&["q1"]);
-    let command = "trap 'sleep 6; echo saved >> $PLACE/saved; exit' TERM; sleep 1000 & wait";
+fn a_command_may_take_longer_than_the_ttl_to_stop() {
+    let group = TestGroup::with_resources(&["q1"]);
+    let command = "trap 'sleep 6; echo saved >> $TEST_DIR/saved; exit' TERM; sleep 1000 & wait";
     let slow = ["--stop-timeout", "20s"];
-    let _ann = place.shell("ann", &slow, command);
-    place.wait("it runs", || place.holds(&["ann"]) == [1]);
-    place.says(&["remove", "q1"]);
-    place.wait("it has ended in peace", || !place.read("saved").is_empty());
+    let _ann = group.shell("ann", &slow, command);
+    group.wait("it runs", || group.holds(&["ann"]) == [1]);
+    group.succeeds(&["remove", "q1"]);
+    group.wait("it has saved its work", || !group.read("saved").is_empty());
 }
 
-/// Broken by waiting until a dead member's time to live is over, though its process is known to be gone.
+/// Fails if the new process waits for the TTL although the old one is known to be gone.
 #[test]
-fn a_member_that_crashes_and_starts_again_keeps_what_it_had() {
-    let place = Place::with_resources(&["a", "b", "c", "d"]);
-    let _bob = place.worker("bob");
-    place.wait("bob works", || place.holds(&["bob"]) == [4]);
+fn a_member_that_restarts_after_a_crash_keeps_its_resources() {
+    let group = TestGroup::with_resources(&["a", "b", "c", "d"]);
+    let _bob = group.worker("bob");
+    group.wait("bob works", || group.holds(&["bob"]) == [4]);
     // Longer than this test waits for anything.
-    let patient = ["--ttl", "200s"];
-    let alice = place.member("alice", &patient, &WORKER);
-    let works = |count| place.read("starts").matches(" alice\n").count() == count;
-    place.wait("they share", || works(2));
+    let long_ttl = ["--ttl", "200s"];
+    let alice = group.member("alice", &long_ttl, &WORKER);
+    let works = |count| group.read("starts").matches(" alice\n").count() == count;
+    group.wait("they share", || works(2));
     alice.signal(Signal::KILL);
     drop(alice);
-    let before = place.read("starts").len();
-    let _alice = place.member("alice", &patient, &WORKER);
-    place.wait("alice works again", || works(4));
-    let after = place.read("starts");
+    let before = group.read("starts").len();
+    let _alice = group.member("alice", &long_ttl, &WORKER);
+    group.wait("alice works again", || works(4));
+    let after = group.read("starts");
     assert!(!after[before..].contains("bob"), "{after}");
-    place.assert_no_doubles();
+    group.assert_no_overlaps();
 }
 
-/// Broken by believing what stands in the registry.
+/// Fails if `status` trusts the member record without checking the heartbeat.
 #[test]
 fn a_dead_member_is_not_shown_as_present() {
-    let place = Place::with_resources(&["a"]);
+    let group = TestGroup::with_resources(&["a"]);
     let waited = ["--silence", "wait"];
-    let alice = place.member("alice", &waited, &WORKER);
-    place.wait("alice has it", || place.holds(&["alice"]) == [1]);
-    let status = place.says(&["status"]);
+    let alice = group.member("alice", &waited, &WORKER);
+    group.wait("alice has it", || group.holds(&["alice"]) == [1]);
+    let status = group.succeeds(&["status"]);
     assert!(!status.contains("silent") && !status.contains("unresponsive"));
-    let _bob = place.worker("bob");
-    place.wait("bob is there", || place.says(&["status"]).contains("bob"));
+    let _bob = group.worker("bob");
+    group.wait("bob is there", || {
+        group.succeeds(&["status"]).contains("bob")
+    });
     alice.signal(Signal::KILL);
-    place.wait("alice is missed", || {
-        place
-            .says(&["status"])
+    group.wait("alice is missed", || {
+        group
+            .succeeds(&["status"])
             .contains("alice is unresponsive, and its resources stay reserved")
     });
-    assert!(place.says(&["status"]).contains("0 of them served"));
-    place.says(&["forget", "alice"]);
-    place.wait("bob has it", || place.holds(&["bob"]) == [1]);
-    place.assert_no_doubles();
+    assert!(group.succeeds(&["status"]).contains("0 of them served"));
+    group.succeeds(&["forget", "alice"]);
+    group.wait("bob has it", || group.holds(&["bob"]) == [1]);
+    group.assert_no_overlaps();
 }
 
 #[test]
-fn operators_see_and_say_what_moves() {
-    let place = Place::new();
-    place.add_list("\u{feff}queue 1\r\nqueue 2\r\n");
-    let _alice = place.worker("alice");
-    place.wait("alice has both", || place.holds(&["alice"]) == [2]);
-    let status = place.says(&["status"]);
+fn operators_can_add_list_pause_resume_and_remove() {
+    let group = TestGroup::new();
+    group.add_list("\u{feff}queue 1\r\nqueue 2\r\n");
+    let _alice = group.worker("alice");
+    group.wait("alice has both", || group.holds(&["alice"]) == [2]);
+    let status = group.succeeds(&["status"]);
     assert!(status.contains("queue 1"), "{status}");
-    assert_eq!(place.says(&["plan"]), "nothing would move\n");
-    place.says(&["pause"]);
-    let _bob = place.worker("bob");
-    place.wait_for_members(2);
-    assert_eq!(place.status()["paused"], true);
-    assert_eq!(place.holds(&["alice", "bob"]), [2, 0]);
-    place.says(&["resume"]);
-    place.wait("they share", || place.holds(&["alice", "bob"]) == [1, 1]);
-    place.says(&["remove", "queue 1"]);
-    let resources = || place.status()["resources"].as_array().map(Vec::len);
-    place.wait("one is left", || resources() == Some(1));
-    let error = place.fails(&["drain", "nobody"]);
+    assert_eq!(group.succeeds(&["plan"]), "nothing would move\n");
+    group.succeeds(&["pause"]);
+    let _bob = group.worker("bob");
+    group.wait_for_members(2);
+    assert_eq!(group.status()["paused"], true);
+    assert_eq!(group.holds(&["alice", "bob"]), [2, 0]);
+    group.succeeds(&["resume"]);
+    group.wait("they share", || group.holds(&["alice", "bob"]) == [1, 1]);
+    group.succeeds(&["remove", "queue 1"]);
+    let resources = || group.status()["resources"].as_array().map(Vec::len);
+    group.wait("one is left", || resources() == Some(1));
+    let error = group.fails(&["drain", "nobody"]);
     assert!(error.contains("has no member nobody"), "{error}");
-    place.assert_no_doubles();
+    group.assert_no_overlaps();
 }
 
-/// Broken by dropping what is answered after the question was given up.
+/// Fails if an error that arrives after its request has timed out is dropped.
 #[test]
-fn a_member_says_why_it_waits_for_its_registry() {
+fn a_member_logs_why_it_waits_for_its_registry() {
     let folder = TempDir::new().expect("a folder");
     let address = testkit::free_address().to_string();
     let member = program()
@@ -430,17 +432,17 @@ fn a_member_says_why_it_waits_for_its_registry() {
     let until = Instant::now() + Duration::from_secs(60);
     let why = format!("is unreachable: {address}");
     loop {
-        let said = fs::read_to_string(folder.path().join("ann.log")).unwrap_or_default();
-        if said.contains(&why) {
+        let printed = fs::read_to_string(folder.path().join("ann.log")).unwrap_or_default();
+        if printed.contains(&why) {
             return;
         }
-        assert!(Instant::now() < until, "{said}");
+        assert!(Instant::now() < until, "{printed}");
         std::thread::sleep(Duration::from_millis(100));
     }
 }
 
 #[test]
-fn what_cannot_work_is_refused_with_the_way_out() {
+fn invalid_arguments_are_rejected_with_a_remedy() {
     for (arguments, why) in [
         (
             &["--registry", "memory:", "--", "true"][..],
@@ -463,39 +465,38 @@ fn what_cannot_work_is_refused_with_the_way_out() {
             .args(arguments)
             .output();
         let refused = refused.expect("the program");
-        let said = String::from_utf8_lossy(&refused.stderr);
-        assert_eq!(refused.status.code(), Some(2), "{arguments:?}: {said}");
-        assert!(said.contains(why), "{arguments:?}: {said}");
+        let printed = String::from_utf8_lossy(&refused.stderr);
+        assert_eq!(refused.status.code(), Some(2), "{arguments:?}: {printed}");
+        assert!(printed.contains(why), "{arguments:?}: {printed}");
     }
 }
 
-/// Broken by killing what is left as soon as the wrapper has ended.
+/// Fails if the remaining processes are killed as soon as the wrapper exits.
 #[test]
-fn work_behind_a_wrapper_script_has_its_time_to_stop_and_the_log_says_why() {
-    let place = Place::with_resources(&["env", "setsid"]);
-    let work =
-        "trap 'sleep 0.3; echo >> $PLACE/saved; exit' TERM; sleep 1000 & echo >> $PLACE/up; wait";
+fn a_command_behind_a_wrapper_script_has_time_to_stop_and_the_reason_is_logged() {
+    let group = TestGroup::with_resources(&["env", "setsid"]);
+    let work = "trap 'sleep 0.3; echo >> $TEST_DIR/saved; exit' TERM; sleep 1000 & echo >> $TEST_DIR/up; wait";
     let wrapper = "$REBALANSER_RESOURCE sh -c \"$0\"; true";
-    let mut ann = place.member("ann", &[], &["sh", "-c", wrapper, work]);
-    place.wait("both run", || place.read("up").len() == 2);
-    place.fails(&["drain", "ann"]);
-    assert!(place.says(&["status"]).contains("capacity for 0 of 2"));
+    let mut ann = group.member("ann", &[], &["sh", "-c", wrapper, work]);
+    group.wait("both run", || group.read("up").len() == 2);
+    group.fails(&["drain", "ann"]);
+    assert!(group.succeeds(&["status"]).contains("capacity for 0 of 2"));
     assert!(ann.terminate());
-    assert_eq!(place.read("saved").len(), 2, "{}", place.logs());
-    let logs = place.logs();
+    assert_eq!(group.read("saved").len(), 2, "{}", group.logs());
+    let logs = group.logs();
     assert!(logs.contains("why=\"this member is leaving\""));
     assert!(logs.contains("event=\"work_stopping\""), "{logs}");
     for line in logs.lines().filter(|line| line.contains(" INFO ")) {
         assert!(line.contains(" event=\""), "{line}");
     }
-    let undone = place.says(&["drain", "--undo", "ann", "--json"]);
+    let undone = group.succeeds(&["drain", "--undo", "ann", "--json"]);
     let undone: Value = serde_json::from_str(&undone).expect("JSON");
     assert_eq!(undone["drained"], false);
 }
 
-/// Broken by writing log lines where they arise.
+/// Fails if log lines are written synchronously.
 #[test]
-fn a_member_that_keeps_its_own_registry_works_though_nobody_reads_its_log() {
+fn a_member_that_serves_its_own_registry_works_while_its_log_is_not_read() {
     use std::io::Write;
     let folder = TempDir::new().expect("a folder");
     let address = testkit::free_address().to_string();
@@ -512,27 +513,29 @@ fn a_member_that_keeps_its_own_registry_works_though_nobody_reads_its_log() {
         .stderr(std::os::fd::OwnedFd::from(full))
         .spawn();
     let serve = Process(ann.expect("the program"));
-    let mut place = Place {
+    let mut group = TestGroup {
         folder,
         registry,
         serve,
     };
-    place.wait("it answers", || place.ask(&["add", "a"]).status.success());
-    place.wait("ann has it", || place.holds(&["ann"]) == [1]);
-    let forgotten = place.ask(&["forget", "ann"]);
+    group.wait("it answers", || {
+        group.output(&["add", "a"]).status.success()
+    });
+    group.wait("ann has it", || group.holds(&["ann"]) == [1]);
+    let forgotten = group.output(&["forget", "ann"]);
     assert!(String::from_utf8_lossy(&forgotten.stderr).contains("ann is alive"));
-    assert!(place.serve.terminate());
+    assert!(group.serve.terminate());
 }
 
 #[test]
 fn a_password_is_never_shown() {
-    for verb in [&["status", "--help"][..], &["status", "--group", "orders"]] {
-        let said = program()
-            .args(verb)
+    for arguments in [&["status", "--help"][..], &["status", "--group", "orders"]] {
+        let printed = program()
+            .args(arguments)
             .env("REBALANSER_REGISTRY", "ectd://ann:secret@a:1")
             .output();
-        let said = format!("{:?}", said.expect("the program"));
-        assert!(!said.contains("secret"), "{said}");
+        let printed = format!("{:?}", printed.expect("the program"));
+        assert!(!printed.contains("secret"), "{printed}");
     }
 }
 
@@ -544,12 +547,14 @@ fn host_names_load_no_nss_module() {
     for name in ["in-hosts", "in-dns", "nss-only"] {
         let [address, http] =
             [(); 2].map(|()| format!("{name}:{}", testkit::free_address().port()));
-        let mut place = Place::start_registry(&address, &["--http", &http]);
-        place.wait("it responds", || place.ask(&["add", "a"]).status.success());
+        let mut group = TestGroup::start_registry(&address, &["--http", &http]);
+        group.wait("it responds", || {
+            group.output(&["add", "a"]).status.success()
+        });
         // `run` reaps all children, including `getent`.
-        let _ann = place.member("ann", &[], &SLEEP);
-        place.wait_for_members(1);
-        place.registry = "log://unknown:1".to_owned();
-        assert!(place.fails(&["status"]).contains("name not found"));
+        let _ann = group.member("ann", &[], &SLEEP);
+        group.wait_for_members(1);
+        group.registry = "log://unknown:1".to_owned();
+        assert!(group.fails(&["status"]).contains("name not found"));
     }
 }

@@ -1,4 +1,4 @@
-//! A registry, a group and the judge, each process on its own host.
+//! A registry, a group and the checker, each process on its own host.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,8 +11,8 @@ use anyhow::Result;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
+use crate::checker::{self, COMMAND, Checker};
 use crate::ensemble::Ensemble;
-use crate::judge::{self, COMMAND, Judge};
 use crate::network::{Host, Network, OBSERVER};
 use crate::process::{Process, log};
 
@@ -50,7 +50,7 @@ pub(crate) struct Cluster {
     /// The program that new members run.
     pub(crate) program: PathBuf,
     pub(crate) ensemble: Ensemble,
-    pub(crate) judge: Judge,
+    pub(crate) checker: Checker,
     pub(crate) members: Vec<Member>,
     /// The first three hosts run the servers.
     pub(crate) network: Network,
@@ -83,7 +83,7 @@ impl Cluster {
             kind,
             program: program.to_owned(),
             ensemble,
-            judge: Judge::start(log(folder.path(), "judge")),
+            checker: Checker::start(log(folder.path(), "checker")),
             members: Vec::new(),
             network,
             resources: BTreeSet::new(),
@@ -178,7 +178,7 @@ impl Cluster {
             .args(["--ttl", &format!("{}s", self.ttl().as_secs())])
             .args(["--log-format", "json"])
             .args(["--", "bash", "-c", COMMAND, "worker"])
-            .args([OBSERVER.to_string(), self.judge.port.to_string()])
+            .args([OBSERVER.to_string(), self.checker.port.to_string()])
             .stdin(Stdio::null())
             .stderr(log(self.folder.path(), name))
             .spawn();
@@ -205,11 +205,11 @@ impl Cluster {
     }
 
     pub(crate) fn is_served(&self) -> bool {
-        self.judge.ledger().served() == self.resources
+        self.checker.ledger().served() == self.resources
     }
 
     pub(crate) fn is_working(&self, member: &str) -> bool {
-        self.judge.ledger().shares(&[member.to_owned()]) != [0]
+        self.checker.ledger().shares(&[member.to_owned()]) != [0]
     }
 
     pub(crate) fn wait(&self, what: &str, within: Duration, mut done: impl FnMut(&Self) -> bool) {
@@ -228,7 +228,7 @@ impl Cluster {
     /// Logs a fault beside the members' logs.
     pub(crate) fn note(&self, what: &str) {
         let fields = serde_json::json!({ "message": "fault", "what": what });
-        judge::write_line(&log(self.folder.path(), "faults"), &fields);
+        checker::write_line(&log(self.folder.path(), "faults"), &fields);
     }
 
     /// The last lines of all logs in order, and the command that shows all of them.
@@ -276,8 +276,12 @@ impl Cluster {
     }
 
     fn assert_exclusive(&self) {
-        let (kind, wrong) = (self.kind, self.judge.ledger().wrong.clone());
-        assert!(wrong.is_empty(), "{kind:?}: {wrong:#?}\n{}", self.report());
+        let (kind, violations) = (self.kind, self.checker.ledger().violations.clone());
+        assert!(
+            violations.is_empty(),
+            "{kind:?}: {violations:#?}\n{}",
+            self.report()
+        );
     }
 
     /// Requires that every resource is in use and that the members' shares differ by at most one.
@@ -286,7 +290,7 @@ impl Cluster {
         let names: Vec<String> = names.collect();
         // An evicted member stays out of the group for one TTL.
         self.wait("the group is balanced", self.bound() * 2, |cluster| {
-            let shares = cluster.judge.ledger().shares(&names);
+            let shares = cluster.checker.ledger().shares(&names);
             let most = shares.iter().max().copied().unwrap_or(0);
             let least = shares.iter().min().copied().unwrap_or(0);
             let total: usize = shares.iter().sum();
@@ -304,7 +308,7 @@ impl Cluster {
         let worst = self.recoveries.iter().max_by_key(of_bound);
         let worst = worst
             .map(|(fault, took, bound)| format!("{took:.1?} after {fault}, bound {bound:.0?}"));
-        let ledger = self.judge.ledger();
+        let ledger = self.checker.ledger();
         format!(
             "{:?}: {} faults, {} uses, no overlap, no older token accepted, {} uses by frozen \
              processes rejected; slowest recovery {}",

@@ -108,7 +108,7 @@ impl Cluster {
         let at = self.draw(self.members.len());
         self.note(&format!("SIGKILL to {}", self.members[at].name));
         self.members.remove(at).process.signal(Signal::KILL);
-        // The judge must notice that the member's commands have ended.
+        // The checker must notice that the member's commands have ended.
         sleep(Duration::from_secs(1));
     }
 
@@ -127,7 +127,7 @@ impl Cluster {
         let (member, pause) = (&self.members[at], self.past_ttl());
         let name = &member.name;
         self.note(&format!("{name} and its commands pause for {pause:?}"));
-        self.judge.puts_to_sleep(name);
+        self.checker.allow_stale_uses(name);
         let frozen = Frozen::all_of(&member.process);
         sleep(pause);
         drop(frozen);

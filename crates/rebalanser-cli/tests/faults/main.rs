@@ -1,19 +1,19 @@
 //! Crashes, pauses, partitions and latency, checked by the resources themselves.
 //!
 //! Members are `rebalanser run`, and each registry has three real servers. Every process runs on its
-//! own host (a network namespace), and the judge sees every use of a resource with its token. After
+//! own host (a network namespace), and the checker sees every use of a resource with its token. After
 //! each fault, all resources must be in use again within [`Cluster::bound`]. Two processes must never
 //! use one resource, and tokens must never fall. Start reading at [`Cluster::inject`].
 //!
-//! Broken by a guard that lets its command run past its deadline: overlap as soon as a member pauses.
+//! Fails with an overlap at the first pause if a guard lets its command run past its deadline.
 #![cfg(all(feature = "etcd", feature = "zookeeper"))]
 
+mod checker;
 mod cluster;
 #[path = "../../../../bench/src/ensemble.rs"]
 pub mod ensemble;
 mod fault;
 mod frozen;
-mod judge;
 #[path = "../../../../bench/src/network.rs"]
 pub mod network;
 mod packaging;

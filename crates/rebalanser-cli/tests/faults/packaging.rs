@@ -57,7 +57,7 @@ fn the_units_and_their_configuration_match_the_program() {
     }
 }
 
-/// Broken by a wildcard listen address without `--join`, which parses but does not start.
+/// Fails for a wildcard listen address without `--join`, which parses but does not start.
 #[test]
 fn the_default_commands_of_the_container_and_the_unit_serve_a_log() {
     if !testkit::enter_network() {

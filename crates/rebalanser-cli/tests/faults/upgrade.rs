@@ -1,7 +1,7 @@
 //! A rolling upgrade from the released program, on the same data directories.
 //!
 //! After every replaced process, both versions remove and add resources. The names are reused, so
-//! the judge also compares the tokens from before a removal with those after it.
+//! the checker also compares the tokens from before a removal with those after it.
 
 use std::fs;
 use std::path::Path;

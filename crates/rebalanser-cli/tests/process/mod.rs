@@ -1,4 +1,4 @@
-//! The program as a process that ends with its test.
+//! Child processes that end with their test.
 #![allow(
     dead_code,
     clippy::allow_attributes,
@@ -11,7 +11,7 @@ use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// Ended with the test, in whatever way it ends.
+/// A child process that is killed when this value is dropped.
 pub(crate) struct Process(pub(crate) Child);
 
 impl Drop for Process {

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use rustix::process::Signal;
 
-use super::{Place, SLEEP};
+use super::{SLEEP, TestGroup};
 use crate::process::program;
 
 /// The status and the body. The status is 0 while nothing listens.
@@ -35,11 +35,11 @@ pub(super) fn metric(address: &str, name: &str) -> f64 {
 
 #[test]
 fn a_member_without_its_registry_is_healthy_but_not_ready() {
-    let place = Place::with_resources(&["a", "b"]);
-    place.serve.signal(Signal::STOP);
+    let group = TestGroup::with_resources(&["a", "b"]);
+    group.serve.signal(Signal::STOP);
     let http = testkit::free_address().to_string();
-    let _ann = place.member("ann", &["--http", &http], &SLEEP);
-    place.wait("it listens", || {
+    let _ann = group.member("ann", &["--http", &http], &SLEEP);
+    group.wait("it listens", || {
         get(&http, "/readyz").1.contains("has not joined")
     });
     assert_eq!(
@@ -47,18 +47,18 @@ fn a_member_without_its_registry_is_healthy_but_not_ready() {
         (200, 503)
     );
     assert_eq!(metric(&http, "ready"), 0.0);
-    place.serve.signal(Signal::CONT);
-    place.wait("both run", || metric(&http, "command_starts_total") >= 2.0);
+    group.serve.signal(Signal::CONT);
+    group.wait("both run", || metric(&http, "command_starts_total") >= 2.0);
     assert_eq!(get(&http, "/readyz").0, 200);
     for name in ["resources_running", "resources_assigned", "group_resources"] {
         assert_eq!(metric(&http, name), 2.0, "{name}");
     }
-    let mut second = place.command(&["run", "--metrics-listen", &http]);
+    let mut second = group.command(&["run", "--metrics-listen", &http]);
     let second = second.args(["--", "true"]).output().expect("the program");
     let error = String::from_utf8_lossy(&second.stderr);
     assert!(!second.status.success() && error.contains("cannot listen on"));
-    place.serve.signal(Signal::STOP);
-    place.wait("all work stops", || {
+    group.serve.signal(Signal::STOP);
+    group.wait("all work stops", || {
         metric(&http, "resources_running") == 0.0
     });
     let (status, reason) = get(&http, "/readyz");
@@ -75,15 +75,15 @@ fn promtool_accepts_the_metrics_and_the_manual_lists_them() {
     let Some(promtool) = testkit::program("PROMTOOL", "promtool") else {
         return;
     };
-    let place = Place::unopened();
+    let group = TestGroup::unopened();
     let http = testkit::free_address().to_string();
     let mut member = program();
     member
         .args(["run", "--group", "a\"b\\c\nü"])
-        .args(["--registry", &place.registry, "--log", "off", "--", "true"])
+        .args(["--registry", &group.registry, "--log", "off", "--", "true"])
         .env("REBALANSER_HTTP", &http);
-    let _member = place.spawn("ann", &mut member);
-    place.wait("it is ready", || get(&http, "/readyz").0 == 200);
+    let _member = group.spawn("ann", &mut member);
+    group.wait("it is ready", || get(&http, "/readyz").0 == 200);
     let (metrics, manual) = (get(&http, "/metrics").1, manual());
     let names = metrics
         .lines()
@@ -106,14 +106,14 @@ fn promtool_accepts_the_metrics_and_the_manual_lists_them() {
             "{name} is not a metric"
         );
     }
-    let file = place.folder.path().join("input");
+    let file = group.folder.path().join("input");
     for (text, arguments) in [(&*metrics, &["metrics"][..]), (rules, &["rules", "input"])] {
         fs::write(&file, text).expect("a file");
         let mut check = Command::new(&promtool);
         check
             .arg("check")
             .args(arguments)
-            .current_dir(place.folder.path());
+            .current_dir(group.folder.path());
         let output = check
             .stdin(fs::File::open(&file).expect("a file"))
             .output()
@@ -132,31 +132,35 @@ fn manual() -> String {
 
 #[test]
 fn a_command_that_keeps_failing_is_not_served_until_it_moves() {
-    let place = Place::with_resources(&["a"]);
+    let group = TestGroup::with_resources(&["a"]);
     let http = testkit::free_address().to_string();
-    let _ann = place.shell("ann", &["--http", &http], "exit 3");
-    place.wait_until_failing(0, "ann");
-    assert_eq!(place.status()["resources"][0]["served"], false);
-    let status = place.says(&["status"]);
+    let _ann = group.shell("ann", &["--http", &http], "exit 3");
+    group.wait_until_failing(0, "ann");
+    assert_eq!(group.status()["resources"][0]["served"], false);
+    let status = group.succeeds(&["status"]);
     assert!(
         status.contains("0 of them served")
             && status.contains("the command of a keeps failing on ann"),
         "{status}"
     );
-    place.wait("it is counted", || {
+    group.wait("it is counted", || {
         metric(&http, "group_resources_unserved") == 1.0
     });
     assert_eq!(metric(&http, "resources_failing"), 1.0);
-    let _bob = place.member("bob", &[], &SLEEP);
-    place.wait("it moves", || place.holds(&["ann", "bob"]) == [0, 1]);
-    assert_eq!(place.status()["resources"][0]["served"], true);
+    let _bob = group.member("bob", &[], &SLEEP);
+    group.wait("it moves", || group.holds(&["ann", "bob"]) == [0, 1]);
+    assert_eq!(group.status()["resources"][0]["served"], true);
 }
 
 #[test]
 fn a_job_that_succeeds_is_restarted_and_is_not_failing() {
-    let place = Place::with_resources(&["a"]);
+    let group = TestGroup::with_resources(&["a"]);
     let http = testkit::free_address().to_string();
-    let _ann = place.shell("ann", &["--http", &http], "echo >> $PLACE/runs; sleep 1.1");
-    place.wait("it runs again", || place.read("runs").len() >= 2);
+    let _ann = group.shell(
+        "ann",
+        &["--http", &http],
+        "echo >> $TEST_DIR/runs; sleep 1.1",
+    );
+    group.wait("it runs again", || group.read("runs").len() >= 2);
     assert_eq!(metric(&http, "work_failures_total"), 0.0);
 }

@@ -1,6 +1,6 @@
 //! The example against a real broker, while members join, leave and are killed.
 //!
-//! Broken by members that each join a group of their own: "two consumers" at the second join.
+//! If each member joins a separate group, it fails with "two consumers" at the second join.
 
 mod broker;
 mod history;

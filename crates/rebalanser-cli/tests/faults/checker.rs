@@ -1,6 +1,7 @@
-//! The resources: whoever works on one says so here again and again, and is refused if somebody later has been here.
+//! Plays the resources: each command reports its use here repeatedly, and is rejected once a higher
+//! token has been seen.
 //!
-//! Knows nothing of groups, registries or faults.
+//! Does not know about groups, registries or faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -12,19 +13,19 @@ use std::time::{Duration, Instant};
 
 use crate::network::OBSERVER;
 
-/// What works on a resource: it uses it until it is killed or refused.
+/// The members' command, which uses its resource until it is killed or rejected.
 pub(crate) const COMMAND: &str = r#"
 exec 3<>"/dev/tcp/$1/$2"
-while echo "$$ $REBALANSER_TOKEN $REBALANSER_MEMBER $REBALANSER_RESOURCE" >&3 && read -r said <&3 && [ "$said" = yes ]; do :; done
+while echo "$$ $REBALANSER_TOKEN $REBALANSER_MEMBER $REBALANSER_RESOURCE" >&3 && read -r reply <&3 && [ "$reply" = yes ]; do :; done
 exit 1
 "#;
 
 /// A process uses its resource this often.
 const EVERY: Duration = Duration::from_millis(100);
-/// A resource that nobody has used for so long is not served.
+/// A resource that has not been used for this long is not served.
 const STALE: Duration = Duration::from_millis(600);
 
-/// One use, as a process tells it.
+/// One use of a resource, as a process reports it.
 #[derive(Clone, Debug)]
 struct Use {
     pid: u32,
@@ -53,70 +54,69 @@ impl std::fmt::Display for Use {
     }
 }
 
-/// All that was seen.
+/// The record of all uses.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
-    /// The latest use of each resource by whoever has the largest token.
+    /// The latest use of each resource with its highest token.
     latest: BTreeMap<String, Use>,
-    /// Members that were put to sleep with all that they run. Their processes wake up too late, and are refused.
-    asleep: BTreeSet<String>,
-    /// What must not be: two at once, or a later process with a smaller token.
-    pub(crate) wrong: Vec<String>,
+    /// Members that were frozen with their commands. Those resume too late, and are rejected.
+    frozen: BTreeSet<String>,
+    /// Overlapping uses, and uses with an outdated token.
+    pub(crate) violations: Vec<String>,
     pub(crate) uses: u64,
-    /// Uses by processes that had slept past their time.
+    /// The number of uses that were rejected for an outdated token.
     pub(crate) refused: u64,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Judge {
+pub(crate) struct Checker {
     ledger: Arc<Mutex<Ledger>>,
     log: Arc<fs::File>,
     pub(crate) port: u16,
 }
 
-impl Judge {
+impl Checker {
     /// Listens until the test ends.
     pub(crate) fn start(log: fs::File) -> Self {
         let listener = TcpListener::bind((OBSERVER, 0)).expect("a port");
-        let judge = Self {
+        let checker = Self {
             ledger: Arc::default(),
             log: Arc::new(log),
             port: listener.local_addr().expect("an address").port(),
         };
-        let this = judge.clone();
+        let this = checker.clone();
         thread::spawn(move || {
             for user in listener.incoming().flatten() {
-                let judge = this.clone();
-                thread::spawn(move || judge.attend(user));
+                let checker = this.clone();
+                thread::spawn(move || checker.serve(user));
             }
         });
-        judge
+        checker
     }
 
     pub(crate) fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        // A test that has failed says why; these threads need not.
+        // A failed test has already reported its panic.
         self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// From now on processes of this member may come too late.
-    pub(crate) fn puts_to_sleep(&self, member: &str) {
-        self.ledger().asleep.insert(member.to_owned());
+    /// From now on, an outdated token from this member is not a violation.
+    pub(crate) fn allow_stale_uses(&self, member: &str) {
+        self.ledger().frozen.insert(member.to_owned());
     }
 
-    fn attend(&self, mut user: TcpStream) {
-        let Ok(said) = user.try_clone() else { return };
+    fn serve(&self, mut user: TcpStream) {
+        let Ok(reader) = user.try_clone() else { return };
         let mut is_first = true;
-        for line in BufReader::new(said).lines().map_while(Result::ok) {
+        for line in BufReader::new(reader).lines().map_while(Result::ok) {
             let mut ledger = self.ledger();
-            let known = ledger.wrong.len();
-            let answer = match ledger.take(&line, is_first) {
+            let known = ledger.violations.len();
+            let answer = match ledger.accept(&line, is_first) {
                 true => "yes\n",
                 false => "no\n",
             };
-            for how in &ledger.wrong[known..] {
-                let message = "a promise is broken";
-                let fields =
-                    serde_json::json!({ "message": message, "promise": "one user", "how": how });
+            for details in &ledger.violations[known..] {
+                let message = "an invariant is violated";
+                let fields = serde_json::json!({ "message": message, "invariant": "one user", "details": details });
                 write_line(&self.log, &fields);
             }
             drop(ledger);
@@ -130,28 +130,28 @@ impl Judge {
 }
 
 impl Ledger {
-    /// Whether the resource takes this use.
-    fn take(&mut self, line: &str, is_first: bool) -> bool {
+    /// Records a use, and returns whether the resource accepts it.
+    fn accept(&mut self, line: &str, is_first: bool) -> bool {
         let Some((this, resource)) = Use::parse(line) else {
-            self.wrong.push(format!("malformed line: {line:?}"));
+            self.violations.push(format!("malformed line: {line:?}"));
             return false;
         };
         let (pid, token) = (this.pid, this.token);
         if let Some(before) = self.latest.get(resource) {
-            let slept = self.asleep.contains(&this.member);
+            let was_frozen = self.frozen.contains(&this.member);
             if token < before.token {
                 self.refused += 1;
-                if !slept {
-                    let how = if is_first { "began" } else { "went on" };
-                    self.wrong.push(format!(
-                        "{resource}: {this} {how} with an older token than {before}"
+                if !was_frozen {
+                    let verb = if is_first { "began" } else { "went on" };
+                    self.violations.push(format!(
+                        "{resource}: {this} {verb} with an older token than {before}"
                     ));
                 }
                 return false;
             }
             let same = pid == before.pid && token == before.token;
-            if !same && (token == before.token || runs(before.pid)) {
-                self.wrong
+            if !same && (token == before.token || is_running(before.pid)) {
+                self.violations
                     .push(format!("{resource}: {this} began beside {before}"));
             }
         }
@@ -186,8 +186,8 @@ pub(crate) fn write_line(mut log: &fs::File, fields: &serde_json::Value) {
     let _ = writeln!(log, "{line}");
 }
 
-/// Whether a process can do anything: a stopped one can't, and one that has ended can't.
-fn runs(pid: u32) -> bool {
+/// Whether a process exists and is neither stopped nor a zombie.
+fn is_running(pid: u32) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let state = stat
         .rsplit_once(") ")
@@ -195,21 +195,21 @@ fn runs(pid: u32) -> bool {
     !matches!(state, None | Some('T' | 't' | 'Z' | 'X'))
 }
 
-/// The judge must see what it is there for.
+/// Tests the checker itself.
 #[test]
-fn two_at_once_and_a_smaller_token_are_wrong() {
+fn an_overlap_and_a_lower_token_are_violations() {
     let mut ledger = Ledger::default();
-    let living = std::process::id();
-    assert!(ledger.take(&format!("{living} 5 ann q 1"), true));
-    assert!(ledger.take(&format!("{living} 5 ann q 1"), false));
-    assert_eq!(ledger.wrong, [""; 0]);
-    // The first still runs when the second begins, and when it goes on.
-    assert!(ledger.take("1 6 bob q 1", true));
-    assert_eq!(ledger.wrong.len(), 1);
-    assert!(!ledger.take(&format!("{living} 5 ann q 1"), false));
-    assert_eq!(ledger.wrong.len(), 2);
-    // Who was put to sleep is refused, and nothing else is wrong.
-    ledger.asleep.insert("ann".to_owned());
-    assert!(!ledger.take(&format!("{living} 5 ann q 1"), false));
-    assert_eq!((ledger.wrong.len(), ledger.refused), (2, 2));
+    let own_pid = std::process::id();
+    assert!(ledger.accept(&format!("{own_pid} 5 ann q 1"), true));
+    assert!(ledger.accept(&format!("{own_pid} 5 ann q 1"), false));
+    assert_eq!(ledger.violations, [""; 0]);
+    // The first process still runs when the second starts, and then uses the resource again.
+    assert!(ledger.accept("1 6 bob q 1", true));
+    assert_eq!(ledger.violations.len(), 1);
+    assert!(!ledger.accept(&format!("{own_pid} 5 ann q 1"), false));
+    assert_eq!(ledger.violations.len(), 2);
+    // A frozen member is rejected without a violation.
+    ledger.frozen.insert("ann".to_owned());
+    assert!(!ledger.accept(&format!("{own_pid} 5 ann q 1"), false));
+    assert_eq!((ledger.violations.len(), ledger.refused), (2, 2));
 }
