@@ -1,4 +1,4 @@
-//! What a client may ask of one node: a line of JSON each way.
+//! The client protocol: one line of JSON for each request and each reply.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,30 +13,30 @@ use base::Duration;
 
 use crate::Event;
 
-/// Bytes of one request at most.
+/// The maximum size of a request in bytes.
 const REQUEST_MAX: u64 = 1 << 20;
-/// Clients at a time.
+/// The maximum number of concurrent clients.
 const CLIENTS_MAX: usize = 64;
-/// How long a client may think, and a node.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long each side waits for the other.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What is asked.
+/// A client's request.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Request {
-    /// Hold this value under this key; replaces all siblings that this node holds.
+    /// Store this value under this key, replacing all siblings that this node has.
     Put(String, String),
-    /// What is held under this key?
+    /// Read the values under this key.
     Get(String),
-    /// Take this key away.
+    /// Delete this key.
     Delete(String),
-    /// What is held under any key?
+    /// Read all keys with their values.
     List,
-    /// Who is in the cluster?
+    /// List the cluster's members.
     Members,
 }
 
-/// What is answered.
+/// A node's reply.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Reply {
@@ -47,11 +47,11 @@ pub enum Reply {
         /// How many disks are known to hold it.
         disks: u8,
     },
-    /// These are held.
+    /// The requested keys with their values.
     Held(Vec<Held>),
-    /// These are the members.
+    /// The cluster's members.
     Members(Vec<MemberRow>),
-    /// It can't be done, and why.
+    /// The request failed for this reason.
     Refused(String),
 }
 
@@ -69,7 +69,7 @@ pub struct Held {
 pub struct Sibling {
     /// The value.
     pub value: String,
-    /// Which write it is, `origin-number`.
+    /// The version of its write, `origin-number`.
     pub version: String,
 }
 
@@ -84,11 +84,11 @@ pub struct MemberRow {
     pub state: String,
 }
 
-/// Asks the node whose client port is at `at`.
+/// Sends a request to the node whose client port is `at`.
 ///
 /// # Errors
-/// When nobody answers there in ten seconds, or not in our words.
-pub async fn ask(at: SocketAddr, request: &Request) -> anyhow::Result<Reply> {
+/// When no valid reply arrives within ten seconds.
+pub async fn send_request(at: SocketAddr, request: &Request) -> anyhow::Result<Reply> {
     let exchange = async {
         let mut stream = TcpStream::connect(at).await?;
         let mut line = serde_json::to_vec(request)?;
@@ -98,14 +98,14 @@ pub async fn ask(at: SocketAddr, request: &Request) -> anyhow::Result<Reply> {
         BufReader::new(stream).read_line(&mut answer).await?;
         Ok(serde_json::from_str(&answer)?)
     };
-    timeout(PATIENCE, exchange).await?
+    timeout(TIMEOUT, exchange).await?
 }
 
-/// Takes clients until the node ends; each gets its answers in the order of its requests.
+/// Serves clients until the node ends. Each gets its replies in the order of its requests.
 pub(crate) async fn serve(listener: TcpListener, inbox: mpsc::Sender<Event>) {
-    let room = Arc::new(Semaphore::new(CLIENTS_MAX));
+    let permits = Arc::new(Semaphore::new(CLIENTS_MAX));
     loop {
-        let permit = Arc::clone(&room).acquire_owned().await;
+        let permit = Arc::clone(&permits).acquire_owned().await;
         let Ok((stream, _)) = listener.accept().await else {
             tokio::time::sleep(Duration::from_millis(100)).await;
             continue;
@@ -124,7 +124,7 @@ async fn answer(stream: TcpStream, inbox: &mpsc::Sender<Event>) -> anyhow::Resul
     loop {
         let mut line = String::new();
         let mut bounded = (&mut reading).take(REQUEST_MAX);
-        if timeout(PATIENCE, bounded.read_line(&mut line)).await?? == 0 {
+        if timeout(TIMEOUT, bounded.read_line(&mut line)).await?? == 0 {
             return Ok(());
         }
         let reply = match serde_json::from_str(&line) {

@@ -1,4 +1,4 @@
-//! The one clock: hands `Time` to the rooms and wakes the loop at theirs.
+//! The clock that provides `Time` to the state machines and wakes the loop at their deadlines.
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use base::Time;
 use tokio::time::Instant;
 
-/// Monotonic time since this process made it.
+/// Monotonic time since the clock was created.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock(Instant);
 
@@ -17,7 +17,7 @@ impl Clock {
         Self(Instant::now())
     }
 
-    /// How late it is.
+    /// The current time.
     #[must_use]
     pub fn now(&self) -> Time {
         Time::ZERO + self.0.elapsed()
@@ -38,7 +38,7 @@ impl Clock {
         since.map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(0))
     }
 
-    /// Bits that no other process has drawn: the system seeds each `RandomState`.
+    /// Random bits. The operating system seeds each `RandomState`.
     #[must_use]
     pub fn entropy() -> u64 {
         RandomState::new().hash_one(Self::wall_ms())

@@ -1,9 +1,8 @@
 //! One crash-safe file (redb), written by a thread of its own.
 //!
-//! Whoever writes never waits: what the disk has not taken yet is the last word on each key, so it
-//! is bounded by the number of keys. The thread groups what came meanwhile into one commit and
-//! then says up to which flush all is synced.
-//! Does not know what a record means.
+//! A caller never waits. Only the latest pending write of each key is kept, so the queue is bounded
+//! by the number of keys. The thread commits all pending writes together and then reports the last
+//! flush that is synced. Does not know what a record means.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -43,8 +42,8 @@ struct Waiting {
 }
 
 impl Disk {
-    /// Opens or makes `directory/kv.redb`; returns who this node is, drawn when the file was made,
-    /// and all records.
+    /// Opens or creates `directory/kv.redb`. Returns the node's id, which is generated with the
+    /// file, and all records.
     ///
     /// # Errors
     /// When the file can't be read, is damaged, or another process has it open.
@@ -55,9 +54,9 @@ impl Disk {
         let database = Database::create(&path).with_context(explain)?;
         let (me, records) = read(&database).with_context(explain)?;
         let inbox = Arc::new(Inbox::default());
-        let (say, synced) = watch::channel(FlushId::default());
+        let (sender, synced) = watch::channel(FlushId::default());
         let inside = Arc::clone(&inbox);
-        let thread = std::thread::spawn(move || inside.write_all(&database, &say));
+        let thread = std::thread::spawn(move || inside.write_all(&database, &sender));
         let disk = Self {
             inbox,
             synced,
@@ -66,7 +65,7 @@ impl Disk {
         Ok((disk, me, records))
     }
 
-    /// Hands records over; never waits.
+    /// Queues records without waiting.
     pub fn write(&self, flush: FlushId, records: Vec<Record>) {
         let mut waiting = self.inbox.lock();
         waiting.flush = flush;
@@ -77,7 +76,7 @@ impl Disk {
         self.inbox.arrived.notify_one();
     }
 
-    /// Waits until more is synced, then says up to which flush; for ever once the disk has failed.
+    /// Waits for the next sync and returns its last flush. Never returns once the disk has failed.
     pub async fn synced(&mut self) -> FlushId {
         if self.synced.changed().await.is_err() {
             std::future::pending::<()>().await;
@@ -87,7 +86,7 @@ impl Disk {
 }
 
 impl Drop for Disk {
-    /// What was handed over is written before the process ends.
+    /// Writes the queued records before the process ends.
     fn drop(&mut self) {
         self.inbox.lock().is_closed = true;
         self.inbox.arrived.notify_one();
@@ -103,7 +102,7 @@ impl Inbox {
         locked.expect("nobody panics while holding the inbox")
     }
 
-    /// Commits what has come, until the inbox is closed and empty.
+    /// Commits the queued records, until the inbox is closed and empty.
     fn write_all(&self, database: &Database, synced: &watch::Sender<FlushId>) {
         let mut done = FlushId::default();
         loop {
@@ -120,8 +119,8 @@ impl Inbox {
             if !writes.is_empty()
                 && let Err(error) = commit(database, writes)
             {
-                // Nothing is confirmed from here on; a real product would try again and say so
-                // to its callers (crates/agent/src/storage/disk.rs does).
+                // Nothing is confirmed from here on. A real product would retry and report the
+                // error to its callers, as crates/agent/src/storage/disk.rs does.
                 tracing::error!(%error, "the disk has failed: restart this node when it is mended");
                 return;
             }
@@ -146,7 +145,7 @@ fn commit(
     Ok(transaction.commit()?)
 }
 
-/// The node's id, which is drawn if there is none, and all records.
+/// The node's id, which is generated if there is none, and all records.
 fn read(database: &Database) -> Result<(NodeId, Vec<Record>), redb::Error> {
     let transaction = database.begin_write()?;
     let mut about = transaction.open_table(ABOUT)?;
@@ -179,7 +178,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_synced_is_read_again_by_the_same_node() {
+    async fn synced_records_and_the_node_id_survive_a_reopening() {
         let folder = tempfile::tempdir().unwrap();
         let (mut disk, me, records) = Disk::open(folder.path()).unwrap();
         assert_eq!(records, []);
@@ -196,13 +195,13 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_is_in_use_is_refused_by_name() {
+    fn the_error_for_a_directory_in_use_names_the_file() {
         let folder = tempfile::tempdir().unwrap();
         let _disk = Disk::open(folder.path()).unwrap();
-        let said = Disk::open(folder.path())
+        let error = Disk::open(folder.path())
             .map(|_| ())
             .unwrap_err()
             .to_string();
-        assert!(said.contains("kv.redb"), "{said}");
+        assert!(error.contains("kv.redb"), "{error}");
     }
 }

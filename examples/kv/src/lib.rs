@@ -1,8 +1,7 @@
-//! Three processes as one key-value store: the membership and store rooms, by themselves.
+//! A replicated key-value store, built from the `membership` and `store` crates alone.
 //!
-//! Everything that decides lives in the two rooms; this is the shell around them, small enough to
-//! be read whole. Start at [`Node::run`]: one loop, one queue in, both rooms.
-//! Does not know what makes a member suspect, nor how two copies become one.
+//! Those two state machines make all decisions, and this crate performs their I/O. Start reading at
+//! [`Node::run`], the event loop. Does not know how failures are detected or replicas are merged.
 
 mod client;
 mod clock;
@@ -11,8 +10,12 @@ mod node;
 mod sockets;
 mod writes;
 
-pub use client::{Held, MemberRow, Reply, Request, Sibling, ask};
+pub use client::{Held, MemberRow, Reply, Request, Sibling, send_request};
 pub use clock::Clock;
 pub use disk::Disk;
 pub use node::{Event, Node, Setup};
-pub use sockets::{Arrival, Room, Sockets};
+pub use sockets::{Arrival, Protocol, Sockets};
+
+// The former names.
+#[doc(hidden)]
+pub use {Protocol as Room, send_request as ask};

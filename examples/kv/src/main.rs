@@ -1,4 +1,4 @@
-//! The command line: runs a node, or asks one.
+//! The command line, which runs a node or sends a request to one.
 #![expect(
     clippy::print_stdout,
     clippy::print_stderr,
@@ -11,7 +11,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
 use clap::{Parser, Subcommand};
-use kv::{Event, Held, Node, Reply, Request, Setup, ask};
+use kv::{Event, Held, Node, Reply, Request, Setup, send_request};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// A key-value store of equal nodes: every one takes writes, every one holds everything.
@@ -19,7 +19,7 @@ use tokio::signal::unix::{SignalKind, signal};
 #[command(name = "kv", version)]
 struct Arguments {
     #[command(subcommand)]
-    verb: Verb,
+    command: Command,
     /// The client port of the node that is asked
     #[arg(long, global = true, default_value = "127.0.0.1:7901")]
     at: SocketAddr,
@@ -29,7 +29,7 @@ struct Arguments {
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
+enum Command {
     /// Run a node until SIGTERM or Ctrl-C, which make it leave
     Run(Setup),
     /// Hold VALUE under KEY; replaces all siblings
@@ -56,16 +56,16 @@ async fn main() -> ExitCode {
 }
 
 async fn perform() -> Result<()> {
-    let Arguments { verb, at, json } = Arguments::parse();
-    let request = match verb {
-        Verb::Run(setup) => return run(setup).await,
-        Verb::Put { key, value } => Request::Put(key, value),
-        Verb::Get { key } => Request::Get(key),
-        Verb::Delete { key } => Request::Delete(key),
-        Verb::List => Request::List,
-        Verb::Members => Request::Members,
+    let Arguments { command, at, json } = Arguments::parse();
+    let request = match command {
+        Command::Run(setup) => return run(setup).await,
+        Command::Put { key, value } => Request::Put(key, value),
+        Command::Get { key } => Request::Get(key),
+        Command::Delete { key } => Request::Delete(key),
+        Command::List => Request::List,
+        Command::Members => Request::Members,
     };
-    let reply = ask(at, &request).await;
+    let reply = send_request(at, &request).await;
     let reply = reply.with_context(|| format!("no answer from {at}; is it a node's --client?"))?;
     if json {
         println!("{}", serde_json::to_string(&reply)?);

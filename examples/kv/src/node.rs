@@ -1,4 +1,4 @@
-//! One node: a loop that feeds both rooms and does what they want.
+//! The event loop, which feeds both state machines and performs their outputs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -14,13 +14,14 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::client::{self, Held, MemberRow, Reply, Request, Sibling};
 use crate::writes::Writes;
-use crate::{Arrival, Clock, Disk, Room, Sockets};
+use crate::{Arrival, Clock, Disk, Protocol, Sockets};
 
-/// What waits for the loop at most; more makes streams and clients wait, and drops datagrams.
+/// The capacity of the loop's queue. When it is full, streams and clients wait, and datagrams are
+/// dropped.
 const INBOX: usize = 1_024;
-/// A farewell takes so long at most.
-const FAREWELL: Duration = Duration::from_secs(5);
-/// For so long the store waits for a dead member before it forgets traces that it may need.
+/// The longest time that leaving the cluster may take.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the store's garbage collection waits for a dead member.
 const FRONTIER: Duration = Duration::from_mins(10);
 /// The store's messages begin with the sender's id: an address may pass to another node.
 const ID_BYTES: usize = 8;
@@ -45,14 +46,14 @@ pub struct Setup {
     pub client: Option<SocketAddr>,
 }
 
-/// What can happen to a node.
+/// An input of the event loop.
 #[derive(Debug)]
 pub enum Event {
-    /// A message came from another node.
+    /// A message arrived from another node.
     Arrived(Arrival),
-    /// A client asks.
+    /// A client's request, and the channel for its reply.
     Asked(Request, oneshot::Sender<Reply>),
-    /// Say farewell and end.
+    /// Leave the cluster and exit.
     Leave,
 }
 
@@ -73,9 +74,9 @@ pub struct Node {
     disk: Option<Disk>,
     inbox: mpsc::Receiver<Event>,
     writes: Writes,
-    /// Since when each dead member is.
+    /// When each dead member was first seen dead.
     dead: BTreeMap<NodeId, Time>,
-    /// What the store was last told: the living, and the frontier.
+    /// The live peers and the frontier, as last passed to the store.
     peers: (Vec<NodeId>, Vec<NodeId>),
     leaves_at: Option<Time>,
 }
@@ -139,7 +140,7 @@ impl Node {
             }
             let due = self.deadline(now);
             tokio::select! {
-                Some(event) = self.inbox.recv() => self.take(event),
+                Some(event) = self.inbox.recv() => self.handle(event),
                 flush = synced(self.disk.as_mut()) => self.persisted(self.clock.now(), flush),
                 () = self.clock.sleep_until(due) => {}
             }
@@ -147,13 +148,13 @@ impl Node {
         }
     }
 
-    fn take(&mut self, event: Event) {
+    fn handle(&mut self, event: Event) {
         let now = self.clock.now();
         match event {
             Event::Arrived(arrival) => self.arrived(now, arrival),
-            Event::Asked(request, reply) => self.asked(now, request, reply),
+            Event::Asked(request, reply) => self.handle_request(now, request, reply),
             Event::Leave => {
-                self.leaves_at = Some(now + FAREWELL);
+                self.leaves_at = Some(now + LEAVE_TIMEOUT);
                 self.membership.handle(now, membership::Input::Leave);
             }
         }
@@ -164,12 +165,12 @@ impl Node {
             from, way, bytes, ..
         } = arrival;
         match arrival.room {
-            Room::Membership => {
+            Protocol::Membership => {
                 let input = membership::Input::Received(from, way, bytes);
                 self.membership.handle(now, input);
             }
-            Room::Store => {
-                // A stranger's words wait until membership knows it; it will say them again.
+            Protocol::Store => {
+                // Drop messages from a node that membership does not know yet. It will repeat them.
                 let Some((id, bytes)) = bytes.split_first_chunk::<ID_BYTES>() else {
                     return;
                 };
@@ -187,7 +188,7 @@ impl Node {
         self.store.handle(now, store::Input::Persisted(flush));
     }
 
-    fn asked(&mut self, now: Time, request: Request, reply: oneshot::Sender<Reply>) {
+    fn handle_request(&mut self, now: Time, request: Request, reply: oneshot::Sender<Reply>) {
         let answer = match request {
             Request::Put(key, value) => {
                 let input = store::Input::Put(key.into_bytes(), value.into_bytes());
@@ -208,7 +209,7 @@ impl Node {
     }
 
     fn write(&mut self, now: Time, input: store::Input, reply: oneshot::Sender<Reply>) {
-        if !self.writes.have_room() {
+        if !self.writes.has_capacity() {
             let why = "too many writes wait for the disk or a peer; try again";
             let _ = reply.send(Reply::Refused(why.into()));
             return;
@@ -224,7 +225,7 @@ impl Node {
         }
     }
 
-    /// Gives each room its tick if it is due.
+    /// Ticks each state machine whose deadline has passed.
     fn tick(&mut self) {
         let now = self.clock.now();
         let is_due = |deadline: Option<Time>| deadline.is_some_and(|due| due <= now);
@@ -236,7 +237,7 @@ impl Node {
         }
     }
 
-    /// When the loop must go on though nothing has come; `now` is what it last looked at.
+    /// When the loop must wake without an event. `now` is the time of its last turn.
     fn deadline(&self, now: Time) -> Option<Time> {
         let frontier = self.dead.values().map(|&since| since + FRONTIER);
         [
@@ -251,12 +252,12 @@ impl Node {
         .min()
     }
 
-    /// Does what both rooms want; true when the node has left.
+    /// Performs the outputs of both state machines. Returns whether the node has left.
     fn drain(&mut self, now: Time) -> Result<bool> {
         while let Some(output) = self.membership.poll() {
             use membership::Output::{Accused, Changed, Forgotten, Left, MassLoss, Refused, Send};
             match output {
-                Send(to, way, bytes) => self.sockets.send(Room::Membership, to, way, &bytes),
+                Send(to, way, bytes) => self.sockets.send(Protocol::Membership, to, way, &bytes),
                 Changed(member) => {
                     tracing::info!(name = %member.name, address = %member.address, state = ?member.state, "member");
                 }
@@ -271,7 +272,7 @@ impl Node {
                 }
             }
         }
-        self.tell_peers(now);
+        self.update_peers(now);
         while let Some(output) = self.store.poll() {
             use store::Output::{Changed, Confirmed, Persist, Renamed, Send};
             match output {
@@ -285,26 +286,26 @@ impl Node {
                 }
                 Changed(key) => tracing::debug!(key = %String::from_utf8_lossy(&key), "changed"),
                 Confirmed(version) => {
-                    // Alone, the store calls confirmed what is on its own disk.
+                    // Without peers, the store confirms a write that is on its own disk.
                     let disks = if self.peers.0.is_empty() { 1 } else { 2 };
                     self.writes.confirmed(version, disks);
                 }
                 Renamed(origin, why) => tracing::info!(%origin, why, "writes under a new origin"),
             }
         }
-        self.writes.look(now, self.peers.0.is_empty());
+        self.writes.expire(now, self.peers.0.is_empty());
         Ok(self.leaves_at.is_some_and(|end| end <= now))
     }
 
     fn send(&mut self, to: NodeId, way: Way, bytes: &[u8]) {
         if let Some(address) = self.membership.member(to).map(|member| member.address) {
             let message = [&self.me.0.to_be_bytes(), bytes].concat();
-            self.sockets.send(Room::Store, address, way, &message);
+            self.sockets.send(Protocol::Store, address, way, &message);
         }
     }
 
-    /// Tells the store whom membership knows, whenever that has changed.
-    fn tell_peers(&mut self, now: Time) {
+    /// Passes the member list to the store whenever it has changed.
+    fn update_peers(&mut self, now: Time) {
         let (mut live, mut frontier) = (Vec::new(), Vec::new());
         let mut dead = BTreeMap::new();
         for member in self
@@ -336,7 +337,7 @@ impl Node {
     }
 }
 
-/// What the store holds under `key`; nothing if only a delete is left.
+/// The values under `key`; `None` if there are none, or only a tombstone.
 fn held(store: &Store, key: &[u8]) -> Option<Held> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let siblings: Vec<Sibling> = store

@@ -1,11 +1,10 @@
-//! Datagrams and streams on one cluster address, for both rooms.
+//! Datagrams and streams on one cluster address, for both protocols.
 //!
-//! A message is one byte for the room and then the room's own bytes. Over UDP it is one datagram.
-//! Over TCP it has its length in front, on a connection that is kept and used in one direction;
-//! the first line of a connection names the caller's cluster address, because the port that it
-//! calls from says nothing. Every queue, length and number of connections has a bound; what is
-//! over it is counted and dropped, because both rooms ask again.
-//! Does not know what is in a message.
+//! A message is one byte for the protocol, followed by its payload. Over UDP it is one datagram.
+//! Over TCP it has a length prefix, on a persistent one-way connection. A connection starts with
+//! the sender's cluster address, because its source port does not identify it. Every queue, length
+//! and number of connections is bounded. The excess is counted and dropped, because both protocols
+//! retry. Does not know what is in a message.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,50 +19,50 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// Bytes of one datagram at most, the room's byte included.
+/// The maximum size of a datagram, including the protocol byte.
 const DATAGRAM_MAX: usize = 1_500;
-/// Bytes of one message on a stream at most, the room's byte included.
+/// The maximum size of a stream message, including the protocol byte.
 const MESSAGE_MAX: usize = 1 << 20;
-/// Messages that wait for one peer's stream at most.
+/// The maximum number of messages queued for one peer's stream.
 const WAITING_MAX: usize = 64;
-/// Connections that others may have open to us, and we to others.
+/// The maximum number of connections in each direction.
 const CONNECTIONS_MAX: usize = 256;
-/// How long a connection may take to be made, and to say who calls.
+/// The timeout for connecting, and for the hello.
 const CONNECT: Duration = Duration::from_secs(2);
-/// A connection that carries nothing for so long is closed.
+/// A connection that is idle for this long is closed.
 const IDLE: Duration = Duration::from_secs(60);
-/// What each connection begins with; another protocol's caller is turned away.
+/// The first bytes of each connection, so that other protocols are rejected.
 const HELLO: [u8; 4] = *b"rkv1";
 
-/// Whose message it is.
+/// The protocol to which a message belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Room {
+pub enum Protocol {
     /// The members' protocol.
     Membership = 1,
     /// The store's protocol.
     Store = 2,
 }
 
-/// A message that came.
+/// A received message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Arrival {
-    /// For whom.
-    pub room: Room,
+    /// The message's protocol.
+    pub room: Protocol,
     /// The sender's cluster address.
     pub from: SocketAddr,
-    /// How it came.
+    /// Whether it was a datagram or a stream message.
     pub way: Way,
-    /// The room's own bytes.
+    /// The payload.
     pub bytes: Vec<u8>,
 }
 
 impl Arrival {
-    /// Splits the room's byte off; `None` for a room that this version does not have.
+    /// Splits off the protocol byte. Returns `None` for an unknown protocol.
     fn new(from: SocketAddr, way: Way, message: &[u8]) -> Option<Self> {
         let (tag, bytes) = message.split_first()?;
         let room = match tag {
-            1 => Room::Membership,
-            2 => Room::Store,
+            1 => Protocol::Membership,
+            2 => Protocol::Store,
             _ => return None,
         };
         Some(Self {
@@ -75,7 +74,7 @@ impl Arrival {
     }
 }
 
-/// Counts messages that were dropped, either way, because a bound was hit or a byte was wrong.
+/// Counts the messages in both directions that were dropped as invalid or beyond a limit.
 #[derive(Clone, Debug, Default)]
 struct Dropped(Arc<AtomicU64>);
 
@@ -85,20 +84,20 @@ impl Dropped {
     }
 }
 
-/// One cluster address: a UDP socket, a TCP listener, and a line to each peer that needs one.
+/// One cluster address: a UDP socket, a TCP listener, and a stream to each peer that needs one.
 #[derive(Debug)]
 pub struct Sockets {
     address: SocketAddr,
     udp: Arc<UdpSocket>,
-    lines: BTreeMap<SocketAddr, mpsc::Sender<Vec<u8>>>,
+    streams: BTreeMap<SocketAddr, mpsc::Sender<Vec<u8>>>,
     dropped: Dropped,
-    /// The two that listen; they end with this.
-    _ears: JoinSet<()>,
+    /// The UDP and TCP listeners, which end when this is dropped.
+    _listeners: JoinSet<()>,
 }
 
 impl Sockets {
-    /// Listens on `address`; everything that comes goes into `inbox`. A full inbox makes streams
-    /// wait and drops datagrams.
+    /// Listens on `address` and passes all messages to `inbox`. A full inbox makes streams wait and
+    /// drops datagrams.
     ///
     /// # Errors
     /// When the address can't be bound.
@@ -111,31 +110,31 @@ impl Sockets {
         // A first `try_send_to` fails unless the runtime has seen that the socket can be written.
         udp.writable().await?;
         let dropped = Dropped::default();
-        let mut ears = JoinSet::new();
-        ears.spawn(take_datagrams(
+        let mut listeners = JoinSet::new();
+        listeners.spawn(receive_datagrams(
             Arc::clone(&udp),
             inbox.clone(),
             dropped.clone(),
         ));
-        ears.spawn(take_callers(tcp, inbox, dropped.clone()));
+        listeners.spawn(accept_connections(tcp, inbox, dropped.clone()));
         Ok(Self {
             address,
             udp,
-            lines: BTreeMap::new(),
+            streams: BTreeMap::new(),
             dropped,
-            _ears: ears,
+            _listeners: listeners,
         })
     }
 
-    /// How many messages were dropped, either way, because a bound was hit or a byte was wrong.
+    /// How many messages in both directions were dropped as invalid or beyond a limit.
     #[must_use]
     pub fn dropped(&self) -> u64 {
         self.dropped.0.load(Relaxed)
     }
 
     /// Sends one message; never waits. What can't be sent is counted and dropped.
-    pub fn send(&mut self, room: Room, to: SocketAddr, way: Way, bytes: &[u8]) {
-        let message = [&[room as u8], bytes].concat();
+    pub fn send(&mut self, protocol: Protocol, to: SocketAddr, way: Way, bytes: &[u8]) {
+        let message = [&[protocol as u8], bytes].concat();
         let is_sent = match way {
             Way::Datagram => self.udp.try_send_to(&message, to).is_ok(),
             Way::Stream => message.len() <= MESSAGE_MAX && self.queue(to, message),
@@ -145,36 +144,36 @@ impl Sockets {
         }
     }
 
-    /// Gives `message` to the line to `to`, which is made if there is none.
+    /// Queues `message` on the stream to `to`, which is opened if necessary.
     fn queue(&mut self, to: SocketAddr, mut message: Vec<u8>) -> bool {
         use mpsc::error::TrySendError::{Closed, Full};
-        if let Some(line) = self.lines.get(&to) {
-            match line.try_send(message) {
+        if let Some(stream) = self.streams.get(&to) {
+            match stream.try_send(message) {
                 Ok(()) => return true,
                 Err(Full(_)) => return false,
                 Err(Closed(back)) => message = back,
             }
         }
-        self.lines.retain(|_, line| !line.is_closed());
-        if self.lines.len() >= CONNECTIONS_MAX {
+        self.streams.retain(|_, stream| !stream.is_closed());
+        if self.streams.len() >= CONNECTIONS_MAX {
             return false;
         }
-        let (line, waiting) = mpsc::channel(WAITING_MAX);
-        line.try_send(message).expect("an empty queue has room");
-        self.lines.insert(to, line);
-        tokio::spawn(keep_line(self.address, to, waiting, self.dropped.clone()));
+        let (stream, waiting) = mpsc::channel(WAITING_MAX);
+        stream.try_send(message).expect("an empty queue has room");
+        self.streams.insert(to, stream);
+        tokio::spawn(send_stream(self.address, to, waiting, self.dropped.clone()));
         true
     }
 }
 
-async fn take_datagrams<E: From<Arrival>>(
+async fn receive_datagrams<E: From<Arrival>>(
     udp: Arc<UdpSocket>,
     inbox: mpsc::Sender<E>,
     dropped: Dropped,
 ) {
     let mut buffer = [0; DATAGRAM_MAX + 1];
     while !inbox.is_closed() {
-        // An error is the echo of an earlier datagram to a port where nobody listens.
+        // An error reports that an earlier datagram went to a closed port.
         let Ok((len, from)) = udp.recv_from(&mut buffer).await else {
             continue;
         };
@@ -187,24 +186,24 @@ async fn take_datagrams<E: From<Arrival>>(
     }
 }
 
-async fn take_callers<E>(tcp: TcpListener, inbox: mpsc::Sender<E>, dropped: Dropped)
+async fn accept_connections<E>(tcp: TcpListener, inbox: mpsc::Sender<E>, dropped: Dropped)
 where
     E: From<Arrival> + Send + 'static,
 {
-    let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     while !inbox.is_closed() {
         let Ok((stream, _)) = tcp.accept().await else {
             // Most likely out of descriptors: try again when some may be free.
             tokio::time::sleep(Duration::from_millis(100)).await;
             continue;
         };
-        let Ok(permit) = Arc::clone(&room).try_acquire_owned() else {
+        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
             dropped.one();
             continue;
         };
         let (inbox, dropped) = (inbox.clone(), dropped.clone());
         tokio::spawn(async move {
-            if hear(stream, &inbox).await.is_err() {
+            if receive_stream(stream, &inbox).await.is_err() {
                 dropped.one();
             }
             drop(permit);
@@ -212,60 +211,65 @@ where
     }
 }
 
-/// Takes messages from one caller until it hangs up; an error when its bytes make no sense.
-async fn hear<E: From<Arrival>>(mut stream: TcpStream, inbox: &mpsc::Sender<E>) -> io::Result<()> {
-    let nonsense = || io::Error::from(io::ErrorKind::InvalidData);
-    let from = timeout(CONNECT, hear_hello(&mut stream)).await??;
+fn invalid() -> io::Error {
+    io::ErrorKind::InvalidData.into()
+}
+
+/// Receives messages until the peer closes the connection. Fails on invalid bytes.
+async fn receive_stream<E: From<Arrival>>(
+    mut stream: TcpStream,
+    inbox: &mpsc::Sender<E>,
+) -> io::Result<()> {
+    let from = timeout(CONNECT, read_hello(&mut stream)).await??;
     if from.ip() != stream.peer_addr()?.ip() {
-        return Err(nonsense());
+        return Err(invalid());
     }
     loop {
         let Ok(Ok(len)) = timeout(IDLE + CONNECT, stream.read_u32()).await else {
             return Ok(());
         };
-        let len = usize::try_from(len).map_err(|_| nonsense())?;
+        let len = usize::try_from(len).map_err(|_| invalid())?;
         if len > MESSAGE_MAX {
-            return Err(nonsense());
+            return Err(invalid());
         }
-        // Grows with what really comes: a length alone costs nothing.
+        // The buffer grows with the received bytes, so that a false length allocates nothing.
         let mut message = Vec::new();
         let mut part = (&mut stream).take(len as u64);
         timeout(IDLE, part.read_to_end(&mut message)).await??;
         let arrival = Arrival::new(from, Way::Stream, &message);
         let arrival = arrival.filter(|_| message.len() == len);
-        let event = arrival.ok_or_else(nonsense)?.into();
+        let event = arrival.ok_or_else(invalid)?.into();
         if inbox.send(event).await.is_err() {
             return Ok(());
         }
     }
 }
 
-async fn hear_hello(stream: &mut TcpStream) -> io::Result<SocketAddr> {
-    let nonsense = || io::Error::from(io::ErrorKind::InvalidData);
+async fn read_hello(stream: &mut TcpStream) -> io::Result<SocketAddr> {
     let mut hello = [0; HELLO.len()];
     stream.read_exact(&mut hello).await?;
     if hello != HELLO {
-        return Err(nonsense());
+        return Err(invalid());
     }
     let mut name = vec![0; usize::from(stream.read_u8().await?)];
     stream.read_exact(&mut name).await?;
-    let name = std::str::from_utf8(&name).map_err(|_| nonsense())?;
-    name.parse().map_err(|_| nonsense())
+    let name = std::str::from_utf8(&name).map_err(|_| invalid())?;
+    name.parse().map_err(|_| invalid())
 }
 
-/// Carries messages to one peer until nothing waits for long, or the connection fails.
-async fn keep_line(
+/// Sends messages to one peer until the connection is idle or fails.
+async fn send_stream(
     me: SocketAddr,
     to: SocketAddr,
     mut waiting: mpsc::Receiver<Vec<u8>>,
     dropped: Dropped,
 ) {
-    if let Ok(Ok(stream)) = timeout(CONNECT, call(me, to)).await {
+    if let Ok(Ok(stream)) = timeout(CONNECT, connect(me, to)).await {
         let (mut reading, mut writing) = stream.into_split();
         loop {
             let message = tokio::select! {
                 message = timeout(IDLE, waiting.recv()) => message,
-                // The peer never writes here: whatever is read is its end.
+                // The peer never writes here, so a completed read means that it has closed.
                 _ = reading.read_u8() => break,
             };
             let Ok(Some(message)) = message else { break };
@@ -283,7 +287,7 @@ async fn keep_line(
 }
 
 /// Connects from our own address, so that the peer can compare it with the hello.
-async fn call(me: SocketAddr, to: SocketAddr) -> io::Result<TcpStream> {
+async fn connect(me: SocketAddr, to: SocketAddr) -> io::Result<TcpStream> {
     let socket = if to.is_ipv4() {
         TcpSocket::new_v4()
     } else {
@@ -323,11 +327,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn both_ways_carry_whole_messages_and_name_the_senders_cluster_address() {
-        let (mut alice, bob, mut came) = pair().await;
+    async fn datagrams_and_streams_carry_whole_messages_and_the_senders_cluster_address() {
+        let (mut alice, bob, mut received) = pair().await;
         for (way, room) in [
-            (Way::Datagram, Room::Membership),
-            (Way::Stream, Room::Store),
+            (Way::Datagram, Protocol::Membership),
+            (Way::Stream, Protocol::Store),
         ] {
             alice.send(room, bob.address, way, b"hello");
             let expected = Arrival {
@@ -336,20 +340,20 @@ mod tests {
                 way,
                 bytes: b"hello".to_vec(),
             };
-            assert_eq!(came.recv().await, Some(expected));
+            assert_eq!(received.recv().await, Some(expected));
         }
     }
 
     #[tokio::test]
     async fn a_long_message_arrives_whole_and_in_order() {
-        let (mut alice, bob, mut came) = pair().await;
+        let (mut alice, bob, mut received) = pair().await;
         let long = vec![7; MESSAGE_MAX - 1];
-        alice.send(Room::Store, bob.address, Way::Stream, &long);
-        alice.send(Room::Store, bob.address, Way::Stream, b"short");
-        assert_eq!(came.recv().await.unwrap().bytes.len(), long.len());
-        assert_eq!(came.recv().await.unwrap().bytes, b"short");
+        alice.send(Protocol::Store, bob.address, Way::Stream, &long);
+        alice.send(Protocol::Store, bob.address, Way::Stream, b"short");
+        assert_eq!(received.recv().await.unwrap().bytes.len(), long.len());
+        assert_eq!(received.recv().await.unwrap().bytes, b"short");
         alice.send(
-            Room::Store,
+            Protocol::Store,
             bob.address,
             Way::Stream,
             &[long, vec![7]].concat(),
@@ -358,51 +362,51 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_caller_that_talks_nonsense_is_hung_up_on_and_counted() {
-        let (_alice, bob, mut came) = pair().await;
+    async fn a_connection_with_invalid_bytes_is_closed_and_counted() {
+        let (_alice, bob, mut received) = pair().await;
         let name = b"127.0.0.1:9";
         let hello = [&HELLO[..], &[11], name].concat();
         let too_long = [&hello[..], &u32::MAX.to_be_bytes()].concat();
         let elsewhere = [&HELLO[..], &[11], b"127.0.0.2:9"].concat();
-        let unknown_room = [&hello[..], &[0, 0, 0, 1, 9]].concat();
+        let unknown_protocol = [&hello[..], &[0, 0, 0, 1, 9]].concat();
         for (nth, bytes) in [
             &b"GET / HTTP/1.1\r\n"[..],
             &too_long,
             &elsewhere,
-            &unknown_room,
+            &unknown_protocol,
         ]
         .into_iter()
         .enumerate()
         {
-            let mut caller = TcpStream::connect(bob.address).await.unwrap();
-            caller.write_all(bytes).await.unwrap();
+            let mut client = TcpStream::connect(bob.address).await.unwrap();
+            client.write_all(bytes).await.unwrap();
             let mut answer = Vec::new();
-            let _ = caller.read_to_end(&mut answer).await;
+            let _ = client.read_to_end(&mut answer).await;
             assert!(answer.is_empty());
             while bob.dropped() < nth as u64 + 1 {
                 tokio::task::yield_now().await;
             }
         }
-        assert!(came.try_recv().is_err());
+        assert!(received.try_recv().is_err());
     }
 
     #[tokio::test]
-    async fn a_peer_that_comes_back_is_called_again() {
-        let (mut alice, bob, came) = pair().await;
+    async fn a_restarted_peer_gets_a_new_connection() {
+        let (mut alice, bob, received) = pair().await;
         let address = bob.address;
-        alice.send(Room::Store, address, Way::Stream, b"to the first");
-        drop((bob, came));
-        let (inbox, mut came) = mpsc::channel::<Arrival>(16);
-        // The first one's listeners end when the runtime next looks at them.
+        alice.send(Protocol::Store, address, Way::Stream, b"to the first");
+        drop((bob, received));
+        let (inbox, mut received) = mpsc::channel::<Arrival>(16);
+        // The old listeners end when the runtime next polls them.
         let _bob = loop {
             match Sockets::open(address, inbox.clone()).await {
                 Ok(bob) => break bob,
                 Err(_) => tokio::task::yield_now().await,
             }
         };
-        // What went into the old connection is lost; the room would ask again.
-        while came.try_recv().is_err() {
-            alice.send(Room::Store, address, Way::Stream, b"to the second");
+        // Messages on the old connection are lost, and a protocol would repeat them.
+        while received.try_recv().is_err() {
+            alice.send(Protocol::Store, address, Way::Stream, b"to the second");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }

@@ -1,4 +1,4 @@
-//! Clients that wait for their writes to be safe.
+//! Clients that wait for their writes to be durable.
 
 use base::{Duration, Time, Version};
 use store::FlushId;
@@ -6,17 +6,17 @@ use tokio::sync::oneshot;
 
 use crate::Reply;
 
-/// Writes that wait at most; more are refused.
+/// The maximum number of waiting writes; more are refused.
 const WAITING_MAX: usize = 1_024;
-/// A write that no peer has confirmed for so long is answered as being on one disk; one that is on
-/// no disk after twice as long is refused.
+/// After this long without a peer's confirmation, a write is reported as being on one disk. After
+/// twice as long on no disk, it is refused.
 const CONFIRM: Duration = Duration::from_secs(2);
 
-/// The writes that are not safe yet.
+/// The writes that have not been answered yet.
 #[derive(Debug, Default)]
 pub(crate) struct Writes {
     waiting: Vec<Waiting>,
-    /// The newest flush that the store gave out.
+    /// The latest flush that the store has requested.
     pub(crate) given: FlushId,
     /// The newest flush that is on disk.
     pub(crate) synced: FlushId,
@@ -25,19 +25,19 @@ pub(crate) struct Writes {
 #[derive(Debug)]
 struct Waiting {
     version: Version,
-    /// The newest flush when its records had been given out.
+    /// The flush that includes its records.
     flush: Option<FlushId>,
     since: Time,
     reply: oneshot::Sender<Reply>,
 }
 
 impl Writes {
-    /// Whether one more may wait.
-    pub(crate) fn have_room(&self) -> bool {
+    /// Whether another write may wait.
+    pub(crate) fn has_capacity(&self) -> bool {
         self.waiting.len() < WAITING_MAX
     }
 
-    /// `reply` is owed for this write.
+    /// Adds a write whose client waits on `reply`.
     pub(crate) fn add(&mut self, now: Time, version: Version, reply: oneshot::Sender<Reply>) {
         self.waiting.push(Waiting {
             version,
@@ -47,7 +47,7 @@ impl Writes {
         });
     }
 
-    /// This write is on so many disks.
+    /// Reports to its client that a write is on this many disks.
     pub(crate) fn confirmed(&mut self, version: Version, disks: u8) {
         let is_safe = |waiting: &mut Waiting| waiting.version == version;
         for waiting in self.waiting.extract_if(.., is_safe) {
@@ -55,9 +55,9 @@ impl Writes {
         }
     }
 
-    /// Answers those for whom no more is to be expected. Call when the store has been drained, so
-    /// that the records of every write are with the disk.
-    pub(crate) fn look(&mut self, now: Time, is_alone: bool) {
+    /// Answers the writes for which no further confirmation is expected. Call it after draining the
+    /// store, so that the records of every write are queued for the disk.
+    pub(crate) fn expire(&mut self, now: Time, is_alone: bool) {
         for waiting in &mut self.waiting {
             waiting.flush.get_or_insert(self.given);
         }
@@ -77,10 +77,10 @@ impl Writes {
         }
     }
 
-    /// When [`Self::look`] is due, if `now` it was done.
+    /// When [`Self::expire`] is next due, if it last ran at `now`.
     pub(crate) fn deadline(&self, now: Time) -> Option<Time> {
-        let sinces = self.waiting.iter().map(|waiting| waiting.since);
-        sinces
+        let starts = self.waiting.iter().map(|waiting| waiting.since);
+        starts
             .flat_map(|since| [since + CONFIRM, since + CONFIRM * 2])
             .filter(|&due| due > now)
             .min()
@@ -106,13 +106,13 @@ mod tests {
         Version { origin, seq }
     }
 
-    /// One write, number 5, whose records the store gave out with flush 3.
+    /// One write, number 5, whose records are in flush 3.
     fn one() -> (Writes, oneshot::Receiver<Reply>) {
         let mut writes = Writes::default();
         let (reply, answer) = oneshot::channel();
         writes.add(Time::ZERO, version(5), reply);
         writes.given = FlushId(3);
-        writes.look(Time::ZERO, false);
+        writes.expire(Time::ZERO, false);
         writes.given = FlushId(4);
         (writes, answer)
     }
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_is_answered_when_a_peer_confirms_it_and_no_other() {
+    fn a_write_is_answered_only_by_the_confirmation_of_its_own_version() {
         let (mut writes, mut answer) = one();
         writes.confirmed(version(4), 2);
         writes.confirmed(version(6), 2);
@@ -138,27 +138,27 @@ mod tests {
     fn a_node_that_is_alone_answers_when_its_own_disk_has_the_write() {
         let (mut writes, mut answer) = one();
         writes.synced = FlushId(2);
-        writes.look(Time(1), true);
+        writes.expire(Time(1), true);
         assert_eq!(disks(&mut answer), None);
         writes.synced = FlushId(3);
-        writes.look(Time(2), true);
+        writes.expire(Time(2), true);
         assert_eq!(disks(&mut answer), Some(1));
     }
 
     #[test]
-    fn silence_of_the_peers_or_the_disk_is_said_after_a_while() {
+    fn a_write_times_out_if_the_peers_or_the_disk_do_not_confirm_it() {
         let (mut writes, mut answer) = one();
         let due = writes.deadline(Time::ZERO).unwrap();
-        writes.look(due, false);
+        writes.expire(due, false);
         assert_eq!(disks(&mut answer), None, "it is on no disk");
         let due = writes.deadline(due).unwrap();
-        writes.look(due, false);
+        writes.expire(due, false);
         assert_eq!(disks(&mut answer), Some(0), "refused");
         assert_eq!(writes.deadline(due), None);
 
         let (mut writes, mut answer) = one();
         writes.synced = FlushId(3);
-        writes.look(writes.deadline(Time::ZERO).unwrap(), false);
+        writes.expire(writes.deadline(Time::ZERO).unwrap(), false);
         assert_eq!(disks(&mut answer), Some(1));
     }
 }

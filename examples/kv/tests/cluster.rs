@@ -1,4 +1,4 @@
-//! Three real processes on loopback sockets: what one is told, all know; what was confirmed, stays.
+//! Replication and durability, with three real processes on loopback sockets.
 
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use kv::{Held, MemberRow, Reply};
 
 /// Far longer than anything here takes; only a failing test waits for it.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 struct Node {
     name: &'static str,
@@ -22,15 +22,12 @@ impl Node {
     /// A node that is not started yet, on two ports that were free just now.
     fn new(name: &'static str, folder: &Path) -> Self {
         let free = || testkit::free_address().to_string();
-        let (listen, client) = (free(), free());
-        let data = folder.join(name);
-        let process = None;
         Self {
             name,
-            listen,
-            client,
-            data,
-            process,
+            listen: free(),
+            client: free(),
+            data: folder.join(name),
+            process: None,
         }
     }
 
@@ -46,7 +43,7 @@ impl Node {
             command.args(["--join", &join.join(",")]);
         }
         self.process = Some(command.spawn().expect("the binary was built"));
-        wait(|| self.try_ask(&["members"]).is_some(), || self.name.into());
+        wait(|| self.request(&["members"]).is_some(), || self.name.into());
     }
 
     /// `kill -9`.
@@ -65,16 +62,16 @@ impl Node {
         assert!(sent.expect("kill is there").success());
     }
 
-    fn say(&self, words: &[&str]) -> Output {
+    fn run(&self, arguments: &[&str]) -> Output {
         Command::new(env!("CARGO_BIN_EXE_kv"))
-            .args(words)
+            .args(arguments)
             .args(["--at", &self.client])
             .output()
             .expect("the binary was built")
     }
 
-    fn try_ask(&self, words: &[&str]) -> Option<Reply> {
-        let output = self.say(&[words, &["--json"]].concat());
+    fn request(&self, arguments: &[&str]) -> Option<Reply> {
+        let output = self.run(&[arguments, &["--json"]].concat());
         output
             .status
             .success()
@@ -82,16 +79,16 @@ impl Node {
     }
 
     fn put(&self, key: &str, value: &str) -> Reply {
-        let reply = self.try_ask(&["put", key, value]);
+        let reply = self.request(&["put", key, value]);
         let reply = reply.expect("the node answers");
         assert!(matches!(reply, Reply::Written { .. }), "{reply:?}");
         reply
     }
 
-    fn held(&self, words: &[&str]) -> Vec<Held> {
-        match self.try_ask(words) {
+    fn held(&self, arguments: &[&str]) -> Vec<Held> {
+        match self.request(arguments) {
             Some(Reply::Held(held)) => held,
-            other => panic!("{}: {words:?}: {other:?}", self.name),
+            other => panic!("{}: {arguments:?}: {other:?}", self.name),
         }
     }
 
@@ -111,10 +108,17 @@ impl Node {
     }
 
     fn members(&self) -> Vec<MemberRow> {
-        match self.try_ask(&["members"]) {
+        match self.request(&["members"]) {
             Some(Reply::Members(members)) => members,
             other => panic!("{}: {other:?}", self.name),
         }
+    }
+
+    fn wait_until_it_sees(&self, name: &str, state: &str) {
+        wait(
+            || self.sees(name, state),
+            || format!("{:?}", self.members()),
+        );
     }
 
     fn sees(&self, name: &str, state: &str) -> bool {
@@ -132,10 +136,10 @@ impl Drop for Node {
     }
 }
 
-fn wait(done: impl Fn() -> bool, say: impl Fn() -> String) {
+fn wait(done: impl Fn() -> bool, describe: impl Fn() -> String) {
     let begin = Instant::now();
     while !done() {
-        assert!(begin.elapsed() < PATIENCE, "in vain: {}", say());
+        assert!(begin.elapsed() < TIMEOUT, "timed out: {}", describe());
         sleep(Duration::from_millis(20));
     }
 }
@@ -169,7 +173,7 @@ fn wait_for_each_other(nodes: &[Node]) {
 }
 
 #[test]
-fn what_one_is_told_all_know_and_what_one_deletes_all_forget() {
+fn a_write_or_delete_on_one_node_reaches_all() {
     let folder = tempfile::tempdir().unwrap();
     let nodes = trio(folder.path());
     let [alice, bob, carol] = &nodes;
@@ -183,17 +187,17 @@ fn what_one_is_told_all_know_and_what_one_deletes_all_forget() {
     wait_for_values(&nodes, "color", &["blue"]);
     wait_for_values(&nodes, "shape", &["round"]);
     assert_eq!(alice.list(), ["color", "shape"]);
-    let shown = bob.say(&["get", "color"]);
+    let shown = bob.run(&["get", "color"]);
     assert_eq!(String::from_utf8_lossy(&shown.stdout), "blue\n");
 
-    bob.try_ask(&["delete", "color"]).expect("bob answers");
+    bob.request(&["delete", "color"]).expect("bob answers");
     wait_for_values(&nodes, "color", &[]);
     assert_eq!(bob.list(), ["shape"]);
-    assert!(!bob.say(&["get", "color"]).status.success());
+    assert!(!bob.run(&["get", "color"]).status.success());
 }
 
 #[test]
-fn a_killed_node_loses_nothing_and_learns_what_it_missed() {
+fn a_killed_node_keeps_its_data_and_catches_up() {
     let folder = tempfile::tempdir().unwrap();
     let mut nodes = trio(folder.path());
     for nth in 0..20 {
@@ -220,14 +224,11 @@ fn a_killed_node_loses_nothing_and_learns_what_it_missed() {
 }
 
 #[test]
-fn a_node_that_stood_still_is_called_dead_and_comes_back_by_itself() {
+fn a_stalled_node_is_declared_dead_and_rejoins_by_itself() {
     let folder = tempfile::tempdir().unwrap();
     let nodes = trio(folder.path());
     nodes[2].signal("STOP");
-    wait(
-        || nodes[0].sees("carol", "dead"),
-        || format!("{:?}", nodes[0].members()),
-    );
+    nodes[0].wait_until_it_sees("carol", "dead");
     nodes[0].put("meanwhile", "heard");
     nodes[2].signal("CONT");
     wait_for_each_other(&nodes);
@@ -235,7 +236,7 @@ fn a_node_that_stood_still_is_called_dead_and_comes_back_by_itself() {
 }
 
 #[test]
-fn a_newcomer_gets_more_than_datagrams_carry() {
+fn a_new_node_receives_values_that_exceed_a_datagram() {
     let folder = tempfile::tempdir().unwrap();
     let mut nodes = ["alice", "bob"].map(|name| Node::new(name, folder.path()));
     nodes[0].start(&[]);
@@ -251,11 +252,11 @@ fn a_newcomer_gets_more_than_datagrams_carry() {
         format!("bob has {} keys", nodes[1].list().len())
     });
     assert_eq!(nodes[1].get("key-199"), [long]);
-    assert!(!nodes[0].say(&["put", "", "no key"]).status.success());
+    assert!(!nodes[0].run(&["put", "", "no key"]).status.success());
 }
 
 #[test]
-fn writes_without_sight_of_each_other_are_siblings_until_a_put() {
+fn concurrent_writes_are_siblings_until_the_next_put() {
     let folder = tempfile::tempdir().unwrap();
     let mut nodes = ["alice", "bob"].map(|name| Node::new(name, folder.path()));
     for node in &mut nodes {
@@ -272,7 +273,7 @@ fn writes_without_sight_of_each_other_are_siblings_until_a_put() {
     let join = nodes[0].listen.clone();
     nodes[1].start(&[&join]);
     wait_for_values(&nodes, "color", &["blue", "red"]);
-    let shown = nodes[0].say(&["get", "color"]);
+    let shown = nodes[0].run(&["get", "color"]);
     assert!(String::from_utf8_lossy(&shown.stdout).contains("2 siblings"));
 
     nodes[1].put("color", "violet");
@@ -280,14 +281,11 @@ fn writes_without_sight_of_each_other_are_siblings_until_a_put() {
 }
 
 #[test]
-fn sigterm_leaves_and_the_others_call_it_left_not_dead() {
+fn after_sigterm_a_node_is_listed_as_left_and_not_as_dead() {
     let folder = tempfile::tempdir().unwrap();
     let mut nodes = trio(folder.path());
     nodes[2].signal("TERM");
     let mut carol = nodes[2].process.take().expect("it was started");
     assert!(carol.wait().expect("it is ours").success());
-    wait(
-        || nodes[0].sees("carol", "left"),
-        || format!("{:?}", nodes[0].members()),
-    );
+    nodes[0].wait_until_it_sees("carol", "left");
 }
