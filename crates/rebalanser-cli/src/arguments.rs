@@ -110,15 +110,9 @@ pub(crate) enum Verb {
     /// List or remove the servers of an embedded log
     Servers(Servers),
     /// Show the members, the resources and their owners
-    Status {
-        #[command(flatten)]
-        place: Place,
-    },
+    Status(Place),
     /// Show what a rebalance would move, without changing anything
-    Plan {
-        #[command(flatten)]
-        place: Place,
-    },
+    Plan(Place),
     /// Move all resources off a member, and assign it none until `drain --undo`
     ///
     /// Exits with status 1 if the drain cannot finish, for example because no other member has
@@ -170,20 +164,11 @@ pub(crate) enum Operate {
         resources: Vec<String>,
     },
     /// Stop rebalancing; resources still move when their member fails, leaves or is drained
-    Pause {
-        #[command(flatten)]
-        place: Place,
-    },
+    Pause(Place),
     /// Resume rebalancing
-    Resume {
-        #[command(flatten)]
-        place: Place,
-    },
+    Resume(Place),
     /// Rebalance now
-    Rebalance {
-        #[command(flatten)]
-        place: Place,
-    },
+    Rebalance(Place),
     /// Remove an unresponsive member, so that other members take over its resources
     ///
     /// First make sure that none of its commands is running. This is needed only for members that

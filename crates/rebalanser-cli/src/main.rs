@@ -76,16 +76,15 @@ fn main() -> ExitCode {
 }
 
 fn perform(arguments: &Arguments) -> Result<ExitCode, Failure> {
+    let json = arguments.json;
     match &arguments.verb {
         Verb::Run(run) => runtime()?.block_on(run::run(run)),
         Verb::Serve(serve) => runtime()?.block_on(serve::serve(serve)),
-        Verb::Servers(servers) => runtime()?.block_on(servers::servers(servers, arguments.json)),
-        Verb::Status { place } => {
-            runtime()?.block_on(status::status(&group(place)?, arguments.json))
-        }
-        Verb::Plan { place } => runtime()?.block_on(status::plan(&group(place)?, arguments.json)),
-        Verb::Operate(verb) => runtime()?.block_on(operate::operate(verb, arguments.json)),
-        Verb::Drain(drain) => runtime()?.block_on(drain::drain(drain, arguments.json)),
+        Verb::Servers(servers) => runtime()?.block_on(servers::servers(servers, json)),
+        Verb::Status(place) => runtime()?.block_on(status::status(&group(place)?, json)),
+        Verb::Plan(place) => runtime()?.block_on(status::plan(&group(place)?, json)),
+        Verb::Operate(verb) => runtime()?.block_on(operate::operate(verb, json)),
+        Verb::Drain(drain) => runtime()?.block_on(drain::drain(drain, json)),
         Verb::Guard {
             files,
             piped,

@@ -21,16 +21,16 @@ pub(crate) async fn operate(verb: &Operate, json: bool) -> Result<ExitCode, Fail
             weight,
         } => add(place, resources, *weight).await?,
         Operate::Remove { place, resources } => remove(place, resources).await?,
-        Operate::Pause { place } => {
+        Operate::Pause(place) => {
             require_group(place, group(place)?.pause(true).await)?;
             let text = "paused: resources move only when their member fails, leaves or is drained";
             (text.to_owned(), json!({ "paused": true }))
         }
-        Operate::Resume { place } => {
+        Operate::Resume(place) => {
             require_group(place, group(place)?.pause(false).await)?;
             ("resumed".to_owned(), json!({ "paused": false }))
         }
-        Operate::Rebalance { place } => {
+        Operate::Rebalance(place) => {
             require_group(place, group(place)?.rebalance().await)?;
             let text = "requested a new plan; `status` shows the result";
             (text.to_owned(), json!({ "asked": true }))

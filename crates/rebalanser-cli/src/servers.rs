@@ -79,14 +79,8 @@ async fn remove(log: &Log, address: &str, json: bool) -> Result<ExitCode, Failur
                 Failure::other(format!("{unknown}; check with `rebalanser servers`"))
             }
         })?;
-    if json {
-        out::json(&json!({ "removed": address }));
-    } else {
-        out::print(format!(
-            "removed {}; stop that server if it is still running",
-            out::plain(address)
-        ));
-    }
+    let text = format!("removed {address}; stop that server if it is still running");
+    out::result(json, &text, &json!({ "removed": address }));
     Ok(ExitCode::SUCCESS)
 }
 

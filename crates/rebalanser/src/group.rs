@@ -163,8 +163,8 @@ fn ttl_warning(config: &Config, failover: Duration) -> Option<String> {
 /// Runs one call of the user's function, and cancels it at an `await` once it is overdue.
 async fn run_work<W: Future<Output = ()>>(work: Arc<impl Fn(Work) -> W>, resource: Work) {
     /// Records a panic of the user's function as a failure.
-    struct Held(Work);
-    impl Drop for Held {
+    struct PanicGuard(Work);
+    impl Drop for PanicGuard {
         fn drop(&mut self) {
             if std::thread::panicking() {
                 self.0.mark_failed();
@@ -175,7 +175,7 @@ async fn run_work<W: Future<Output = ()>>(work: Arc<impl Fn(Work) -> W>, resourc
     if resource.is_stopped() {
         return;
     }
-    let held = Held(resource.clone());
+    let held = PanicGuard(resource.clone());
     let held = &held.0;
     tokio::select! {
         () = work(resource) => {}

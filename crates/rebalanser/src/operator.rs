@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use registry::{Change, Compare, Error, Key, Op, Refusal, Reply, Revision};
+use registry::{Change, Compare, Entry, Error, Key, Op, Refusal, Reply, Revision};
 use tokio::time::{Instant, sleep};
 
 use crate::protocol::plan::Assignments;
@@ -46,15 +46,20 @@ impl Group {
         Keys::new(&self.name)
     }
 
+    async fn read(&self, prefix: Key) -> Result<Vec<Entry>, Error> {
+        match self.registry.submit(Op::Read { prefix }).await? {
+            Reply::Entries { entries, .. } => Ok(entries),
+            other => Err(Error::Unknown(format!(
+                "unexpected response to a read: {other:?}"
+            ))),
+        }
+    }
+
     /// Reads the group's current state from the registry. Fails if the group uses another protocol
     /// version.
     pub async fn view(&self) -> Result<View, Error> {
         let keys = self.keys();
-        let prefix = keys.shared();
-        let view = match self.registry.submit(Op::Read { prefix }).await? {
-            Reply::Entries { entries, .. } => View::of(&keys, &entries),
-            other => return Err(unexpected_reply(&other)),
-        };
+        let view = View::of(&keys, &self.read(keys.shared()).await?);
         let ours = record::VERSION;
         match view.charter.as_ref().map(|settings| settings.value.version) {
             Some(theirs) if theirs != ours => {
@@ -85,14 +90,9 @@ impl Group {
             let last = first
                 .iter()
                 .filter(|(session, (at, _))| is_unchanged(session, *at));
-            let last: Vec<_> = last
-                .map(|(session, (at, heartbeat))| {
-                    (
-                        heartbeat,
-                        expires_within(&view, *session, *at, heartbeat) / 2,
-                    )
-                })
-                .collect();
+            let due = |session, at, heartbeat| expires_within(&view, session, at, heartbeat) / 2;
+            let last = last.map(|(id, (at, heartbeat))| (heartbeat, due(*id, *at, heartbeat)));
+            let last: Vec<_> = last.collect();
             let any_alive = last.len() < first.len();
             let missed = last.iter();
             let missed =
@@ -148,11 +148,7 @@ impl Group {
 
     async fn heartbeats(&self) -> Result<BTreeMap<SessionId, (Revision, Heartbeat)>, Error> {
         let keys = self.keys();
-        let prefix = keys.heartbeats();
-        let entries = match self.registry.submit(Op::Read { prefix }).await? {
-            Reply::Entries { entries, .. } => entries,
-            other => return Err(unexpected_reply(&other)),
-        };
+        let entries = self.read(keys.heartbeats()).await?;
         let heartbeats = entries.iter().filter_map(|entry| {
             let heartbeat = record::read(&entry.value)?;
             Some((keys.session_of(&entry.key)?, (entry.revision, heartbeat)))
@@ -216,8 +212,7 @@ impl Group {
         self.write(existing.map(delete).collect()).await
     }
 
-    async fn write(&self, changes: Vec<Change>) -> Result<usize, Error> {
-        let mut changes = changes;
+    async fn write(&self, mut changes: Vec<Change>) -> Result<usize, Error> {
         changes.sort_by(|a, b| a.key().cmp(b.key()));
         changes.dedup_by(|a, b| a.key() == b.key());
         let (mut rest, mut batch) = (&changes[..], BATCH_SIZE);
@@ -392,8 +387,4 @@ fn conflict() -> Error {
     Error::Unknown(format!(
         "the write conflicted with concurrent changes to the group {TRIES} times; try again"
     ))
-}
-
-fn unexpected_reply(reply: &Reply) -> Error {
-    Error::Unknown(format!("unexpected response to a read: {reply:?}"))
 }

@@ -1,5 +1,8 @@
 //! The writer's identity and the protocol's parameters, with their bounds.
 
+use std::fmt::Debug;
+use std::ops::RangeInclusive;
+
 use base::{Duration, NodeId, Origin};
 use thiserror::Error;
 
@@ -52,44 +55,33 @@ impl Config {
     }
 
     pub(crate) fn checked(self) -> Result<Self, ConfigError> {
-        let bound = |is_valid: bool, name, value: String, bounds| {
-            if is_valid {
-                return Ok(());
-            }
-            Err(ConfigError::OutOfBounds {
-                name,
-                value,
-                bounds,
-            })
-        };
         let size = self.packet_size;
-        bound(
-            (200..=65_000).contains(&size),
-            "packet_size",
-            size.to_string(),
-            "200 to 65,000 bytes",
-        )?;
-        let (pull, round) = (self.pull_every, self.round);
-        bound(
-            pull >= Duration::from_millis(50) && pull <= Duration::from_hours(1),
-            "pull_every",
-            format!("{pull:?}"),
-            "50 ms to 1 h",
-        )?;
-        bound(
-            round >= Duration::from_millis(5) && round <= Duration::from_secs(10),
-            "round",
-            format!("{round:?}"),
-            "5 ms to 10 s",
-        )?;
-        bound(
-            (1..=1_000).contains(&self.fan_out),
-            "fan_out",
-            self.fan_out.to_string(),
-            "1 to 1,000",
-        )?;
+        check("packet_size", size, 200..=65_000, "200 to 65,000 bytes")?;
+        let pull = Duration::from_millis(50)..=Duration::from_hours(1);
+        check("pull_every", self.pull_every, pull, "50 ms to 1 h")?;
+        let round = Duration::from_millis(5)..=Duration::from_secs(10);
+        check("round", self.round, round, "5 ms to 10 s")?;
+        check("fan_out", self.fan_out, 1..=1_000, "1 to 1,000")?;
         Ok(self)
     }
+}
+
+/// Requires that a setting is within `range`, which `bounds` describes.
+fn check<T: Debug + PartialOrd>(
+    name: &'static str,
+    value: T,
+    range: RangeInclusive<T>,
+    bounds: &'static str,
+) -> Result<(), ConfigError> {
+    if range.contains(&value) {
+        return Ok(());
+    }
+    let value = format!("{value:?}");
+    Err(ConfigError::OutOfBounds {
+        name,
+        value,
+        bounds,
+    })
 }
 
 /// Deliberately injected bugs, which the tests must detect.
