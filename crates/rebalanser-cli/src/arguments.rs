@@ -15,7 +15,7 @@ use tracing_subscriber::filter::Targets;
 #[command(name = "rebalanser", version, max_term_width = 100)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
-    pub(crate) verb: Verb,
+    pub(crate) command: Command,
 
     /// Filter for the logs on standard error: a level such as `debug`, or TARGET=LEVEL,…
     #[arg(long, global = true, value_name = "FILTER", env = "REBALANSER_LOG")]
@@ -39,7 +39,7 @@ pub(crate) enum LogFormat {
 
 /// A group and its registry.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct Place {
+pub(crate) struct Location {
     /// The registry's URL: log://HOST:PORT,… (see `rebalanser serve`), etcd://… or zookeeper://…;
     /// use logs://… or etcds://… for TLS
     #[arg(
@@ -69,7 +69,7 @@ pub(crate) struct Place {
     pub(crate) key: Option<PathBuf>,
 }
 
-impl Place {
+impl Location {
     /// The TLS files. The variables of `etcdctl` apply only to URLs with TLS.
     pub(crate) fn tls(&self) -> Tls {
         let is_tls = ["etcds://", "https://"]
@@ -102,7 +102,7 @@ pub(crate) struct Http {
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum Command {
     /// Join a group and run a command for each resource that is assigned to this member
     Run(Box<Run>),
     /// Run a server of the embedded log, the built-in registry (use one, three or five servers)
@@ -110,9 +110,9 @@ pub(crate) enum Verb {
     /// List or remove the servers of an embedded log
     Servers(Servers),
     /// Show the members, the resources and their owners
-    Status(Place),
+    Status(Location),
     /// Show what a rebalance would move, without changing anything
-    Plan(Place),
+    Plan(Location),
     /// Move all resources off a member, and assign it none until `drain --undo`
     ///
     /// Exits with status 1 if the drain cannot finish, for example because no other member has
@@ -147,7 +147,7 @@ pub(crate) enum Operate {
     /// Add resources to the group
     Add {
         #[command(flatten)]
-        place: Place,
+        location: Location,
         /// Resource names, or `-` to read one name per line from standard input
         #[arg(required = true)]
         resources: Vec<String>,
@@ -158,24 +158,24 @@ pub(crate) enum Operate {
     /// Remove resources from the group and stop their commands
     Remove {
         #[command(flatten)]
-        place: Place,
+        location: Location,
         /// Resource names, or `-` to read one name per line from standard input
         #[arg(required = true)]
         resources: Vec<String>,
     },
     /// Stop rebalancing; resources still move when their member fails, leaves or is drained
-    Pause(Place),
+    Pause(Location),
     /// Resume rebalancing
-    Resume(Place),
+    Resume(Location),
     /// Rebalance now
-    Rebalance(Place),
+    Rebalance(Location),
     /// Remove an unresponsive member, so that other members take over its resources
     ///
     /// First make sure that none of its commands is running. This is needed only for members that
     /// run with `--silence wait`.
     Forget {
         #[command(flatten)]
-        place: Place,
+        location: Location,
         /// The member's name
         member: String,
         /// Do not wait for the member's lease to expire. If the member is still working, its
@@ -186,10 +186,10 @@ pub(crate) enum Operate {
     /// Change the strategy of a group that has no members
     Strategy {
         #[command(flatten)]
-        place: Place,
+        location: Location,
         /// The strategy that members must use from now on
         #[arg(value_enum)]
-        strategy: Way,
+        strategy: StrategyName,
     },
 }
 
@@ -197,7 +197,7 @@ pub(crate) enum Operate {
 #[derive(Debug, Args)]
 pub(crate) struct Drain {
     #[command(flatten)]
-    pub(crate) place: Place,
+    pub(crate) location: Location,
 
     /// The member's name
     pub(crate) member: String,
@@ -217,7 +217,7 @@ pub(crate) struct Drain {
 #[derive(Debug, Args)]
 pub(crate) struct Run {
     #[command(flatten)]
-    pub(crate) place: Place,
+    pub(crate) location: Location,
 
     /// This member's name, unique in the group [default: random]
     #[arg(long)]
@@ -243,7 +243,7 @@ pub(crate) struct Run {
 
     /// How resources are handed over; must be the same for all members
     #[arg(long, value_enum, default_value_t)]
-    pub(crate) strategy: Way,
+    pub(crate) strategy: StrategyName,
 
     /// This member's share of the load, relative to other members
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
@@ -369,11 +369,11 @@ pub(crate) struct Servers {
     pub(crate) tls: LogTls,
 
     #[command(subcommand)]
-    pub(crate) verb: Option<ServersVerb>,
+    pub(crate) command: Option<ServersCommand>,
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum ServersVerb {
+pub(crate) enum ServersCommand {
     /// List the servers with their address, role, leadership and reachability (the default)
     List,
     /// Permanently remove a server, unless the log would lose its quorum
@@ -396,7 +396,7 @@ pub(crate) enum OnSilence {
 }
 
 #[derive(Clone, Copy, Debug, Default, ValueEnum)]
-pub(crate) enum Way {
+pub(crate) enum StrategyName {
     /// Only the resources that move are stopped
     #[default]
     Handover,
@@ -418,12 +418,12 @@ impl From<OnSilence> for Silence {
     }
 }
 
-impl From<Way> for Strategy {
-    fn from(way: Way) -> Self {
-        match way {
-            Way::Handover => Self::Handover,
-            Way::ResourceBarrier => Self::ResourceBarrier,
-            Way::GlobalBarrier => Self::GlobalBarrier,
+impl From<StrategyName> for Strategy {
+    fn from(name: StrategyName) -> Self {
+        match name {
+            StrategyName::Handover => Self::Handover,
+            StrategyName::ResourceBarrier => Self::ResourceBarrier,
+            StrategyName::GlobalBarrier => Self::GlobalBarrier,
         }
     }
 }

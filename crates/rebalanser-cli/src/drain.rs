@@ -42,11 +42,11 @@ pub(crate) enum Progress {
 }
 
 pub(crate) async fn drain(drain: &Drain, json: bool) -> Result<ExitCode, Failure> {
-    let (group, member) = (group(&drain.place)?, drain.member.as_str());
+    let (group, member) = (group(&drain.location)?, drain.member.as_str());
     let view = group.view().await.map_err(explain)?;
     // A name stays drained while its member is down for maintenance.
     if !view.cards.contains_key(member) && !view.drained.contains(member) {
-        return Err(no_member(&drain.place, member));
+        return Err(no_member(&drain.location, member));
     }
     if drain.undo {
         group.undrain(member).await.map_err(explain)?;

@@ -33,7 +33,7 @@ use clap::Parser;
 use rebalanser::Group;
 use tokio::runtime::{Builder, Runtime};
 
-use arguments::{Arguments, Place, Verb};
+use arguments::{Arguments, Command, Location};
 
 /// An error message and the exit code for it.
 #[derive(Debug)]
@@ -77,20 +77,20 @@ fn main() -> ExitCode {
 
 fn perform(arguments: &Arguments) -> Result<ExitCode, Failure> {
     let json = arguments.json;
-    match &arguments.verb {
-        Verb::Run(run) => runtime()?.block_on(run::run(run)),
-        Verb::Serve(serve) => runtime()?.block_on(serve::serve(serve)),
-        Verb::Servers(servers) => runtime()?.block_on(servers::servers(servers, json)),
-        Verb::Status(place) => runtime()?.block_on(status::status(&group(place)?, json)),
-        Verb::Plan(place) => runtime()?.block_on(status::plan(&group(place)?, json)),
-        Verb::Operate(verb) => runtime()?.block_on(operate::operate(verb, json)),
-        Verb::Drain(drain) => runtime()?.block_on(drain::drain(drain, json)),
-        Verb::Guard {
+    match &arguments.command {
+        Command::Run(run) => runtime()?.block_on(run::run(run)),
+        Command::Serve(serve) => runtime()?.block_on(serve::serve(serve)),
+        Command::Servers(servers) => runtime()?.block_on(servers::servers(servers, json)),
+        Command::Status(location) => runtime()?.block_on(status::status(&group(location)?, json)),
+        Command::Plan(location) => runtime()?.block_on(status::plan(&group(location)?, json)),
+        Command::Operate(command) => runtime()?.block_on(operate::operate(command, json)),
+        Command::Drain(drain) => runtime()?.block_on(drain::drain(drain, json)),
+        Command::Guard {
             files,
             piped,
             command,
         } => guard::guard(*files, *piped, command),
-        Verb::Become { command } => guard::exec(command),
+        Command::Become { command } => guard::exec(command),
     }
 }
 
@@ -107,12 +107,13 @@ fn runtime() -> Result<Runtime, Failure> {
 }
 
 /// The group that the arguments name. Nothing is connected yet.
-pub(crate) fn group(place: &Place) -> Result<Group, Failure> {
-    if place.group.is_empty() {
+pub(crate) fn group(location: &Location) -> Result<Group, Failure> {
+    if location.group.is_empty() {
         return Err(Failure::input(
             "the group name is empty; pass --group NAME or set REBALANSER_GROUP",
         ));
     }
-    let registry = registry::open_with(&place.registry, &place.tls()).map_err(Failure::input)?;
-    Ok(Group::new(registry, &place.group))
+    let registry =
+        registry::open_with(&location.registry, &location.tls()).map_err(Failure::input)?;
+    Ok(Group::new(registry, &location.group))
 }

@@ -93,7 +93,7 @@ async fn join(
 ) -> Result<(), Failure> {
     let predecessor = run.name.clone().map(|name| Predecessor {
         group: group.clone(),
-        group_name: run.place.group.clone(),
+        group_name: run.location.group.clone(),
         name,
     });
     if let Some(predecessor) = &predecessor {
@@ -106,12 +106,12 @@ async fn join(
             .map_err(|error| explain(error, group))?,
     );
     observer.watch(member);
-    let registry = registry::without_login(&run.place.registry);
+    let registry = registry::without_login(&run.location.registry);
     // `cargo xtask timeline` matches this message.
     info!(
         event = "member_joining",
         member = member.name(),
-        group = run.place.group,
+        group = run.location.group,
         registry,
         "joins"
     );
@@ -149,9 +149,9 @@ fn config(run: &Run, group: &Group) -> Config {
 }
 
 fn variables(run: &Run, member: &str) -> Vec<(OsString, OsString)> {
-    let (url, pass_login) = (&run.place.registry, run.pass_registry_login);
+    let (url, pass_login) = (&run.location.registry, run.pass_registry_login);
     let mut variables = environment::overrides(std::env::vars_os(), url, pass_login);
-    variables.push(("REBALANSER_GROUP".into(), (&run.place.group).into()));
+    variables.push(("REBALANSER_GROUP".into(), (&run.location.group).into()));
     variables.push(("REBALANSER_MEMBER".into(), member.into()));
     variables
 }

@@ -7,48 +7,57 @@ use rebalanser::{Forgotten, Group, Strategy};
 use registry::{Error, Refusal};
 use serde_json::{Value, json};
 
-use crate::arguments::{Operate, Place};
+use crate::arguments::{Location, Operate};
 use crate::{Failure, group, names, out};
 
 /// The result as text and as JSON.
 type Done = (String, Value);
 
-pub(crate) async fn operate(verb: &Operate, json: bool) -> Result<ExitCode, Failure> {
-    let (text, document) = match verb {
+pub(crate) async fn operate(command: &Operate, json: bool) -> Result<ExitCode, Failure> {
+    let (text, document) = match command {
         Operate::Add {
-            place,
+            location,
             resources,
             weight,
-        } => add(place, resources, *weight).await?,
-        Operate::Remove { place, resources } => remove(place, resources).await?,
-        Operate::Pause(place) => {
-            require_group(place, group(place)?.pause(true).await)?;
+        } => add(location, resources, *weight).await?,
+        Operate::Remove {
+            location,
+            resources,
+        } => remove(location, resources).await?,
+        Operate::Pause(location) => {
+            require_group(location, group(location)?.pause(true).await)?;
             let text = "paused: resources move only when their member fails, leaves or is drained";
             (text.to_owned(), json!({ "paused": true }))
         }
-        Operate::Resume(place) => {
-            require_group(place, group(place)?.pause(false).await)?;
+        Operate::Resume(location) => {
+            require_group(location, group(location)?.pause(false).await)?;
             ("resumed".to_owned(), json!({ "paused": false }))
         }
-        Operate::Rebalance(place) => {
-            require_group(place, group(place)?.rebalance().await)?;
+        Operate::Rebalance(location) => {
+            require_group(location, group(location)?.rebalance().await)?;
             let text = "requested a new plan; `status` shows the result";
             (text.to_owned(), json!({ "asked": true }))
         }
         Operate::Forget {
-            place,
+            location,
             member,
             force,
-        } => forget(place, member, *force).await?,
-        Operate::Strategy { place, strategy } => set_strategy(place, (*strategy).into()).await?,
+        } => forget(location, member, *force).await?,
+        Operate::Strategy { location, strategy } => {
+            set_strategy(location, (*strategy).into()).await?
+        }
     };
     out::result(json, &text, &document);
     Ok(ExitCode::SUCCESS)
 }
 
-async fn add(place: &Place, resources: &[String], weight: Option<u32>) -> Result<Done, Failure> {
+async fn add(
+    location: &Location,
+    resources: &[String],
+    weight: Option<u32>,
+) -> Result<Done, Failure> {
     let names = names::read(resources)?;
-    let (group, given) = (group(place)?, names.len());
+    let (group, given) = (group(location)?, names.len());
     let Some(weight) = weight else {
         let added = group.add(&names).await.map_err(explain)?;
         let note = if added < given {
@@ -68,8 +77,8 @@ async fn add(place: &Place, resources: &[String], weight: Option<u32>) -> Result
     ))
 }
 
-async fn remove(place: &Place, resources: &[String]) -> Result<Done, Failure> {
-    let group = group(place)?;
+async fn remove(location: &Location, resources: &[String]) -> Result<Done, Failure> {
+    let group = group(location)?;
     let known = group.view().await.map_err(explain)?.resources;
     // The library takes any text for a name, also one that `names` would clean.
     let is_exact = |name: &String| name != "-" && known.contains_key(name.as_str());
@@ -80,8 +89,8 @@ async fn remove(place: &Place, resources: &[String]) -> Result<Done, Failure> {
     Ok((text, json!({ "removed": removed, "given": given })))
 }
 
-async fn forget(place: &Place, member: &str, force: bool) -> Result<Done, Failure> {
-    let group = group(place)?;
+async fn forget(location: &Location, member: &str, force: bool) -> Result<Done, Failure> {
+    let group = group(location)?;
     let forgotten = match force {
         false => forget_when_expired(&group, member).await.map_err(explain)?,
         true if group.declare_gone(member).await.map_err(explain)? => Forgotten::Removed,
@@ -96,7 +105,7 @@ async fn forget(place: &Place, member: &str, force: bool) -> Result<Done, Failur
             "{member} is alive, and removing it would let other members start resources \
                  that it still uses; stop it, or use `rebalanser drain`"
         ))),
-        Forgotten::NoSuchMember => Err(no_member(place, member)),
+        Forgotten::NoSuchMember => Err(no_member(location, member)),
     }
 }
 
@@ -112,9 +121,12 @@ async fn forget_when_expired(group: &Group, member: &str) -> Result<Forgotten, E
     waiting.await
 }
 
-async fn set_strategy(place: &Place, strategy: Strategy) -> Result<Done, Failure> {
-    let group = group(place)?;
-    require_group(place, group.view().await.map(|view| view.charter.is_some()))?;
+async fn set_strategy(location: &Location, strategy: Strategy) -> Result<Done, Failure> {
+    let group = group(location)?;
+    require_group(
+        location,
+        group.view().await.map(|view| view.charter.is_some()),
+    )?;
     if !group.set_strategy(strategy).await.map_err(explain)? {
         return Err(Failure::other(
             "cannot change the strategy while the group has members; stop them first, and \
@@ -125,21 +137,21 @@ async fn set_strategy(place: &Place, strategy: Strategy) -> Result<Done, Failure
     Ok((text, json!({ "strategy": strategy })))
 }
 
-fn require_group(place: &Place, done: Result<bool, Error>) -> Result<(), Failure> {
+fn require_group(location: &Location, done: Result<bool, Error>) -> Result<(), Failure> {
     if done.map_err(explain)? {
         return Ok(());
     }
     Err(Failure::other(format!(
         "no member has ever joined the group {} on {}",
-        place.group,
-        registry::without_login(&place.registry)
+        location.group,
+        registry::without_login(&location.registry)
     )))
 }
 
-pub(crate) fn no_member(place: &Place, member: &str) -> Failure {
+pub(crate) fn no_member(location: &Location, member: &str) -> Failure {
     Failure::other(format!(
         "the group {} has no member {member}; run `rebalanser status` to list the members",
-        place.group
+        location.group
     ))
 }
 

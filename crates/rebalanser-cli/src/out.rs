@@ -10,7 +10,7 @@ use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{fmt, registry};
 
-use crate::arguments::{Arguments, LogFormat, Verb};
+use crate::arguments::{Arguments, Command, LogFormat};
 use crate::spool::Spool;
 
 /// Started by the first log line, so that guards, which log nothing, have no thread for it.
@@ -18,9 +18,9 @@ static SPOOL: OnceLock<Spool> = OnceLock::new();
 
 /// Starts logging as `arguments` specify.
 pub(crate) fn log(arguments: &Arguments) {
-    let quiet = match arguments.verb {
+    let quiet = match arguments.command {
         // These two crates log every failed attempt, dozens a second; our own lines report the cause.
-        Verb::Run(_) | Verb::Serve(_) => Targets::new()
+        Command::Run(_) | Command::Serve(_) => Targets::new()
             .with_default(LevelFilter::INFO)
             .with_target("openraft", LevelFilter::OFF)
             .with_target("zookeeper_client", LevelFilter::ERROR),

@@ -14,10 +14,10 @@ use crate::observe::Observer;
 use crate::{Failure, environment, group, member, processes, serve};
 
 pub(crate) async fn run(run: &Run) -> Result<ExitCode, Failure> {
-    let group = group(&run.place)?;
+    let group = group(&run.location)?;
     prepare(run)?;
     let monitor = Monitor::start(run.http.address.as_deref())?;
-    let observer = Observer::new(&run.place.group);
+    let observer = Observer::new(&run.location.group);
     monitor.add(observer.clone());
     let Some(served) = served(run)? else {
         return member::run(run, &group, &observer).await;
@@ -49,7 +49,7 @@ fn prepare(run: &Run) -> Result<(), Failure> {
             "/proc is not mounted for this PID namespace, so processes that a command leaves behind cannot be found and killed"
         );
     }
-    if registry::without_login(&run.place.registry) != run.place.registry
+    if registry::without_login(&run.location.registry) != run.location.registry
         && !run.pass_registry_login
     {
         environment::hide_own();
@@ -62,7 +62,7 @@ fn served(run: &Run) -> Result<Option<Serve>, Failure> {
     let Some(listen) = &run.serve else {
         return Ok(None);
     };
-    let Some(("log" | "logs", all)) = run.place.registry.split_once("://") else {
+    let Some(("log" | "logs", all)) = run.location.registry.split_once("://") else {
         return Err(Failure::input(
             "--serve runs a log server; list all log servers with --registry log://HOST:PORT,…",
         ));
@@ -77,9 +77,9 @@ fn served(run: &Run) -> Result<Option<Serve>, Failure> {
         data: run.data.clone(),
         http: run.http.clone(),
         tls: LogTls {
-            cacert: run.place.cacert.clone(),
-            cert: run.place.cert.clone(),
-            key: run.place.key.clone(),
+            cacert: run.location.cacert.clone(),
+            cert: run.location.cert.clone(),
+            key: run.location.key.clone(),
         },
     }))
 }

@@ -220,7 +220,7 @@ mod tests {
     use tokio::net::TcpStream;
 
     use super::*;
-    use crate::arguments::{Arguments, Verb};
+    use crate::arguments::{Arguments, Command};
 
     /// Waits until the response to `path` contains `text`.
     async fn until(address: &str, path: &str, text: &str) {
@@ -242,7 +242,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let arguments = |listen: &str| {
             let line = format!("rebalanser serve --listen {listen} --join {first},{second}");
-            let Verb::Serve(serve) = Arguments::parse_from(line.split(' ')).verb else {
+            let Command::Serve(serve) = Arguments::parse_from(line.split(' ')).command else {
                 panic!("{line}");
             };
             let data = folder.path().join(listen);

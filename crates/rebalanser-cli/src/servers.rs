@@ -6,7 +6,7 @@ use registry::log::{Log, Server};
 use registry::{Error, Refusal};
 use serde_json::{Value, json};
 
-use crate::arguments::{Servers, ServersVerb};
+use crate::arguments::{Servers, ServersCommand};
 use crate::{Failure, out};
 
 pub(crate) async fn servers(servers: &Servers, json: bool) -> Result<ExitCode, Failure> {
@@ -18,9 +18,9 @@ pub(crate) async fn servers(servers: &Servers, json: bool) -> Result<ExitCode, F
     }
     let log =
         registry::open_log(&servers.registry, &servers.tls.files()).map_err(Failure::input)?;
-    match &servers.verb {
-        None | Some(ServersVerb::List) => list(&log, json).await,
-        Some(ServersVerb::Remove { address }) => remove(&log, address, json).await,
+    match &servers.command {
+        None | Some(ServersCommand::List) => list(&log, json).await,
+        Some(ServersCommand::Remove { address }) => remove(&log, address, json).await,
     }
 }
 
@@ -90,7 +90,7 @@ mod tests {
     use registry::log::{Member, Settings};
 
     use super::*;
-    use crate::arguments::{Arguments, Verb};
+    use crate::arguments::{Arguments, Command};
 
     #[tokio::test]
     async fn servers_are_listed_and_a_wrong_removal_is_a_usage_error() {
@@ -110,7 +110,7 @@ mod tests {
             json!({ "leader": address, "servers": [server] })
         );
         let line = format!("rebalanser servers remove other:1 --registry log://{address}");
-        let Verb::Servers(arguments) = Arguments::parse_from(line.split(' ')).verb else {
+        let Command::Servers(arguments) = Arguments::parse_from(line.split(' ')).command else {
             panic!("{line}");
         };
         let failure = servers(&arguments, false).await.unwrap_err();

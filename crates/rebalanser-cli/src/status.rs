@@ -114,7 +114,7 @@ pub(crate) async fn plan(group: &Group, json: bool) -> Result<ExitCode, Failure>
     } else if moves.is_empty() {
         out::print("nothing would move");
     } else {
-        let row = |m: &Move| [m.resource.to_string(), or_nobody(&m.from), or_nobody(&m.to)];
+        let row = |m: &Move| [m.resource.to_string(), or_dash(&m.from), or_dash(&m.to)];
         let rows: Vec<_> = moves.iter().map(row).collect();
         out::table(["RESOURCE", "FROM", "TO"], &rows);
     }
@@ -149,11 +149,11 @@ impl Status {
                 .contains(name)
                 .then(|| Progress::of(view, silent, name)),
         });
-        let charter = view.charter.as_ref().map(|charter| &charter.value);
+        let settings = view.charter.as_ref().map(|settings| &settings.value);
         let mut status = Self {
             coordinator: lead.cloned(),
-            paused: charter.is_some_and(|charter| charter.paused),
-            opening: charter.is_some_and(|charter| !charter.open),
+            paused: settings.is_some_and(|settings| settings.paused),
+            opening: settings.is_some_and(|settings| !settings.open),
             warnings: Vec::new(),
             members: members.collect(),
             resources,
@@ -249,7 +249,7 @@ impl Resource {
         };
         [
             self.name.to_string(),
-            or_nobody(&self.member),
+            or_dash(&self.member),
             self.next.as_deref().unwrap_or_default().to_owned(),
             self.weight.to_string(),
             self.token
@@ -272,7 +272,7 @@ impl Resource {
         // Short jobs end up here, and so do failures on members of version 0.1.0, which report only this count.
         let is_recent = self.started().is_some_and(|ago| ago < RECENTLY);
         (restarts >= OFTEN && is_recent).then(|| {
-            let member = or_nobody(&self.member);
+            let member = or_dash(&self.member);
             format!("the command of {name} has exited {restarts} times in a row; see the log of {member}")
         })
     }
@@ -294,6 +294,6 @@ fn ago(span: Duration) -> String {
     }
 }
 
-fn or_nobody(name: &Option<Name>) -> String {
+fn or_dash(name: &Option<Name>) -> String {
     name.as_deref().unwrap_or("-").to_owned()
 }
