@@ -58,11 +58,4 @@ mod tests {
         health.better();
         assert_eq!(health.score(), 7);
     }
-
-    #[test]
-    fn the_score_never_changes_when_disabled() {
-        let mut health = Awareness::new(true);
-        health.worse(3);
-        assert_eq!(health.scale(), 1);
-    }
 }

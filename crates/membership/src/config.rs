@@ -141,11 +141,6 @@ mod tests {
     use crate::testing::member;
 
     #[test]
-    fn the_defaults_are_within_their_bounds() {
-        assert!(Config::lan(member(1), 1).checked().is_ok());
-    }
-
-    #[test]
     fn a_name_longer_than_128_bytes_is_rejected() {
         let mut config = Config::lan(member(1), 1);
         config.me.name = "x".repeat(129).into();

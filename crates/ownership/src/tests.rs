@@ -68,9 +68,9 @@ proptest! {
         }
     }
 
-    /// Fails if the number of members is mixed into the hash.
+    /// Fails if the number of members is mixed into the hash. A join is a leave in reverse.
     #[test]
-    fn a_leave_moves_only_the_leavers_targets(all in members(), at: prop::sample::Index) {
+    fn a_leave_or_join_moves_only_that_members_targets(all in members(), at: prop::sample::Index) {
         let leaver = Arc::clone(&all[at.index(all.len())].name);
         let rest: Vec<Member> = all.iter().filter(|m| m.name != leaver).cloned().collect();
         for target in targets() {
@@ -79,19 +79,6 @@ proptest! {
                 // A draining member owns a target only if none is usable, and a leave cannot change
                 // that.
                 prop_assert_eq!(before, owner(&target, &rest));
-            }
-        }
-    }
-
-    /// Fails if the number of members is mixed into the hash.
-    #[test]
-    fn a_join_moves_targets_only_to_the_newcomer(all in members(), at: prop::sample::Index) {
-        let newcomer = Arc::clone(&all[at.index(all.len())].name);
-        let old: Vec<Member> = all.iter().filter(|m| m.name != newcomer).cloned().collect();
-        for target in targets() {
-            let after = owner(&target, &all);
-            if after.as_ref() != Some(&newcomer) {
-                prop_assert_eq!(owner(&target, &old), after);
             }
         }
     }

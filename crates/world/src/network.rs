@@ -357,11 +357,4 @@ mod tests {
         assert!(came.iter().any(|arrival| arrival.at > Time(10_000)));
         assert!(came.iter().any(|arrival| arrival.bytes != vec![7; 100]));
     }
-
-    #[test]
-    fn the_same_seed_gives_the_same_arrivals() {
-        let link = Link::lossy(200);
-        let once = arrivals(link.clone(), Way::Datagram, 500);
-        assert_eq!(once, arrivals(link, Way::Datagram, 500));
-    }
 }

@@ -8,7 +8,7 @@ use tokio::time::{sleep, timeout};
 
 use super::Subject;
 use super::link::Mode;
-use super::steps::{events, op, put, read, text, write, written};
+use super::steps::{assert_put, events, op, put, read, text, write, written};
 
 /// The write is applied once, but its response is lost.
 pub(super) async fn a_lost_response_leaves_the_outcome_unknown(subject: Arc<Subject>) {
@@ -31,7 +31,7 @@ pub(super) async fn a_lost_response_leaves_the_outcome_unknown(subject: Arc<Subj
     assert!(matches!(answer, Err(Error::Unknown(_))), "{answer:?}");
     link.set(Mode::Open);
     let last = written(&*subject.registry, vec![put("lost", "3")]).await;
-    assert_eq!(events(&mut watch, 1).await, [format!("lost=3@{}", last.0)]);
+    assert_put(&mut watch, "lost=3", last).await;
 }
 
 /// The write is still in transit when the caller gives up. It cannot take effect once the key that it compares

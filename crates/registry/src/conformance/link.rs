@@ -29,53 +29,56 @@ pub(super) enum Mode {
 /// A loopback port in front of a server.
 pub(super) struct Link {
     pub(super) address: SocketAddr,
-    way: Arc<watch::Sender<Mode>>,
+    mode: Arc<watch::Sender<Mode>>,
 }
 
 impl Link {
     pub(super) async fn to(server: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("its address");
-        let way = Arc::new(watch::Sender::new(Mode::Open));
-        let ways = way.clone();
+        let mode = Arc::new(watch::Sender::new(Mode::Open));
+        let modes = mode.clone();
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
-                if *ways.borrow() == Mode::Cut {
+                if *modes.borrow() == Mode::Cut {
                     continue;
                 }
                 if let Ok(server) = TcpStream::connect(server).await {
                     let (client, server) = (client.into_split(), server.into_split());
-                    tokio::spawn(pass(client.0, server.1, ways.subscribe(), true));
-                    tokio::spawn(pass(server.0, client.1, ways.subscribe(), false));
+                    tokio::spawn(pass(client.0, server.1, modes.subscribe(), true));
+                    tokio::spawn(pass(server.0, client.1, modes.subscribe(), false));
                 }
             }
         });
-        Self { address, way }
+        Self { address, mode }
     }
 
-    pub(super) fn set(&self, way: Mode) {
-        self.way.send_replace(way);
+    pub(super) fn set(&self, mode: Mode) {
+        self.mode.send_replace(mode);
     }
 }
 
 async fn pass(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
-    mut ways: watch::Receiver<Mode>,
+    mut modes: watch::Receiver<Mode>,
     is_request: bool,
 ) {
     let mut buffer = vec![0; 64 << 10];
     loop {
         let read = tokio::select! {
             read = from.read(&mut buffer) => read,
-            _ = ways.wait_for(|way| *way == Mode::Cut) => return,
+            _ = modes.wait_for(|mode| *mode == Mode::Cut) => return,
         };
         let Ok(count @ 1..) = read else { return };
-        if !is_request && *ways.borrow() == Mode::Late {
+        if !is_request && *modes.borrow() == Mode::Late {
             sleep(LATE).await;
         }
-        match ways.wait_for(|way| !is_request || *way != Mode::Slow).await {
-            Ok(way) if *way != Mode::Cut => {}
+        match modes
+            .wait_for(|mode| !is_request || *mode != Mode::Slow)
+            .await
+        {
+            Ok(mode) if *mode != Mode::Cut => {}
             _ => return,
         }
         if to.write_all(&buffer[..count]).await.is_err() {

@@ -65,14 +65,24 @@ fn line(event: &Event) -> String {
     }
 }
 
+/// The events of the next notice, which must not be a gap.
+pub(super) async fn batch(watch: &mut Watch) -> Vec<Event> {
+    match next(watch).await {
+        Some(Notice::Events(events)) => events,
+        _ => panic!("a gap after {:?}", watch.after()),
+    }
+}
+
+/// Requires that the next event is the put `key=value`, at this revision.
+pub(super) async fn assert_put(watch: &mut Watch, put: &str, revision: Revision) {
+    assert_eq!(events(watch, 1).await, [format!("{put}@{}", revision.0)]);
+}
+
 /// The next `count` events as text: `key=value@revision`, or `-key@revision`.
 pub(super) async fn events(watch: &mut Watch, count: usize) -> Vec<String> {
     let mut all = Vec::new();
     while all.len() < count {
-        let Some(Notice::Events(events)) = next(watch).await else {
-            panic!("a gap after {all:?}");
-        };
-        all.extend(events.iter().map(line));
+        all.extend(batch(watch).await.iter().map(line));
     }
     all
 }

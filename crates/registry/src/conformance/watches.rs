@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::{Event, Key, Notice, Revision};
 
 use super::Subject;
-use super::steps::{delete, events, next, put, read, text, written};
+use super::steps::{assert_put, batch, delete, events, next, put, read, text, written};
 
 /// Concurrent writers use several folders, some of them new, during a watch.
 pub(super) async fn events_come_in_order_and_whole(subject: Arc<Subject>) {
@@ -17,26 +17,16 @@ pub(super) async fn events_come_in_order_and_whole(subject: Arc<Subject>) {
     let mut watch = subject.registry.watch(prefix.clone(), start);
     let writers: Vec<_> = (0..WRITERS)
         .map(|writer| {
-            let registry = if writer % 2 == 0 {
-                subject.registry.clone()
-            } else {
-                subject.other.clone()
-            };
+            let registry = [&subject.registry, &subject.other][writer % 2].clone();
             tokio::spawn(async move {
                 for n in 0..EACH {
                     // Both keys of a write carry the same value.
                     let value = format!("{writer}-{n}");
                     let folder = format!("order/{writer}-{}", n / 10);
                     let common = format!("order/common/{}", n % 7);
-                    written(
-                        &*registry,
-                        vec![
-                            put(&folder, &value),
-                            put(&format!("{folder}/x"), &value),
-                            put(&common, &value),
-                        ],
-                    )
-                    .await;
+                    let keys = [&folder, &format!("{folder}/x"), &common];
+                    let puts = keys.map(|key| put(key, &value));
+                    written(&*registry, puts.into()).await;
                     if n % 5 == 0 {
                         written(&*registry, vec![delete(&folder), delete(&common)]).await;
                     }
@@ -47,9 +37,7 @@ pub(super) async fn events_come_in_order_and_whole(subject: Arc<Subject>) {
     let mut state = BTreeMap::new();
     let (mut last, mut puts) = (start, 0);
     while puts < WRITERS * EACH * 3 {
-        let Some(Notice::Events(events)) = next(&mut watch).await else {
-            panic!("a gap after {last:?}");
-        };
+        let events = batch(&mut watch).await;
         assert!(
             events[0].revision() > last,
             "{events:?} came after {last:?}, or only in part"
@@ -73,10 +61,7 @@ pub(super) async fn events_come_in_order_and_whole(subject: Arc<Subject>) {
     assert!(revision >= last);
     // The last deletions may still be on their way.
     while !state.values().eq(&entries) {
-        let Some(Notice::Events(events)) = next(&mut watch).await else {
-            panic!("a gap");
-        };
-        for event in events {
+        for event in batch(&mut watch).await {
             let Event::Deleted { key, .. } = event else {
                 panic!("{event:?}")
             };
@@ -107,15 +92,9 @@ pub(super) async fn a_new_folder_is_watched_too(subject: Arc<Subject>) {
     let mut watch = subject.registry.watch("new/".into(), start);
     tokio::time::sleep(std::time::Duration::from_millis(200)).await;
     let first = written(&*subject.other, vec![put("new/a/1", "x")]).await;
-    assert_eq!(
-        events(&mut watch, 1).await,
-        [format!("new/a/1=x@{}", first.0)]
-    );
+    assert_put(&mut watch, "new/a/1=x", first).await;
     let second = written(&*subject.other, vec![put("new/b/1", "y")]).await;
-    assert_eq!(
-        events(&mut watch, 1).await,
-        [format!("new/b/1=y@{}", second.0)]
-    );
+    assert_put(&mut watch, "new/b/1=y", second).await;
     let (_, entries) = read(&*subject.registry, "new/").await;
     assert_eq!(entries.iter().map(text).collect::<Vec<_>>(), ["x", "y"]);
 }

@@ -6,7 +6,7 @@ use registry::{Error, Notice, Refusal, Registry};
 
 use crate::fixture::{Fixture, Kind, at, free_port, until_ready};
 use crate::relay::Relay;
-use crate::steps::{events, next, op, put, read, written};
+use crate::steps::{assert_put, next, op, put, read, written};
 
 #[cfg(feature = "etcd")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -100,10 +100,7 @@ async fn a_hung_request_does_not_block_later_ones(kind: Kind, ours: u16) {
             () = later => {}
         }
         let revision = written(&direct, vec![put("hung/live", "")]).await;
-        assert_eq!(
-            events(&mut watch, 1).await,
-            [format!("hung/live=@{}", revision.0)]
-        );
+        assert_put(&mut watch, "hung/live=", revision).await;
         overtaken += u32::from(is_pending);
         if overtaken == 2 {
             return;
@@ -137,10 +134,7 @@ async fn an_address_of_another_registry_is_avoided_until_all_change(
     relays[1].switch(ours);
     until_ready(&client).await;
     let revision = written(&client, vec![put("pinned", "2")]).await;
-    assert_eq!(
-        events(&mut watch, 1).await,
-        [format!("pinned=2@{}", revision.0)]
-    );
+    assert_put(&mut watch, "pinned=2", revision).await;
     assert_eq!(read(&foreign, "pinned").await.1, []);
     let warnings = client.warnings().await.expect("warnings");
     let address = format!("127.0.0.1:{} belongs to registry", relays[0].port);
@@ -166,8 +160,5 @@ async fn requests_and_watches_work_at_200_ms_round_trip(kind: Kind, ours: u16) {
     assert_eq!(entries.len(), 10);
     let mut watch = client.watch("far/".into(), revision);
     let revision = written(&client, vec![put("far/0/key", "1")]).await;
-    assert_eq!(
-        events(&mut watch, 1).await,
-        [format!("far/0/key=1@{}", revision.0)]
-    );
+    assert_put(&mut watch, "far/0/key=1", revision).await;
 }

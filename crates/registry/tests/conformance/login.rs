@@ -3,7 +3,7 @@
 use registry::{Error, Op, Refusal, open};
 
 use crate::fixture::{Fixture, Kind};
-use crate::steps::{events, put, written};
+use crate::steps::{assert_put, put, written};
 
 /// Leaves authentication enabled, so it runs last. Fails if a watch reads a key outside its prefix.
 pub(crate) async fn a_login_is_refused_or_works_within_its_rights(fixture: &Fixture) {
@@ -22,7 +22,7 @@ pub(crate) async fn a_login_is_refused_or_works_within_its_rights(fixture: &Fixt
         lock_etcd(port);
     }
     let next = written(&ann, vec![put("ann/a", "2")]).await;
-    assert_eq!(events(&mut watch, 1).await, [format!("ann/a=2@{}", next.0)]);
+    assert_put(&mut watch, "ann/a=2", next).await;
     let newcomer = with("ann:right@");
     written(&newcomer, vec![put("ann/b", "1")]).await;
     assert_eq!(newcomer.warnings().await, Ok(Vec::new()));
