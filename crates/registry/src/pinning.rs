@@ -243,19 +243,11 @@ impl Pinning {
     }
 
     fn describe(&self) -> String {
-        let describe = |(target, probed): (&Target, &Probed)| match probed.report {
-            None => format!("{target} does not respond"),
-            Some(Report { identity: None, .. }) => {
-                format!("{target} did not report a registry identity")
-            }
-            Some(Report {
-                identity: Some(identity),
-                ..
-            }) if probed.has_failed => format!("{target} last reported {identity}"),
-            Some(Report {
-                identity: Some(identity),
-                ..
-            }) => format!("{target} reports {identity}"),
+        let describe = |(target, probed): (&Target, &Probed)| match probed.identity() {
+            None if probed.report.is_none() => format!("{target} does not respond"),
+            None => format!("{target} did not report a registry identity"),
+            Some(identity) if probed.has_failed => format!("{target} last reported {identity}"),
+            Some(identity) => format!("{target} reports {identity}"),
         };
         let all: Vec<String> = self.targets.iter().map(describe).collect();
         all.join(", ")

@@ -170,7 +170,7 @@ impl<'a> Planner<'a> {
             let part = |at: usize| left as u128 * u128::from(self.share_of(at));
             let full = |&at: &usize| part(at) > self.most_of(at) as u128 * shares;
             let Some(at) = unfilled.iter().position(full) else {
-                self.round(&mut quotas, &unfilled, left);
+                self.round(&mut quotas, &unfilled, left, shares);
                 break;
             };
             let candidate = unfilled.remove(at);
@@ -180,11 +180,8 @@ impl<'a> Planner<'a> {
         quotas
     }
 
-    fn round(&self, quotas: &mut [usize], unfilled: &[usize], left: usize) {
-        let shares: u128 = unfilled
-            .iter()
-            .map(|&at| u128::from(self.share_of(at)))
-            .sum();
+    /// Divides `left` resources among the `unfilled` candidates, whose shares add up to `shares`.
+    fn round(&self, quotas: &mut [usize], unfilled: &[usize], left: usize, shares: u128) {
         let mut rest = left;
         let mut by_need = Vec::with_capacity(unfilled.len());
         for &at in unfilled {
@@ -243,16 +240,8 @@ impl<'a> Planner<'a> {
     /// Moves single resources from the most to the least loaded candidate while one is clearly
     /// overloaded.
     fn level(&mut self) {
-        let mut shares: u64 = self
-            .open
-            .iter()
-            .map(|&candidate| self.share[candidate])
-            .sum();
-        let mut load: u64 = self
-            .open
-            .iter()
-            .map(|&candidate| self.load[candidate])
-            .sum();
+        let total = |of: &[u64]| -> u64 { self.open.iter().map(|&at| of[at]).sum() };
+        let (mut shares, mut load) = (total(&self.share), total(&self.load));
         let mut candidates = self.by_pressure();
         // A candidate with one very heavy resource cannot be relieved; the others balance the rest.
         let mut stuck = BTreeSet::new();

@@ -28,6 +28,12 @@ pub(crate) const NAME: std::ops::RangeInclusive<usize> = 1..=1024;
 #[serde(into = "String", try_from = "String")]
 pub struct SessionId(pub u64);
 
+impl SessionId {
+    fn parse(text: &str) -> Option<Self> {
+        u64::from_str_radix(text, 16).ok().map(Self)
+    }
+}
+
 impl fmt::Display for SessionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:016x}", self.0)
@@ -58,7 +64,6 @@ impl TryFrom<String> for SessionId {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat {
     /// The member's name.
-    #[serde(with = "text")]
     pub name: Name,
     /// The number of writes in this session, including those with unknown outcome.
     pub count: u64,
@@ -89,7 +94,7 @@ pub struct MemberRecord {
     #[serde(default, skip_serializing_if = "is_default")]
     pub prepares: bool,
     /// An identifier of the process, for a successor with the same name.
-    #[serde(default, skip_serializing_if = "Option::is_none", with = "maybe_text")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub process: Option<Name>,
 }
 
@@ -135,7 +140,6 @@ pub struct Resource {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Target {
     /// The member's name.
-    #[serde(with = "text")]
     pub to: Name,
 }
 
@@ -211,38 +215,6 @@ pub struct Round {
 
 /// The protocol version. A member cannot join a group that uses another version.
 pub const VERSION: u32 = 1;
-
-/// Serializes a name as a string.
-mod text {
-    use serde::{Deserialize, Deserializer, Serializer};
-
-    use super::Name;
-
-    pub(super) fn serialize<S: Serializer>(name: &Name, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(name)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Name, D::Error> {
-        String::deserialize(from).map(Into::into)
-    }
-}
-
-/// Serializes an optional name as a string.
-mod maybe_text {
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    use super::Name;
-
-    pub(super) fn serialize<S: Serializer>(name: &Option<Name>, to: S) -> Result<S::Ok, S::Error> {
-        name.as_deref().serialize(to)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
-        from: D,
-    ) -> Result<Option<Name>, D::Error> {
-        Ok(Option::<String>::deserialize(from)?.map(Into::into))
-    }
-}
 
 const fn one() -> u32 {
     1
@@ -339,7 +311,7 @@ impl Keys {
     /// Returns the session to which a heartbeat key belongs.
     pub(crate) fn session_of(&self, key: &str) -> Option<SessionId> {
         let text = key.strip_prefix(&self.root)?.strip_prefix("m/")?;
-        u64::from_str_radix(text, 16).ok().map(SessionId)
+        SessionId::parse(text)
     }
 
     pub(crate) fn at(&self, id: &RecordId) -> Key {
@@ -383,13 +355,10 @@ impl Keys {
             "ready" => Some(RecordId::Ready(name)),
             "drain" => Some(RecordId::Drain(name)),
             "stopped" => Some(RecordId::Stopped(name)),
-            "silent" => SessionId::try_from(name.to_string())
-                .ok()
-                .map(RecordId::Silent),
+            "silent" => SessionId::parse(&name).map(RecordId::Silent),
             "failing" => {
                 let (session, name) = name.split_once('-')?;
-                let session = SessionId::try_from(session.to_owned()).ok()?;
-                Some(RecordId::Failing(session, name.into()))
+                Some(RecordId::Failing(SessionId::parse(session)?, name.into()))
             }
             _ => None,
         }
