@@ -41,6 +41,11 @@ struct TestGroup {
     serve: Process,
 }
 
+#[track_caller]
+fn assert_contains(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is missing in: {text}");
+}
+
 /// Whether a process exists and is not a zombie.
 fn is_alive(pid: Pid) -> bool {
     let stat = fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_pid()));
@@ -73,9 +78,7 @@ impl TestGroup {
     /// A group that no member has joined yet.
     fn unopened() -> Self {
         let group = Self::start_registry(&testkit::free_address().to_string(), &[]);
-        group.wait("the registry responds", || {
-            group.output(&["status"]).status.success()
-        });
+        group.wait_until_succeeds(&["status"]);
         group
     }
 
@@ -160,6 +163,15 @@ impl TestGroup {
         self.wait(&what, || self.read(file).lines().count() == count);
     }
 
+    fn wait_until_succeeds(&self, arguments: &[&str]) {
+        let succeeds = || self.output(arguments).status.success();
+        self.wait("the registry responds", succeeds);
+    }
+
+    fn wait_for_status(&self, text: &str) {
+        self.wait(text, || self.succeeds(&["status"]).contains(text));
+    }
+
     fn wait_for_log(&self, text: &str) {
         self.wait(text, || self.logs().contains(text));
     }
@@ -186,10 +198,9 @@ impl TestGroup {
     }
 
     fn succeeds(&self, arguments: &[&str]) -> String {
-        let printed = self.output(arguments);
-        let error = String::from_utf8_lossy(&printed.stderr);
-        assert!(printed.status.success(), "{arguments:?}: {error}");
-        String::from_utf8(printed.stdout).expect("text")
+        let output = self.output(arguments);
+        assert!(output.status.success(), "{arguments:?}: {output:?}");
+        String::from_utf8(output.stdout).expect("text")
     }
 
     fn status(&self) -> Value {
@@ -280,11 +291,8 @@ fn a_command_that_does_not_stop_is_killed_before_others_take_over() {
         COMMAND.replace("exit 0", ":")
     );
     let stubborn = stubborn.replace("& wait", "& while :; do wait; done");
-    let alice = group.member(
-        "alice",
-        &[],
-        &["sh", "-c", &stubborn, "worker", "{resource}"],
-    );
+    let command = ["sh", "-c", &stubborn, "worker", "{resource}"];
+    let alice = group.member("alice", &[], &command);
     group.wait("alice has it", || {
         group.holds(&["alice"]) == [1] && !group.read("starts").is_empty()
     });
@@ -378,16 +386,10 @@ fn a_dead_member_is_not_shown_as_present() {
     let status = group.succeeds(&["status"]);
     assert!(!status.contains("silent") && !status.contains("unresponsive"));
     let _bob = group.worker("bob");
-    group.wait("bob is there", || {
-        group.succeeds(&["status"]).contains("bob")
-    });
+    group.wait_for_status("bob");
     alice.signal(Signal::KILL);
-    group.wait("alice is missed", || {
-        group
-            .succeeds(&["status"])
-            .contains("alice is unresponsive, and its resources stay reserved")
-    });
-    assert!(group.succeeds(&["status"]).contains("0 of them served"));
+    group.wait_for_status("alice is unresponsive, and its resources stay reserved");
+    assert_contains(&group.succeeds(&["status"]), "0 of them served");
     group.succeeds(&["forget", "alice"]);
     group.wait("bob has it", || group.holds(&["bob"]) == [1]);
     group.assert_no_overlaps();
@@ -400,7 +402,7 @@ fn operators_can_add_list_pause_resume_and_remove() {
     let _alice = group.worker("alice");
     group.wait("alice has both", || group.holds(&["alice"]) == [2]);
     let status = group.succeeds(&["status"]);
-    assert!(status.contains("queue 1"), "{status}");
+    assert_contains(&status, "queue 1");
     assert_eq!(group.succeeds(&["plan"]), "nothing would move\n");
     group.succeeds(&["pause"]);
     let _bob = group.worker("bob");
@@ -413,7 +415,7 @@ fn operators_can_add_list_pause_resume_and_remove() {
     let resources = || group.status()["resources"].as_array().map(Vec::len);
     group.wait("one is left", || resources() == Some(1));
     let error = group.fails(&["drain", "nobody"]);
-    assert!(error.contains("has no member nobody"), "{error}");
+    assert_contains(&error, "has no member nobody");
     group.assert_no_overlaps();
 }
 
@@ -480,14 +482,14 @@ fn a_command_behind_a_wrapper_script_has_time_to_stop_and_the_reason_is_logged()
     let mut ann = group.member("ann", &[], &["sh", "-c", wrapper, work]);
     group.wait("both run", || group.read("up").len() == 2);
     group.fails(&["drain", "ann"]);
-    assert!(group.succeeds(&["status"]).contains("capacity for 0 of 2"));
+    assert_contains(&group.succeeds(&["status"]), "capacity for 0 of 2");
     assert!(ann.terminate());
     assert_eq!(group.read("saved").len(), 2, "{}", group.logs());
     let logs = group.logs();
     assert!(logs.contains("why=\"this member is leaving\""));
-    assert!(logs.contains("event=\"work_stopping\""), "{logs}");
+    assert_contains(&logs, "event=\"work_stopping\"");
     for line in logs.lines().filter(|line| line.contains(" INFO ")) {
-        assert!(line.contains(" event=\""), "{line}");
+        assert_contains(line, " event=\"");
     }
     let undone = group.succeeds(&["drain", "--undo", "ann", "--json"]);
     let undone: Value = serde_json::from_str(&undone).expect("JSON");
@@ -518,9 +520,7 @@ fn a_member_that_serves_its_own_registry_works_while_its_log_is_not_read() {
         registry,
         serve,
     };
-    group.wait("it answers", || {
-        group.output(&["add", "a"]).status.success()
-    });
+    group.wait_until_succeeds(&["add", "a"]);
     group.wait("ann has it", || group.holds(&["ann"]) == [1]);
     let forgotten = group.output(&["forget", "ann"]);
     assert!(String::from_utf8_lossy(&forgotten.stderr).contains("ann is alive"));
@@ -548,9 +548,7 @@ fn host_names_load_no_nss_module() {
         let [address, http] =
             [(); 2].map(|()| format!("{name}:{}", testkit::free_address().port()));
         let mut group = TestGroup::start_registry(&address, &["--http", &http]);
-        group.wait("it responds", || {
-            group.output(&["add", "a"]).status.success()
-        });
+        group.wait_until_succeeds(&["add", "a"]);
         // `run` reaps all children, including `getent`.
         let _ann = group.member("ann", &[], &SLEEP);
         group.wait_for_members(1);

@@ -3,8 +3,7 @@
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::monitoring::metric;
-use super::{SLEEP, TestGroup, WORKER};
+use super::{SLEEP, TestGroup, WORKER, assert_contains};
 
 #[test]
 fn a_drain_fails_until_other_members_have_capacity() {
@@ -12,10 +11,7 @@ fn a_drain_fails_until_other_members_have_capacity() {
     let _ann = group.member("ann", &[], &SLEEP);
     group.wait("ann has both", || group.holds(&["ann"]) == [2]);
     let error = group.fails(&["drain", "ann"]);
-    assert!(
-        error.contains("q1, q2, because there is no other member"),
-        "{error}"
-    );
+    assert_contains(&error, "q1, q2, because there is no other member");
     let _bob = group.member("bob", &["--most", "1"], &SLEEP);
     group.wait("bob takes one", || group.holds(&["ann", "bob"]) == [1, 1]);
     let result = group.fails_with_json(&["drain", "ann", "--wait"]);
@@ -33,19 +29,14 @@ fn a_drain_fails_until_other_members_have_capacity() {
         status["members"][0]["drain"]["remaining"],
         result["remaining"]
     );
-    assert!(
-        group
-            .succeeds(&["status"])
-            .contains("the drain of ann is stuck")
-    );
+    assert_contains(&group.succeeds(&["status"]), "the drain of ann is stuck");
     // A pause stops rebalancing, but not a drain.
     group.succeeds(&["pause"]);
     let _cat = group.member("cat", &["--max-resources", "1"], &SLEEP);
     group.wait_for_members(3);
-    assert!(
-        group
-            .succeeds(&["drain", "ann", "--wait"])
-            .contains("holds no resources")
+    assert_contains(
+        &group.succeeds(&["drain", "ann", "--wait"]),
+        "holds no resources",
     );
     assert_eq!(group.holds(&["ann"]), [0]);
 }
@@ -60,19 +51,14 @@ fn a_drain_fails_if_a_member_that_it_depends_on_is_silent() {
     group.wait("they share", || group.holds(&["ann", "bob"]) == [1, 1]);
     bob.signal(Signal::KILL);
     let error = group.fails(&["drain", "bob"]);
-    assert!(
-        error.contains("bob is unresponsive and runs with --silence wait"),
-        "{error}"
-    );
-    group.wait("bob's silence is recorded", || {
-        metric(&http, "group_resources_unserved") == 1.0
-    });
+    assert_contains(&error, "bob is unresponsive and runs with --silence wait");
+    group.wait_for_metric(&http, "group_resources_unserved", 1.0);
     group.succeeds(&["drain", "--undo", "bob"]);
     let error = group.fails(&["drain", "ann"]);
-    assert!(error.contains("there is no other member"), "{error}");
+    assert_contains(&error, "there is no other member");
     ann.signal(Signal::KILL);
     let error = group.fails(&["drain", "ann"]);
-    assert!(error.contains("the group has no coordinator"), "{error}");
+    assert_contains(&error, "the group has no coordinator");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use rustix::process::Signal;
 
-use super::{SLEEP, TestGroup};
+use super::{SLEEP, TestGroup, assert_contains};
 use crate::process::program;
 
 /// The status and the body. The status is 0 while nothing listens.
@@ -22,15 +22,19 @@ fn get(address: &str, path: &str) -> (u16, String) {
     (head[9..12].parse().expect("a status"), body.to_owned())
 }
 
-pub(super) fn metric(address: &str, name: &str) -> f64 {
-    let (metrics, prefix) = (
-        get(address, "/metrics").1,
-        format!("rebalanser_{name}{{group=\"orders\"}} "),
-    );
+fn metric(address: &str, name: &str) -> f64 {
+    let metrics = get(address, "/metrics").1;
+    let prefix = format!("rebalanser_{name}{{group=\"orders\"}} ");
     let value = metrics
         .lines()
         .find_map(|line| line.strip_prefix(&prefix)?.parse().ok());
     value.unwrap_or_else(|| panic!("no {name} in {metrics}"))
+}
+
+impl TestGroup {
+    pub(super) fn wait_for_metric(&self, address: &str, name: &str, value: f64) {
+        self.wait(name, || metric(address, name) == value);
+    }
 }
 
 #[test]
@@ -58,14 +62,10 @@ fn a_member_without_its_registry_is_healthy_but_not_ready() {
     let error = String::from_utf8_lossy(&second.stderr);
     assert!(!second.status.success() && error.contains("cannot listen on"));
     group.serve.signal(Signal::STOP);
-    group.wait("all work stops", || {
-        metric(&http, "resources_running") == 0.0
-    });
+    group.wait_for_metric(&http, "resources_running", 0.0);
     let (status, reason) = get(&http, "/readyz");
-    assert!(
-        status == 503 && reason.contains("lease has expired"),
-        "{reason}"
-    );
+    assert_eq!(status, 503, "{reason}");
+    assert_contains(&reason, "lease has expired");
     assert_eq!(get(&http, "/healthz").0, 200);
     assert!(metric(&http, "lease_expirations_total") >= 1.0);
 }
@@ -89,10 +89,7 @@ fn promtool_accepts_the_metrics_and_the_manual_lists_them() {
         .lines()
         .filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
     for name in names {
-        assert!(
-            manual.contains(&format!("`{name}`")),
-            "{name} is not in the manual"
-        );
+        assert_contains(&manual, &format!("`{name}`"));
     }
     let rules = manual
         .split("```yml\n")
@@ -101,10 +98,7 @@ fn promtool_accepts_the_metrics_and_the_manual_lists_them() {
     let rules = rules.expect("alert rules");
     let words = rules.split(|c: char| !c.is_ascii_lowercase() && c != '_');
     for name in words.filter(|word| word.starts_with("rebalanser_")) {
-        assert!(
-            metrics.contains(&format!("\n{name}{{")),
-            "{name} is not a metric"
-        );
+        assert_contains(&metrics, &format!("\n{name}{{"));
     }
     let file = group.folder.path().join("input");
     for (text, arguments) in [(&*metrics, &["metrics"][..]), (rules, &["rules", "input"])] {
@@ -138,14 +132,9 @@ fn a_command_that_keeps_failing_is_not_served_until_it_moves() {
     group.wait_until_failing(0, "ann");
     assert_eq!(group.status()["resources"][0]["served"], false);
     let status = group.succeeds(&["status"]);
-    assert!(
-        status.contains("0 of them served")
-            && status.contains("the command of a keeps failing on ann"),
-        "{status}"
-    );
-    group.wait("it is counted", || {
-        metric(&http, "group_resources_unserved") == 1.0
-    });
+    assert_contains(&status, "0 of them served");
+    assert_contains(&status, "the command of a keeps failing on ann");
+    group.wait_for_metric(&http, "group_resources_unserved", 1.0);
     assert_eq!(metric(&http, "resources_failing"), 1.0);
     let _bob = group.member("bob", &[], &SLEEP);
     group.wait("it moves", || group.holds(&["ann", "bob"]) == [0, 1]);

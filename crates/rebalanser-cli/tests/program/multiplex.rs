@@ -7,7 +7,7 @@ use std::process::Command;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::{SLEEP, TestGroup, is_alive};
+use super::{SLEEP, TestGroup, assert_contains, is_alive};
 use crate::process::Process;
 
 /// Records its input and relays a FIFO to its output. It ignores SIGTERM and has a descendant that is hard to find.
@@ -95,10 +95,8 @@ fn a_resource_is_released_only_by_stopped_with_its_token() {
         group.logs().matches("ignored a line").count() == 3
     });
     let hanging = group.fails(&["drain", "ann", "--wait=300ms"]);
-    assert!(
-        hanging.contains("within 300ms") && hanging.contains("ann has not yet stopped"),
-        "{hanging}"
-    );
+    assert_contains(&hanging, "within 300ms");
+    assert_contains(&hanging, "ann has not yet stopped");
     assert_eq!(group.holds(&["ann", "bob"]), [1, 0]);
     child.stopped(&stop);
     child.stopped(&stop);
@@ -137,14 +135,8 @@ fn a_child_that_misses_a_deadline_crashes_or_closes_its_output_is_replaced() {
         last = next;
     }
     let logs = group.logs();
-    assert!(
-        logs.contains("event=\"command_killed\" overdue=\"removed\""),
-        "{logs}"
-    );
-    assert!(
-        logs.contains("the command closed its standard output"),
-        "{logs}"
-    );
+    assert_contains(&logs, "event=\"command_killed\" overdue=\"removed\"");
+    assert_contains(&logs, "the command closed its standard output");
     group.assert_no_overlaps();
 }
 
