@@ -53,10 +53,14 @@ pub enum Defect {
     /// A member is accepted although another live member has its name.
     SharedNames,
     /// A leave announcement is ignored if the member is already considered dead.
-    DeafToFarewells,
+    IgnoresLateLeave,
 }
 
 impl Defect {
+    /// The former name of [`Self::IgnoresLateLeave`].
+    #[expect(non_upper_case_globals, reason = "the former name of a variant")]
+    pub const DeafToFarewells: Self = Self::IgnoresLateLeave;
+
     /// Whether this defect is enabled. Always false outside tests and the feature `defects`.
     pub(crate) fn is_in(self, enabled: Self) -> bool {
         cfg!(any(test, feature = "defects")) && enabled == self

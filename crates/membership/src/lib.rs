@@ -318,10 +318,10 @@ impl Membership {
                 seq,
                 target,
                 address,
-                patience_ms,
+                patience_ms: timeout_ms,
             } => {
                 self.merge_gossip(now, sender, claims);
-                let timeout = Duration::from_millis(patience_ms.into());
+                let timeout = Duration::from_millis(timeout_ms.into());
                 self.on_ping_req(now, from, seq, (target, address), timeout);
             }
             Message::Nack { seq } => {

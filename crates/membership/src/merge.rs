@@ -92,7 +92,7 @@ impl Membership {
         }
         let is_live = known.is_some_and(|(_, is_live)| is_live);
         let is_late_leave = known.is_some() && !is_live && record.member.state == State::Left;
-        if is_late_leave && Defect::DeafToFarewells.is_in(self.config.defect) {
+        if is_late_leave && Defect::IgnoresLateLeave.is_in(self.config.defect) {
             return;
         }
         // After a partition each side lists the other as dead. Downgrade that to a suspicion, so

@@ -201,6 +201,11 @@ impl Ownership {
         self.restricted.get(&slot)
     }
 
+    /// All restricted targets.
+    pub fn restricted(&self) -> impl Iterator<Item = Slot> {
+        self.restricted_from(Slot(0))
+    }
+
     /// The restricted targets, beginning at a slot.
     pub fn restricted_from(&self, first: Slot) -> impl Iterator<Item = Slot> {
         self.restricted.range(first..).map(|(slot, _)| *slot)

@@ -21,7 +21,7 @@ use crate::{Config, ConfigError, Event, Events, Work};
 pub struct Group {
     pub(crate) registry: Arc<dyn Registry>,
     pub(crate) name: Name,
-    wary: bool,
+    startup_delay: bool,
     failover: Duration,
 }
 
@@ -32,7 +32,7 @@ impl Group {
             failover: registry.failover(),
             registry: Arc::new(registry),
             name: name.into(),
-            wary: true,
+            startup_delay: true,
         }
     }
 
@@ -40,7 +40,7 @@ impl Group {
     #[must_use]
     pub fn in_memory(name: &str) -> Self {
         let mut group = Self::new(Memory::new(), name);
-        group.wary = false;
+        group.startup_delay = false;
         group
     }
 
@@ -60,7 +60,7 @@ impl Group {
     pub fn config(&self) -> Config {
         let ttl = Timing::shortest_ttl(self.failover, Duration::from_secs(10));
         let mut config = Config::new(&self.name).with_ttl(ttl);
-        config.wary = self.wary;
+        config.wary = self.startup_delay;
         config
     }
 

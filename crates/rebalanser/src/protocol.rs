@@ -19,6 +19,7 @@
 //! | release a resource | The lock is unchanged since it was acquired. Sent only after the work has stopped. |
 //! | plan | The coordinator's epoch and the plan are unchanged. |
 
+mod compat;
 mod config;
 mod divert;
 mod heartbeats;

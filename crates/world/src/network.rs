@@ -317,15 +317,15 @@ mod tests {
 
     #[test]
     fn a_lossy_link_drops_datagrams_at_its_rate_but_no_stream_messages() {
-        let came = arrivals(Link::lossy(100), Way::Datagram, 10_000).len();
-        assert!((8_800..9_200).contains(&came), "{came} of 10,000");
+        let arrived = arrivals(Link::lossy(100), Way::Datagram, 10_000).len();
+        assert!((8_800..9_200).contains(&arrived), "{arrived} of 10,000");
         assert_eq!(arrivals(Link::lossy(100), Way::Stream, 1_000).len(), 1_000);
     }
 
     #[test]
     fn a_stream_keeps_its_order_despite_packet_loss() {
-        let came = arrivals(Link::lossy(300), Way::Stream, 1_000);
-        assert!(came.windows(2).all(|two| two[0].at < two[1].at));
+        let arrived = arrivals(Link::lossy(300), Way::Stream, 1_000);
+        assert!(arrived.windows(2).all(|two| two[0].at < two[1].at));
     }
 
     #[test]
@@ -343,18 +343,18 @@ mod tests {
         let mut link = Link::lan();
         link.bytes_per_second = 10_000;
         link.queue_bytes = 1_000;
-        let came = arrivals(link, Way::Datagram, 50);
-        assert!((10..14).contains(&came.len()), "{}", came.len());
-        assert!(came.last().expect("some").at > Time(100_000));
+        let arrived = arrivals(link, Way::Datagram, 50);
+        assert!((10..14).contains(&arrived.len()), "{}", arrived.len());
+        assert!(arrived.last().expect("some").at > Time(100_000));
     }
 
     #[test]
     fn a_link_duplicates_delays_and_corrupts_datagrams_as_configured() {
         let mut link = Link::lan();
         (link.duplicated, link.late, link.corrupted) = (1_000, 500, 1_000);
-        let came = arrivals(link, Way::Datagram, 100);
-        assert_eq!(came.len(), 200);
-        assert!(came.iter().any(|arrival| arrival.at > Time(10_000)));
-        assert!(came.iter().any(|arrival| arrival.bytes != vec![7; 100]));
+        let arrived = arrivals(link, Way::Datagram, 100);
+        assert_eq!(arrived.len(), 200);
+        assert!(arrived.iter().any(|arrival| arrival.at > Time(10_000)));
+        assert!(arrived.iter().any(|arrival| arrival.bytes != vec![7; 100]));
     }
 }

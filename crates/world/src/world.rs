@@ -123,7 +123,7 @@ impl<N: Node> World<N> {
 
     /// How often a host's process has been started.
     #[must_use]
-    pub fn life(&self, host: Host) -> u64 {
+    pub fn boot_count(&self, host: Host) -> u64 {
         self.machines[host.index()].boot_count
     }
 
@@ -164,7 +164,7 @@ impl<N: Node> World<N> {
     /// response to an operation that the running process began.
     pub fn reply_at(&mut self, at: Time, host: Host, call: N::Call) {
         self.agenda
-            .push(at, Event::Reply(host, self.life(host), call));
+            .push(at, Event::Reply(host, self.boot_count(host), call));
     }
 
     /// Schedules a fault.
@@ -210,14 +210,14 @@ impl<N: Node> World<N> {
                 self.receive(host, from, Way::Datagram, bytes)
             }
             Event::Stream(host, boot_count, from, bytes) => {
-                if self.life(host) != boot_count {
+                if self.boot_count(host) != boot_count {
                     return None;
                 }
                 self.receive(host, from, Way::Stream, bytes)
             }
             Event::Wake(host, boot_count) => self.wake(host, boot_count),
             Event::Disk(host, boot_count) => self.settle(host, boot_count),
-            Event::Reply(host, boot_count, _) if self.life(host) != boot_count => None,
+            Event::Reply(host, boot_count, _) if self.boot_count(host) != boot_count => None,
             Event::Call(host, call) | Event::Reply(host, _, call) => {
                 let cause = Happened::Called(call.clone());
                 self.invoke(host, cause, |node, now| node.call(now, call))
@@ -343,7 +343,7 @@ impl<N: Node> World<N> {
         let Some(peer) = self.host(to) else {
             return;
         };
-        let boot_count = self.life(peer);
+        let boot_count = self.boot_count(peer);
         for arrival in self.network.send(self.now, host, peer, way, bytes) {
             let event = match way {
                 Way::Datagram => Event::Datagram(to, from, arrival.bytes),

@@ -164,17 +164,6 @@ pub enum Defect {
     TakesNameInUse,
 }
 
-#[doc(hidden)]
-#[expect(non_upper_case_globals, reason = "the former names of variants")]
-impl Defect {
-    pub const FarewellFirst: Self = Self::LeavesBeforeStopping;
-    pub const StopHoldsBeats: Self = Self::StopBlocksHeartbeats;
-    pub const NoSecondLook: Self = Self::NoPlanRecheck;
-    pub const RefusalEndsLife: Self = Self::RejectionEndsSession;
-    pub const StartsInDoubt: Self = Self::StartsAfterUnknownRelease;
-    pub const NamesakeTakesOver: Self = Self::TakesNameInUse;
-}
-
 /// The reason why a [`Config`] is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ConfigError {

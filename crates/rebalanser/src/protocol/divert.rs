@@ -23,7 +23,7 @@ pub(crate) fn plan_around(
     for (&name, members) in released {
         if let Some(&first) = members
             .iter()
-            .find(|to| placing.door(to) == Eligibility::Open)
+            .find(|to| placing.eligibility(to) == Eligibility::Open)
         {
             nominal.insert(name.clone(), first.clone());
         }
@@ -33,7 +33,7 @@ pub(crate) fn plan_around(
     for &name in released.keys() {
         if let Some(owner) = current
             .get(name)
-            .filter(|to| placing.door(to) != Eligibility::Out)
+            .filter(|to| placing.eligibility(to) != Eligibility::Out)
         {
             placing.offer(name, owner);
         }
@@ -43,7 +43,7 @@ pub(crate) fn plan_around(
         .filter(|(name, _)| weights.contains_key(*name))
     {
         if balanced.get(name).is_none_or(|to| to == owner)
-            && placing.door(owner) != Eligibility::Out
+            && placing.eligibility(owner) != Eligibility::Out
         {
             placing.offer(name, owner);
         }
@@ -56,7 +56,7 @@ pub(crate) fn plan_around(
         for name in names.clone() {
             if let Some(to) = balanced
                 .get(name)
-                .filter(|to| placing.door(to) == Eligibility::Open)
+                .filter(|to| placing.eligibility(to) == Eligibility::Open)
             {
                 placing.offer(name, to);
             }
@@ -70,7 +70,7 @@ pub(crate) fn plan_around(
 
 #[derive(Clone, Copy, Debug)]
 struct Load {
-    door: Eligibility,
+    eligibility: Eligibility,
     weight: u64,
     share: u64,
     /// How many more resources the member may have.
@@ -90,7 +90,7 @@ struct Placing<'a> {
 impl<'a> Placing<'a> {
     fn new(candidates: &'a [Candidate], weights: &'a Weights, released: &'a Released<'a>) -> Self {
         let load = |candidate: &Candidate| Load {
-            door: candidate.door,
+            eligibility: candidate.door,
             weight: 0,
             share: u64::from(candidate.share.max(1)),
             free: candidate.most.map_or(u64::MAX, u64::from),
@@ -120,10 +120,10 @@ impl<'a> Placing<'a> {
         }
     }
 
-    fn door(&self, member: &Name) -> Eligibility {
+    fn eligibility(&self, member: &Name) -> Eligibility {
         self.loads
             .get(member)
-            .map_or(Eligibility::Out, |load| load.door)
+            .map_or(Eligibility::Out, |load| load.eligibility)
     }
 
     fn has_released(&self, name: &Name, member: &Name) -> bool {
@@ -149,7 +149,9 @@ impl<'a> Placing<'a> {
 
     /// Places a resource that the balanced plan could not: where it is, on the least loaded member, or where it fails.
     fn find_owner(&mut self, name: &Name, current: Option<&Name>) {
-        if let Some(current) = current.filter(|current| self.door(current) != Eligibility::Out) {
+        if let Some(current) =
+            current.filter(|current| self.eligibility(current) != Eligibility::Out)
+        {
             self.offer(name, current);
         }
         if self.next.contains_key(name) {
@@ -171,7 +173,8 @@ impl<'a> Placing<'a> {
             self.takers.first().copied(),
         ];
         // A drained member keeps a resource only while the work runs there.
-        let is_stuck = |to: &Name| self.door(to) == Eligibility::Out && self.has_released(name, to);
+        let is_stuck =
+            |to: &Name| self.eligibility(to) == Eligibility::Out && self.has_released(name, to);
         let mut candidates: Vec<&Name> = candidates.into_iter().flatten().collect();
         candidates.sort_by_key(|to| is_stuck(to));
         for member in candidates {

@@ -230,12 +230,6 @@ impl Member {
         self.session
     }
 
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn life(&self) -> SessionId {
-        self.session
-    }
-
     /// Returns the member's view of the group.
     #[must_use]
     pub const fn view(&self) -> &View {

@@ -280,12 +280,6 @@ impl Keys {
         format!("{}m/", self.root).into()
     }
 
-    #[doc(hidden)]
-    #[must_use]
-    pub fn beats(&self) -> Key {
-        self.heartbeats()
-    }
-
     /// Returns the prefix that all members watch.
     #[must_use]
     pub fn shared(&self) -> Key {

@@ -99,16 +99,16 @@ impl View {
         for (name, at) in old.deleted_locks.into_iter().filter(|(_, at)| newer(at)) {
             self.remove(&RecordId::Lock(name), at);
         }
-        for (name, seen) in old.locks.into_iter().filter(|(_, s)| newer(&s.revision)) {
-            self.put_lock(name, seen);
+        for (name, record) in old.locks.into_iter().filter(|(_, s)| newer(&s.revision)) {
+            self.put_lock(name, record);
         }
-        for (name, seen) in old.targets.into_iter().filter(|(_, s)| newer(&s.revision)) {
-            self.put_target(name, seen);
+        for (name, record) in old.targets.into_iter().filter(|(_, s)| newer(&s.revision)) {
+            self.put_target(name, record);
         }
-        for (name, seen) in old.cards.into_iter().filter(|(_, s)| newer(&s.revision)) {
-            self.put_member(name, seen);
+        for (name, record) in old.cards.into_iter().filter(|(_, s)| newer(&s.revision)) {
+            self.put_member(name, record);
         }
-        if let Some(round) = old.round.filter(|seen| newer(&seen.revision)) {
+        if let Some(round) = old.round.filter(|record| newer(&record.revision)) {
             replace(&mut self.round, round, ReplanTrigger::Nothing);
         }
     }
@@ -141,12 +141,6 @@ impl View {
     #[must_use]
     pub fn has_session(&self, session: SessionId) -> bool {
         self.sessions.contains_key(&session)
-    }
-
-    #[doc(hidden)]
-    #[must_use]
-    pub fn lives(&self, session: SessionId) -> bool {
-        self.has_session(session)
     }
 
     /// Returns the member name of a session.
@@ -233,18 +227,18 @@ impl View {
                 self.floor_readers.extend(reader);
                 trigger
             }),
-            RecordId::Target(name) => with(entry, |seen| self.put_target(name, seen)),
-            RecordId::Lock(name) => with(entry, |seen| self.put_lock(name, seen)),
-            RecordId::Resource(name) => with(entry, |seen| {
-                insert(&mut self.resources, name, seen);
+            RecordId::Target(name) => with(entry, |record| self.put_target(name, record)),
+            RecordId::Lock(name) => with(entry, |record| self.put_lock(name, record)),
+            RecordId::Resource(name) => with(entry, |record| {
+                insert(&mut self.resources, name, record);
                 ReplanTrigger::Gain
             }),
-            RecordId::Ready(name) => with(entry, |seen| {
-                insert(&mut self.ready, name, seen);
+            RecordId::Ready(name) => with(entry, |record| {
+                insert(&mut self.ready, name, record);
                 ReplanTrigger::Nothing
             }),
-            RecordId::Stopped(name) => with(entry, |seen| {
-                insert(&mut self.stopped, name, seen);
+            RecordId::Stopped(name) => with(entry, |record| {
+                insert(&mut self.stopped, name, record);
                 ReplanTrigger::Nothing
             }),
             RecordId::Drain(name) => {
@@ -252,22 +246,25 @@ impl View {
                 self.drained.insert(name);
                 ReplanTrigger::Loss
             }
-            RecordId::Failing(session, name) => with(entry, |seen| {
-                self.failing.entry(name).or_default().insert(session, seen);
+            RecordId::Failing(session, name) => with(entry, |record| {
+                self.failing
+                    .entry(name)
+                    .or_default()
+                    .insert(session, record);
                 ReplanTrigger::Gain
             }),
-            RecordId::Silent(session) => with(entry, |seen| {
-                self.silent.insert(session, seen);
+            RecordId::Silent(session) => with(entry, |record| {
+                self.silent.insert(session, record);
                 ReplanTrigger::Loss
             }),
-            RecordId::Floor => with(entry, |seen| {
-                replace(&mut self.floor, seen, ReplanTrigger::Nothing)
+            RecordId::Floor => with(entry, |record| {
+                replace(&mut self.floor, record, ReplanTrigger::Nothing)
             }),
-            RecordId::Lead => with(entry, |seen| {
-                replace(&mut self.lead, seen, ReplanTrigger::Nothing)
+            RecordId::Lead => with(entry, |record| {
+                replace(&mut self.lead, record, ReplanTrigger::Nothing)
             }),
-            RecordId::Round => with(entry, |seen| {
-                replace(&mut self.round, seen, ReplanTrigger::Nothing)
+            RecordId::Round => with(entry, |record| {
+                replace(&mut self.round, record, ReplanTrigger::Nothing)
             }),
             RecordId::Settings => {
                 let (value, revision) = (GroupSettings::read(&entry.value), entry.revision);
@@ -280,13 +277,13 @@ impl View {
         }
     }
 
-    fn put_member(&mut self, name: Name, seen: Versioned<MemberRecord>) -> ReplanTrigger {
+    fn put_member(&mut self, name: Name, record: Versioned<MemberRecord>) -> ReplanTrigger {
         let old = self.cards.get(&name);
-        if old.is_some_and(|old| old.revision >= seen.revision) {
+        if old.is_some_and(|old| old.revision >= record.revision) {
             return ReplanTrigger::Nothing;
         }
         let was = old.and_then(|old| old.value.life);
-        let is = seen.value.life;
+        let is = record.value.life;
         if let Some(session) = was {
             self.sessions.remove(&session);
             self.floor_readers.remove(&session);
@@ -294,8 +291,8 @@ impl View {
         if let Some(session) = is {
             self.sessions.insert(session, name.clone());
         }
-        let lost = seen.value.leaving || (was.is_some() && was != is);
-        self.cards.insert(name, seen);
+        let lost = record.value.leaving || (was.is_some() && was != is);
+        self.cards.insert(name, record);
         if lost {
             ReplanTrigger::Loss
         } else {
@@ -303,9 +300,9 @@ impl View {
         }
     }
 
-    fn put_target(&mut self, name: Name, seen: Versioned<Target>) -> ReplanTrigger {
-        let to = seen.value.to.clone();
-        let (newer, old) = insert(&mut self.targets, name.clone(), seen);
+    fn put_target(&mut self, name: Name, record: Versioned<Target>) -> ReplanTrigger {
+        let to = record.value.to.clone();
+        let (newer, old) = insert(&mut self.targets, name.clone(), record);
         if newer {
             if let Some(old) = old {
                 forget(&mut self.shares, &old.value.to, &name);
@@ -315,12 +312,12 @@ impl View {
         ReplanTrigger::Nothing
     }
 
-    fn put_lock(&mut self, name: Name, seen: Versioned<Lock>) -> ReplanTrigger {
-        if self.deleted_locks.get(&name) >= Some(&seen.revision) {
+    fn put_lock(&mut self, name: Name, record: Versioned<Lock>) -> ReplanTrigger {
+        if self.deleted_locks.get(&name) >= Some(&record.revision) {
             return ReplanTrigger::Nothing;
         }
-        let holder = seen.value.holder;
-        let (newer, old) = insert(&mut self.locks, name.clone(), seen);
+        let holder = record.value.holder;
+        let (newer, old) = insert(&mut self.locks, name.clone(), record);
         if newer {
             if let Some(session) = old.and_then(|old| old.value.holder) {
                 forget(&mut self.held, &session, &name);
@@ -401,24 +398,27 @@ fn with<T: DeserializeOwned>(
 fn insert<T>(
     records: &mut Records<T>,
     name: Name,
-    seen: Versioned<T>,
+    record: Versioned<T>,
 ) -> (bool, Option<Versioned<T>>) {
     let known = records.get(&name).map(|known| known.revision);
-    if known.is_some_and(|known| known >= seen.revision) {
+    if known.is_some_and(|known| known >= record.revision) {
         return (false, None);
     }
-    (true, records.insert(name, seen))
+    (true, records.insert(name, record))
 }
 
 fn replace<T>(
     at: &mut Option<Versioned<T>>,
-    seen: Versioned<T>,
+    record: Versioned<T>,
     trigger: ReplanTrigger,
 ) -> ReplanTrigger {
-    if at.as_ref().is_some_and(|old| old.revision >= seen.revision) {
+    if at
+        .as_ref()
+        .is_some_and(|old| old.revision >= record.revision)
+    {
         return ReplanTrigger::Nothing;
     }
-    *at = Some(seen);
+    *at = Some(record);
     trigger
 }
 
@@ -426,7 +426,7 @@ fn take<T>(records: &mut Records<T>, name: &Name, revision: Revision) -> Option<
     if records.get(name)?.revision > revision {
         return None;
     }
-    records.remove(name).map(|seen| seen.value)
+    records.remove(name).map(|record| record.value)
 }
 
 fn forget<K: Ord>(index: &mut BTreeMap<K, BTreeSet<Name>>, key: &K, name: &Name) {
