@@ -18,7 +18,8 @@ pub struct Connection {
 pub enum Input {
     /// The node sends a message.
     Send(SocketAddr, Way, Vec<u8>),
-    /// A datagram for the node arrived.
+    /// A datagram for the node arrived. The router sees only its source, as evidence that UDP
+    /// works.
     Heard {
         /// The source address.
         from: SocketAddr,

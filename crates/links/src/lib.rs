@@ -43,7 +43,7 @@ pub struct Router {
     tick_at: Time,
     /// Connections that are open or being dialed.
     connections: usize,
-    /// Counts opened connections.
+    /// The number of connections opened so far. A change prompts a new search for relays.
     topology: u64,
     /// The probe budgets do not apply until then, because some peer recently needed a fallback.
     unbudgeted_until: Time,
@@ -153,8 +153,8 @@ impl Router {
         Some(Link { route, ..link })
     }
 
-    /// Names a relay by its cluster address. A peer that was dialed at an alias relays to itself,
-    /// which is a direct connection.
+    /// Reports a relay under its cluster address. If the relay is the peer itself, dialed at
+    /// another address, the route is a direct connection.
     fn resolve(&self, peer: SocketAddr, route: Route) -> Route {
         let Route::Relay(via) = route else {
             return route;
@@ -165,8 +165,8 @@ impl Router {
         }
     }
 
-    /// Runs `action` on a peer's entry, which is out of the table meanwhile. If the table is full,
-    /// the entry is temporary.
+    /// Runs `action` on a peer's entry, which is removed from the table during the call. If the
+    /// table is full, the entry is temporary.
     fn with_peer(&mut self, address: SocketAddr, action: impl FnOnce(&mut Self, &mut Peer)) {
         let (now, known) = (self.now, self.peers.remove(&address));
         if known.is_none() && self.peers.len() >= PEERS_MAX && self.large_probes.take(now) {
@@ -228,7 +228,8 @@ impl Router {
     /// Sends a message on a connection or through a relay. Returns `false` if there is neither.
     fn divert(&mut self, to: SocketAddr, peer: &mut Peer, way: Way, bytes: &[u8]) -> bool {
         let data = || Message::Data(way, bytes).encode();
-        // The last resort is a stale connection, whose next frame may only be late, or an alias.
+        // As a last resort, use a stale connection, which may only be slow, or one to another node
+        // that listens at the peer's address.
         let is_usable = peer.needs_fallback(self.now) || peer.tcp.healthy().is_some();
         let last_resort = peer.tcp.any().filter(|_| is_usable);
         match (peer.tcp.verified(), peer.next_relay(self.now), last_resort) {

@@ -127,7 +127,8 @@ impl Rtt {
         self.0
     }
 
-    /// Follows a much lower sample at once, because a first sample may include a handshake.
+    /// Adds a sample. A much lower one replaces the estimate, because the first sample may include
+    /// a handshake.
     pub(crate) fn add(&mut self, sample: Duration) {
         if sample <= Self::MAX {
             let before = self.0.filter(|&before| sample * 3 > before * 2);

@@ -27,7 +27,8 @@ const BACKOFF: [Duration; 2] = [Duration::from_millis(125), Duration::from_secs(
 const REDIAL: Duration = Duration::from_secs(60);
 /// The interval between requests that the peer dial.
 const REQUEST: Duration = Duration::from_secs(1);
-/// A process that still responds this long after another appeared at its address was not restarted.
+/// If a process still responds this long after a second one appeared at its address, the two share
+/// the address; it was not a restart.
 const OVERLAP: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
@@ -262,7 +263,8 @@ impl Router {
             peer.tcp.want(now);
         }
         let is_wanted = is_needed || now < peer.tcp.wanted_until || peer.udp.is_likely_failing();
-        // Frames on an alias count as the peer's, which is wrong once the peer itself is found.
+        // Frames from another node at the peer's address count as the peer's, which is wrong once
+        // the peer itself is found.
         let is_found = peer.fallback().is_some();
         self.close_if(peer, |open| {
             let is_unused = !is_wanted && open.is_dialed && now.since(open.opened) > LINGER;

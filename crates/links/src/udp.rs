@@ -14,11 +14,11 @@ use crate::{Output, Router};
 
 /// The longest message whose datagram fits the 576 bytes that every IPv4 path carries.
 const SMALL: u16 = 477;
-/// Longer stream messages are not pings.
+/// The longest stream message that may be a membership ping.
 pub(crate) const PING_MAX: usize = 1_400;
-/// How long a successful probe covers large datagrams.
+/// How long after a successful probe large datagrams need no further one.
 const LARGE_VALID: Duration = Duration::from_secs(3);
-/// How long a successful probe covers small datagrams.
+/// The same for small datagrams.
 const SMALL_VALID: Duration = Duration::from_secs(20);
 /// A round-trip time that is new or has changed much is measured again this soon, because it may
 /// include a handshake or a stall.
@@ -41,7 +41,7 @@ pub(crate) struct Udp {
     is_rtt_steady: bool,
     /// When the last datagram arrived from the peer.
     pub(crate) last_received: Option<Time>,
-    /// A datagram was sent since then.
+    /// Whether a datagram was sent to the peer after that.
     is_unanswered: bool,
     /// When a probe last succeeded, and when a large one did.
     confirmed: Option<Time>,

@@ -37,7 +37,7 @@ pub struct Counters {
     pub names_refused: u64,
     /// Members or tombstones rejected or evicted because a limit was reached.
     pub over_bounds: u64,
-    /// Invalid requests, such as forgetting a live member.
+    /// Inputs that were rejected: forgetting a live or unknown member, or a zone that is too long.
     pub wishes_refused: u64,
     /// Times that more than a third of the members died at once.
     pub mass_losses: u64,

@@ -71,7 +71,7 @@ impl GossipQueue {
 /// How often each node transmits an update in a cluster of `n`: 4 below 10, 8 below 100, 12 below
 /// 1,000. Gossip misses about n^-6 of the nodes; digest pulls cover those.
 pub(crate) fn limit(n: usize) -> u32 {
-    // Ceiling of log10(n + 1).
+    // The number of decimal digits equals the ceiling of log10(n + 1).
     LAMBDA * n.checked_ilog10().map_or(1, |digits| digits + 1)
 }
 

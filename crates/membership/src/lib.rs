@@ -65,7 +65,7 @@ pub struct Membership {
     awareness: Awareness,
     /// The round-trip estimate over all members; the default for a member without samples.
     rtt: Rtt,
-    /// The earliest time at which another pull can improve local health.
+    /// The earliest time at which another pull (a digest comparison) can improve local health.
     next_health_gain_at: Time,
     /// Consecutive pulls that were acknowledged in time.
     pulls_answered: u8,

@@ -77,7 +77,7 @@ pub enum Message {
         /// Whether the probed member has already verified that its name is unique: see `names.rs`.
         settled: bool,
     },
-    /// A request for an indirect probe: SWIM's ping-req.
+    /// SWIM's ping-req: the receiver pings `target` on the sender's behalf.
     Ask {
         /// The sequence number, echoed in the ack or nack.
         seq: u32,
@@ -85,7 +85,7 @@ pub enum Message {
         target: NodeId,
         /// The target's address.
         address: SocketAddr,
-        /// The timeout in milliseconds after which to respond with a nack.
+        /// The ping's timeout in milliseconds, after which the receiver responds with a nack.
         patience_ms: u32,
     },
     /// Lifeguard's nack: the indirect probe timed out.

@@ -32,8 +32,8 @@ const PULLS_AFTER_STALL: usize = 3;
 pub(crate) enum Purpose {
     /// SWIM's regular round-robin probe.
     Periodic,
-    /// To compare digests. After a timeout it continues as a periodic probe, if this node is
-    /// healthy.
+    /// A pull: a ping whose purpose is to compare table digests. After a timeout it continues as a
+    /// periodic probe, if this node is healthy.
     Pull,
     /// To confirm another node's suspicion.
     Confirm,
@@ -136,8 +136,8 @@ impl Membership {
         }
     }
 
-    /// A dead member is back, so the missing nacks at its death were the network's fault. Refunds
-    /// their cost to local health.
+    /// A dead member is back, so the nacks that were missing at its death were lost by the network.
+    /// Undoes their effect on local health.
     pub(crate) fn on_member_recovered(&mut self, now: Time) {
         self.improve_health(now, HELPERS);
     }

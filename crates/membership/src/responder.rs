@@ -21,7 +21,8 @@ impl Responder {
         let Message::Ping { seq, to, digest } = decode(bytes).ok()?.message else {
             return None;
         };
-        // The sender's own digest, because a difference would start a sync that has to wait.
+        // Echo the sender's digest. A different one would start a sync, which the busy member could
+        // not serve.
         let message = Message::Ack {
             seq,
             digest,

@@ -156,7 +156,7 @@ impl Ownership {
     }
 
     /// Whether changes caused by membership may be waiting for [`Self::poll`]. Until they are
-    /// taken, some targets may have the owners of before, without those that have left.
+    /// polled, a target may still list its previous owners, except those that have left.
     #[must_use]
     pub fn has_moves(&self) -> bool {
         !self.moved.is_empty() || self.pass.is_running()

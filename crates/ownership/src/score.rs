@@ -63,7 +63,8 @@ impl Scorer {
     }
 
     fn cost_of(self, bits: u64) -> u64 {
-        // Shifted by 16 bits, so that dividing by a weight keeps a resolution of 2⁻⁴⁶.
+        // The logarithm is shifted by 16 bits, so that dividing by a weight keeps a resolution of
+        // 2⁻⁴⁶.
         (minus_log2(bits) << 16) / self.weight
     }
 }

@@ -125,7 +125,7 @@ proptest! {
             }
             model.take(&step);
             ownership.handle(Time::ZERO, step);
-            // Otherwise the next step arrives in the middle of a pass.
+            // Without draining, the next input arrives in the middle of a pass.
             if drains {
                 while next_change(&mut ownership).is_some() {}
                 model.compare(&ownership)?;

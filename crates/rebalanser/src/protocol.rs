@@ -156,7 +156,7 @@ pub enum Output {
         /// The work's fencing token.
         token: u64,
     },
-    /// Log this event.
+    /// Write this event to the log.
     Say(LogEvent),
     /// Exit the process immediately, because work is still running while other members take over.
     Exit,

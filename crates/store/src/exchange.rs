@@ -107,7 +107,7 @@ impl Store {
             self.send(id, Way::Datagram, &Message::Pull(hash));
         }
         if self.live.is_empty() {
-            // No peer is left to acknowledge these, so the local disk has to do.
+            // No peer is left to acknowledge these writes, so the local disk confirms them.
             for seq in std::mem::take(&mut self.unconfirmed) {
                 self.confirm(seq);
             }
@@ -383,7 +383,7 @@ impl Store {
             self.start_transfer(from, exchange, has);
         }
         if answer && knows_more {
-            // `false`, or the two would keep answering each other's vectors.
+            // No response is requested, or the two nodes would keep answering each other's vectors.
             self.request_exchange(from, false);
         }
     }

@@ -122,12 +122,12 @@ struct OriginState {
     stable: u64,
     /// The frontier member with the shortest prefix at that scan.
     laggard: NodeId,
-    /// Its term in the hash of all claims; stale while `is_unhashed`.
+    /// This origin's contribution to the hash of all claims; stale while `is_unhashed`.
     hash: u64,
     is_unhashed: bool,
     /// The dots seen when it was closed. A further write, brought by a returning node, reopens it.
     retired: Option<Seen>,
-    /// `retired`, once that is on disk.
+    /// The value of `retired` that is on disk.
     closed: Option<Seen>,
     /// The origin is to be closed once it has no entries.
     retiring: bool,
@@ -171,7 +171,7 @@ pub struct Store {
     staged: StagedWrites,
     batch: Batch,
     flush: u64,
-    /// The flush of a large reset has several batches.
+    /// The batches that wait for the disk. A large reset has several in one flush.
     pending_flushes: VecDeque<(FlushId, Batch)>,
     /// The last flush that the disk has confirmed.
     on_disk: FlushId,
@@ -266,7 +266,8 @@ impl Store {
         self.now = self.now.max(now);
         match input {
             Input::Tick => self.next_slice(),
-            // Peers repeat whatever matters.
+            // Dropping a message is safe, because peers repeat their requests and pushes are
+            // repaired by exchanges.
             Input::Received(..) if self.reset.is_some() => {}
             Input::Received(from, _, bytes) => self.receive(from, &bytes),
             Input::Put(key, value) => self.write(key, Some(value)),
@@ -274,7 +275,8 @@ impl Store {
             Input::Peers { live, frontier } => self.set_peers(live, frontier),
             Input::Persisted(flush) => {
                 self.on_disk = self.on_disk.max(flush).min(FlushId(self.flush));
-                // A staged copy must stay staged during a reset, which may void it.
+                // During a reset, a copy must keep waiting, because the reset may supersede its
+                // original.
                 if self.reset.is_none() {
                     self.apply_persisted();
                 }

@@ -147,7 +147,7 @@ pub enum Message {
 }
 
 impl Marker {
-    /// Live dots that do not fit into the real marker, which follows.
+    /// Whether this is only a piece: live dots that do not fit into the real marker, which follows.
     pub(crate) fn piece(live: Live) -> Self {
         Self {
             live: Some(live),

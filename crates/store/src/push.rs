@@ -161,7 +161,8 @@ impl Store {
             self.fall_back();
         }
         if self.sends_once() {
-            // Their writers reach so few peers themselves.
+            // With so few peers, the writer sends its entries to all of them, so they need no
+            // forwarding.
             let waiting = &mut self.push_queue.waiting;
             waiting.retain(|_, queued| queued.from.is_none());
             for peer in self.random_peers(FEW_PEERS) {
@@ -173,7 +174,8 @@ impl Store {
                 .retain(|_, queued| queued.holders & all != all);
         } else {
             for (n, &peer) in peers.iter().enumerate() {
-                // A write needs one more disk, so only the first peer is asked for an ack.
+                // A write is confirmed by one other disk, so only the first peer is asked for an
+                // ack.
                 self.push_to(peer, n == 0, closings, floors);
             }
         }

@@ -125,7 +125,8 @@ impl Store {
             }
         }
         self.collect_overdue();
-        // A barrier that can never be passed would stop collection, so it is replaced.
+        // A barrier (the writes that a batch waits for) that can never be reached would stop
+        // collection, so it is replaced.
         let is_lost = self.barrier.as_ref().is_some_and(|b| self.is_lost(b));
         if is_lost || self.barrier.is_none() {
             self.barrier = self.raise_barrier();
@@ -257,7 +258,8 @@ impl Store {
             self.waiting.remove(&(slot, seq));
             return;
         }
-        // A concurrent write survives the delete, so the tombstone can go even beside one.
+        // A concurrent write survives the delete anyway, so a sibling does not prevent collecting
+        // the tombstone.
         self.raise_floor(origin, seq);
         self.drop_entry(at);
     }

@@ -396,7 +396,7 @@ impl Table {
                 return;
             }
             let wanted = bucket.hash as usize & mask;
-            // Stays if its home lies cyclically in (gap, place].
+            // An entry stays if its hash position lies cyclically in (gap, place].
             let stays = (place.wrapping_sub(wanted) & mask) < (place.wrapping_sub(gap) & mask);
             if !stays {
                 self.index[gap] = bucket;

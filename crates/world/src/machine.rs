@@ -44,7 +44,7 @@ impl<N> Machine<N> {
         }
     }
 
-    /// Starts a process. Wakes, connections and replies of the previous one no longer reach it.
+    /// Starts a process. Timers, connections and replies of the previous one no longer reach it.
     pub(crate) fn start(&mut self, node: N) {
         self.node = Some(node);
         self.boot_count += 1;

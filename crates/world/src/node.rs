@@ -46,7 +46,7 @@ pub enum Effect<O> {
 pub struct Boot {
     /// The host on which it runs.
     pub host: Host,
-    /// The number of earlier boots of this host.
+    /// The boot number: how often this host's process was started before.
     pub life: u64,
     /// The host's monotonic clock, which starts at boot.
     pub now: Time,

@@ -12,7 +12,8 @@ use crate::score::KeyHash;
 /// The number of targets that one call ranks, which takes a few milliseconds.
 const SLICE: usize = if cfg!(test) { 5 } else { 16_384 };
 
-/// One visit to every target. A further change of members extends it by another full round.
+/// A pass over all targets. Another change of members extends it until every target has been
+/// visited again.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pass {
     /// The members that have joined or changed, sorted.

@@ -190,7 +190,7 @@ mod tests {
     /// For random groups with capacities and failures: no member exceeds its capacity, no capacity
     /// is wasted, and diverted work stays where it runs.
     #[test]
-    fn capacity_is_kept_and_used_and_running_diverted_work_stays() {
+    fn plans_respect_and_fill_capacity_and_leave_diverted_work_where_it_runs() {
         let mut state = 1_u64;
         let mut below = |bound: usize| {
             state = state

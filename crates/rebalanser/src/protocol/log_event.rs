@@ -39,9 +39,10 @@ pub enum LogEvent {
     },
     /// No write has been acknowledged for this long, so all work stops.
     Silent(Duration),
-    /// The registry acknowledged a write again, so work resumes.
+    /// The lease is restored: the registry acknowledged a write again, so work resumes.
     Heard,
-    /// A registry request failed with this error.
+    /// A problem that the member survives, such as a failed registry request or work that keeps
+    /// failing. Contains the message.
     Trouble(String),
     /// The work on a resource is still running this long after the stop request.
     Overdue(Name, Duration),

@@ -90,7 +90,7 @@ enum Phase {
 #[derive(Clone, Debug, Default)]
 struct ViewSync {
     watching: bool,
-    /// Each attempt notes the latest revision that was known when it was sent.
+    /// The pending reads. Each stores the latest revision that was known when it was sent.
     pending: Pending<Revision>,
     not_before: Duration,
     read: Duration,

@@ -77,7 +77,8 @@ pub struct Heartbeat {
 /// it leaves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberRecord {
-    /// The session that holds the name, or `None` during the grace period of an absent member.
+    /// The id of the session that holds the name, or `None` during the grace period of an absent
+    /// member.
     pub life: Option<SessionId>,
     /// The member's relative share of the load.
     pub share: u32,
@@ -158,7 +159,7 @@ pub struct Lock {
 /// Records that the next owner has prepared for a resource that another member still holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ready {
-    /// The next owner's session.
+    /// The id of the next owner's session.
     pub life: SessionId,
     /// The revision of the [`Target`] that it prepared for.
     pub target: u64,
@@ -169,7 +170,7 @@ pub struct Ready {
 pub struct Lead {
     /// A number that increases with every change of coordinator.
     pub epoch: u64,
-    /// The coordinator's session.
+    /// The id of the coordinator's session.
     pub life: SessionId,
 }
 

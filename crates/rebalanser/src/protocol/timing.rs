@@ -31,8 +31,8 @@ impl Timing {
         let ttl = config.ttl;
         let window = (ttl - ttl / 100).saturating_sub(config.stop_budget);
         let spare = window.saturating_sub(failover + RECONNECT.min(failover / 3));
-        // Less would need about ten writes per TTL. Typical failovers are faster than the stated worst case,
-        // so frequent heartbeats still help.
+        // A shorter interval would need about ten writes per TTL. Typical failovers are faster than
+        // the stated worst case, so frequent heartbeats still help.
         if spare < ttl / 6 {
             return Self {
                 heartbeat: ttl / 8,

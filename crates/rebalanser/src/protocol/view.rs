@@ -48,7 +48,7 @@ pub struct View {
     pub lead: Option<Versioned<Lead>>,
     /// The number of the latest plan, for the barrier strategies.
     pub round: Option<Versioned<Round>>,
-    /// The members, by name.
+    /// The member records, by member name.
     pub cards: Records<MemberRecord>,
     /// The resources, by name.
     pub resources: Records<Resource>,

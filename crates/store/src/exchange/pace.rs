@@ -22,7 +22,7 @@ const CONGESTED: Duration = Duration::from_millis(1_600);
 pub(super) struct Pace {
     size: usize,
     fastest: Duration,
-    /// By how many bytes the parts that will be confirmed together have exceeded their size.
+    /// The bytes by which the parts since the last confirmation point have exceeded the part size.
     excess: usize,
 }
 

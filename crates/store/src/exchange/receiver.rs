@@ -21,7 +21,7 @@ const REQUESTS: usize = 8;
 const STALL: Duration = Duration::from_secs(1);
 /// After this long without progress, the receiver may request a new exchange.
 const GIVE_UP: Duration = Duration::from_secs(10);
-/// The number of parts from which a reset is received from one peer only.
+/// A reset with at least this many parts is received from one peer only.
 const LARGE_RESET: u32 = 64;
 /// An exchange with more new entries does not push them to other peers.
 const PUSHED_MAX: usize = 64;
@@ -179,8 +179,8 @@ impl Requests {
 impl Store {
     /// Requests an exchange by sending this node's vector, unless one is in progress.
     pub(crate) fn request_exchange(&mut self, to: NodeId, answer: bool) {
-        // Until a large exchange is on disk, the claims are those from before it, and would cause
-        // the same again.
+        // Until a large exchange is on disk, this node's claims do not include it, so a new request
+        // would fetch it again.
         let unwritten = self.pending_flushes.front().map(|(flush, _)| *flush);
         let is_writing = |it: &Peer| unwritten.is_some() && it.requests.completed_in >= unwritten;
         if self.has_reset_beyond(to, 0) || self.peers.values().any(is_writing) {

@@ -132,7 +132,8 @@ impl Store {
             return;
         };
         if !transfer.has_marker && !transfer.resets && self.has_missed(&transfer.has) {
-            // A floor has risen past the receiver. Its next request gets a reset.
+            // Garbage collection has passed the receiver's vector, so its next request gets a
+            // reset.
             self.signal(from, exchange, UNKNOWN);
             return;
         }

@@ -75,7 +75,7 @@ fn deliver_except(cluster: &mut TestCluster, mut is_lost: impl FnMut(&Packet) ->
 }
 
 #[test]
-fn a_backlog_crosses_any_link_about_once_and_at_its_speed() {
+fn a_backlog_is_sent_about_once_and_at_the_speed_of_the_link() {
     for (delay, kbits) in [(20, 100), (75, 3_000), (300, 1_000), (1, 100_000)] {
         for (count, size, resets) in [(2_000, 500, false), (2_000, 500, true), (16, 62_500, true)] {
             let mut cluster = backlog(link(delay, kbits), count, size, resets);

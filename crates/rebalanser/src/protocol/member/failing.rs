@@ -147,7 +147,7 @@ impl Member {
         if self.failures.mark(name).is_none() {
             return;
         }
-        // A resource that has come back has a mark but no streak.
+        // A resource that has moved back to this member has a mark but no count of failures.
         let streak = self.failures.streaks.get(name).copied().unwrap_or_default();
         let healthy = since + (streak.longest_run * 2).clamp(SHORT_RUN, LONG_RUN);
         if self.now.long < healthy {

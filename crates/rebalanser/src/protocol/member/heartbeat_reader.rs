@@ -95,7 +95,7 @@ impl Member {
         if self.phase != Phase::Present {
             return None;
         }
-        // A coordinator of the first release writes three times per TTL.
+        // A coordinator of version 0.1.0 writes three times per TTL.
         let is_current = self.view.reads_floor(self.view.lead.as_ref()?.value.life);
         let late = self.reader.lead?.1
             + if is_current {

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use crate::protocol::Ticket;
 
-/// With a timeout of a fifth of the TTL, a response is accepted for more than a TTL.
+/// The number of attempts that are remembered. Each times out after a fifth of the TTL, so a
+/// response is accepted for more than a TTL.
 const REMEMBERED: usize = 8;
 
 /// The attempts at one read. A timeout starts another attempt, but a late response still counts: otherwise a read that
@@ -39,7 +40,7 @@ impl<T> Pending<T> {
         self.timeout = Some(timeout);
     }
 
-    /// Ends one attempt and returns its note. A success ends all others too.
+    /// Ends one attempt and returns the data stored with it. A success ends all others too.
     pub(super) fn finish(&mut self, ticket: Ticket, succeeded: bool) -> Option<T> {
         let at = self.attempts.iter().position(|(sent, _)| *sent == ticket)?;
         let (_, note) = self.attempts.remove(at)?;

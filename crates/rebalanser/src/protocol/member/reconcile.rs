@@ -312,7 +312,8 @@ impl Member {
         self.config.most.and_then(beyond).is_some()
     }
 
-    /// Whether a response has shown the resource before the watch has, which may not have delivered the floor yet.
+    /// Whether the resource is known only from a response. The watch may then not have delivered
+    /// the latest token floor yet.
     fn may_miss_floor(&self, name: &Name) -> bool {
         let resource = self.view.resources.get(name);
         resource.is_none_or(|resource| resource.revision > self.view.synced_revision())

@@ -66,7 +66,8 @@ impl Rejections {
         ends.filter(|at| *at > now).min()
     }
 
-    /// Notes that a write was applied. Returns whether a heartbeat has replaced a write of one kind repeatedly.
+    /// Records an applied write. Returns whether writes of one kind have repeatedly timed out and
+    /// been replaced by a heartbeat.
     pub(super) fn applied(&mut self, is_heartbeat: bool, now: Duration, ttl: Duration) -> bool {
         let sent = self.sent;
         if is_heartbeat {

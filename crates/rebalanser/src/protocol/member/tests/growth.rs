@@ -90,7 +90,7 @@ fn a_lock_is_not_created_from_a_view_that_lacks_the_latest_floor() {
 }
 
 #[test]
-fn a_lock_stays_while_its_holder_stops_or_a_member_of_the_first_release_is_present() {
+fn a_lock_is_not_deleted_while_its_holder_stops_or_a_version_0_1_0_member_is_present() {
     let has_lock = |cluster: &Cluster| cluster.keys().contains(&"lock/r0".to_owned());
     let mut cluster = Cluster::of(1, 1, |config| config);
     cluster.members[0].stops = false;
