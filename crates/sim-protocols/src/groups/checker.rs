@@ -108,7 +108,7 @@ impl Checker {
             }
             if let Some(Process::Member(member)) = world.node(host) {
                 self.sessions
-                    .insert(member.session_id(), (host, world.life(host)));
+                    .insert(member.session_id(), (host, world.boot_count(host)));
             }
             for observation in &step.observed {
                 let violation = self.observe(host, observation);
@@ -289,7 +289,7 @@ impl Checker {
             let Some(Process::Member(member)) = world.node(host) else {
                 continue;
             };
-            if world.life(host) == boot && member.session_id() != session_id {
+            if world.boot_count(host) == boot && member.session_id() != session_id {
                 let seen = format!("{name} is n{}, which is {}", host.0, member.name());
                 return Some(violation(Invariant::OneLife, seen));
             }

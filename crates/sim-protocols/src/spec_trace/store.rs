@@ -125,7 +125,7 @@ impl Recorder {
         let Some(node) = world.node(host) else {
             return;
         };
-        let boot = world.life(host) - 1;
+        let boot = world.boot_count(host) - 1;
         if let Some(origin) = node.store().origin() {
             self.origins.entry(origin).or_insert((host, boot));
         }

@@ -62,7 +62,7 @@ impl Detector {
         }
         for &host in hosts.iter().filter(|host| runs[host.index()]) {
             let call = self.call(now, host, &hosts);
-            let update = Some((world.life(host), call.clone()));
+            let update = Some((world.boot_count(host), call.clone()));
             if self.updates[host.index()] != update {
                 self.updates[host.index()] = update;
                 world.call_at(now, host, call);

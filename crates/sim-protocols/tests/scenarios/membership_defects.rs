@@ -245,7 +245,7 @@ fn two_live_members_with_one_name_are_detected() {
 
 #[test]
 fn ignoring_the_leave_message_of_a_dead_member_is_detected() {
-    let edge_defect = EdgeDefect::Core(Defect::DeafToFarewells);
+    let edge_defect = EdgeDefect::Core(Defect::IgnoresLateLeave);
     is_caught_by(
         edge_defect,
         Invariant::LeftStaysLeft,

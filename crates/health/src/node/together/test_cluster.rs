@@ -179,7 +179,7 @@ impl TestCluster {
         self.hosts[at].has_left = false;
         self.hosts[at].names.clear();
         self.hosts[at].sections.clear();
-        let seed = at as u64 * 1_000 + self.world.life(host(at)) + 1;
+        let seed = at as u64 * 1_000 + self.world.boot_count(host(at)) + 1;
         let others = (0..self.hosts.len()).filter(|other| *other != at && !self.hosts[at].is_seed);
         let seeks = self.hosts[at].joins_by_name;
         let cluster = ClusterConfig {
