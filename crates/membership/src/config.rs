@@ -1,5 +1,8 @@
 //! The node's identity and the protocol's parameters, with their bounds.
 
+use std::fmt::Debug;
+use std::ops::RangeInclusive;
+
 use base::Duration;
 use thiserror::Error;
 
@@ -85,43 +88,37 @@ impl Config {
 
     /// Validates the settings against their bounds.
     pub(crate) fn checked(self) -> Result<Self, ConfigError> {
-        let name = self.me.name.len();
-        let weight = self.me.meta.weight;
-        let zone = self.me.meta.zone.len();
-        let bounded = [
-            ("me.name", name, 1, MAX_NAME, "1 to 128 bytes"),
-            ("me.meta.zone", zone, 0, MAX_ZONE, "at most 64 bytes"),
-            ("me.meta.weight", weight.into(), 1, 1_000, "1 to 1,000"),
-            (
-                "packet_size",
-                self.packet_size,
-                512,
-                65_000,
-                "512 to 65,000",
-            ),
-            ("max_dead", self.max_dead, 1, 65_536, "1 to 65,536"),
-            ("max_members", self.max_members, 1, 65_536, "1 to 65,536"),
-        ];
-        for (name, value, min, max, bounds) in bounded {
-            if !(min..=max).contains(&value) {
-                let value = value.to_string();
-                return Err(ConfigError::OutOfBounds {
-                    name,
-                    value,
-                    bounds,
-                });
-            }
-        }
+        let Member { name, meta, .. } = &self.me;
+        check("me.name", name.len(), 1..=MAX_NAME, "1 to 128 bytes")?;
+        let zone = meta.zone.len();
+        check("me.meta.zone", zone, 0..=MAX_ZONE, "at most 64 bytes")?;
+        check("me.meta.weight", meta.weight, 1..=1_000, "1 to 1,000")?;
+        let size = self.packet_size;
+        check("packet_size", size, 512..=65_000, "512 to 65,000")?;
+        check("max_dead", self.max_dead, 1..=65_536, "1 to 65,536")?;
+        check("max_members", self.max_members, 1..=65_536, "1 to 65,536")?;
         let probe = Duration::from_millis(10)..=Duration::from_secs(60);
-        if !probe.contains(&self.probe_every) {
-            return Err(ConfigError::OutOfBounds {
-                name: "probe_every",
-                value: format!("{:?}", self.probe_every),
-                bounds: "10 ms to 60 s",
-            });
-        }
+        check("probe_every", self.probe_every, probe, "10 ms to 60 s")?;
         Ok(self)
     }
+}
+
+/// Requires that a setting is within `range`, which `bounds` describes.
+fn check<T: Debug + PartialOrd>(
+    name: &'static str,
+    value: T,
+    range: RangeInclusive<T>,
+    bounds: &'static str,
+) -> Result<(), ConfigError> {
+    if range.contains(&value) {
+        return Ok(());
+    }
+    let value = format!("{value:?}");
+    Err(ConfigError::OutOfBounds {
+        name,
+        value,
+        bounds,
+    })
 }
 
 /// An invalid setting.

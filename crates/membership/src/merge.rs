@@ -125,11 +125,7 @@ impl Membership {
     /// death.
     fn merge_duplicate(&mut self, now: Time, record: &Record, accusers: &[NodeId], age_s: u64) {
         let id = record.member.id;
-        if self
-            .table
-            .get(id)
-            .is_none_or(|known| known.rank() != record.rank())
-        {
+        if self.table.get(id).map(Record::rank) != Some(record.rank()) {
             return;
         }
         match record.member.state {
@@ -401,15 +397,17 @@ impl Membership {
         self.announce(higher);
     }
 
+    /// This node's first incarnation since it started.
+    pub(crate) fn born(&self) -> Incarnation {
+        let me = &self.config.me;
+        self.table.get(me.id).map_or(me.incarnation, |own| own.born)
+    }
+
     /// Gossips this node's entry with `incarnation`, or with the next one if that is higher.
     pub(crate) fn announce(&mut self, incarnation: Incarnation) {
         let me = &mut self.config.me;
         me.incarnation = incarnation.max(Incarnation(me.incarnation.0 + 1));
-        let born = self
-            .table
-            .get(me.id)
-            .map_or(me.incarnation, |known| known.born);
-        let record = Record::new(me.clone(), born);
+        let record = Record::new(me.clone(), self.born());
         // A refutation needs its full number of transmissions, even during a bulk sync.
         let in_bulk = std::mem::take(&mut self.gossip.in_bulk);
         self.update(record, true);
@@ -437,8 +435,7 @@ impl Membership {
 
     fn announce_next(&mut self) {
         if self.phase.is_running() {
-            let next = Incarnation(self.config.me.incarnation.0 + 1);
-            self.announce(next);
+            self.announce(self.config.me.incarnation);
         }
     }
 

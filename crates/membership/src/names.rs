@@ -71,12 +71,9 @@ impl Membership {
     /// answering, so the two never both exit.
     pub(crate) fn resolve_name_conflict(&mut self, now: Time, probe: &Probe, settled: bool) {
         let me = &self.config.me;
-        let born = self
-            .table
-            .get(me.id)
-            .map_or(me.incarnation, |held| held.born);
+
         let stays = if self.is_settled == settled {
-            (born, me.id) < (probe.born, probe.target)
+            (self.born(), me.id) < (probe.born, probe.target)
         } else {
             self.is_settled
         };

@@ -213,12 +213,8 @@ impl Subject {
     }
 
     async fn ready(&self) {
-        let (until, read) = (
-            Instant::now() + TIMEOUT,
-            Op::Read {
-                prefix: "ready".into(),
-            },
-        );
+        let (until, prefix) = (Instant::now() + TIMEOUT, "ready".into());
+        let read = Op::Read { prefix };
         while let Err(error) = self.other.submit(read.clone()).await {
             assert!(Instant::now() < until, "the registry is not ready: {error}");
             sleep(Duration::from_millis(100)).await;

@@ -250,14 +250,6 @@ mod tests {
     const HEALTHY_PHASE: Duration = Duration::from_secs(20);
 
     #[test]
-    fn the_same_seed_generates_the_same_plan() {
-        for seed in 0..100 {
-            let generate = || Plan::generate(seed, 5, Mix::all(), FAULT_PHASE, HEALTHY_PHASE);
-            assert_eq!(generate(), generate(), "seed {seed}");
-        }
-    }
-
-    #[test]
     fn every_kind_of_fault_is_generated_and_starts_before_the_healthy_phase() {
         let mut kinds = std::collections::BTreeSet::new();
         for seed in 0..500 {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use registry::conformance::Suite;
-use registry::{Key, Op, Registry, open};
+use registry::{Op, Registry, open};
 use tempfile::TempDir;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
@@ -83,13 +83,9 @@ pub(crate) async fn conforms(kind: Kind) -> Option<Arc<Fixture>> {
 /// Waits until the registry responds.
 pub(crate) async fn until_ready(registry: &dyn Registry) {
     let until = Instant::now() + Duration::from_secs(60);
-    let prefix: Key = "ready".into();
-    while let Err(error) = registry
-        .submit(Op::Read {
-            prefix: prefix.clone(),
-        })
-        .await
-    {
+    let prefix = "ready".into();
+    let read = Op::Read { prefix };
+    while let Err(error) = registry.submit(read.clone()).await {
         assert!(Instant::now() < until, "not ready: {error}");
         sleep(Duration::from_millis(100)).await;
     }

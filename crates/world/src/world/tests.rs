@@ -1,8 +1,11 @@
 //! Tests with a small node that greets all peers once a second and persists each greeting.
 
+use std::collections::BTreeSet;
+
 use super::*;
 use crate::{DiskAfter, Link, Mix};
 
+#[derive(Debug)]
 struct Greeter {
     me: SocketAddr,
     peers: Vec<SocketAddr>,
@@ -76,47 +79,43 @@ fn world(plan: Plan) -> World<Greeter> {
     World::new(plan, move |boot| Greeter::new(&boot, hosts))
 }
 
-fn steps(plan: Plan) -> Vec<String> {
+fn steps(plan: Plan) -> Vec<Step<Greeter>> {
     let mut world = world(plan);
-    let mut lines = Vec::new();
-    while let Some(step) = world.step() {
-        lines.push(format!(
-            "{} {:?} {:?} {:?}",
-            step.at, step.host, step.what, step.observed
-        ));
-    }
-    lines
+    std::iter::from_fn(|| world.step()).collect()
+}
+
+/// The time, receiver and sender of each message that arrives.
+fn arrivals(plan: Plan) -> Vec<(Time, Host, SocketAddr)> {
+    let arrival = |step: Step<Greeter>| match step.what {
+        Happened::Received(from, ..) => Some((step.at, step.host.expect("a receiver"), from)),
+        _ => None,
+    };
+    steps(plan).into_iter().filter_map(arrival).collect()
+}
+
+fn generated(seed: u64) -> Plan {
+    let (fault_phase, healthy_phase) = (Duration::from_secs(20), Duration::from_secs(5));
+    Plan::generate(seed, 4, Mix::all(), fault_phase, healthy_phase)
 }
 
 #[test]
 fn the_same_seed_gives_the_same_steps() {
     for seed in 0..30 {
-        let plan = || {
-            let (fault_phase, healthy_phase) = (Duration::from_secs(20), Duration::from_secs(5));
-            Plan::generate(seed, 4, Mix::all(), fault_phase, healthy_phase)
-        };
-        assert_eq!(steps(plan()), steps(plan()), "seed {seed}");
+        let run = || format!("{:?}", steps(generated(seed)));
+        assert_eq!(run(), run(), "seed {seed}");
     }
 }
 
 #[test]
 fn all_hosts_reach_each_other_after_the_faults_end() {
     for seed in 0..100 {
-        let (fault_phase, healthy_phase) = (Duration::from_secs(20), Duration::from_secs(5));
-        let mut plan = Plan::generate(seed, 4, Mix::all(), fault_phase, healthy_phase);
+        let mut plan = generated(seed);
         plan.faults
             .retain(|(_, fault)| !matches!(fault, Fault::Move(_)));
         let healthy_from = plan.healthy_from;
-        let mut world = world(plan);
-        let mut received = std::collections::BTreeSet::new();
-        while let Some(step) = world.step() {
-            if let (Happened::Received(from, ..), Some(host)) = (&step.what, step.host)
-                && step.at > healthy_from
-            {
-                received.insert((host, *from));
-            }
-        }
-        assert_eq!(received.len(), 12, "seed {seed}");
+        let healthy = arrivals(plan).into_iter().filter(|it| it.0 > healthy_from);
+        let pairs: BTreeSet<_> = healthy.map(|(_, to, from)| (to, from)).collect();
+        assert_eq!(pairs.len(), 12, "seed {seed}");
     }
 }
 
@@ -125,14 +124,9 @@ fn a_stalled_process_receives_its_queued_messages_when_it_resumes() {
     let mut plan = Plan::fault_free(1, 2, Duration::from_secs(10));
     let pause = Fault::Pause(Host(0), Duration::from_secs(5));
     plan.faults.push((Time(2_500_000), pause));
-    let mut world = world(plan);
-    let mut received = Vec::new();
-    while let Some(step) = world.step() {
-        if step.host == Some(Host(0)) && matches!(step.what, Happened::Received(..)) {
-            received.push(step.at);
-        }
-    }
-    let waited = received.iter().filter(|at| **at == Time(7_500_000)).count();
+    let mut received = arrivals(plan);
+    received.retain(|(_, to, _)| *to == Host(0));
+    let waited = received.iter().filter(|it| it.0 == Time(7_500_000)).count();
     assert_eq!(waited, 5, "{received:?}");
     assert!(received.len() >= 9);
 }
@@ -158,17 +152,10 @@ fn a_stream_message_is_lost_if_its_receiver_restarts() {
 fn a_moved_host_is_unreachable_at_its_old_address() {
     let mut plan = Plan::fault_free(1, 2, Duration::from_secs(5));
     plan.faults.push((Time(2_500_000), Fault::Move(Host(1))));
-    let mut world = world(plan);
-    let mut after = Vec::new();
-    while let Some(step) = world.step() {
-        if let Happened::Received(from, ..) = step.what
-            && step.at > Time(2_600_000)
-        {
-            after.push((step.host, from));
-        }
-    }
-    assert!(after.iter().all(|(host, _)| *host == Some(Host(0))));
-    assert!(after.iter().all(|(_, from)| *from == Host(1).address(1)));
+    let mut after = arrivals(plan);
+    after.retain(|(at, ..)| *at > Time(2_600_000));
+    assert!(after.iter().all(|(_, to, _)| *to == Host(0)));
+    assert!(after.iter().all(|(.., from)| *from == Host(1).address(1)));
     assert!(!after.is_empty());
 }
 
@@ -181,11 +168,8 @@ fn a_kept_disk_survives_a_crash_and_a_wiped_one_does_not() {
         let mut plan = Plan::fault_free(1, 2, Duration::from_secs(5));
         let crash = Fault::Crash(Host(0), Duration::from_secs(1), after);
         plan.faults.push((Time(2_900_000), crash));
-        let lines = steps(plan);
-        assert!(
-            lines.iter().any(|line| line.contains(expected)),
-            "{after:?}"
-        );
+        let mut reports = steps(plan).into_iter().flat_map(|step| step.observed);
+        assert!(reports.any(|line| line.contains(expected)), "{after:?}");
     }
 }
 
