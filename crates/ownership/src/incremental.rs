@@ -156,7 +156,7 @@ impl Ownership {
     }
 
     /// Whether changes caused by membership may be waiting for [`Self::poll`]. Until they are
-    /// taken, some targets may have the owners of before, without those that have left.
+    /// polled, a target may still list its previous owners, except those that have left.
     #[must_use]
     pub fn has_moves(&self) -> bool {
         !self.moved.is_empty() || self.pass.is_running()
@@ -199,6 +199,11 @@ impl Ownership {
     #[must_use]
     pub fn zones_of(&self, slot: Slot) -> Option<&Zones> {
         self.restricted.get(&slot)
+    }
+
+    /// All restricted targets.
+    pub fn restricted(&self) -> impl Iterator<Item = Slot> {
+        self.restricted_from(Slot(0))
     }
 
     /// The restricted targets, beginning at a slot.

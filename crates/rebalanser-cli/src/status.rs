@@ -73,21 +73,21 @@ pub(crate) async fn status(group: &Group, json: bool) -> Result<ExitCode, Failur
     }
     let served = status.resources.iter().filter(|r| r.served).count();
     let paused = if status.paused { ", paused" } else { "" };
-    out::say(format!(
+    out::print(format!(
         "{} members, {} resources, {served} of them served{paused}",
         status.members.len(),
         status.resources.len()
     ));
     for line in &status.warnings {
-        out::say(out::plain(line));
+        out::print(out::plain(line));
     }
     if !status.members.is_empty() {
-        out::say("");
+        out::print("");
         let rows: Vec<_> = status.members.iter().map(Member::row).collect();
         out::table(["MEMBER", "STATE", "HOLDS", "SHARE", "MOST"], &rows);
     }
     if !status.resources.is_empty() {
-        out::say("");
+        out::print("");
         let rows: Vec<_> = status.resources.iter().map(Resource::row).collect();
         let headings = [
             "RESOURCE", "MEMBER", "NEXT", "WEIGHT", "TOKEN", "STARTED", "RESTARTS", "STATE",
@@ -112,9 +112,9 @@ pub(crate) async fn plan(group: &Group, json: bool) -> Result<ExitCode, Failure>
     if json {
         out::json(&moves);
     } else if moves.is_empty() {
-        out::say("nothing would move");
+        out::print("nothing would move");
     } else {
-        let row = |m: &Move| [m.resource.to_string(), or_nobody(&m.from), or_nobody(&m.to)];
+        let row = |m: &Move| [m.resource.to_string(), or_dash(&m.from), or_dash(&m.to)];
         let rows: Vec<_> = moves.iter().map(row).collect();
         out::table(["RESOURCE", "FROM", "TO"], &rows);
     }
@@ -131,29 +131,29 @@ impl Status {
         for member in resources.iter().filter_map(|r| r.member.as_ref()) {
             *holds.entry(member).or_default() += 1;
         }
-        let members = view.cards.iter().map(|(name, card)| Member {
+        let members = view.cards.iter().map(|(name, record)| Member {
             name: name.clone(),
-            state: match &card.value {
-                card if card.life.is_none() => "away",
+            state: match &record.value {
+                record if record.life.is_none() => "away",
                 _ if silent.contains_key(name) => "silent",
-                card if card.leaving => "leaving",
+                record if record.leaving => "leaving",
                 _ if view.drained.contains(name) => "drained",
                 _ if lead == Some(name) => "coordinates",
                 _ => "present",
             },
             holds: holds.get(name).copied().unwrap_or(0),
-            share: card.value.share,
-            most: card.value.most,
+            share: record.value.share,
+            most: record.value.most,
             drain: view
                 .drained
                 .contains(name)
                 .then(|| Progress::of(view, silent, name)),
         });
-        let charter = view.charter.as_ref().map(|charter| &charter.value);
+        let settings = view.charter.as_ref().map(|settings| &settings.value);
         let mut status = Self {
             coordinator: lead.cloned(),
-            paused: charter.is_some_and(|charter| charter.paused),
-            opening: charter.is_some_and(|charter| !charter.open),
+            paused: settings.is_some_and(|settings| settings.paused),
+            opening: settings.is_some_and(|settings| !settings.open),
             warnings: Vec::new(),
             members: members.collect(),
             resources,
@@ -249,7 +249,7 @@ impl Resource {
         };
         [
             self.name.to_string(),
-            or_nobody(&self.member),
+            or_dash(&self.member),
             self.next.as_deref().unwrap_or_default().to_owned(),
             self.weight.to_string(),
             self.token
@@ -272,7 +272,7 @@ impl Resource {
         // Short jobs end up here, and so do failures on members of version 0.1.0, which report only this count.
         let is_recent = self.started().is_some_and(|ago| ago < RECENTLY);
         (restarts >= OFTEN && is_recent).then(|| {
-            let member = or_nobody(&self.member);
+            let member = or_dash(&self.member);
             format!("the command of {name} has exited {restarts} times in a row; see the log of {member}")
         })
     }
@@ -294,6 +294,6 @@ fn ago(span: Duration) -> String {
     }
 }
 
-fn or_nobody(name: &Option<Name>) -> String {
+fn or_dash(name: &Option<Name>) -> String {
     name.as_deref().unwrap_or("-").to_owned()
 }

@@ -21,7 +21,7 @@ use crate::{Config, ConfigError, Event, Events, Work};
 pub struct Group {
     pub(crate) registry: Arc<dyn Registry>,
     pub(crate) name: Name,
-    wary: bool,
+    startup_delay: bool,
     failover: Duration,
 }
 
@@ -32,7 +32,7 @@ impl Group {
             failover: registry.failover(),
             registry: Arc::new(registry),
             name: name.into(),
-            wary: true,
+            startup_delay: true,
         }
     }
 
@@ -40,7 +40,7 @@ impl Group {
     #[must_use]
     pub fn in_memory(name: &str) -> Self {
         let mut group = Self::new(Memory::new(), name);
-        group.wary = false;
+        group.startup_delay = false;
         group
     }
 
@@ -60,7 +60,7 @@ impl Group {
     pub fn config(&self) -> Config {
         let ttl = Timing::shortest_ttl(self.failover, Duration::from_secs(10));
         let mut config = Config::new(&self.name).with_ttl(ttl);
-        config.wary = self.wary;
+        config.wary = self.startup_delay;
         config
     }
 
@@ -163,8 +163,8 @@ fn ttl_warning(config: &Config, failover: Duration) -> Option<String> {
 /// Runs one call of the user's function, and cancels it at an `await` once it is overdue.
 async fn run_work<W: Future<Output = ()>>(work: Arc<impl Fn(Work) -> W>, resource: Work) {
     /// Records a panic of the user's function as a failure.
-    struct Held(Work);
-    impl Drop for Held {
+    struct PanicGuard(Work);
+    impl Drop for PanicGuard {
         fn drop(&mut self) {
             if std::thread::panicking() {
                 self.0.mark_failed();
@@ -175,7 +175,7 @@ async fn run_work<W: Future<Output = ()>>(work: Arc<impl Fn(Work) -> W>, resourc
     if resource.is_stopped() {
         return;
     }
-    let held = Held(resource.clone());
+    let held = PanicGuard(resource.clone());
     let held = &held.0;
     tokio::select! {
         () = work(resource) => {}

@@ -19,6 +19,7 @@
 //! | release a resource | The lock is unchanged since it was acquired. Sent only after the work has stopped. |
 //! | plan | The coordinator's epoch and the plan are unchanged. |
 
+mod compat;
 mod config;
 mod divert;
 mod heartbeats;
@@ -155,7 +156,7 @@ pub enum Output {
         /// The work's fencing token.
         token: u64,
     },
-    /// Log this event.
+    /// Write this event to the log.
     Say(LogEvent),
     /// Exit the process immediately, because work is still running while other members take over.
     Exit,

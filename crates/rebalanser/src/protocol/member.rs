@@ -90,7 +90,7 @@ enum Phase {
 #[derive(Clone, Debug, Default)]
 struct ViewSync {
     watching: bool,
-    /// Each attempt notes the latest revision that was known when it was sent.
+    /// The pending reads. Each stores the latest revision that was known when it was sent.
     pending: Pending<Revision>,
     not_before: Duration,
     read: Duration,
@@ -227,12 +227,6 @@ impl Member {
     /// Returns the member's current session.
     #[must_use]
     pub const fn session(&self) -> SessionId {
-        self.session
-    }
-
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn life(&self) -> SessionId {
         self.session
     }
 
