@@ -216,8 +216,7 @@ impl Alerts {
     fn resend_newer(&self, delivery: &mut Delivery, ended: &Alert) -> bool {
         let mut found = false;
         for record in delivery.records.get_mut(&ended.id).into_iter().flatten() {
-            if record.kind == ended.record.kind
-                && !Defect::LateResponsesIgnored.is_in(self.defect)
+            if record.kind == ended.record.kind && !Defect::LateResponsesIgnored.is_in(self.defect)
             {
                 found |= std::mem::take(&mut record.is_delivered);
             }

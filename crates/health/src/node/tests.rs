@@ -1,4 +1,5 @@
-//! Tests of a standalone node with virtual time, a manually confirmed disk and fake targets.
+//! Tests of a standalone node with virtual time, fake targets, and a disk whose confirmations a test can hold
+//! back.
 
 mod disks;
 mod probes;
@@ -6,21 +7,19 @@ mod writes;
 
 use std::collections::BTreeMap;
 
-use base::Wall;
-
-use base::{Duration, Origin, Version};
+use base::{Duration, Origin, Version, Wall};
 
 use super::*;
 use crate::cluster::ClusterConfig;
 use crate::definition::{Definition, Rule, Source};
-use crate::input::{Batch, Check, Diff, Event, Key, Probed, Record, Write};
+use crate::input::{Batch, Check, Diff, Key, Probed, Record, Write};
 use crate::outcome::{CheckResult, Phase, Reason};
 use crate::status::State;
 use crate::testing::definition;
 
 const SECOND: Duration = Duration::from_secs(1);
 const REFUSED: CheckResult = CheckResult::Failed(Reason::Refused);
-const SILENT: CheckResult = CheckResult::Failed(Reason::Timeout(Phase::Connect));
+const TIMEOUT: CheckResult = CheckResult::Failed(Reason::Timeout(Phase::Connect));
 
 /// A node whose probes and writes complete within the same call, so that tests are sequential.
 struct Harness {
@@ -87,6 +86,20 @@ impl Harness {
         Self::new(Config::default(), BTreeMap::new())
     }
 
+    /// A new node that has loaded these targets.
+    fn with(definitions: &[Arc<Definition>]) -> Self {
+        let mut harness = Self::fresh();
+        harness.load(definitions);
+        harness
+    }
+
+    /// Starts another node from this node's disk, as after a crash, and loads these targets.
+    fn restart(self, definitions: &[Arc<Definition>]) -> Self {
+        let mut harness = Self::new(Config::default(), self.disk);
+        harness.load(definitions);
+        harness
+    }
+
     fn handle(&mut self, input: Input) {
         self.node.handle(self.now, input);
         while let Some(output) = self.node.poll() {
@@ -116,18 +129,11 @@ impl Harness {
             }
             Output::Undefine(slot) => drop(self.names.remove(&slot)),
             Output::Event(event) => {
-                let Event {
-                    target,
-                    transition: t,
-                    ..
-                } = event;
+                let (target, t) = (event.target, event.transition);
+                let (from, to) = (t.from.name(), t.to.name());
                 self.seqs.push(t.seq);
-                self.events.push(format!(
-                    "{target} {} {}>{}",
-                    t.number,
-                    t.from.name(),
-                    t.to.name()
-                ));
+                self.events
+                    .push(format!("{target} {} {from}>{to}", t.number));
             }
             Output::Answer(request, answer) => self.replies.push((request, answer)),
             Output::ReadFile | Output::Section(..) => unreachable!("files have no sections here"),
@@ -192,13 +198,17 @@ impl Harness {
         self.handle(Input::Load(definitions.to_vec().into()));
     }
 
+    fn row(&self, name: &str) -> &Row {
+        self.node.view().get(name).expect("the target is defined")
+    }
+
     fn state(&self, name: &str) -> State {
-        self.node
-            .view()
-            .get(name)
-            .expect("the target is there")
-            .status()
-            .state
+        self.row(name).status().state
+    }
+
+    fn explain(&self, name: &str) -> Explanation {
+        let explanation = self.node.explain(self.row(name).slot);
+        explanation.expect("the target is checked")
     }
 
     fn set(&mut self, name: &str, result: CheckResult) {
@@ -230,14 +240,20 @@ fn every_second(name: &str) -> Arc<Definition> {
     })
 }
 
+fn paused(definition: Arc<Definition>) -> Arc<Definition> {
+    Arc::new(Definition {
+        paused: true,
+        ..Arc::unwrap_or_clone(definition)
+    })
+}
+
 fn many(n: u32) -> Vec<Arc<Definition>> {
     (0..n).map(|i| every_second(&format!("t{i}"))).collect()
 }
 
 #[test]
 fn a_target_goes_up_with_its_first_pass_down_after_fall_and_up_after_rise() {
-    let mut harness = Harness::fresh();
-    harness.load(&[every_second("web")]);
+    let mut harness = Harness::with(&[every_second("web")]);
     harness.run_for(2 * SECOND);
     assert_eq!(harness.state("web"), State::Up);
     harness.set("web", REFUSED);
@@ -255,8 +271,7 @@ fn a_target_goes_up_with_its_first_pass_down_after_fall_and_up_after_rise() {
 
 #[test]
 fn no_status_or_event_is_published_before_it_is_on_disk() {
-    let mut harness = Harness::fresh();
-    harness.load(&[every_second("web")]);
+    let mut harness = Harness::with(&[every_second("web")]);
     harness.disk_works = false;
     harness.run_for(5 * SECOND);
     assert_eq!(harness.state("web"), State::Unknown);
@@ -272,24 +287,22 @@ fn a_restart_keeps_statuses_counters_and_api_targets() {
         interval: 5 * SECOND,
         ..Definition::clone(&definition("web"))
     });
-    let mut harness = Harness::fresh();
-    harness.load(std::slice::from_ref(&web));
+    let mut harness = Harness::with(std::slice::from_ref(&web));
     harness.handle(Input::Put(Request(1), every_second("api-made")));
     harness.set("web", REFUSED);
     harness.run_for(20 * SECOND);
     harness.set("web", CheckResult::Passed);
-    let slot = harness.node.view().get("web").unwrap().slot;
-    while harness.node.explain(slot).unwrap().successes == 0 {
+    while harness.explain("web").successes == 0 {
         harness.run_for(SECOND / 10);
     }
     harness.run_for(2 * SECOND);
-    let before = harness.node.view().get("web").unwrap().status();
+    let before = harness.row("web").status();
     assert_eq!(before.state, State::Down, "one pass towards rise 2");
 
     let mut restarted = Harness::new(Config::default(), harness.disk);
     assert!(restarted.node.view().get("api-made").is_some());
     restarted.load(&[web]);
-    assert_eq!(restarted.node.view().get("web").unwrap().status(), before);
+    assert_eq!(restarted.row("web").status(), before);
     restarted.run_for(2 * SECOND);
     assert!(
         restarted.events.contains(&"web 2 down>up".into()),
@@ -317,13 +330,10 @@ fn no_sequence_number_is_used_twice_over_restarts() {
 
 #[test]
 fn the_status_of_a_removed_target_is_deleted_from_disk() {
-    let mut harness = Harness::fresh();
-    harness.load(&[every_second("web"), every_second("old")]);
+    let mut harness = Harness::with(&[every_second("web"), every_second("old")]);
     harness.run_for(2 * SECOND);
-    let mut restarted = Harness::new(Config::default(), harness.disk);
-    restarted.load(&[every_second("web")]);
-    let mut restarted = Harness::new(Config::default(), restarted.disk);
-    restarted.load(&[every_second("web"), every_second("old")]);
+    let mut restarted = harness.restart(&[every_second("web")]);
+    let mut restarted = restarted.restart(&[every_second("web"), every_second("old")]);
     let states = (restarted.state("web"), restarted.state("old"));
     assert_eq!(states, (State::Up, State::Unknown));
 }
@@ -348,45 +358,29 @@ fn an_api_response_follows_the_disk_write_and_the_view_update() {
 
 #[test]
 fn the_api_can_replace_and_delete_its_own_targets_only() {
-    let mut harness = Harness::fresh();
-    harness.load(&[every_second("filed")]);
+    let mut harness = Harness::with(&[every_second("filed")]);
     harness.handle(Input::Put(Request(1), every_second("web")));
     harness.handle(Input::Put(Request(2), definition("web")));
     harness.handle(Input::Delete(Request(3), "filed".into()));
     harness.handle(Input::Put(Request(6), every_second("filed")));
     harness.handle(Input::Delete(Request(4), "nothing".into()));
     harness.handle(Input::Delete(Request(5), "web".into()));
-    let kinds: Vec<&str> = harness
-        .replies
-        .iter()
-        .map(|(_, answer)| match answer {
-            Answer::Created(_) => "created",
-            Answer::Replaced(_) => "replaced",
-            Answer::Deleted(_) => "deleted",
-            Answer::NotFound => "not found",
-            Answer::FromFile => "from file",
-            Answer::Full => "full",
-            Answer::Accepted | Answer::NoCluster => "unexpected",
-        })
-        .collect();
-    assert_eq!(
-        kinds,
+    let answers = Vec::from_iter(harness.replies.iter().map(|it| it.1));
+    let is_expected = matches!(
+        answers[..],
         [
-            "created",
-            "replaced",
-            "from file",
-            "from file",
-            "not found",
-            "deleted"
+            Answer::Created(_),
+            Answer::Replaced(_),
+            Answer::FromFile,
+            Answer::FromFile,
+            Answer::NotFound,
+            Answer::Deleted(_)
         ]
     );
+    assert!(is_expected, "{answers:?}");
     assert!(harness.node.view().get("web").is_none());
-    assert!(
-        !harness
-            .disk
-            .keys()
-            .any(|key| matches!(key, Key::Definition(_)))
-    );
+    let is_definition = |key: &Key| matches!(key, Key::Definition(_));
+    assert!(!harness.disk.keys().any(is_definition));
 }
 
 #[test]
@@ -394,13 +388,13 @@ fn a_file_target_shadows_an_api_target_until_it_is_removed_from_the_file() {
     let mut harness = Harness::fresh();
     harness.handle(Input::Put(Request(1), every_second("web")));
     harness.load(&[definition("web")]);
-    let row = harness.node.view().get("web").unwrap();
+    let row = harness.row("web");
     assert_eq!(
         (row.source, row.shadowed(), row.definition().interval),
         (Source::File, true, 10 * SECOND)
     );
     harness.load(&[]);
-    let row = harness.node.view().get("web").unwrap();
+    let row = harness.row("web");
     assert_eq!(
         (row.source, row.shadowed(), row.definition().interval),
         (Source::Api, false, SECOND)
@@ -409,15 +403,10 @@ fn a_file_target_shadows_an_api_target_until_it_is_removed_from_the_file() {
 
 #[test]
 fn a_reload_reports_its_diff_and_keeps_the_counters_of_unchanged_targets() {
-    let mut harness = Harness::fresh();
-    harness.load(&[every_second("a"), every_second("b"), every_second("c")]);
+    let mut harness = Harness::with(&[every_second("a"), every_second("b"), every_second("c")]);
     harness.set("a", REFUSED);
     harness.run_for(2 * SECOND);
-    let failures = |harness: &Harness| {
-        let slot = harness.node.view().get("a").unwrap().slot;
-        harness.node.explain(slot).unwrap().failures
-    };
-    let before = failures(&harness);
+    let before = harness.explain("a").failures;
     harness.load(&[every_second("a"), definition("b"), every_second("d")]);
     let names = |names: &[&str]| names.iter().map(|&n| n.into()).collect::<Vec<Arc<str>>>();
     let diff = Diff {
@@ -429,17 +418,12 @@ fn a_reload_reports_its_diff_and_keeps_the_counters_of_unchanged_targets() {
     };
     assert_eq!(harness.diffs.last(), Some(&diff));
     assert!(before > 0);
-    assert_eq!(failures(&harness), before);
+    assert_eq!(harness.explain("a").failures, before);
 }
 
 #[test]
 fn a_paused_target_is_not_checked() {
-    let mut harness = Harness::fresh();
-    let paused = Arc::new(Definition {
-        paused: true,
-        ..Definition::clone(&every_second("web"))
-    });
-    harness.load(std::slice::from_ref(&paused));
+    let mut harness = Harness::with(&[paused(every_second("web"))]);
     harness.run_for(5 * SECOND);
     assert_eq!(
         (harness.state("web"), harness.starts.len()),
@@ -448,7 +432,7 @@ fn a_paused_target_is_not_checked() {
     harness.load(&[every_second("web")]);
     harness.run_for(2 * SECOND);
     assert_eq!(harness.state("web"), State::Up);
-    harness.load(&[paused]);
+    harness.load(&[paused(every_second("web"))]);
     let checks = harness.starts.len();
     harness.run_for(5 * SECOND);
     assert_eq!(harness.starts.len(), checks);
@@ -460,8 +444,7 @@ fn a_paused_target_is_not_checked() {
 
 #[test]
 fn an_outcome_of_a_removed_target_is_dropped() {
-    let mut harness = Harness::fresh();
-    harness.load(&[every_second("web")]);
+    let mut harness = Harness::with(&[every_second("web")]);
     harness.hang = true;
     harness.run_for(SECOND);
     harness.load(&[]);
@@ -474,13 +457,11 @@ fn an_outcome_of_a_removed_target_is_dropped() {
 
 #[test]
 fn at_the_concurrency_limit_targets_take_turns_and_skipped_checks_are_counted() {
-    let mut harness = Harness::new(
-        Config {
-            in_flight_max: 10,
-            ..Config::default()
-        },
-        BTreeMap::new(),
-    );
+    let config = Config {
+        in_flight_max: 10,
+        ..Config::default()
+    };
+    let mut harness = Harness::new(config, BTreeMap::new());
     harness.load(&many(100));
     harness.hang = true;
     for _ in 0..100 {
@@ -493,10 +474,9 @@ fn at_the_concurrency_limit_targets_take_turns_and_skipped_checks_are_counted() 
     assert!(totals.in_flight <= 10);
     assert!(totals.skipped > 500, "{totals:?}");
     let mut turns: BTreeMap<&str, u32> = BTreeMap::new();
-    harness
-        .starts
-        .iter()
-        .for_each(|(_, name)| *turns.entry(name).or_default() += 1);
+    for (_, name) in &harness.starts {
+        *turns.entry(name).or_default() += 1;
+    }
     assert_eq!(turns.len(), 100);
     let (least, most) = (turns.values().min().unwrap(), turns.values().max().unwrap());
     assert!(most - least <= 3, "between {least} and {most} turns");
@@ -504,8 +484,7 @@ fn at_the_concurrency_limit_targets_take_turns_and_skipped_checks_are_counted() 
 
 #[test]
 fn a_stall_of_the_process_causes_no_burst_of_checks() {
-    let mut harness = Harness::fresh();
-    harness.load(&many(1_000));
+    let mut harness = Harness::with(&many(1_000));
     harness.run_for(10 * SECOND);
     harness.starts.clear();
     harness.now += 30 * SECOND;
@@ -536,17 +515,15 @@ fn a_stall_of_the_process_causes_no_burst_of_checks() {
 #[test]
 fn the_wall_clock_may_jump_without_extra_checks_or_lost_targets() {
     for jump in [3_600_000, -3_600_000, 350, -350] {
-        let mut harness = Harness::fresh();
-        harness.load(&many(100));
+        let mut harness = Harness::with(&many(100));
         harness.run_for(3 * SECOND);
         harness.starts.clear();
         harness.handle(Input::WallClock(Wall(10_000_003_000 + jump)));
         harness.run_for(2 * SECOND);
         let mut checks: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
-        harness
-            .starts
-            .iter()
-            .for_each(|(at, name)| checks.entry(name).or_default().push(*at));
+        for (at, name) in &harness.starts {
+            checks.entry(name).or_default().push(*at);
+        }
         assert_eq!(checks.len(), 100, "jump {jump}: every target is checked");
         for (name, at) in checks {
             assert!(
@@ -559,10 +536,9 @@ fn the_wall_clock_may_jump_without_extra_checks_or_lost_targets() {
 
 #[test]
 fn no_target_goes_down_when_all_targets_time_out() {
-    let mut harness = Harness::fresh();
-    harness.load(&many(100));
+    let mut harness = Harness::with(&many(100));
     harness.run_for(3 * SECOND);
-    (0..100).for_each(|i| harness.set(&format!("t{i}"), SILENT));
+    (0..100).for_each(|i| harness.set(&format!("t{i}"), TIMEOUT));
     harness.run_for(60 * SECOND);
     assert_eq!(harness.node.view().counts().down, 0);
     (1..100).for_each(|i| harness.set(&format!("t{i}"), CheckResult::Passed));
@@ -577,8 +553,7 @@ fn no_target_goes_down_when_all_targets_time_out() {
 
 #[test]
 fn a_node_without_targets_rarely_wakes() {
-    let mut harness = Harness::fresh();
-    harness.load(&[]);
+    let mut harness = Harness::with(&[]);
     harness.run_for(5 * SECOND);
     let (end, mut wakes) = (harness.now + 60 * SECOND, 0);
     while let Some(next) = harness.node.deadline().filter(|next| *next <= end) {
@@ -587,24 +562,23 @@ fn a_node_without_targets_rarely_wakes() {
         wakes += 1;
     }
     assert!(wakes <= 300, "{wakes} times in a minute");
-    assert_eq!(
-        Node::new(Config {
-            in_flight_max: 0,
-            ..Config::default()
-        })
-        .err(),
-        Some(ConfigError::NoCapacity)
-    );
+}
+
+#[test]
+fn a_concurrency_limit_of_zero_is_rejected() {
+    let config = Config {
+        in_flight_max: 0,
+        ..Config::default()
+    };
+    assert_eq!(Node::new(config).err(), Some(ConfigError::NoCapacity));
 }
 
 #[test]
 fn unreadable_records_are_counted_and_the_rest_is_used() {
-    let mut harness = Harness::fresh();
-    harness.load(&[every_second("web")]);
+    let mut harness = Harness::with(&[every_second("web")]);
     harness.run_for(2 * SECOND);
     harness.disk.insert(Key::Status("bad".into()), vec![1, 99]);
-    let mut restarted = Harness::new(Config::default(), harness.disk);
-    restarted.load(&[every_second("web"), every_second("bad")]);
+    let mut restarted = harness.restart(&[every_second("web"), every_second("bad")]);
     assert_eq!(restarted.node.totals().unreadable, 1);
     assert_eq!(
         (restarted.state("web"), restarted.state("bad")),
@@ -614,12 +588,10 @@ fn unreadable_records_are_counted_and_the_rest_is_used() {
 
 #[test]
 fn a_stopping_node_starts_no_check_and_writes_its_counters_at_once() {
-    let mut harness = Harness::fresh();
-    harness.load(&[every_second("web")]);
+    let mut harness = Harness::with(&[every_second("web")]);
     harness.run_for(2 * SECOND);
     harness.set("web", REFUSED);
-    let slot = harness.node.view().get("web").unwrap().slot;
-    while harness.node.explain(slot).unwrap().failures == 0 {
+    while harness.explain("web").failures == 0 {
         harness.run_for(SECOND / 20);
     }
     let counters = Key::Status("web".into());
@@ -634,8 +606,7 @@ fn a_stopping_node_starts_no_check_and_writes_its_counters_at_once() {
 
 #[test]
 fn a_check_that_ends_just_after_the_next_due_time_does_not_skip_the_next_check() {
-    let mut harness = Harness::fresh();
-    harness.load(&[every_second("web")]);
+    let mut harness = Harness::with(&[every_second("web")]);
     harness.run_for(2 * SECOND);
     harness.starts.clear();
     harness.hang = true;
@@ -646,7 +617,7 @@ fn a_check_that_ends_just_after_the_next_due_time_does_not_skip_the_next_check()
         }
         harness.run_for(SECOND + Duration::from_millis(1));
         let check = harness.hung.remove(0);
-        harness.handle(probed(check, SILENT));
+        harness.handle(probed(check, TIMEOUT));
     }
     let gaps: Vec<u64> = harness.starts.windows(2).map(|w| w[1].0 - w[0].0).collect();
     assert!(gaps.iter().all(|gap| *gap < 1_100), "{gaps:?}");
@@ -655,8 +626,7 @@ fn a_check_that_ends_just_after_the_next_due_time_does_not_skip_the_next_check()
 
 #[test]
 fn loading_many_rarely_checked_targets_does_not_delay_frequently_checked_ones() {
-    let mut harness = Harness::fresh();
-    harness.load(&many(10));
+    let mut harness = Harness::with(&many(10));
     harness.run_for(3 * SECOND);
     let rare = (0..2_000).map(|i| {
         Arc::new(Definition {
@@ -680,29 +650,18 @@ fn loading_many_rarely_checked_targets_does_not_delay_frequently_checked_ones() 
 
 #[test]
 fn a_target_that_is_paused_while_queued_is_not_checked() {
-    let mut harness = Harness::fresh();
-    harness.load(
-        &(0..50)
-            .map(|i| definition(&format!("t{i}")))
-            .collect::<Vec<_>>(),
-    );
+    let targets = (0..50).map(|i| definition(&format!("t{i}")));
+    let mut harness = Harness::with(&Vec::from_iter(targets.clone()));
     assert!(harness.node.totals().waiting > 40);
     let checks = harness.starts.len();
-    let paused = (0..50).map(|i| {
-        Arc::new(Definition {
-            paused: true,
-            ..Definition::clone(&definition(&format!("t{i}")))
-        })
-    });
-    harness.load(&paused.collect::<Vec<_>>());
+    harness.load(&Vec::from_iter(targets.map(paused)));
     harness.run_for(30 * SECOND);
     assert_eq!(harness.starts.len(), checks);
 }
 
 #[test]
 fn a_stopping_node_returns_no_deadline_in_the_past() {
-    let mut harness = Harness::fresh();
-    harness.load(&many(20));
+    let mut harness = Harness::with(&many(20));
     harness.run_for(2 * SECOND);
     harness.handle(Input::Stop);
     harness.now += 5 * SECOND;
@@ -713,8 +672,7 @@ fn a_stopping_node_returns_no_deadline_in_the_past() {
 
 #[test]
 fn each_load_is_reported_even_when_the_disk_is_slow() {
-    let mut harness = Harness::fresh();
-    harness.load(&many(3));
+    let mut harness = Harness::with(&many(3));
     harness.disk_works = false;
     harness.handle(Input::Put(Request(1), every_second("api")));
     harness.load(&many(2));
@@ -725,33 +683,24 @@ fn each_load_is_reported_even_when_the_disk_is_slow() {
 }
 
 #[test]
-fn a_definition_that_the_file_shadows_does_not_touch_the_status_at_a_restart() {
+fn an_api_definition_that_the_file_shadows_does_not_change_the_status_at_a_restart() {
     let mut harness = Harness::fresh();
-    let shadowed = Arc::new(Definition {
-        paused: true,
-        ..Definition::clone(&definition("web"))
-    });
-    harness.handle(Input::Put(Request(1), shadowed));
+    harness.handle(Input::Put(Request(1), paused(definition("web"))));
     harness.load(&[every_second("web")]);
     harness.run_for(3 * SECOND);
-    let before = harness.node.view().get("web").unwrap().status();
-    let mut restarted = Harness::new(Config::default(), harness.disk);
-    restarted.load(&[every_second("web")]);
+    let before = harness.row("web").status();
+    let mut restarted = harness.restart(&[every_second("web")]);
     restarted.run_for(3 * SECOND);
-    assert_eq!(restarted.node.view().get("web").unwrap().status(), before);
+    assert_eq!(restarted.row("web").status(), before);
     assert_eq!(restarted.events, [""; 0]);
 }
 
 #[test]
 fn counters_of_an_old_definition_do_not_come_back_after_a_crash() {
-    let mut harness = Harness::fresh();
-    harness.load(&[every_second("web")]);
+    let mut harness = Harness::with(&[every_second("web")]);
     harness.run_for(2 * SECOND);
     harness.set("web", REFUSED);
-    let failures = |harness: &Harness| {
-        let slot = harness.node.view().get("web").unwrap().slot;
-        harness.node.explain(slot).unwrap().failures
-    };
+    let failures = |harness: &Harness| harness.explain("web").failures;
     while failures(&harness) < 2 {
         harness.run_for(SECOND / 20);
     }
@@ -772,17 +721,15 @@ fn counters_of_an_old_definition_do_not_come_back_after_a_crash() {
         1,
         "it is checked soon after it was changed"
     );
-    let mut restarted = Harness::new(Config::default(), harness.disk);
-    restarted.load(&[other]);
+    let mut restarted = harness.restart(&[other]);
     assert!(failures(&restarted) <= 1);
 }
 
 #[test]
 fn a_restart_during_an_uplink_outage_marks_no_target_down() {
-    let mut harness = Harness::fresh();
-    harness.load(&many(12));
+    let mut harness = Harness::with(&many(12));
     harness.run_for(3 * SECOND);
-    (0..12).for_each(|i| harness.set(&format!("t{i}"), SILENT));
+    (0..12).for_each(|i| harness.set(&format!("t{i}"), TIMEOUT));
     harness.run_for(5 * SECOND);
     let (disk, answers) = (harness.disk, harness.answers);
     let mut restarted = Harness::new(Config::default(), disk);
@@ -794,12 +741,11 @@ fn a_restart_during_an_uplink_outage_marks_no_target_down() {
 
 #[test]
 fn a_new_kind_of_failure_emits_an_event_and_keeps_the_start_of_the_outage() {
-    let mut harness = Harness::fresh();
-    harness.load(&[every_second("web")]);
+    let mut harness = Harness::with(&[every_second("web")]);
     harness.run_for(2 * SECOND);
     harness.set("web", CheckResult::Failed(Reason::CertExpired));
     harness.run_for(9 * SECOND);
-    let status = |harness: &Harness| harness.node.view().get("web").unwrap().status();
+    let status = |harness: &Harness| harness.row("web").status();
     let since = status(&harness).since;
     harness.events.clear();
     // Neither a few failures of another kind nor a variant of the same kind count as a new reason.
@@ -820,9 +766,10 @@ fn a_new_kind_of_failure_emits_an_event_and_keeps_the_start_of_the_outage() {
     assert_eq!(harness.events.last().unwrap(), "web 4 down>up");
 }
 
-/// Regression: the count stayed with the slot, and its next target reported a single odd failure.
+/// Regression: a slot kept the count of failures whose reason differs from the status. The next target in
+/// that slot then changed its reason after a single such failure.
 #[test]
-fn a_new_target_inherits_no_count_of_other_failures_from_its_slot() {
+fn a_reused_slot_does_not_keep_the_count_of_failures_with_a_different_reason() {
     let mut harness = Harness::fresh();
     for name in ["old", "new"] {
         harness.set(name, CheckResult::Failed(Reason::CertExpired));

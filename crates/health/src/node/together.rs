@@ -16,6 +16,7 @@ mod joining;
 mod mass;
 mod missed_checks;
 mod notifications;
+mod operations;
 mod owner_stats;
 mod pair;
 mod pauses;
@@ -40,25 +41,26 @@ mod zones;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use base::{Duration, Origin, Version};
+use base::{Duration, NodeId, Origin, Ticket, Version, Wall, Way};
 
 use super::*;
-use crate::cluster::{ClusterConfig, WIRE};
+use crate::cluster::{ClusterConfig, LogEvent, WIRE};
 use crate::defect::Defect;
-use crate::definition::Definition;
-use crate::definition::Source;
+use crate::definition::{Definition, Source};
+use crate::file::Cause;
 use crate::input::{Key, Probed, Write};
-use crate::outcome::Reason;
-use crate::outcome::{CheckResult, InconclusiveReason, Phase};
+use crate::outcome::{CheckResult, InconclusiveReason, Phase, Reason};
 use crate::owner_stats::{CheckRecord, Missing, OwnerStats, RecentResults};
 use crate::reach::Reach;
 use crate::status::State;
 use crate::testing::definition;
-use base::{NodeId, Ticket, Wall, Way};
+use operations::{edited, numbered, numbered_every};
 use test_cluster::{TestCluster, address, host, target};
 
 const MS: u64 = 1_000;
 const REFUSED: CheckResult = CheckResult::Failed(Reason::Refused);
+const TIMEOUT: CheckResult = CheckResult::Failed(Reason::Timeout(Phase::Connect));
+const UNABLE: CheckResult = CheckResult::Inconclusive(InconclusiveReason::Unable);
 
 #[test]
 fn three_nodes_share_the_targets_and_each_shows_all_of_them_as_fresh() {
@@ -72,12 +74,7 @@ fn three_nodes_share_the_targets_and_each_shows_all_of_them_as_fresh() {
         for at in 0..3 {
             assert_eq!(cluster.owner(at, &name), owner);
             assert_eq!(cluster.state(at, &name).0, State::Up, "{name} on n{at}");
-            let view = cluster.node(at).view();
-            let row = view.get(&name).expect("it is defined");
-            let freshness = view
-                .freshness(row, cluster.now())
-                .expect("a cluster's view");
-            assert!(!freshness.is_stale, "{name} on n{at}: {freshness:?}");
+            assert!(!cluster.is_stale(at, &name), "{name} on n{at}");
         }
     }
     assert!(owned.iter().all(|n| *n > 2), "{owned:?}");
@@ -90,8 +87,7 @@ fn three_nodes_share_the_targets_and_each_shows_all_of_them_as_fresh() {
 
 #[test]
 fn a_confirmed_outage_is_down_on_every_node_and_each_emits_one_event() {
-    let mut cluster = TestCluster::new(3, 6);
-    cluster.run(10);
+    let mut cluster = TestCluster::settled(3, 6);
     cluster.all_see("t1", REFUSED);
     cluster.run(6);
     for at in 0..3 {
@@ -101,7 +97,7 @@ fn a_confirmed_outage_is_down_on_every_node_and_each_emits_one_event() {
             .iter()
             .filter(|e| e.starts_with("t1 "));
         assert_eq!(events.collect::<Vec<_>>(), ["t1 1 up", "t1 2 down"]);
-        let row = cluster.node(at).view().get("t1").unwrap();
+        let row = cluster.row(at, "t1");
         let votes = row.votes().expect("peers have voted");
         assert!(votes.votes.len() == 3 && !votes.contested);
     }
@@ -114,13 +110,12 @@ fn a_confirmed_outage_is_down_on_every_node_and_each_emits_one_event() {
 
 #[test]
 fn an_owner_that_alone_sees_a_failure_is_outvoted_and_yields_the_target() {
-    let mut cluster = TestCluster::new(3, 6);
-    cluster.run(10);
+    let mut cluster = TestCluster::settled(3, 6);
     let owner = cluster.owner_host("t2");
     cluster.sees(owner, "t2", REFUSED);
     cluster.run(5);
     assert_eq!(cluster.state(0, "t2"), (State::Up, 1));
-    let row = cluster.node(1).view().get("t2").unwrap();
+    let row = cluster.row(1, "t2");
     assert!(row.votes().is_some_and(|votes| votes.contested));
     cluster.run(15);
     assert_ne!(cluster.owner_host("t2"), owner);
@@ -129,19 +124,13 @@ fn an_owner_that_alone_sees_a_failure_is_outvoted_and_yields_the_target() {
 
 #[test]
 fn an_isolated_owner_reports_unconfirmed_while_the_majority_keeps_the_target_up() {
-    let mut cluster = TestCluster::new(3, 9);
-    cluster.run(10);
-    let name = (0..9)
-        .map(|i| format!("t{i}"))
-        .find(|n| cluster.owner_host(n) == 0)
-        .unwrap();
-    for other in [1, 2] {
-        cluster.partition(0, other);
-    }
+    let mut cluster = TestCluster::settled(3, 9);
+    let name = cluster.first_owned_by(0);
+    cluster.isolate(0);
     cluster.sees(0, &name, REFUSED);
     cluster.run(20);
     assert_eq!(cluster.state(0, &name).0, State::Unknown);
-    let row = cluster.node(0).view().get(&name).unwrap();
+    let row = cluster.row(0, &name);
     assert_eq!(row.status().reason, Reason::Unconfirmed);
     assert_eq!(cluster.state(1, &name), (State::Up, 1));
     assert_ne!(cluster.owner(1, &name), "n0");
@@ -157,12 +146,8 @@ fn an_isolated_owner_reports_unconfirmed_while_the_majority_keeps_the_target_up(
 
 #[test]
 fn a_dead_nodes_targets_are_taken_over_on_the_same_schedule() {
-    let mut cluster = TestCluster::new(3, 20);
-    cluster.run(10);
-    let name = (0..20)
-        .map(|i| format!("t{i}"))
-        .find(|n| cluster.owner_host(n) == 2)
-        .unwrap();
+    let mut cluster = TestCluster::settled(3, 20);
+    let name = cluster.first_owned_by(2);
     let phase = |cluster: &TestCluster| {
         let last = cluster.probes.iter().rev().find(|(_, _, of)| **of == *name);
         last.expect("it is checked").0.0 / MS % 1_000
@@ -172,14 +157,7 @@ fn a_dead_nodes_targets_are_taken_over_on_the_same_schedule() {
     cluster.kill(2);
     cluster.run(15);
     assert_eq!(phase(&cluster).abs_diff(before) % 999, 0);
-    let later = cluster
-        .probes
-        .iter()
-        .filter(|(at, _, of)| *at > died && **of == *name);
-    let times: Vec<Time> = [died]
-        .into_iter()
-        .chain(later.map(|(at, ..)| *at))
-        .collect();
+    let times = [vec![died], cluster.starts(&name, died)].concat();
     let gap = times.windows(2).map(|w| w[1].since(w[0])).max().unwrap();
     assert!(gap < Duration::from_secs(7), "{gap:?}");
     assert_eq!(
@@ -206,7 +184,7 @@ fn a_target_created_or_deleted_on_one_node_appears_or_disappears_on_all() {
     };
     for at in 0..3 {
         assert_eq!(cluster.state(at, "new").0, State::Up);
-        let reach = cluster.node(at).view().reach(version);
+        let reach = cluster.view(at).reach(version);
         assert_eq!(reach, Reach::Shown, "n{at}");
     }
     cluster.all_see("new", REFUSED);
@@ -215,7 +193,7 @@ fn a_target_created_or_deleted_on_one_node_appears_or_disappears_on_all() {
     cluster.handle(2, Input::Delete(Request(8), "new".into()));
     cluster.run(3);
     for at in cluster.running() {
-        assert!(cluster.node(at).view().get("new").is_none());
+        assert!(!cluster.has_target(at, "new"));
     }
     cluster.handle(1, Input::Put(Request(9), target("new", 2)));
     cluster.run_ms(300);
@@ -224,8 +202,7 @@ fn a_target_created_or_deleted_on_one_node_appears_or_disappears_on_all() {
 
 #[test]
 fn statuses_and_the_revision_survive_a_restart_of_all_nodes() {
-    let mut cluster = TestCluster::new(3, 8);
-    cluster.run(10);
+    let mut cluster = TestCluster::settled(3, 8);
     cluster.all_see("t3", REFUSED);
     cluster.run(6);
     (0..3).for_each(|at| cluster.kill(at));
@@ -241,15 +218,11 @@ fn statuses_and_the_revision_survive_a_restart_of_all_nodes() {
     for at in 0..3 {
         assert_eq!(cluster.state(at, "t3"), (State::Down, 2));
         assert_eq!(cluster.state(at, "t4"), (State::Up, 1));
-        let revisions =
-            cluster.hosts[at]
-                .log_events
-                .iter()
-                .filter_map(|log_event| match log_event {
-                    crate::cluster::LogEvent::Revision { revision, .. } => Some(*revision),
-                    _ => None,
-                });
-        let revisions: BTreeSet<u64> = revisions.collect();
+        let log_events = cluster.hosts[at].log_events.iter();
+        let revisions = BTreeSet::from_iter(log_events.filter_map(|it| match it {
+            LogEvent::Revision { revision, .. } => Some(*revision),
+            _ => None,
+        }));
         assert_eq!(
             revisions.len(),
             1,
@@ -260,32 +233,19 @@ fn statuses_and_the_revision_survive_a_restart_of_all_nodes() {
 
 #[test]
 fn a_graceful_leave_misses_no_check() {
-    let mut cluster = TestCluster::new(3, 20);
-    cluster.run(10);
-    let name = (0..20)
-        .map(|i| format!("t{i}"))
-        .find(|n| cluster.owner_host(n) == 1)
-        .unwrap();
+    let mut cluster = TestCluster::settled(3, 20);
+    let name = cluster.first_owned_by(1);
     let from = cluster.now();
     cluster.handle(1, Input::Leave(Duration::from_secs(10)));
     cluster.run(8);
     assert!(cluster.hosts[1].has_left);
     cluster.kill(1);
     cluster.run(4);
-    let times: Vec<Time> = cluster
-        .probes
-        .iter()
-        .filter(|(at, _, of)| *at > Time(from.0 - 1_000 * MS) && **of == *name)
-        .map(|(at, ..)| *at)
-        .collect();
+    let times = cluster.starts(&name, Time(from.0 - 1_000 * MS));
     let gap = times.windows(2).map(|w| w[1].since(w[0])).max().unwrap();
     assert!(gap < Duration::from_millis(1_100), "{gap:?}");
-    let row = cluster.node(0).view().cluster_view().unwrap();
-    let member = row
-        .members
-        .iter()
-        .find(|member| &*member.name == "n1")
-        .unwrap();
+    let mut members = cluster.cluster_view(0).members.iter();
+    let member = members.find(|it| &*it.name == "n1").unwrap();
     assert_eq!(member.state, "left");
 }
 
@@ -297,7 +257,7 @@ fn a_new_revision_takes_effect_everywhere_and_a_restart_does_not_undo_it() {
     let mut new = old.clone();
     new.remove(0);
     new.push(target("added", 0));
-    cluster.handle(1, Input::Load(new.into()));
+    cluster.load_file(1, new);
     cluster.run(3);
     // n2's file is still the old one.
     cluster.kill(2);
@@ -305,41 +265,33 @@ fn a_new_revision_takes_effect_everywhere_and_a_restart_does_not_undo_it() {
     cluster.boot(2);
     cluster.run(12);
     for at in 0..3 {
-        let view = cluster.node(at).view();
-        assert!(
-            view.get("added").is_some() && view.get("t0").is_none(),
-            "n{at}"
-        );
+        assert!(cluster.has_target(at, "added"), "n{at}");
+        assert!(!cluster.has_target(at, "t0"), "n{at}");
     }
-    let adopted = cluster.hosts[2]
-        .log_events
-        .iter()
-        .any(|n| matches!(n, crate::cluster::LogEvent::File { is_in_effect: false, by, .. } if &**by == "n1"));
-    assert!(adopted, "{:?}", cluster.hosts[2].log_events);
+    let is_adoption = |it: &LogEvent| matches!(it, LogEvent::File { is_in_effect: false, by, .. } if &**by == "n1");
+    let log_events = &cluster.hosts[2].log_events;
+    assert!(log_events.iter().any(is_adoption), "{log_events:?}");
     // To roll back, reload the old content on the node that loaded the new one.
-    cluster.handle(1, Input::Load(old.into()));
+    cluster.load_file(1, old);
     cluster.run(3);
-    assert!(cluster.node(2).view().get("t0").is_some());
+    assert!(cluster.has_target(2, "t0"));
 }
 
 #[test]
 fn a_confirmed_timeout_keeps_its_phase_in_the_reason() {
     let mut cluster = TestCluster::new(2, 2);
     cluster.run(8);
-    let silent = CheckResult::Failed(Reason::Timeout(Phase::Connect));
-    cluster.all_see("t0", silent);
+    cluster.all_see("t0", TIMEOUT);
     cluster.run(8);
-    let row = cluster.node(0).view().get("t0").unwrap();
+    let row = cluster.row(0, "t0");
     assert_eq!(row.status().reason, Reason::Timeout(Phase::Connect));
 }
 
 #[test]
 fn a_target_that_its_owner_cannot_probe_moves_to_the_next_node() {
-    let mut cluster = TestCluster::new(3, 6);
-    cluster.run(10);
+    let mut cluster = TestCluster::settled(3, 6);
     let owner = cluster.owner_host("t5");
-    let unable = CheckResult::Inconclusive(InconclusiveReason::Unable);
-    cluster.sees(owner, "t5", unable);
+    cluster.sees(owner, "t5", UNABLE);
     cluster.run(4);
     assert_ne!(cluster.owner_host("t5"), owner);
     assert_eq!(cluster.state(owner, "t5"), (State::Up, 1));
@@ -358,45 +310,23 @@ fn a_definition_that_is_too_large_for_the_store_fails_validation() {
 
 #[test]
 fn vote_requests_decisions_and_takeovers_are_logged() {
-    use crate::cluster::LogEvent;
-    let mut cluster = TestCluster::new(3, 6);
-    cluster.run(10);
+    let mut cluster = TestCluster::settled(3, 6);
     let owner = cluster.owner_host("t1");
     cluster.all_see("t1", REFUSED);
     cluster.run(6);
-    let count_logged = |cluster: &TestCluster, at: usize, is: &dyn Fn(&LogEvent) -> bool| {
-        cluster.hosts[at]
-            .log_events
-            .iter()
-            .filter(|n| is(n))
-            .count()
-    };
     let is_request = |n: &LogEvent| matches!(n, LogEvent::VotesRequested { target, of, .. } if &**target == "t1" && of.len() == 2);
     let is_decision = |n: &LogEvent| matches!(n, LogEvent::VotesDecided { target, decision: "down", .. } if &**target == "t1");
-    let is_confirmation = |n: &LogEvent| {
-        matches!(
-            n,
-            LogEvent::VoteSent {
-                result: REFUSED,
-                ..
-            }
-        )
-    };
+    let is_vote =
+        |n: &LogEvent| matches!(n, LogEvent::VoteSent { result, .. } if *result == REFUSED);
     for at in 0..3 {
         let times = usize::from(at == owner);
-        assert_eq!(count_logged(&cluster, at, &is_request), times, "n{at}");
-        assert_eq!(count_logged(&cluster, at, &is_decision), times, "n{at}");
-        assert_eq!(
-            count_logged(&cluster, at, &is_confirmation),
-            1 - times,
-            "n{at}"
-        );
+        assert_eq!(cluster.logged(at, is_request).len(), times, "n{at}");
+        assert_eq!(cluster.logged(at, is_decision).len(), times, "n{at}");
+        assert_eq!(cluster.logged(at, is_vote).len(), 1 - times, "n{at}");
     }
     cluster.kill(owner);
     cluster.run(15);
     let is_takeover = |n: &LogEvent| matches!(n, LogEvent::Moved { is_taken: true, why: "the owner left or failed", first, .. } if first.iter().any(|t| &**t == "t1"));
-    let takers = (0..3)
-        .filter(|at| count_logged(&cluster, *at, &is_takeover) == 1)
-        .count();
-    assert_eq!(takers, 1);
+    let takers = (0..3).filter(|at| cluster.logged(*at, is_takeover).len() == 1);
+    assert_eq!(takers.count(), 1);
 }

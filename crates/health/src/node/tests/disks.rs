@@ -1,6 +1,4 @@
-//! A standalone node's start from its own disk, from an earlier release's, and after a crash.
-
-use base::Origin;
+//! How a standalone node starts from its own disk, from the disk of an earlier release, and after a crash.
 
 use super::*;
 use crate::definition::encode;
@@ -79,20 +77,18 @@ fn the_disk_of_an_earlier_release_is_migrated_completely_and_once() {
 /// Regression: a status was on disk but its event was not, so the event was never emitted.
 #[test]
 fn an_event_that_was_not_emitted_before_a_crash_is_emitted_after_the_restart() {
-    let mut harness = Harness::fresh();
-    harness.load(&[every_second("web")]);
+    let mut harness = Harness::with(&[every_second("web")]);
     harness.disk_works = false;
     harness.run_for(3 * SECOND);
     assert_eq!(harness.events, [""; 0]);
-    let mut restarted = Harness::new(Config::default(), harness.disk);
-    restarted.load(&[every_second("web")]);
+    let mut restarted = harness.restart(&[every_second("web")]);
     assert_eq!(restarted.events, ["web 1 unknown>up"]);
-    let mut third = Harness::new(Config::default(), restarted.disk);
-    third.load(&[every_second("web")]);
+    let mut third = restarted.restart(&[every_second("web")]);
     assert_eq!(third.events, [""; 0]);
 }
 
-/// Fails if each closed origin leaves a permanent record, although no peer can know of it.
+/// The node writes under a new store origin after each restart. Fails if each old origin leaves a permanent
+/// record, which a node without peers does not need.
 #[test]
 fn the_disk_does_not_grow_with_the_number_of_restarts() {
     let mut disk = BTreeMap::new();

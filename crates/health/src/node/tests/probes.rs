@@ -3,7 +3,7 @@
 use super::*;
 use crate::{ProbeKinds, ProbeSpec};
 
-/// Knows only tag 2, and reads only the first byte of such a probe.
+/// A config that supports only probes with tag 2, and ignores all but their first byte.
 fn config() -> Config {
     let canonical = |probe: &ProbeSpec| {
         let first = probe.bytes().get(..1).filter(|_| probe.tag() == 2)?;

@@ -2,24 +2,18 @@
 
 use super::*;
 
-fn target(name: &str) -> Arc<Definition> {
-    Arc::new(Definition {
-        interval: 10 * SECOND,
-        ..Definition::clone(&definition(name))
-    })
-}
-
 fn start(disk: BTreeMap<Key, Vec<u8>>, result: CheckResult) -> Harness {
     let mut harness = Harness::new(Config::default(), disk);
     harness.set("web", result);
-    harness.load(&[target("web")]);
+    harness.load(&[definition("web")]);
     harness
 }
 
-/// The disk's tests bound a commit at 40 kB, so 800 commits a day leave 18 of 50 MB for history.
+/// The tests of the disk limit a commit to 40 kB. 800 commits therefore write 32 MB, which leaves 18 MB of
+/// the daily budget of 50 MB for history.
 #[test]
 fn fifty_targets_with_two_percent_failing_checks_commit_under_800_times_a_day() {
-    let targets: Vec<_> = (0..50).map(|n| target(&format!("t{n}"))).collect();
+    let targets: Vec<_> = (0..50).map(|n| definition(&format!("t{n}"))).collect();
     let (mut harness, mut rng) = (Harness::fresh(), base::Rng::new(1));
     harness.load(&targets);
     harness.run_for(60 * SECOND);
@@ -33,7 +27,7 @@ fn fifty_targets_with_two_percent_failing_checks_commit_under_800_times_a_day() 
 }
 
 #[test]
-fn a_lasting_streak_is_saved_until_it_ends_and_a_short_one_at_shutdown() {
+fn a_streak_is_saved_from_its_second_result_until_it_ends_and_a_single_result_at_shutdown() {
     let is_saved = |harness: &Harness| harness.disk.contains_key(&Key::Status("web".into()));
     let mut harness = start(BTreeMap::new(), CheckResult::Passed);
     harness.run_for(60 * SECOND);

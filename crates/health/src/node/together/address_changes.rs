@@ -13,12 +13,8 @@ fn move_away(cluster: &mut TestCluster, at: usize) {
 fn assert_fully_connected(cluster: &TestCluster) {
     let count = cluster.hosts.len();
     for at in 0..count {
-        let cluster_view = cluster
-            .node(at)
-            .view()
-            .cluster_view()
-            .expect("a cluster's view");
-        assert_eq!(cluster_view.seen_of_known(), (count, count), "on n{at}");
+        let members = cluster.cluster_view(at).seen_of_known();
+        assert_eq!(members, (count, count), "on n{at}");
     }
 }
 
@@ -41,9 +37,7 @@ fn nodes_that_have_all_moved_rejoin_through_the_addresses_on_their_disks() {
     (0..3).for_each(|at| cluster.boot(at));
     cluster.run(8);
     assert_fully_connected(&cluster);
-    for (at, i) in (0..3).flat_map(|at| (0..6).map(move |i| (at, i))) {
-        assert_eq!(cluster.state(at, &format!("t{i}")), (State::Up, 1));
-    }
+    (0..3).for_each(|at| cluster.assert_all_targets(at, (State::Up, 1)));
 }
 
 #[test]
@@ -58,22 +52,18 @@ fn nodes_that_swap_addresses_keep_their_identities() {
     cluster.boot(1);
     cluster.run(10);
     assert_fully_connected(&cluster);
-    for i in 0..6 {
-        assert_eq!(
-            cluster.owner(0, &format!("t{i}")),
-            cluster.owner(2, &format!("t{i}"))
-        );
+    for name in cluster.file.iter().map(|it| &it.name) {
+        assert_eq!(cluster.owner(0, name), cluster.owner(2, name));
     }
 }
 
-/// Regression: peers that probed the previous node at this address were not added as members, and
-/// their packets in that node's wire version were dropped.
+/// Regression: peers were still probing the previous node at this address. The new node did not add them as
+/// members, and dropped their packets, which had the previous node's wire version.
 #[test]
 fn a_node_with_a_wiped_disk_is_found_by_peers_that_remember_its_address() {
     for wire in [WIRE, WIRE_OLDEST] {
         let mut cluster = moved();
-        cluster.kill(0);
-        cluster.disk(0).wipe();
+        cluster.wipe(0);
         cluster.hosts[0].wire = wire;
         cluster.boot(0);
         cluster.run(12);
@@ -84,37 +74,30 @@ fn a_node_with_a_wiped_disk_is_found_by_peers_that_remember_its_address() {
 /// Regression: peers used the dead node's wire version, because they suspected that node only
 /// later.
 #[test]
-fn a_node_at_the_address_of_an_undetected_dead_node_gets_packets_in_its_own_version() {
+fn a_node_that_reuses_the_address_of_a_just_killed_node_gets_packets_in_its_own_wire_version() {
     let mut cluster = TestCluster::new(4, 8);
     cluster.run(12);
     cluster.kill(1);
-    cluster.kill(0);
-    cluster.disk(0).wipe();
+    cluster.wipe(0);
     cluster.world.readdress(host(0), address(1));
     cluster.world.readdress(host(1), address(0));
     cluster.hosts[0].wire = WIRE_OLDEST;
     cluster.boot(0);
-    // By now it has responded once.
+    // Wait until the new node has responded once, which shows the peers its wire version.
     cluster.run_ms(300);
-    let unread = cluster.node(0).dropped().too_new;
+    let dropped = cluster.node(0).dropped().too_new;
     cluster.run(12);
-    assert_eq!(cluster.node(0).dropped().too_new, unread);
-    let cluster_view = cluster
-        .node(0)
-        .view()
-        .cluster_view()
-        .expect("a cluster's view");
-    assert_eq!(cluster_view.seen_of_known(), (3, 4));
+    assert_eq!(cluster.node(0).dropped().too_new, dropped);
+    assert_eq!(cluster.cluster_view(0).seen_of_known(), (3, 4));
 }
 
-/// Regression: it trusted the watermark of its only peer while it lacked the other owners' writes.
+/// Regression: the node trusted the watermark of its only peer, although it lacked the other owners' writes.
 #[test]
 fn a_restarted_node_that_reaches_only_one_peer_shows_no_outdated_status_as_fresh() {
     for open in 1..6 {
-        let mut cluster = TestCluster::new(6, 24);
-        cluster.run(10);
+        let mut cluster = TestCluster::settled(6, 24);
         cluster.kill(0);
-        (0..24).for_each(|i| cluster.all_see(&format!("t{i}"), REFUSED));
+        (0..6).for_each(|at| cluster.set_all_results(at, REFUSED));
         cluster.run(8);
         for other in (1..6).filter(|other| *other != open) {
             cluster.partition(0, other);
@@ -122,12 +105,10 @@ fn a_restarted_node_that_reaches_only_one_peer_shows_no_outdated_status_as_fresh
         cluster.boot(0);
         for _ in 0..60 {
             cluster.run_ms(100);
-            let view = cluster.node(0).view();
+            let view = cluster.view(0);
             for row in view.rows(None).filter(|row| row.state() == State::Up) {
-                let freshness = view
-                    .freshness(row, cluster.now())
-                    .expect("a cluster's view");
-                assert!(freshness.is_stale, "{} through n{open}", row.name());
+                let name = row.name();
+                assert!(cluster.is_stale(0, name), "{name} through n{open}");
             }
         }
     }
@@ -141,20 +122,15 @@ fn a_running_node_that_advertises_a_new_address_stays_the_same_member() {
     cluster.handle(0, Input::Moved(address(100)));
     cluster.run(12);
     assert_fully_connected(&cluster);
-    let cluster_view = cluster
-        .node(1)
-        .view()
-        .cluster_view()
-        .expect("a cluster's view");
-    let moved = &cluster_view.members[0];
+    let moved = &cluster.cluster_view(1).members[0];
     assert_eq!((moved.id, moved.address), (NodeId(1), address(100)));
 }
 
 #[test]
-fn a_stream_in_response_to_a_rewritten_datagram_goes_to_the_advertised_address() {
+fn the_response_stream_to_a_datagram_from_behind_nat_goes_to_the_advertised_address() {
     let mut cluster = TestCluster::new(2, 1);
     cluster.run(12);
-    // The response to a request for the whole table is a stream.
+    // `Join` requests the whole member table, which is sent back over a stream.
     let now = cluster.now();
     let requester = &mut cluster.node_mut(1).shared.cluster.membership;
     requester.handle(now, membership::Input::Join(vec![address(0)]));

@@ -1,7 +1,7 @@
 //! Confirmation probes that are requested while a node's own checks of the target begin and end.
 
 use super::*;
-use crate::cluster::{Section, VoteRequest, pack};
+use crate::cluster::VoteRequest;
 
 /// Sends host `at` a request from `requester` for a vote on `t0`.
 fn request(cluster: &mut TestCluster, requester: usize, at: usize, vote_round: u64) {
@@ -11,13 +11,7 @@ fn request(cluster: &mut TestCluster, requester: usize, at: usize, vote_round: u
         target: Arc::clone(&definition.name),
         sum: base::hash64(&crate::definition::encode(definition)),
     };
-    let bytes = pack(
-        WIRE,
-        NodeId(requester as u64 + 1),
-        &Section::VoteRequest(request).encode(),
-    );
-    let from = address(requester);
-    cluster.handle(at, Input::Received(from, Way::Datagram, bytes));
+    cluster.inject(requester, at, &Section::VoteRequest(request));
 }
 
 /// Fails if the end of a node's own checks makes the agent drop a target whose confirmation probe
@@ -26,9 +20,7 @@ fn request(cluster: &mut TestCluster, requester: usize, at: usize, vote_round: u
 fn confirmation_probes_continue_after_a_node_stops_checking_the_target() {
     let mut cluster = TestCluster::new(3, 1);
     cluster.run(12);
-    let row = cluster.node(0).view().get("t0").unwrap().slot;
-    let owner = Arc::clone(cluster.node(0).view().owners(row).next().unwrap());
-    let owner = usize::from(owner.as_bytes()[1] - b'0');
+    let owner = cluster.owner_host("t0");
     cluster.probe_ms = 400;
     cluster.handle(owner, Input::Drain(Request(1)));
     let before = cluster.node(owner).totals().confirmation_probes;
@@ -43,12 +35,11 @@ fn confirmation_probes_continue_after_a_node_stops_checking_the_target() {
     assert!(cluster.hosts[owner].names.is_empty());
 }
 
-/// Each owner in turn is the only one to see the target fail. Later the node that took it over
-/// dies.
+/// Each owner in turn is the only node that sees the target fail, and yields it. In the second part, the node
+/// that took the target over dies.
 #[test]
 fn a_yielded_target_is_taken_back_if_all_nodes_yielded_it_or_its_new_owner_dies() {
-    let mut cluster = TestCluster::new(3, 6);
-    cluster.run(10);
+    let mut cluster = TestCluster::settled(3, 6);
     for _ in 0..3 {
         let owner = cluster.owner_host("t2");
         cluster.sees(owner, "t2", REFUSED);

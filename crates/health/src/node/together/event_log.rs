@@ -22,16 +22,13 @@ fn summaries(events: &[Event], name: &str) -> Vec<(u64, String)> {
 /// If the numbers restarted, a client would receive events twice or miss new ones.
 #[test]
 fn events_keep_their_sequence_numbers_across_restarts_and_new_ones_follow() {
-    let mut cluster = TestCluster::new(3, 3);
-    cluster.run(10);
+    let mut cluster = TestCluster::settled(3, 3);
     for round in 0..3 {
         cluster.all_see("t1", [REFUSED, CheckResult::Passed][round % 2]);
         cluster.run(6);
-        cluster.kill(0);
         cluster.boot(0);
         cluster.run(8);
     }
-    cluster.kill(0);
     cluster.boot(0);
     let boots: Vec<_> = cluster.hosts[0].restored.iter().collect();
     assert!(boots.iter().all(|(origin, _)| *origin == boots[0].0));
@@ -47,11 +44,9 @@ fn events_keep_their_sequence_numbers_across_restarts_and_new_ones_follow() {
     assert!(numbers.is_sorted_by(|a, b| a < b), "{numbers:?}");
 }
 
-/// Transitions during a node's downtime are not in its log, so it emits them after the restart.
 #[test]
 fn transitions_during_a_nodes_downtime_are_emitted_after_its_restart() {
-    let mut cluster = TestCluster::new(3, 3);
-    cluster.run(10);
+    let mut cluster = TestCluster::settled(3, 3);
     cluster.kill(0);
     cluster.all_see("t1", REFUSED);
     cluster.run(15);
@@ -62,12 +57,11 @@ fn transitions_during_a_nodes_downtime_are_emitted_after_its_restart() {
     assert_eq!(cluster.hosts[0].events, ["t1 2 down"]);
 }
 
-/// An early release left a sequence number on disk that is unrelated to the events that the node
+/// An early release stored an origin and a sequence number that are unrelated to the events that the node
 /// emitted in a cluster.
 #[test]
-fn an_event_origin_is_replaced_if_its_events_are_not_on_disk() {
-    let mut cluster = TestCluster::new(2, 3);
-    cluster.run(10);
+fn the_event_stream_gets_a_new_origin_if_its_events_are_not_on_disk() {
+    let mut cluster = TestCluster::settled(2, 3);
     cluster.kill(0);
     let disk = cluster.disk(0).content_mut();
     disk.retain(|key, _| !matches!(Key::from_bytes(key), Some(Key::Event(_))));
@@ -93,7 +87,7 @@ fn an_event_origin_is_replaced_if_its_events_are_not_on_disk() {
 fn a_target_that_is_deleted_or_renamed_while_it_is_down_closes_its_outage_on_every_node() {
     let mut cluster = TestCluster::new(3, 4);
     cluster.run(8);
-    cluster.handle(0, Input::Put(Request(7), target("new", 2)));
+    cluster.create_target(0, "new");
     cluster.run(3);
     cluster.all_see("new", REFUSED);
     cluster.all_see("t1", REFUSED);
@@ -103,7 +97,7 @@ fn a_target_that_is_deleted_or_renamed_while_it_is_down_closes_its_outage_on_eve
     file[1] = target("renamed", 2);
     // Removing a target that is up emits no event.
     file.remove(3);
-    cluster.handle(2, Input::Load(file.into()));
+    cluster.load_file(2, file);
     cluster.run(5);
     for at in 0..3 {
         let last = |name: &str| {
@@ -122,18 +116,15 @@ fn a_target_that_is_deleted_or_renamed_while_it_is_down_closes_its_outage_on_eve
 #[test]
 fn a_wrong_clock_on_one_node_deletes_no_event() {
     for (nodes, days) in [(1, 3_650), (1, -400), (3, 3_650), (3, -400)] {
-        let mut cluster = TestCluster::new(nodes, 3);
-        cluster.run(10);
+        let mut cluster = TestCluster::settled(nodes, 3);
         for (skew_ms, result) in [(days * 86_400_000, REFUSED), (0, CheckResult::Passed)] {
             cluster.hosts[0].skew_ms = skew_ms;
             cluster.run(5);
-            cluster.kill(0);
             cluster.boot(0);
             cluster.all_see("t1", result);
             cluster.run(20);
         }
         for at in 0..nodes {
-            cluster.kill(at);
             cluster.boot(at);
             let events = summaries(restored(&cluster, at).1, "t1");
             let states: Vec<&str> = events.iter().map(|(_, state)| &**state).collect();

@@ -24,8 +24,7 @@ fn a_node_with_a_slow_disk_emits_the_first_transitions_of_a_new_cluster() {
 #[test]
 fn transitions_that_arrive_together_with_their_target_are_emitted() {
     for through_api in [false, true] {
-        let mut cluster = TestCluster::new(3, 1);
-        cluster.run(10);
+        let mut cluster = TestCluster::settled(3, 1);
         cluster.kill(2);
         cluster.run(10);
         cluster
@@ -33,7 +32,7 @@ fn transitions_that_arrive_together_with_their_target_are_emitted() {
             .extend((!through_api).then(|| target("new", 0)));
         match through_api {
             true => cluster.handle(0, Input::Put(Request(1), target("new", 0))),
-            false => cluster.reload(0, crate::file::Cause::Requested),
+            false => cluster.reload(0, Cause::Requested),
         }
         cluster.run(5);
         cluster.all_see("new", REFUSED);
@@ -51,8 +50,7 @@ fn transitions_that_arrive_together_with_their_target_are_emitted() {
 #[test]
 fn a_new_node_does_not_emit_old_transitions() {
     let mut cluster = TestCluster::new(3, 1);
-    cluster.kill(2);
-    cluster.disk(2).wipe();
+    cluster.wipe(2);
     cluster.run(100);
     cluster.all_see("t0", REFUSED);
     cluster.run(10);

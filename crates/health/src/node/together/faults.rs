@@ -1,38 +1,30 @@
 //! Warnings about the checker itself: faults of nodes, and pauses that are a week old.
 
 use super::*;
-use crate::alerts::{Act, End, Fault, Kind, Message, Plan, Sink, alert_name};
+use crate::alerts::{Act, End, Fault, Kind, Message, alert_name};
 use crate::pause::{Pause, Selector};
 
 const WEEK_MS: i64 = 7 * 86_400_000;
 
-fn add_sink(cluster: &mut TestCluster, at: usize) {
-    let plan = Plan {
-        sinks: vec![Sink::new("oncall")],
-        ..Plan::default()
-    };
-    cluster.handle(at, Input::Alerting(Arc::new(plan)));
-}
-
 fn new_cluster(hosts: usize) -> TestCluster {
-    let file = ["t0", "t1", "t2"].map(|name| target(name, 2)).into();
+    let file = numbered(3, 2);
     let mut cluster =
         TestCluster::with_agents(hosts, file, |_, agent| agent.is_standalone = hosts == 1);
-    (0..hosts).for_each(|at| add_sink(&mut cluster, at));
+    (0..hosts).for_each(|at| cluster.add_sink(at));
     cluster.run(10);
     cluster
 }
 
 fn restart(cluster: &mut TestCluster, at: usize) {
     cluster.boot(at);
-    add_sink(cluster, at);
+    cluster.add_sink(at);
 }
 
 fn report(cluster: &mut TestCluster, at: usize, fault: Fault, text: Option<&str>) {
     cluster.handle(at, Input::Fault(fault, text.map(Arc::from)));
 }
 
-/// The warnings that were sent during the next `seconds`.
+/// Runs for `seconds`, and returns the warnings that were sent since the last call.
 fn messages(cluster: &mut TestCluster, seconds: u64) -> Vec<Message> {
     cluster.run(seconds);
     let hosts = cluster.hosts.iter_mut();
@@ -40,7 +32,7 @@ fn messages(cluster: &mut TestCluster, seconds: u64) -> Vec<Message> {
     all.filter(|it| it.items[0].kind != Kind::Outage).collect()
 }
 
-/// Like [`messages`], with each one summarized as its act, `alertname` and subjects.
+/// Like [`messages`], with each message summarized as `Begins` or `Ends`, its `alertname` and its subjects.
 fn sent(cluster: &mut TestCluster, seconds: u64) -> Vec<String> {
     let describe = |Message { act, items, .. }: &Message| {
         let mut names: Vec<&str> = items.iter().map(|item| &*item.subject.name).collect();
@@ -104,7 +96,7 @@ fn the_same_fault_on_all_nodes_is_one_message() {
 #[test]
 fn a_discovery_failure_during_a_partition_raises_no_warning() {
     let mut cluster = new_cluster(3);
-    (1..3).for_each(|other| cluster.partition(0, other));
+    cluster.isolate(0);
     cluster.run(5);
     report(&mut cluster, 0, Fault::Discovery, Some("timed out"));
     cluster.run(60);

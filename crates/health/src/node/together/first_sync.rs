@@ -1,12 +1,12 @@
-//! New nodes whose file has one sample target join a cluster with many.
+//! New nodes, whose config file has one sample target, join a cluster that has many targets.
 
 use world::Link;
 
 use super::*;
-use crate::cluster::LogEvent;
-use crate::file::{Cause, File};
+use crate::file::File;
 
-/// More than the sender of an exchange may have in flight.
+/// Enough targets to exceed what the sender of a store sync may have in flight, so that a sync takes several
+/// steps.
 const TARGETS: usize = 300;
 
 fn real_file() -> Vec<Arc<Definition>> {
@@ -30,16 +30,13 @@ fn boot_with(cluster: &mut TestCluster, at: usize, file: Vec<Arc<Definition>>) {
 /// Hosts that know each other's addresses, with empty disks and no node running.
 fn hosts(count: usize, defect: Option<Defect>) -> TestCluster {
     let mut cluster = TestCluster::with_agents(count, Vec::new(), |_, agent| agent.defect = defect);
-    for at in 0..count {
-        cluster.kill(at);
-        cluster.disk(at).wipe();
-    }
+    (0..count).for_each(|at| cluster.wipe(at));
     cluster.run(1);
     cluster
 }
 
-/// The last `old` hosts have run with the real file for over a minute. The new ones come first by
-/// name, which makes them responsible for cleaning up.
+/// The last `old` hosts have run with the real file for over a minute. The new hosts come first by name,
+/// which makes them responsible for deleting unused entries from the store.
 fn established(new: usize, old: usize, defect: Option<Defect>) -> TestCluster {
     let mut cluster = hosts(new + old, defect);
     (new..new + old).for_each(|at| boot_with(&mut cluster, at, real_file()));
@@ -72,7 +69,7 @@ fn begin_sync(cluster: &mut TestCluster, new: usize) {
 }
 
 fn shown(cluster: &TestCluster, at: usize) -> usize {
-    cluster.node(at).view().rows(None).count()
+    cluster.view(at).rows(None).count()
 }
 
 fn has_published(cluster: &TestCluster, at: usize) -> bool {
@@ -81,7 +78,8 @@ fn has_published(cluster: &TestCluster, at: usize) -> bool {
     log_events.any(|log_event| matches!(log_event, LogEvent::Revision { by, .. } if **by == name))
 }
 
-/// Runs for a while, in which `source` must never lose a target. Then all nodes have its targets.
+/// Runs for 30 s, and asserts that `source` never loses a target and that all nodes have its targets in the
+/// end.
 fn assert_config_is_kept(cluster: &mut TestCluster, source: usize) {
     for _ in 0..120 {
         cluster.run_ms(250);
@@ -90,15 +88,12 @@ fn assert_config_is_kept(cluster: &mut TestCluster, source: usize) {
     }
     for at in cluster.running() {
         assert_eq!(shown(cluster, at), TARGETS, "n{at}");
-        assert!(
-            cluster.node(at).view().cluster_view().unwrap().is_ready,
-            "n{at}"
-        );
+        assert!(cluster.cluster_view(at).is_ready, "n{at}");
     }
 }
 
 #[test]
-fn a_node_with_a_slow_disk_publishes_nothing_when_it_joins() {
+fn a_node_with_a_slow_disk_publishes_no_revision_when_it_joins() {
     for defect in [None, Some(Defect::ChoosesBeforeSync)] {
         let mut cluster = established(1, 2, defect);
         cluster.disk(0).latency = Some(Duration::from_secs(4));
@@ -129,7 +124,7 @@ fn two_new_nodes_do_not_mistake_each_other_for_the_existing_cluster() {
 }
 
 #[test]
-fn new_nodes_wait_for_a_source_that_died_during_the_sync_even_after_a_restart() {
+fn new_nodes_wait_for_a_peer_that_died_during_the_first_sync_even_after_a_restart() {
     for (new, restarts) in [(1, false), (1, true), (2, false), (2, true)] {
         let mut cluster = established(new, 1, None);
         begin_sync(&mut cluster, new);
@@ -149,7 +144,7 @@ fn new_nodes_wait_for_a_source_that_died_during_the_sync_even_after_a_restart() 
 }
 
 #[test]
-fn an_operator_can_end_the_wait_for_a_dead_source() {
+fn forget_or_a_forced_reload_ends_the_wait_for_a_peer_that_died_during_the_first_sync() {
     for forgets in [true, false] {
         let mut cluster = established(1, 1, None);
         begin_sync(&mut cluster, 1);
@@ -161,7 +156,7 @@ fn an_operator_can_end_the_wait_for_a_dead_source() {
             false => cluster.reload(0, Cause::Forced),
         }
         cluster.run(15);
-        assert!(cluster.node(0).view().cluster_view().unwrap().is_ready);
+        assert!(cluster.cluster_view(0).is_ready);
         assert!(forgets || cluster.state(0, "sample").0 == State::Up);
     }
 }
@@ -171,10 +166,10 @@ fn a_reload_during_the_sync_takes_effect_after_it_unless_it_was_automatic() {
     for (cause, count) in [(Cause::Requested, 2), (Cause::Changed, TARGETS)] {
         let mut cluster = established(1, 1, None);
         begin_sync(&mut cluster, 1);
-        let edited = vec![target("t0", 0), target("t1", 0)];
+
         let file = File {
             cause,
-            ..edited.into()
+            ..numbered(2, 0).into()
         };
         cluster.handle(0, Input::Load(file));
         set_link(&mut cluster, 1, 0, None);
@@ -191,12 +186,12 @@ fn a_reload_during_the_sync_takes_effect_after_it_unless_it_was_automatic() {
 fn a_node_that_started_alone_adopts_the_config_of_an_established_cluster_even_if_older() {
     for old in [1, 2] {
         let mut cluster = hosts(1 + old, None);
-        (1..=old).for_each(|at| cluster.partition(0, at));
+        cluster.isolate(0);
         boot_with(&mut cluster, 0, sample());
         cluster.run(200);
         assert_eq!(cluster.state(0, "sample").0, State::Up);
         for at in 1..=old {
-            // Its first node has no configured peers.
+            // The first node of the established cluster has an empty join list.
             cluster.hosts[at].is_seed = at == 1;
             boot_with(&mut cluster, at, real_file());
         }

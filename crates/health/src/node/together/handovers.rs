@@ -1,21 +1,15 @@
-//! Handovers of targets, and the streaks that standbys keep for a takeover.
+//! Handovers of targets, and the streaks that a standby (the next node in a target's order) keeps for a
+//! takeover.
 
 use super::*;
 
 #[test]
 fn the_previous_owner_keeps_checking_for_one_interval_in_each_of_two_handovers() {
-    let file = (0..8).map(|i| {
-        let mut definition = Definition::clone(&target(&format!("t{i}"), 0));
-        definition.interval = Duration::from_secs(30);
-        Arc::new(definition)
-    });
-    let mut cluster = TestCluster::with_file(2, file.collect());
+    let file = edited(numbered(8, 0), |it| it.interval = Duration::from_secs(30));
+    let mut cluster = TestCluster::with_file(2, file);
     cluster.run(40);
-    let name = (0..8)
-        .map(|i| format!("t{i}"))
-        .find(|name| cluster.owner_host(name) == 1)
-        .expect("it owns a target");
-    let slot = cluster.node(0).view().get(&name).expect("defined").slot;
+    let name = cluster.first_owned_by(1);
+    let slot = cluster.row(0, &name).slot;
     let role = |cluster: &TestCluster| cluster.node(0).shared.active[slot.index()].role;
     let until = |cluster: &mut TestCluster, wanted: Role| {
         for _ in 0..5_000 {
@@ -30,7 +24,6 @@ fn the_previous_owner_keeps_checking_for_one_interval_in_each_of_two_handovers()
         cluster.handle(1, Input::Leave(Duration::from_secs(1)));
         until(&mut cluster, Role::Owner);
         cluster.run(2);
-        cluster.kill(1);
         cluster.boot(1);
         until(&mut cluster, Role::HandingOver);
     }
@@ -39,16 +32,13 @@ fn the_previous_owner_keeps_checking_for_one_interval_in_each_of_two_handovers()
     assert!(cluster.now().since(from) >= Duration::from_secs(30));
 }
 
-/// Stale streaks of targets that failed once and recovered must not fill the table.
+/// A standby keeps a limited number of streaks. Those of targets that failed once and recovered must not use
+/// up the limit.
 #[test]
 fn a_standby_still_accepts_streaks_after_receiving_many_stale_ones() {
-    use crate::cluster::{Section, Streak, pack};
-    let mut cluster = TestCluster::new(2, 8);
-    cluster.run(10);
-    let name = (0..8)
-        .map(|i| format!("t{i}"))
-        .find(|name| cluster.owner_host(name) == 1)
-        .expect("it owns a target");
+    use crate::cluster::Streak;
+    let mut cluster = TestCluster::settled(2, 8);
+    let name = cluster.first_owned_by(1);
     for i in 0..100_000 {
         let streak = Streak {
             is_checking: false,
@@ -58,8 +48,7 @@ fn a_standby_still_accepts_streaks_after_receiving_many_stale_ones() {
             successes: 0,
             window: 0,
         };
-        let bytes = pack(WIRE, NodeId(2), &Section::Streak(streak).encode());
-        cluster.handle(0, Input::Received(address(1), Way::Datagram, bytes));
+        cluster.inject(1, 0, &Section::Streak(streak));
     }
     cluster.run(70);
     cluster.all_see(&name, REFUSED);
@@ -69,13 +58,7 @@ fn a_standby_still_accepts_streaks_after_receiving_many_stale_ones() {
 
 #[test]
 fn a_new_owner_continues_the_failure_count_even_with_a_long_interval() {
-    let interval = Duration::from_secs(120);
-    let file = (0..4).map(|i| {
-        let mut definition = Definition::clone(&target(&format!("t{i}"), 2));
-        definition.interval = interval;
-        Arc::new(definition)
-    });
-    let mut cluster = TestCluster::with_file(3, file.collect());
+    let mut cluster = TestCluster::with_file(3, numbered_every(4, 120));
     cluster.run(130);
     let owner = cluster.owner_host("t1");
     cluster.all_see("t1", REFUSED);

@@ -10,7 +10,7 @@ use crate::status::Status;
 use crate::status_entry::StatusEntry;
 use base::Rng;
 
-/// A number of any size, the extremes among them.
+/// A random number of any magnitude, often close to 0 or `u64::MAX`.
 fn number(rng: &mut Rng) -> u64 {
     match rng.below(4) {
         0 => rng.below(5),
@@ -101,7 +101,7 @@ fn entry(rng: &mut Rng, cluster: &TestCluster) -> (Vec<u8>, Option<Vec<u8>>) {
     let of = name(rng);
     let mut definition = Definition::clone(&cluster.file[usize::try_from(rng.below(6)).unwrap()]);
     definition.paused = rng.chance(30);
-    definition.rule.fall = small_rule(rng);
+    definition.rule.fall = u16::try_from(rng.below(4)).unwrap();
     definition.interval = Duration::from_millis(number(rng));
     if rng.chance(50) {
         definition.interval = Duration::from_secs(1 + rng.below(3));
@@ -110,18 +110,13 @@ fn entry(rng: &mut Rng, cluster: &TestCluster) -> (Vec<u8>, Option<Vec<u8>>) {
     let encoded = crate::definition::encode(&definition);
     let (key, mut value) = match rng.below(8) {
         0 | 1 => {
-            let by = name(rng);
-            let votes = None;
-            (
-                status_key(&of),
-                StatusEntry {
-                    status,
-                    by,
-                    votes,
-                    is_chosen: rng.chance(20),
-                }
-                .encode(),
-            )
+            let entry = StatusEntry {
+                status,
+                by: name(rng),
+                votes: None,
+                is_chosen: rng.chance(20),
+            };
+            (status_key(&of), entry.encode())
         }
         2 => (definition_key(Source::File, &of_definition), encoded),
         3 => (definition_key(Source::Api, &of_definition), encoded),
@@ -143,10 +138,6 @@ fn entry(rng: &mut Rng, cluster: &TestCluster) -> (Vec<u8>, Option<Vec<u8>>) {
         value[at] = rng.word() as u8;
     }
     (key, (!rng.chance(20)).then_some(value))
-}
-
-fn small_rule(rng: &mut Rng) -> u16 {
-    u16::try_from(rng.below(4)).unwrap()
 }
 
 fn run_scenario(seed: u64) {
@@ -174,7 +165,7 @@ fn run_scenario(seed: u64) {
     }
     cluster.run(5);
     for at in 0..3 {
-        let view = cluster.node(at).view();
+        let view = cluster.view(at);
         for row in view.rows(None) {
             let _ = (row.open(), view.freshness(row, cluster.now()));
         }

@@ -27,7 +27,7 @@ fn members(cluster: &TestCluster) -> Vec<usize> {
 }
 
 #[test]
-fn groups_that_formed_from_partial_records_merge() {
+fn groups_that_formed_from_incomplete_dns_responses_merge() {
     let mut cluster = by_name(4);
     resolve(&mut cluster, 0..2, Vec::new());
     resolve(&mut cluster, 2..4, Vec::new());
@@ -39,7 +39,7 @@ fn groups_that_formed_from_partial_records_merge() {
 }
 
 #[test]
-fn live_nodes_are_found_among_many_dead_and_changing_records() {
+fn live_nodes_are_found_among_many_dead_and_changing_dns_records() {
     let mut cluster = by_name(3);
     for network in 0..5 {
         (0..3).for_each(|at| cluster.handle(at, Input::Join(dead(network, 250))));
@@ -51,7 +51,7 @@ fn live_nodes_are_found_among_many_dead_and_changing_records() {
 }
 
 #[test]
-fn a_withdrawn_record_stops_counting_towards_the_quorum() {
+fn a_withdrawn_dns_record_stops_counting_towards_the_quorum() {
     let mut cluster = by_name(1);
     resolve(&mut cluster, 0..1, dead(0, 2));
     cluster.run(10);

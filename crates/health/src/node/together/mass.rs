@@ -3,16 +3,14 @@
 use super::*;
 
 fn counts(cluster: &TestCluster, at: usize) -> (usize, usize, usize) {
-    let counts = cluster.node(at).view().counts();
+    let counts = cluster.view(at).counts();
     (counts.up, counts.down, counts.unknown)
 }
 
-fn fail(cluster: &mut TestCluster, share: usize, hosts: usize) {
-    let names: Vec<Arc<str>> = cluster.file.iter().map(|d| Arc::clone(&d.name)).collect();
-    for name in names.into_iter().step_by(share) {
-        for host in 0..hosts {
-            cluster.seen.insert((host, Arc::clone(&name)), REFUSED);
-        }
+/// Makes every `nth` target fail on all hosts.
+fn fail_every(cluster: &mut TestCluster, nth: usize) {
+    for definition in cluster.file.clone().iter().step_by(nth) {
+        cluster.all_see(&definition.name, REFUSED);
     }
 }
 
@@ -23,18 +21,17 @@ fn half_of_all_targets_fail_at_once_and_all_go_down_and_recover() {
     let mut cluster = TestCluster::new(3, 1_200);
     cluster.run(15);
     assert_eq!(counts(&cluster, 0), (1_200, 0, 0));
-    let before: u64 = (0..3)
-        .map(|at| cluster.node(at).totals().confirmation_probes)
-        .sum();
-    fail(&mut cluster, 2, 3);
+    let probes = |cluster: &TestCluster| -> u64 {
+        let totals = (0..3).map(|at| cluster.node(at).totals());
+        totals.map(|it| it.confirmation_probes).sum()
+    };
+    let before = probes(&cluster);
+    fail_every(&mut cluster, 2);
     cluster.run(14);
     for at in 0..3 {
         assert_eq!(counts(&cluster, at), (600, 600, 0), "node {at}");
     }
-    let after: u64 = (0..3)
-        .map(|at| cluster.node(at).totals().confirmation_probes)
-        .sum();
-    let given = after - before;
+    let given = probes(&cluster) - before;
     assert!(given <= 600 * 2, "{given} confirmation probes");
     let events = &cluster.hosts[0].events;
     assert!(
@@ -57,7 +54,7 @@ fn late_votes_do_not_double_the_writes_of_a_mass_outage() {
         versions.flatten().map(|it| it.seq).sum()
     };
     let before = writes(&cluster);
-    fail(&mut cluster, 2, 3);
+    fail_every(&mut cluster, 2);
     cluster.run(14);
     assert_eq!(counts(&cluster, 0), (600, 600, 0));
     let written = writes(&cluster) - before;
@@ -71,7 +68,7 @@ fn votes_that_arrive_after_the_timeout_still_confirm_an_outage() {
     cluster.run(12);
     // Every probe takes longer than the vote timeout of 1.5 s.
     cluster.probe_ms = 1_800;
-    fail(&mut cluster, 1, 3);
+    fail_every(&mut cluster, 1);
     cluster.run(12);
     for at in 0..3 {
         assert_eq!(counts(&cluster, at), (0, 1, 0), "node {at}");

@@ -6,24 +6,7 @@ use super::*;
 /// How long a node's death may delay a check, beyond one interval.
 const DETECTION: Duration = Duration::from_secs(8);
 
-fn every(seconds: u64, targets: usize) -> Vec<Arc<Definition>> {
-    let of = |i: usize| {
-        Arc::new(Definition {
-            interval: Duration::from_secs(seconds),
-            ..Definition::clone(&target(&format!("t{i}"), 2))
-        })
-    };
-    (0..targets).map(of).collect()
-}
-
 impl TestCluster {
-    /// The start times of a target's checks on any node, since `from`.
-    fn starts(&self, name: &str, from: Time) -> Vec<Time> {
-        let mine = self.probes.iter();
-        let mine = mine.filter(|(at, _, of)| &**of == name && *at >= from);
-        mine.map(|(at, ..)| *at).collect()
-    }
-
     /// The longest time that any target went unchecked since `from`, and that target's name.
     fn longest_gap(&self, from: Time) -> (Duration, Arc<str>) {
         let names = self.file.iter().map(|target| Arc::clone(&target.name));
@@ -41,7 +24,7 @@ impl TestCluster {
 fn after_a_death_no_target_is_unchecked_for_longer_than_detection_and_one_interval() {
     for (interval, dies_after) in [(1, 0), (2, 700), (10, 0), (10, 3_300), (10, 7_900), (60, 0)] {
         for dies in 0..3 {
-            let mut cluster = TestCluster::with_file(3, every(interval, 60));
+            let mut cluster = TestCluster::with_file(3, numbered_every(60, interval));
             cluster.run(10 + 2 * interval);
             let before = cluster.now();
             cluster.run_ms(interval * 1_000 + dies_after);
@@ -58,7 +41,7 @@ fn after_a_death_no_target_is_unchecked_for_longer_than_detection_and_one_interv
 #[test]
 fn a_death_causes_at_most_one_extra_check_per_target_and_keeps_the_schedule() {
     for interval in [1, 2, 10, 60] {
-        let mut cluster = TestCluster::with_file(3, every(interval, 60));
+        let mut cluster = TestCluster::with_file(3, numbered_every(60, interval));
         cluster.run(10 + 2 * interval);
         let from = cluster.now();
         cluster.kill(0);
@@ -68,12 +51,7 @@ fn a_death_causes_at_most_one_extra_check_per_target_and_keeps_the_schedule() {
             let starts = cluster.starts(&target.name, from);
             let name = &target.name;
             let most = usize::try_from(due).unwrap() + 1;
-            let by: Vec<_> = cluster
-                .probes
-                .iter()
-                .filter(|p| p.2 == *name && p.0 >= from)
-                .collect();
-            assert!(starts.len() <= most, "{name}: {by:?}");
+            assert!(starts.len() <= most, "{name}: {starts:?}");
             // The last checks are on schedule again.
             let last: Vec<_> = starts.iter().rev().take(2).collect();
             let span = last[0].since(*last[1]);
@@ -87,7 +65,7 @@ fn a_death_causes_at_most_one_extra_check_per_target_and_keeps_the_schedule() {
 #[test]
 fn a_node_that_restarts_before_its_death_is_detected_makes_up_for_missed_checks() {
     for away_ms in [200, 1_000, 2_500] {
-        let mut cluster = TestCluster::with_file(3, every(60, 60));
+        let mut cluster = TestCluster::with_file(3, numbered_every(60, 60));
         cluster.run(130);
         let before = cluster.now();
         cluster.run(60);
@@ -106,7 +84,7 @@ fn a_node_that_restarts_before_its_death_is_detected_makes_up_for_missed_checks(
 
 #[test]
 fn a_graceful_restart_misses_no_check_and_adds_few_duplicates() {
-    let mut cluster = TestCluster::with_file(3, every(10, 60));
+    let mut cluster = TestCluster::with_file(3, numbered_every(60, 10));
     cluster.run(35);
     let from = cluster.now();
     cluster.handle(1, Input::Leave(Duration::from_secs(30)));
@@ -127,7 +105,7 @@ fn a_graceful_restart_misses_no_check_and_adds_few_duplicates() {
 
 #[test]
 fn many_missed_checks_are_made_up_for_at_little_more_than_the_steady_rate() {
-    let mut cluster = TestCluster::with_file(3, every(10, 900));
+    let mut cluster = TestCluster::with_file(3, numbered_every(900, 10));
     cluster.run(35);
     let before = cluster.now();
     cluster.run(10);
@@ -142,7 +120,7 @@ fn many_missed_checks_are_made_up_for_at_little_more_than_the_steady_rate() {
         let until = from + Duration::from_secs(1);
         let within = |probe: &&(Time, usize, Arc<str>)| probe.0 >= from && probe.0 < until;
         let starts = cluster.probes.iter().filter(within).count();
-        // 90 are due each second.
+        // 900 targets with an interval of 10 s need 90 checks per second.
         assert!(starts < 90 * 3 / 2, "{starts} in second {second}");
     }
 }

@@ -1,27 +1,15 @@
 //! Which node sends notifications, when only some nodes have the sink.
 
 use super::*;
-use crate::alerts::{Act, Plan, Sink};
-
-const SILENT: CheckResult = CheckResult::Failed(Reason::Timeout(Phase::Connect));
+use crate::alerts::Act;
 
 /// A cluster in which only the nodes in `with_sink` have a sink.
 fn new_cluster(hosts: usize, targets: usize, with_sink: &[usize]) -> TestCluster {
     let mut cluster = TestCluster::new(hosts, targets);
     (0..hosts).for_each(|at| cluster.hosts[at].is_remote = true);
-    with_sink.iter().for_each(|at| add_sink(&mut cluster, *at));
+    with_sink.iter().for_each(|at| cluster.add_sink(*at));
     cluster.run(10);
     cluster
-}
-
-fn add_sink(cluster: &mut TestCluster, at: usize) {
-    let plan = Plan {
-        sinks: vec![Sink::new("oncall")],
-        elsewhere: Vec::new(),
-        windows: Vec::new(),
-        is_new: false,
-    };
-    cluster.handle(at, Input::Alerting(Arc::new(plan)));
 }
 
 /// The summary of a message about one subject.
@@ -29,7 +17,8 @@ fn summary(act: Act, name: &str) -> (Act, usize, Arc<str>) {
     (act, 1, name.into())
 }
 
-/// The messages since the last call, each as its act, item count and first subject.
+/// The messages since the last call, each as its [`Act`], its number of items and the name of its first
+/// subject.
 fn sent(cluster: &mut TestCluster) -> Vec<(Act, usize, Arc<str>)> {
     let hosts = cluster.hosts.iter_mut();
     let messages = hosts.flat_map(|host| std::mem::take(&mut host.alerts));
@@ -45,14 +34,12 @@ fn only_nodes_that_have_the_sink_send_its_notifications() {
     for without_sink in 0..3 {
         let with_sink: Vec<usize> = (0..3).filter(|at| *at != without_sink).collect();
         let mut cluster = new_cluster(3, 6, &with_sink);
-        cluster.all_see("t1", REFUSED);
-        cluster.run(8);
-        let begins = summary(Act::Begins, "t1");
-        assert_eq!(sent(&mut cluster), [begins], "without n{without_sink}");
-        cluster.all_see("t1", CheckResult::Passed);
-        cluster.run(8);
-        let ends = summary(Act::Ends, "t1");
-        assert_eq!(sent(&mut cluster), [ends], "without n{without_sink}");
+        for (result, act) in [(REFUSED, Act::Begins), (CheckResult::Passed, Act::Ends)] {
+            cluster.all_see("t1", result);
+            cluster.run(8);
+            let expected = summary(act, "t1");
+            assert_eq!(sent(&mut cluster), [expected], "without n{without_sink}");
+        }
     }
 }
 
@@ -63,7 +50,7 @@ fn a_sink_that_all_nodes_learn_of_during_an_outage_is_notified_once() {
     cluster.run(20);
     // Delay the gossip about the new sink.
     (0..3).for_each(|at| cluster.partition(at, (at + 1) % 3));
-    (0..3).for_each(|at| add_sink(&mut cluster, at));
+    (0..3).for_each(|at| cluster.add_sink(at));
     cluster.run_ms(600);
     cluster.heal();
     cluster.run(10);
@@ -73,28 +60,21 @@ fn a_sink_that_all_nodes_learn_of_during_an_outage_is_notified_once() {
 #[test]
 fn forty_simultaneous_outages_across_five_nodes_cause_one_alert_and_one_recovery() {
     let mut cluster = new_cluster(5, 60, &[0, 1, 2, 3, 4]);
-    for i in 0..40 {
-        cluster.all_see(&format!("t{i}"), REFUSED);
+    for (result, act) in [(REFUSED, Act::Begins), (CheckResult::Passed, Act::Ends)] {
+        (0..40).for_each(|i| cluster.all_see(&format!("t{i}"), result));
+        cluster.run(20);
+        let summary = Vec::from_iter(sent(&mut cluster).iter().map(|m| (m.0, m.1)));
+        assert_eq!(summary, [(act, 40)]);
     }
-    cluster.run(20);
-    let summary: Vec<(Act, usize)> = sent(&mut cluster).iter().map(|m| (m.0, m.1)).collect();
-    assert_eq!(summary, [(Act::Begins, 40)]);
-    for i in 0..40 {
-        cluster.all_see(&format!("t{i}"), CheckResult::Passed);
-    }
-    cluster.run(20);
-    let summary: Vec<(Act, usize)> = sent(&mut cluster).iter().map(|m| (m.0, m.1)).collect();
-    assert_eq!(summary, [(Act::Ends, 40)]);
 }
 
 #[test]
 fn a_node_that_reaches_no_target_causes_one_alert_and_one_recovery() {
-    let targets = 60;
-    let mut cluster = new_cluster(3, targets, &[0, 1, 2]);
-    (0..targets).for_each(|i| cluster.sees(0, &format!("t{i}"), SILENT));
+    let mut cluster = new_cluster(3, 60, &[0, 1, 2]);
+    cluster.set_all_results(0, TIMEOUT);
     cluster.run(50);
     assert_eq!(sent(&mut cluster), [summary(Act::Begins, "n0")]);
-    (0..targets).for_each(|i| cluster.sees(0, &format!("t{i}"), CheckResult::Passed));
+    cluster.set_all_results(0, CheckResult::Passed);
     cluster.run(60);
     assert_eq!(sent(&mut cluster), [summary(Act::Ends, "n0")]);
 }
@@ -117,9 +97,8 @@ fn restarted_nodes_do_not_send_a_recovery_for_a_node_that_is_still_dead() {
     cluster.run(45);
     assert_eq!(sent(&mut cluster), [summary(Act::Begins, "n0")]);
     for at in 1..4 {
-        cluster.kill(at);
         cluster.boot(at);
-        add_sink(&mut cluster, at);
+        cluster.add_sink(at);
         cluster.run(30);
     }
     assert!(sent(&mut cluster).is_empty());
@@ -129,20 +108,20 @@ fn restarted_nodes_do_not_send_a_recovery_for_a_node_that_is_still_dead() {
 }
 
 #[test]
-fn flapping_is_neither_repeated_nor_resolved_across_restarts_and_takeovers() {
+fn a_flapping_alert_is_neither_repeated_nor_resolved_by_restarts_and_takeovers() {
     let mut cluster = new_cluster(3, 6, &[]);
     for result in [REFUSED, CheckResult::Passed].repeat(3) {
         cluster.all_see("t1", result);
         cluster.run(8);
     }
-    (0..3).for_each(|at| add_sink(&mut cluster, at));
+    (0..3).for_each(|at| cluster.add_sink(at));
     cluster.run(10);
     assert!(sent(&mut cluster).contains(&summary(Act::Begins, "t1")));
     for at in 0..3 {
         cluster.kill(at);
         cluster.run(10);
         cluster.boot(at);
-        add_sink(&mut cluster, at);
+        cluster.add_sink(at);
         cluster.run(10);
         assert_eq!(sent(&mut cluster), []);
     }

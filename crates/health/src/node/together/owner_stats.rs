@@ -1,7 +1,8 @@
-//! Requests for owner statistics, which a node forwards to the target's owner.
+//! Requests for a target's recent results and counters. Only its owner has these statistics, so other nodes
+//! forward the request.
 
 use super::*;
-use crate::cluster::{Section, StatsRequest, StatsResponse, WIRE, pack};
+use crate::cluster::{StatsRequest, StatsResponse};
 
 impl TestCluster {
     /// Requests a target's statistics on one node. Returns the latency and the response.
@@ -16,32 +17,26 @@ impl TestCluster {
             );
             self.run_ms(1);
         }
-        let (when, _, stats) = self.hosts[at]
-            .stats
-            .last()
-            .expect("it has responded")
-            .clone();
+        let (when, _, stats) = self.hosts[at].stats.last().unwrap().clone();
         (when.since(from), stats)
     }
+}
 
-    fn isolate(&mut self, one: usize) {
-        for other in (0..self.hosts.len()).filter(|other| *other != one) {
-            self.partition(one, other);
-        }
-    }
+fn request(number: u64, target: &str) -> Section {
+    let target = target.into();
+    Section::StatsRequest(StatsRequest { number, target })
+}
 
-    fn inject(&mut self, from: usize, to: usize, section: &Section) {
-        let id = self.node(from).shared.cluster.me;
-        let bytes = pack(WIRE, id, &section.encode());
-        let input = Input::Received(address(from), Way::Datagram, bytes);
-        self.handle(to, input);
-    }
+fn response(number: u64, owner_stats: Option<Vec<u8>>) -> Section {
+    Section::StatsResponse(StatsResponse {
+        number,
+        owner_stats,
+    })
 }
 
 #[test]
 fn every_node_returns_the_owners_statistics_for_every_target() {
-    let mut cluster = TestCluster::new(3, 12);
-    cluster.run(10);
+    let mut cluster = TestCluster::settled(3, 12);
     for i in 0..12 {
         let name = format!("t{i}");
         let owner = cluster.owner_host(&name);
@@ -64,8 +59,7 @@ fn every_node_returns_the_owners_statistics_for_every_target() {
 
 #[test]
 fn short_and_long_history_messages_reach_only_the_named_node() {
-    let mut cluster = TestCluster::new(3, 3);
-    cluster.run(10);
+    let mut cluster = TestCluster::settled(3, 3);
     for payload in [vec![7; 10], vec![8; 200_000]] {
         cluster.handle(0, Input::Post("n2".into(), payload.clone()));
         cluster.handle(0, Input::Post("nobody".into(), payload.clone()));
@@ -74,17 +68,13 @@ fn short_and_long_history_messages_reach_only_the_named_node() {
             cluster.hosts[2].history_messages.pop(),
             Some(("n0".into(), payload))
         );
-        assert!(
-            cluster.hosts[1].history_messages.is_empty()
-                && cluster.hosts[2].history_messages.is_empty()
-        );
+        assert!((1..3).all(|at| cluster.hosts[at].history_messages.is_empty()));
     }
 }
 
 #[test]
 fn the_failure_count_of_a_pending_verdict_is_available_on_other_nodes() {
-    let mut cluster = TestCluster::new(3, 6);
-    cluster.run(10);
+    let mut cluster = TestCluster::settled(3, 6);
     let owner = cluster.owner_host("t1");
     cluster.sees(owner, "t1", REFUSED);
     cluster.run_ms(1_500);
@@ -95,8 +85,7 @@ fn the_failure_count_of_a_pending_verdict_is_available_on_other_nodes() {
 
 #[test]
 fn a_stats_request_to_a_dead_owner_times_out_and_later_ones_reach_its_successor() {
-    let mut cluster = TestCluster::new(3, 6);
-    cluster.run(10);
+    let mut cluster = TestCluster::settled(3, 6);
     let owner = cluster.owner_host("t0");
     let reader = (owner + 1) % 3;
     cluster.kill(owner);
@@ -114,12 +103,8 @@ fn a_stats_request_to_a_dead_owner_times_out_and_later_ones_reach_its_successor(
 
 #[test]
 fn a_lost_stats_request_is_retried_before_the_timeout() {
-    let mut cluster = TestCluster::new(2, 4);
-    cluster.run(10);
-    let name = (0..4)
-        .map(|i| format!("t{i}"))
-        .find(|n| cluster.owner_host(n) == 0);
-    let name = name.expect("it owns a target");
+    let mut cluster = TestCluster::settled(2, 4);
+    let name = cluster.first_owned_by(0);
     cluster.isolate(0);
     cluster.handle(1, Input::StatsRequest(Request(5), name.as_str().into()));
     cluster.run_ms(200);
@@ -132,16 +117,11 @@ fn a_lost_stats_request_is_retried_before_the_timeout() {
 
 #[test]
 fn a_node_that_does_not_own_the_target_responds_without_statistics() {
-    let mut cluster = TestCluster::new(3, 6);
-    cluster.run(10);
+    let mut cluster = TestCluster::settled(3, 6);
     let owner = cluster.owner_host("t0");
     let (one, other) = ((owner + 1) % 3, (owner + 2) % 3);
     for target in ["t0", "nowhere"] {
-        let stats_request = StatsRequest {
-            number: 7,
-            target: target.into(),
-        };
-        cluster.inject(one, other, &Section::StatsRequest(stats_request));
+        cluster.inject(one, other, &request(7, target));
     }
     cluster.run_ms(5);
     // No request on `one` is waiting for these responses.
@@ -154,23 +134,14 @@ fn a_node_that_does_not_own_the_target_responds_without_statistics() {
     cluster.handle(one, Input::StatsRequest(Request(9), "t0".into()));
     let waiting = &cluster.node(one).stats;
     let number = waiting.numbers()[0];
-    let owner_stats = None;
-    cluster.inject(
-        owner,
-        one,
-        &Section::StatsResponse(StatsResponse {
-            number,
-            owner_stats,
-        }),
-    );
+    cluster.inject(owner, one, &response(number, None));
     let stats = &cluster.hosts[one].stats.last().expect("it has responded").2;
     assert_eq!(*stats, Err(Missing::Disowned(owner_name.as_str().into())));
 }
 
 #[test]
 fn an_unsolicited_or_malformed_stats_response_is_dropped_and_counted() {
-    let mut cluster = TestCluster::new(3, 6);
-    cluster.run(10);
+    let mut cluster = TestCluster::settled(3, 6);
     let owner = cluster.owner_host("t0");
     let (reader, other) = ((owner + 1) % 3, (owner + 2) % 3);
     cluster.hosts[owner].ignores_stats_requests = true;
@@ -184,15 +155,7 @@ fn an_unsolicited_or_malformed_stats_response_is_dropped_and_counted() {
         (owner, number + 1, &forged),
         (owner, number, &broken),
     ] {
-        let owner_stats = Some(owner_stats.clone());
-        cluster.inject(
-            from,
-            reader,
-            &Section::StatsResponse(StatsResponse {
-                number,
-                owner_stats,
-            }),
-        );
+        cluster.inject(from, reader, &response(number, Some(owner_stats.clone())));
     }
     assert_eq!(cluster.node(reader).dropped().all_stats, 3);
     cluster.run_ms(600);
@@ -202,12 +165,8 @@ fn an_unsolicited_or_malformed_stats_response_is_dropped_and_counted() {
 
 #[test]
 fn stats_requests_over_the_limit_are_rejected_and_the_pending_ones_time_out() {
-    let mut cluster = TestCluster::new(2, 4);
-    cluster.run(10);
-    let name = (0..4)
-        .map(|i| format!("t{i}"))
-        .find(|n| cluster.owner_host(n) == 0);
-    let name: Arc<str> = name.expect("it owns a target").into();
+    let mut cluster = TestCluster::settled(2, 4);
+    let name: Arc<str> = cluster.first_owned_by(0).into();
     cluster.kill(0);
     let from = cluster.now();
     for n in 0..1_500 {
@@ -229,32 +188,20 @@ fn stats_requests_over_the_limit_are_rejected_and_the_pending_ones_time_out() {
 
 #[test]
 fn stats_requests_from_a_peer_are_rate_limited() {
-    let mut cluster = TestCluster::new(2, 4);
-    cluster.run(10);
+    let mut cluster = TestCluster::settled(2, 4);
     for number in 0..3_000 {
-        let target = "t0".into();
-        cluster.inject(
-            1,
-            0,
-            &Section::StatsRequest(StatsRequest { number, target }),
-        );
+        cluster.inject(1, 0, &request(number, "t0"));
     }
     assert_eq!(cluster.node(0).dropped().stats_queries, 1_000);
     cluster.run(2);
     let before = cluster.node(0).dropped().stats_queries;
-    let target = "t0".into();
-    cluster.inject(
-        1,
-        0,
-        &Section::StatsRequest(StatsRequest { number: 1, target }),
-    );
+    cluster.inject(1, 0, &request(1, "t0"));
     assert_eq!(cluster.node(0).dropped().stats_queries, before);
 }
 
 #[test]
 fn a_stats_response_that_is_too_long_for_a_datagram_uses_a_stream() {
-    let mut cluster = TestCluster::new(2, 4);
-    cluster.run(10);
+    let mut cluster = TestCluster::settled(2, 4);
     let mut long = crate::owner_stats::tests::owner_stats().results;
     long.detail = Some("x".repeat(2_000).into());
     long.recent = long.recent.repeat(16);
@@ -288,11 +235,11 @@ fn a_standalone_node_serves_stats_requests_itself() {
     node.handle(Time(3), Input::Load(vec![target("web", 0)].into()));
     while node.poll().is_some() {}
     node.handle(Time(4), Input::StatsRequest(Request(1), "web".into()));
-    let asked = std::iter::from_fn(|| node.poll()).find_map(|output| match output {
+    let wanted = std::iter::from_fn(|| node.poll()).find_map(|output| match output {
         Output::RecentResultsWanted(query, slot) => Some((query, slot)),
         _ => None,
     });
-    let (query, slot) = asked.expect("the agent is queried for recent results");
+    let (query, slot) = wanted.expect("the agent is queried for recent results");
     assert_eq!(slot, Slot(0));
     node.handle(Time(5), Input::RecentResults(query, Box::default()));
     let stats = std::iter::from_fn(|| node.poll())
@@ -301,21 +248,13 @@ fn a_standalone_node_serves_stats_requests_itself() {
 }
 
 #[test]
-fn the_cluster_view_shows_which_members_accused_a_dead_node() {
-    let mut cluster = TestCluster::new(3, 6);
-    cluster.run(10);
+fn the_cluster_view_shows_which_members_suspected_a_dead_node() {
+    let mut cluster = TestCluster::settled(3, 6);
     cluster.kill(2);
     cluster.run(12);
     for at in 0..2 {
-        let cluster_view = cluster
-            .node(at)
-            .view()
-            .cluster_view()
-            .expect("a cluster's view");
-        let accusers = cluster_view
-            .accusations
-            .iter()
-            .filter(|a| &*a.member == "n2");
+        let accusations = cluster.cluster_view(at).accusations.iter();
+        let accusers = accusations.filter(|a| &*a.member == "n2");
         let accusers: BTreeSet<&str> = accusers.map(|a| &*a.by).collect();
         assert!(accusers.contains("n0") || accusers.contains("n1"), "n{at}");
     }

@@ -2,21 +2,17 @@
 //! requests the missing votes when its peer returns.
 
 use super::*;
-use crate::cluster::LogEvent;
 
-const SILENT: CheckResult = CheckResult::Failed(Reason::Timeout(Phase::Connect));
-
-/// The node whose single vote made a target down.
+/// The name of the only voter, if a single vote marked the target as down.
 fn sole_voter(cluster: &TestCluster, at: usize, name: &str) -> Option<String> {
-    let row = cluster.node(at).view().get(name).expect("it is defined");
+    let row = cluster.row(at, name);
     let votes = row.votes()?;
     votes.sole_voter(row.state()).map(ToString::to_string)
 }
 
 /// A pair whose second node has been declared dead.
 fn survivor(targets: usize) -> TestCluster {
-    let mut cluster = TestCluster::new(2, targets);
-    cluster.run(10);
+    let mut cluster = TestCluster::settled(2, targets);
     cluster.kill(1);
     cluster.run(12);
     cluster
@@ -31,7 +27,6 @@ fn the_survivor_of_a_pair_reports_outages_also_after_a_restart() {
     assert_eq!(sole_voter(&cluster, 0, "t1").as_deref(), Some("n0"));
     let event = "t1 2 down seen by n0 alone".to_owned();
     assert!(cluster.hosts[0].events.contains(&event));
-    cluster.kill(0);
     cluster.boot(0);
     cluster.run(15);
     cluster.all_see("t2", REFUSED);
@@ -46,8 +41,7 @@ fn the_survivor_of_a_pair_reports_outages_also_after_a_restart() {
 /// A failure is not an outage while the peer is only suspected.
 #[test]
 fn an_outage_that_begins_as_the_peer_dies_is_reported_once_the_peer_is_declared_dead() {
-    let mut cluster = TestCluster::new(2, 6);
-    cluster.run(10);
+    let mut cluster = TestCluster::settled(2, 6);
     cluster.kill(1);
     cluster.all_see("t1", REFUSED);
     cluster.run(7);
@@ -61,7 +55,7 @@ fn the_survivor_counts_timeouts_only_while_another_target_responds() {
     let mut cluster = survivor(3);
     cluster.hosts[0].is_remote = true;
     cluster.run(5);
-    (0..3).for_each(|i| cluster.all_see(&format!("t{i}"), SILENT));
+    (0..3).for_each(|i| cluster.all_see(&format!("t{i}"), TIMEOUT));
     cluster.run(15);
     for name in ["t0", "t1", "t2"] {
         assert_eq!(cluster.state(0, name), (State::Up, 1), "{name}");
@@ -82,7 +76,7 @@ fn a_returning_peer_votes_on_the_outages_that_the_survivor_declared_alone() {
     cluster.boot(1);
     cluster.run(25);
     for at in 0..2 {
-        // Both see it fail: the outage is the same, but no longer rests on a single vote.
+        // Both nodes see `t1` fail, so its outage continues, but no longer rests on a single vote.
         assert_eq!(cluster.state(at, "t1"), (State::Down, 2), "n{at}");
         assert_eq!(sole_voter(&cluster, at, "t1"), None, "n{at}");
         assert_ne!(cluster.state(at, "t2").0, State::Down, "n{at}");
@@ -91,15 +85,14 @@ fn a_returning_peer_votes_on_the_outages_that_the_survivor_declared_alone() {
 
 #[test]
 fn one_of_three_nodes_cannot_confirm_an_outage_and_logs_the_missing_members() {
-    let mut cluster = TestCluster::new(3, 6);
-    cluster.run(10);
+    let mut cluster = TestCluster::settled(3, 6);
     cluster.kill(1);
     cluster.kill(2);
     cluster.run(15);
     cluster.all_see("t1", REFUSED);
     cluster.run(20);
     assert_eq!(cluster.state(0, "t1").0, State::Unknown);
-    let row = cluster.node(0).view().get("t1").expect("it is defined");
+    let row = cluster.row(0, "t1");
     assert!(row.is_unconfirmed() && row.is_outage());
     let names = ["n1".into(), "n2".into()];
     let is_logged = |log_event: &LogEvent| matches!(log_event, LogEvent::QuorumMissing { members: 3, silent, unmet: 0 } if **silent == names);

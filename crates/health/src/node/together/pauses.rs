@@ -53,10 +53,10 @@ fn assert_paused(cluster: &mut TestCluster, paused: &[&str]) {
     let from = cluster.now();
     cluster.run(4);
     for at in cluster.running() {
-        let view = cluster.node(at).view();
+        let view = cluster.view(at);
         for row in view.rows(None) {
             let checks = cluster.probes_of(row.name(), from, cluster.now());
-            let is_stale = view.freshness(row, cluster.now()).unwrap().is_stale;
+            let is_stale = cluster.is_stale(at, row.name());
             let expected = match paused.contains(&row.name()) {
                 true => (State::Paused, 0, false),
                 false => (State::Up, 4, false),
@@ -68,7 +68,7 @@ fn assert_paused(cluster: &mut TestCluster, paused: &[&str]) {
 }
 
 #[test]
-fn a_pause_survives_its_node_a_reload_and_a_restart_of_all_nodes() {
+fn a_pause_survives_the_death_of_the_node_that_set_it_a_reload_and_a_restart_of_all_nodes() {
     let mut cluster = teams();
     pause(&mut cluster, 0, name("a1"), None);
     while cluster.hosts[0].replies.is_empty() {
@@ -79,7 +79,7 @@ fn a_pause_survives_its_node_a_reload_and_a_restart_of_all_nodes() {
     assert_paused(&mut cluster, &["a1"]);
     cluster.boot(0);
     Arc::make_mut(&mut cluster.file[0]).confirm = 1;
-    (0..3).for_each(|at| cluster.reload(at, crate::file::Cause::Requested));
+    (0..3).for_each(|at| cluster.reload(at, Cause::Requested));
     cluster.run(10);
     let before = cluster.state(0, "a1");
     (0..3).for_each(|at| cluster.kill(at));
@@ -92,7 +92,7 @@ fn a_pause_survives_its_node_a_reload_and_a_restart_of_all_nodes() {
 }
 
 #[test]
-fn a_pause_by_label_follows_the_labels_and_keeps_concurrent_exceptions() {
+fn a_pause_by_label_follows_label_changes_and_keeps_concurrent_resumes_of_single_targets() {
     let mut cluster = teams();
     pause(&mut cluster, 0, team("a"), None);
     cluster.handle(1, Input::Put(Request(3), of_team("new", "a")));
@@ -120,12 +120,12 @@ fn no_wrong_clock_shortens_or_extends_a_pause() {
         pause(&mut cluster, 0, name("a1"), Some(14));
         assert_paused(&mut cluster, &["a1"]);
         assert_paused(&mut cluster, &[]);
-        assert_eq!(cluster.node(2).view().pauses().iter().count(), 0);
+        assert_eq!(cluster.view(2).pauses().iter().count(), 0);
     }
 }
 
 #[test]
-fn a_pause_expires_on_time_after_restarts_and_without_its_node() {
+fn a_pause_expires_on_time_after_restarts_and_without_the_node_that_set_it() {
     for survivors in [0..3, 1..3] {
         let mut cluster = teams();
         pause(&mut cluster, 0, name("a1"), Some(200));
@@ -139,11 +139,11 @@ fn a_pause_expires_on_time_after_restarts_and_without_its_node() {
 }
 
 #[test]
-fn an_extension_wins_over_a_concurrent_expiry() {
+fn extending_a_pause_wins_over_its_concurrent_expiry() {
     let mut cluster = teams();
     pause(&mut cluster, 0, name("a1"), Some(4));
     cluster.run(2);
-    (0..2).for_each(|other| cluster.partition(2, other));
+    cluster.isolate(2);
     pause(&mut cluster, 2, name("a1"), None);
     cluster.run(5);
     cluster.heal();
@@ -196,7 +196,7 @@ fn pauses_past_the_limit_are_refused() {
     cluster.run(2);
     let replies = cluster.hosts[0].replies.iter();
     assert_eq!(replies.filter(|it| it.1 == Answer::Full).count(), 1);
-    let stored = cluster.node(1).view().pauses().iter().count();
+    let stored = cluster.view(1).pauses().iter().count();
     assert_eq!(stored, Pauses::BY_LABEL_MAX);
 }
 
@@ -223,9 +223,9 @@ fn all_nodes_converge_after_random_pauses_restarts_and_partitions() {
         }
         cluster.heal();
         cluster.run(40);
-        let view = Arc::clone(cluster.node(0).view());
+        let view = Arc::clone(cluster.view(0));
         for at in 1..3 {
-            assert_eq!(cluster.node(at).view().pauses(), view.pauses(), "{seed}");
+            assert_eq!(cluster.view(at).pauses(), view.pauses(), "{seed}");
         }
         assert!(view.pauses().iter().all(|it| it.1.until.is_none()));
         let rows = view.rows(None);

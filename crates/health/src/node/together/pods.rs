@@ -3,10 +3,10 @@
 use super::*;
 
 const AFTER: Duration = Duration::from_secs(10);
-/// Long enough for deaths, `AFTER` and the gossip that follows.
+/// Enough seconds to detect dead nodes, to wait for `AFTER`, and to gossip that they are forgotten.
 const SETTLE: u64 = 40;
 
-/// Runs for `seconds`, while the name resolves to `listed` on the hosts `on`.
+/// Runs for `seconds`, while the DNS name resolves to the hosts `listed` on the hosts `on`.
 fn run_listing(cluster: &mut TestCluster, on: &[usize], listed: &[usize], seconds: u64) {
     let records = listed.iter().map(|at| cluster.world.address(host(*at)));
     let records: Vec<SocketAddr> = records.collect();
@@ -19,7 +19,7 @@ fn run_listing(cluster: &mut TestCluster, on: &[usize], listed: &[usize], second
     }
 }
 
-/// Runs while the name resolves to the running hosts.
+/// Runs while the DNS name resolves to the running hosts.
 fn run(cluster: &mut TestCluster, seconds: u64) {
     let running = cluster.running();
     run_listing(cluster, &running, &running, seconds);
@@ -43,19 +43,14 @@ fn pods(
     cluster
 }
 
-/// The live members, and all that count.
+/// The numbers of live members and of all members that count towards the quorum.
 fn members(cluster: &TestCluster, at: usize) -> (usize, usize) {
-    let cluster_view = cluster
-        .node(at)
-        .view()
-        .cluster_view()
-        .expect("a cluster's view");
-    cluster_view.seen_of_known()
+    cluster.cluster_view(at).seen_of_known()
 }
 
-/// Only the running nodes are members, and they confirm an outage.
+/// Also asserts that the members can confirm an outage.
 #[track_caller]
-fn assert_whole(cluster: &mut TestCluster) {
+fn assert_only_running_nodes_are_members(cluster: &mut TestCluster) {
     let running = cluster.running();
     cluster.all_see("t0", REFUSED);
     run(cluster, 10);
@@ -75,23 +70,23 @@ fn move_away(cluster: &mut TestCluster, at: usize) {
 }
 
 #[test]
-fn a_graceful_scale_down_needs_no_forgetting() {
+fn pods_that_leave_gracefully_stop_counting_as_members_without_being_forgotten() {
     let mut cluster = pods(5, 0, |_, agent| agent.forget_unlisted_after = None);
     (1..5).for_each(|at| cluster.handle(at, Input::Leave(Duration::from_secs(7))));
     run(&mut cluster, 8);
     (1..5).for_each(|at| cluster.kill(at));
-    assert_whole(&mut cluster);
+    assert_only_running_nodes_are_members(&mut cluster);
 }
 
 #[test]
-fn killed_pods_are_forgotten_only_with_the_option() {
+fn killed_pods_are_forgotten_only_if_forget_unlisted_after_is_set() {
     for left in [1, 2] {
         let mut cluster = pods(5, 0, |_, _| {});
         (left..5).for_each(|at| cluster.kill(at));
         run(&mut cluster, 8);
         assert_eq!(members(&cluster, 0).1, 5, "too early");
         run(&mut cluster, SETTLE);
-        assert_whole(&mut cluster);
+        assert_only_running_nodes_are_members(&mut cluster);
     }
     let mut cluster = pods(3, 0, |_, agent| agent.forget_unlisted_after = None);
     (1..3).for_each(|at| cluster.kill(at));
@@ -100,7 +95,7 @@ fn killed_pods_are_forgotten_only_with_the_option() {
 }
 
 #[test]
-fn pods_that_return_at_new_addresses_replace_themselves() {
+fn pods_that_return_at_new_addresses_leave_no_dead_members_behind() {
     for (replaced, is_wiped) in [(1..3, false), (1..3, true), (0..3, false), (0..3, true)] {
         let mut cluster = pods(3, 0, |_, agent| agent.forget_unlisted_after = None);
         for at in replaced.clone() {
@@ -111,7 +106,7 @@ fn pods_that_return_at_new_addresses_replace_themselves() {
         }
         replaced.for_each(|at| cluster.boot(at));
         run(&mut cluster, 20);
-        assert_whole(&mut cluster);
+        assert_only_running_nodes_are_members(&mut cluster);
     }
 }
 
@@ -123,18 +118,18 @@ fn pods_that_were_removed_while_all_were_down_are_forgotten() {
     run(&mut cluster, 6);
     assert_eq!(members(&cluster, 0), (2, 5));
     run(&mut cluster, 10);
-    // They stay forgotten across a restart, and may still return.
+    // The removed pods stay forgotten across a restart, and may still return.
     cluster.boot(0);
-    assert_whole(&mut cluster);
+    assert_only_running_nodes_are_members(&mut cluster);
     (2..5).for_each(|at| cluster.boot(at));
     run(&mut cluster, 10);
-    assert_whole(&mut cluster);
+    assert_only_running_nodes_are_members(&mut cluster);
 }
 
 #[test]
 fn pods_that_return_under_new_names_inherit_no_dead_members() {
     let mut cluster = pods(3, 3, |_, _| {});
-    // The last new pod never sees an old one listed, and the first ones are replaced in time.
+    // The last new pod never sees an old pod in DNS, and the old pods are replaced before any is forgotten.
     for at in 0..3 {
         cluster.kill(at);
         cluster.boot(3 + at);
@@ -142,7 +137,7 @@ fn pods_that_return_under_new_names_inherit_no_dead_members() {
     }
     (3..5).for_each(|at| cluster.kill(at));
     run(&mut cluster, SETTLE);
-    assert_whole(&mut cluster);
+    assert_only_running_nodes_are_members(&mut cluster);
 }
 
 #[test]
@@ -152,13 +147,13 @@ fn a_dead_member_whose_address_was_reused_is_forgotten() {
     cluster.world.readdress(host(3), address(2));
     cluster.boot(3);
     run(&mut cluster, SETTLE);
-    assert_whole(&mut cluster);
+    assert_only_running_nodes_are_members(&mut cluster);
 }
 
 #[test]
 fn a_partitioned_minority_gains_no_quorum() {
     let mut cluster = pods(3, 2, |_, _| {});
-    (1..5).for_each(|other| cluster.partition(0, other));
+    cluster.isolate(0);
     let assert_minority = |cluster: &TestCluster| {
         assert_eq!(members(cluster, 0), (1, 3));
         assert_ne!(cluster.state(0, "t0").0, State::Down);
@@ -166,18 +161,18 @@ fn a_partitioned_minority_gains_no_quorum() {
     cluster.sees(0, "t0", REFUSED);
     run(&mut cluster, SETTLE);
     assert_minority(&cluster);
-    // The others are replaced beyond the partition, and DNS reports that.
+    // The pods on the other side of the partition are replaced, and DNS lists the new ones.
     (1..3).for_each(|at| cluster.kill(at));
     (3..5).for_each(|at| cluster.boot(at));
     run(&mut cluster, SETTLE);
     assert_minority(&cluster);
     cluster.heal();
     run(&mut cluster, SETTLE + 20);
-    assert_whole(&mut cluster);
+    assert_only_running_nodes_are_members(&mut cluster);
 }
 
 #[test]
-fn a_failed_lookup_restarts_the_wait() {
+fn a_failed_dns_lookup_restarts_the_wait_before_unlisted_members_are_forgotten() {
     let mut cluster = pods(3, 0, |_, _| {});
     (1..3).for_each(|at| cluster.kill(at));
     for _ in 0..6 {
@@ -188,8 +183,9 @@ fn a_failed_lookup_restarts_the_wait() {
 }
 
 #[test]
-fn a_member_that_was_never_listed_is_not_forgotten() {
-    // In another zone it is safe from the start; in the same zone, once it has lived unlisted.
+fn a_member_that_was_never_listed_in_dns_is_not_forgotten() {
+    // An unlisted member in another zone is never forgotten. A member in the same zone is exempt only after
+    // it has been alive for a while without being listed.
     for (zone, seconds) in [("office", 4), ("", 20)] {
         let mut cluster = pods(2, 1, |at, agent| {
             agent.zone = if at == 2 { zone } else { "" };

@@ -63,7 +63,7 @@ impl Scenario {
                     true => files[other].clone(),
                     false => file(rng),
                 };
-                cluster.handle(at, Input::Load(files[at].clone().into()));
+                cluster.load_file(at, files[at].clone());
             }
             7 => {
                 cluster.kill(at);
@@ -100,7 +100,7 @@ impl Scenario {
     }
 
     fn shown(&self, at: usize) -> Vec<(Arc<Definition>, Status, Vec<Arc<str>>)> {
-        let view = self.cluster.node(at).view();
+        let view = self.cluster.view(at);
         let rows = view.rows(None);
         let row = |row: &Row| {
             let owners = view.owners(row.slot).cloned().collect();
@@ -110,8 +110,8 @@ impl Scenario {
     }
 }
 
-/// Fails if a target that one input both schedules and unschedules stays in the schedule, and so is
-/// checked while paused, or twice.
+/// Fails if a target stays in the schedule after a single input has both added and removed it. The target
+/// would then be checked twice, or while it is paused.
 #[test]
 fn after_random_changes_all_nodes_agree_and_check_each_target_once_per_interval() {
     for seed in 300..350 {

@@ -1,7 +1,6 @@
 //! Definitions that change while checks, votes or writes for the old one are in progress.
 
 use super::*;
-use crate::cluster::LogEvent;
 
 /// The file with one target changed.
 fn with(
@@ -9,14 +8,11 @@ fn with(
     name: &str,
     change: impl Fn(&mut Definition),
 ) -> Vec<Arc<Definition>> {
-    let each = cluster.file.iter().map(|definition| {
-        let mut definition = Definition::clone(definition);
+    edited(cluster.file.clone(), |definition| {
         if *definition.name == *name {
-            change(&mut definition);
+            change(definition);
         }
-        Arc::new(definition)
-    });
-    each.collect()
+    })
 }
 
 fn raise_rise(definition: &mut Definition) {
@@ -25,7 +21,7 @@ fn raise_rise(definition: &mut Definition) {
 
 fn load(cluster: &mut TestCluster, at: usize, file: Vec<Arc<Definition>>) {
     cluster.file = file.clone();
-    cluster.handle(at, Input::Load(file.into()));
+    cluster.load_file(at, file);
 }
 
 /// Runs until a host starts a check of the target.
@@ -40,12 +36,13 @@ fn run_to_a_check(cluster: &mut TestCluster, at: usize, name: &str) {
     }
 }
 
-/// Regression: the round miscounted its unfinished targets, and no watermark was published again.
+/// Regression: the node miscounted the targets that the next watermark was waiting for, and never published a
+/// watermark again.
 #[test]
 fn a_check_that_ends_after_its_target_was_paused_does_not_block_the_watermark() {
     let mut cluster = TestCluster::new(1, 3);
     cluster.run(8);
-    // One target never gets a conclusive result, so it becomes an exception to the watermark.
+    // One target never gets a conclusive result, so the watermark lists it as an exception.
     cluster.sees(0, "t1", CheckResult::Inconclusive(InconclusiveReason::Late));
     cluster.run(8);
     cluster.probe_ms = 50;
@@ -57,25 +54,15 @@ fn a_check_that_ends_after_its_target_was_paused_does_not_block_the_watermark() 
     cluster.run(8);
     cluster.sees(0, "t1", CheckResult::Passed);
     cluster.run(8);
-    let view = cluster.node(0).view();
-    let row = view.get("t1").expect("it is defined");
-    let freshness = view
-        .freshness(row, cluster.now())
-        .expect("a cluster's view");
-    assert!(!freshness.is_stale, "{freshness:?}");
+    assert!(!cluster.is_stale(0, "t1"));
 }
 
 #[test]
 fn a_yielded_target_is_taken_back_when_it_is_redefined_or_the_config_is_reloaded() {
     for step in ["change", "delete", "reload"] {
-        let mut cluster = TestCluster::new(3, 6);
-        cluster.run(10);
+        let mut cluster = TestCluster::settled(3, 6);
         let owner = cluster.owner_host("t5");
-        cluster.sees(
-            owner,
-            "t5",
-            CheckResult::Inconclusive(InconclusiveReason::Unable),
-        );
+        cluster.sees(owner, "t5", UNABLE);
         cluster.run(10);
         assert_ne!(cluster.owner_host("t5"), owner);
         cluster.sees(owner, "t5", CheckResult::Passed);
@@ -92,13 +79,12 @@ fn a_yielded_target_is_taken_back_when_it_is_redefined_or_the_config_is_reloaded
     }
 }
 
-/// Fails if the second reload reuses the first one's revision number, and omits the entries that
-/// equal those from before both.
+/// Fails if the second reload reuses the revision number of the first, and omits the entries that are the
+/// same as before the first reload.
 #[test]
 fn a_second_reload_takes_effect_everywhere_although_the_first_is_not_on_disk_yet() {
     for rise in 3..12 {
-        let mut cluster = TestCluster::new(3, 6);
-        cluster.run(10);
+        let mut cluster = TestCluster::settled(3, 6);
         let first = cluster.file.clone();
         let mut other = with(&cluster, "t1", |d| d.rule.rise = rise);
         other.push(target("added", 2));
@@ -107,7 +93,7 @@ fn a_second_reload_takes_effect_everywhere_although_the_first_is_not_on_disk_yet
         load(&mut cluster, 0, first.clone());
         cluster.run(8);
         for at in 0..3 {
-            let view = cluster.node(at).view();
+            let view = cluster.view(at);
             let shown: Vec<_> = view.rows(None).map(Row::definition).collect();
             assert_eq!(shown, first, "n{at}, {rise}");
         }
@@ -117,52 +103,41 @@ fn a_second_reload_takes_effect_everywhere_although_the_first_is_not_on_disk_yet
 /// The numbers of the vote rounds that a host has opened.
 fn vote_rounds(cluster: &TestCluster, at: usize) -> Vec<u64> {
     let log_events = cluster.hosts[at].log_events.iter();
-    let asked = log_events.filter_map(|log_event| match log_event {
+    let requested = log_events.filter_map(|log_event| match log_event {
         LogEvent::VotesRequested { vote_round, .. } => Some(*vote_round),
         _ => None,
     });
-    asked.collect()
+    requested.collect()
 }
 
-/// Otherwise a late vote for the previous process could count for a different target.
+/// If a number were reused, a late vote for the previous process could count for a different target.
 #[test]
 fn vote_round_numbers_are_not_reused_after_a_restart() {
-    let mut cluster = TestCluster::new(3, 12);
-    cluster.run(10);
+    let mut cluster = TestCluster::settled(3, 12);
     let mut boots = Vec::new();
     for _ in 0..2 {
         cluster.hosts[0].log_events.clear();
-        (0..12).for_each(|i| cluster.sees(0, &format!("t{i}"), REFUSED));
+        cluster.set_all_results(0, REFUSED);
         cluster.run(6);
         boots.push(vote_rounds(&cluster, 0));
-        (0..12).for_each(|i| cluster.sees(0, &format!("t{i}"), CheckResult::Passed));
-        cluster.kill(0);
+        cluster.set_all_results(0, CheckResult::Passed);
         cluster.boot(0);
         cluster.run(6);
     }
     assert!(boots.iter().all(|vote_rounds| !vote_rounds.is_empty()));
-    assert!(
-        boots[0]
-            .iter()
-            .all(|vote_round| !boots[1].contains(vote_round)),
-        "{boots:?}"
-    );
+    let is_reused = boots[0].iter().any(|it| boots[1].contains(it));
+    assert!(!is_reused, "{boots:?}");
 }
 
 /// A node that is handing a target over may have requested votes for the old definition.
 #[test]
 fn votes_on_an_old_definition_do_not_count_for_the_new_one() {
     for change in [raise_rise as fn(&mut Definition), |d| d.paused = true] {
-        let file = (0..6).map(|i| {
-            let mut definition = Definition::clone(&target(&format!("t{i}"), 2));
-            definition.interval = Duration::from_secs(3);
-            Arc::new(definition)
-        });
-        let mut cluster = TestCluster::with_file(3, file.collect());
+        let mut cluster = TestCluster::with_file(3, numbered_every(6, 3));
         cluster.run(12);
         let owner = cluster.owner_host("t1");
         cluster.all_see("t1", REFUSED);
-        let slot = cluster.node(owner).view().get("t1").expect("defined").slot;
+        let slot = cluster.row(owner, "t1").slot;
         let failures =
             |cluster: &TestCluster| cluster.node(owner).explain(slot).map(|e| e.failures);
         while failures(&cluster) != Some(2) {
@@ -175,13 +150,11 @@ fn votes_on_an_old_definition_do_not_count_for_the_new_one() {
             |cluster: &TestCluster| (0..3).find(|at| !vote_rounds(cluster, *at).is_empty());
         let mut steps = 0..2_000;
         let owner = loop {
-            match requesting(&cluster) {
-                Some(at) => break at,
-                None => steps
-                    .next()
-                    .map(|_| cluster.run_ms(5))
-                    .expect("a vote begins"),
+            if let Some(at) = requesting(&cluster) {
+                break at;
             }
+            steps.next().expect("a vote begins");
+            cluster.run_ms(5);
         };
         let changed = with(&cluster, "t1", change);
         load(&mut cluster, owner, changed);
@@ -204,19 +177,17 @@ fn a_recreated_target_does_not_show_the_status_of_the_deleted_one() {
     cluster.handle(0, Input::Put(Request(1), target("new", 2)));
     cluster.run(3);
     let owner = cluster.owner_host("new");
-    let others: Vec<usize> = (0..3).filter(|at| *at != owner).collect();
-    for other in &others {
-        cluster.partition(owner, *other);
-    }
+    let other = usize::from(owner == 0);
+    cluster.isolate(owner);
     cluster.sees(owner, "new", REFUSED);
-    cluster.handle(others[0], Input::Delete(Request(2), "new".into()));
+    cluster.handle(other, Input::Delete(Request(2), "new".into()));
     cluster.run(8);
     assert_eq!(cluster.state(owner, "new").0, State::Unknown);
     cluster.heal();
     cluster.run(10);
-    assert!((0..3).all(|at| cluster.node(at).view().get("new").is_none()));
+    assert!((0..3).all(|at| !cluster.has_target(at, "new")));
     cluster.sees(owner, "new", CheckResult::Passed);
-    cluster.handle(others[0], Input::Put(Request(3), target("new", 2)));
+    cluster.handle(other, Input::Put(Request(3), target("new", 2)));
     cluster.run(5);
     for at in 0..3 {
         assert_eq!(cluster.state(at, "new"), (State::Up, 1), "n{at}");
@@ -226,23 +197,15 @@ fn a_recreated_target_does_not_show_the_status_of_the_deleted_one() {
 /// Fails if the watermark of an interval that no target has any more keeps ageing.
 #[test]
 fn the_watermark_of_an_unused_interval_is_not_logged_as_late() {
-    let mut cluster = TestCluster::new(3, 6);
-    cluster.run(10);
+    let mut cluster = TestCluster::settled(3, 6);
     for _ in 0..2 {
-        let doubled = cluster.file.iter().map(|definition| {
-            let mut definition = Definition::clone(definition);
-            definition.interval *= 2;
-            Arc::new(definition)
-        });
-        let doubled = doubled.collect();
+        let doubled = edited(cluster.file.clone(), |it| it.interval *= 2);
         load(&mut cluster, 0, doubled);
         cluster.run(30);
     }
-    for host in &cluster.hosts {
-        let log_events = host.log_events.iter();
-        let late: Vec<_> = log_events
-            .filter(|n| matches!(n, LogEvent::WatermarkLate { is_late: true, .. }))
-            .collect();
+    let is_late = |it: &LogEvent| matches!(it, LogEvent::WatermarkLate { is_late: true, .. });
+    for at in 0..3 {
+        let late = cluster.logged(at, is_late);
         assert!(late.is_empty(), "{late:?}");
     }
 }

@@ -1,8 +1,6 @@
 //! Reloads that take many slices, and interruptions of them.
 
 use super::*;
-use crate::Cause;
-use crate::cluster::LogEvent;
 
 type File = Vec<Arc<Definition>>;
 
@@ -20,7 +18,7 @@ fn new() -> File {
     file(20..90, 1)
 }
 
-/// Nodes with the file [`old`] and slices of two targets. The first has a slow disk.
+/// Nodes with the file [`old`] and slices of two targets. Node 0 has a slow disk.
 fn new_cluster(hosts: usize) -> TestCluster {
     let mut cluster = TestCluster::with_agents(hosts, old(), |_, agent| {
         (agent.slice, agent.is_standalone) = (Some(2), hosts == 1);
@@ -31,17 +29,22 @@ fn new_cluster(hosts: usize) -> TestCluster {
     cluster
 }
 
-fn load(cluster: &mut TestCluster, at: usize, file: File) {
-    cluster.handle(at, Input::Load(file.into()));
+/// Three nodes, of which node 0 is in the middle of loading [`new`].
+fn reloading_cluster() -> TestCluster {
+    let mut cluster = new_cluster(3);
+    cluster.load_file(0, new());
+    cluster.run_ms(1_200);
+    cluster
 }
 
 fn shows(cluster: &TestCluster, at: usize, mut file: File) -> bool {
     file.sort_by(|a, b| a.name.cmp(&b.name));
-    let rows = cluster.node(at).view().rows(None);
+    let rows = cluster.view(at).rows(None);
     rows.map(|row| row.definition()).eq(file)
 }
 
-/// Added, changed, removed and unchanged targets, and the number shown at the time of the report.
+/// For each reported reload: the numbers of added, changed, removed and unchanged targets, and the number of
+/// targets in the view at that time.
 fn reports(cluster: &TestCluster, at: usize) -> Vec<[usize; 5]> {
     let loads = cluster.hosts[at].loads.iter();
     Vec::from_iter(loads.map(|(it, shown)| {
@@ -55,26 +58,16 @@ fn reports(cluster: &TestCluster, at: usize) -> Vec<[usize; 5]> {
     }))
 }
 
-/// Runs until all nodes must show `file`. No incomplete revision may take effect, and the targets
-/// that every file has keep their status.
+/// Runs for 40 s, and asserts that all nodes show `file`, that no incomplete revision took effect, and that a
+/// target which is in every file kept its status.
 fn settles_on(cluster: &mut TestCluster, file: &File, case: &str) {
     cluster.run(40);
     for at in cluster.running() {
         assert!(shows(cluster, at, file.clone()), "{case}: n{at}");
         assert_eq!(cluster.state(at, "t30"), (State::Up, 1), "{case}: n{at}");
-        let is_partial = |it: &LogEvent| {
-            matches!(
-                it,
-                LogEvent::Revision {
-                    complete: false,
-                    ..
-                }
-            )
-        };
-        assert!(
-            !cluster.hosts[at].log_events.iter().any(is_partial),
-            "{case}: n{at}"
-        );
+        let is_partial =
+            |it: &LogEvent| matches!(it, LogEvent::Revision { complete, .. } if !complete);
+        assert!(cluster.logged(at, is_partial).is_empty(), "{case}: n{at}");
     }
 }
 
@@ -82,10 +75,10 @@ fn settles_on(cluster: &mut TestCluster, file: &File, case: &str) {
 fn a_reload_is_reported_with_its_whole_diff_once_it_is_in_effect() {
     for hosts in [1, 3] {
         let mut cluster = new_cluster(hosts);
-        load(&mut cluster, 0, new());
+        cluster.load_file(0, new());
         assert!(reports(&cluster, 0).is_empty());
         settles_on(&mut cluster, &new(), "one reload");
-        load(&mut cluster, 0, new());
+        cluster.load_file(0, new());
         cluster.run(2);
         assert_eq!(
             reports(&cluster, 0),
@@ -101,18 +94,19 @@ fn a_second_reload_supersedes_a_running_one() {
             // Interrupt the reload during the diff, the writes and the deletes.
             for ticks in [0, 25, 45] {
                 let mut cluster = new_cluster(hosts);
-                // Makes the old file a change for the second node too.
+                // Load a different file first, so that loading the old file again is a change for this node
+                // too.
                 if second != 0 {
-                    load(&mut cluster, second, file(0..61, 2));
+                    cluster.load_file(second, file(0..61, 2));
                     cluster.run(5);
                 }
-                load(&mut cluster, 0, new());
+                cluster.load_file(0, new());
                 match hosts {
                     1 => (0..ticks).for_each(|_| cluster.handle(0, Input::Tick)),
                     _ => cluster.run_ms(700 + ticks * 25),
                 }
                 assert!(reports(&cluster, 0).is_empty());
-                load(&mut cluster, second, last.clone());
+                cluster.load_file(second, last.clone());
                 settles_on(&mut cluster, &last, &format!("{hosts} {second} {ticks}"));
                 let shown = Vec::from_iter(reports(&cluster, 0).iter().map(|it| it[4]));
                 assert_eq!(shown, vec![last.len(); if second == 0 { 2 } else { 1 }]);
@@ -125,7 +119,7 @@ fn a_second_reload_supersedes_a_running_one() {
 fn a_reload_whose_author_dies_is_undone_and_resumed_at_its_restart() {
     for after_ms in [500, 1_200, 2_000] {
         let mut cluster = new_cluster(3);
-        load(&mut cluster, 0, new());
+        cluster.load_file(0, new());
         cluster.run_ms(after_ms);
         cluster.kill(0);
         settles_on(&mut cluster, &old(), "undone");
@@ -137,11 +131,9 @@ fn a_reload_whose_author_dies_is_undone_and_resumed_at_its_restart() {
 }
 
 #[test]
-fn a_reload_that_waits_for_the_same_one_of_a_peer_takes_effect_if_that_peer_dies() {
-    let mut cluster = new_cluster(3);
-    load(&mut cluster, 0, new());
-    cluster.run_ms(1_200);
-    load(&mut cluster, 1, new());
+fn a_reload_that_waits_for_a_peers_reload_of_the_same_file_takes_effect_if_that_peer_dies() {
+    let mut cluster = reloading_cluster();
+    cluster.load_file(1, new());
     cluster.kill(0);
     settles_on(&mut cluster, &new(), "taken over");
     let shown = Vec::from_iter(reports(&cluster, 1).iter().map(|it| it[4]));
@@ -150,14 +142,12 @@ fn a_reload_that_waits_for_the_same_one_of_a_peer_takes_effect_if_that_peer_dies
 
 #[test]
 fn a_node_that_restarts_during_a_peers_reload_owns_no_target_until_it_has_the_revision() {
-    let mut cluster = new_cluster(3);
-    load(&mut cluster, 0, new());
-    cluster.run_ms(1_200);
+    let mut cluster = reloading_cluster();
     cluster.disk(0).latency = Some(Duration::from_secs(4));
     cluster.boot(1);
     cluster.run(8);
-    assert!(cluster.node(1).view().get("t30").is_none());
-    let view = cluster.node(2).view();
+    assert!(!cluster.has_target(1, "t30"));
+    let view = cluster.view(2);
     let owners = view.rows(None).filter_map(|it| view.owners(it.slot).next());
     assert_eq!(owners.filter(|name| ***name == *"n1").count(), 0);
     cluster.disk(0).latency = Some(Duration::from_millis(3));
@@ -168,9 +158,7 @@ fn a_node_that_restarts_during_a_peers_reload_owns_no_target_until_it_has_the_re
 fn a_crash_during_a_reload_leaves_one_complete_file_in_effect() {
     let restarts = [(new(), new()), (old(), old()), (file(30..40, 0), old())];
     for (on_disk, expected) in restarts {
-        let mut cluster = new_cluster(3);
-        load(&mut cluster, 0, new());
-        cluster.run_ms(1_200);
+        let mut cluster = reloading_cluster();
         cluster.file = on_disk;
         cluster.boot(0);
         settles_on(&mut cluster, &expected, "restart");
@@ -179,12 +167,10 @@ fn a_crash_during_a_reload_leaves_one_complete_file_in_effect() {
 
 #[test]
 fn a_resumed_reload_loses_to_one_that_was_made_in_the_meantime() {
-    let mut cluster = new_cluster(3);
-    load(&mut cluster, 0, new());
-    cluster.run_ms(1_200);
+    let mut cluster = reloading_cluster();
     cluster.kill(0);
     cluster.run(10);
-    load(&mut cluster, 1, file(25..100, 0));
+    cluster.load_file(1, file(25..100, 0));
     cluster.run(5);
     cluster.file = new();
     cluster.boot(0);
@@ -193,9 +179,7 @@ fn a_resumed_reload_loses_to_one_that_was_made_in_the_meantime() {
 
 #[test]
 fn peers_wait_for_an_author_whose_disk_is_slower_than_their_timeouts() {
-    let mut cluster = new_cluster(3);
-    load(&mut cluster, 0, new());
-    cluster.run_ms(1_200);
+    let mut cluster = reloading_cluster();
     cluster.disk(0).latency = Some(Duration::from_secs(15));
     let before = cluster.node(1).shared.cluster.names_in_file().count();
     cluster.run(14);
@@ -208,7 +192,7 @@ fn peers_wait_for_an_author_whose_disk_is_slower_than_their_timeouts() {
 #[test]
 fn a_standalone_node_that_crashes_in_a_reload_keeps_its_statuses() {
     let mut cluster = new_cluster(1);
-    load(&mut cluster, 0, new());
+    cluster.load_file(0, new());
     (0..25).for_each(|_| cluster.handle(0, Input::Tick));
     cluster.boot(0);
     settles_on(&mut cluster, &old(), "reverted");

@@ -1,7 +1,7 @@
 //! Config revisions that several nodes write concurrently, before they have met.
 
 use super::*;
-use crate::cluster::{LogEvent, definition_key, sum_of};
+use crate::cluster::{definition_key, sum_of};
 
 /// Fails if each definition that arrives after its revision logs that revision again.
 #[test]
@@ -15,19 +15,16 @@ fn a_revision_that_several_nodes_write_at_once_is_logged_once_by_each() {
         cluster.run_ms(6_000 + split_ms);
         cluster.heal();
         cluster.run(20);
-        for host in &cluster.hosts {
-            let logged = host.log_events.iter();
-            let logged: Vec<_> = logged
-                .filter(|n| matches!(n, LogEvent::Revision { .. }))
-                .collect();
+        for at in 0..4 {
+            let logged = cluster.logged(at, |it| matches!(it, LogEvent::Revision { .. }));
             let is_new = logged.windows(2).all(|pair| pair[0] != pair[1]);
             assert!(is_new, "{split_ms} ms: {logged:?}");
         }
     }
 }
 
-/// Asserts that a node's running checksum and count of the file's entries match its store. Most of
-/// the hashes are kept only in the rows.
+/// Asserts that the checksum and the count of file entries, which a node updates incrementally, match its
+/// store. The updates depend on hashes of which most are kept only in the rows.
 fn assert_checksum(cluster: &TestCluster, at: usize) {
     let state = &cluster.node(at).shared.cluster;
     let store = &state.store;
@@ -41,7 +38,7 @@ fn assert_checksum(cluster: &TestCluster, at: usize) {
     assert!(revisions.is_complete(), "n{at}");
 }
 
-/// Fails if the previous values of overwritten entries, or their absence, are not saved.
+/// Fails if a node does not save the previous value of an overwritten entry, or that the entry did not exist.
 #[test]
 fn of_two_files_loaded_during_a_partition_one_takes_effect_completely() {
     let mut winners = BTreeSet::new();
@@ -59,14 +56,14 @@ fn of_two_files_loaded_during_a_partition_one_takes_effect_completely() {
             file
         };
         let files = [other(0, 1, &format!("a{variant}")), other(2, 3, "b")];
-        cluster.handle(0, Input::Load(files[0].clone().into()));
-        cluster.handle(2, Input::Load(files[1].clone().into()));
+        cluster.load_file(0, files[0].clone());
+        cluster.load_file(2, files[1].clone());
         cluster.run(6);
         cluster.heal();
         cluster.run(30);
         (0..4).for_each(|at| assert_checksum(&cluster, at));
         let shown = |at: usize| -> BTreeMap<Arc<str>, Arc<Definition>> {
-            let view = cluster.node(at).view();
+            let view = cluster.view(at);
             view.rows(None)
                 .map(|row| (row.title(), row.definition()))
                 .collect()
@@ -85,8 +82,8 @@ fn of_two_files_loaded_during_a_partition_one_takes_effect_completely() {
     assert_eq!(winners.len(), 2, "each side wins once");
 }
 
-/// Fails if only a node whose own file is in effect repairs the revision, or if a deleted entry
-/// removes its status before the deletion takes effect.
+/// Fails if an incomplete revision is repaired only by a node whose own file is in effect, or if a target's
+/// status is removed before the deletion of the target takes effect.
 #[test]
 fn an_older_file_from_a_partition_removes_no_target_even_if_the_newest_author_is_dead() {
     for variant in 0..6 {
@@ -96,11 +93,11 @@ fn an_older_file_from_a_partition_removes_no_target_even_if_the_newest_author_is
         cluster.partition(1, 2);
         let mut old = cluster.file.clone();
         old.remove(1);
-        cluster.handle(2, Input::Load(old.into()));
+        cluster.load_file(2, old);
         cluster.run(2);
         for name in ["b", "c"] {
             cluster.file.push(target(name, 0));
-            cluster.handle(0, Input::Load(cluster.file.clone().into()));
+            cluster.load_file(0, cluster.file.clone());
             cluster.run_ms(2_000 + variant * 300);
         }
         cluster.kill(0);

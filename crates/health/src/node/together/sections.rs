@@ -1,8 +1,9 @@
-//! Cluster-wide sections. A file is written as `"a=1 b=2"`; `"-"` has no such section.
+//! Config sections that apply to the whole cluster. Here a file is written as `"a=1 b=2"`, which is a section
+//! with the items `a` and `b`. The file `"-"` has no such section.
 
 use super::test_cluster::Agent;
 use super::*;
-use crate::file::Cause;
+
 use crate::section::{Item, Section};
 
 fn write(agent: &mut Agent, file: &str) {
@@ -14,7 +15,7 @@ fn write(agent: &mut Agent, file: &str) {
     agent.file_sections = (file != "-").then_some(section).into_iter().collect();
 }
 
-/// A cluster that is past its first minute.
+/// A cluster that has run for over a minute, so that its config counts as established.
 fn new_cluster(files: [&str; 3]) -> TestCluster {
     let mut cluster = TestCluster::with_agents(3, Vec::new(), |at, agent| write(agent, files[at]));
     cluster.run(70);
@@ -56,7 +57,7 @@ fn the_later_reload_applies_everywhere_and_an_old_file_changes_nothing() {
     reload(&mut cluster, 1, "a=3");
     reload(&mut cluster, 2, "b=1 a=1");
     assert_applies(&cluster, "a=3");
-    let members = &cluster.node(0).view().cluster_view().unwrap().members;
+    let members = &cluster.cluster_view(0).members;
     assert_eq!(
         Vec::from_iter(members.iter().map(|member| member.file)),
         [false, true, false].map(Some)
@@ -73,7 +74,8 @@ fn the_later_reload_applies_everywhere_and_an_old_file_changes_nothing() {
 #[test]
 fn a_node_that_receives_file_changes_late_never_restores_an_older_version() {
     let mut cluster = new_cluster(["a=0"; 3]);
-    // The node, the version that it receives, whether it restarts, and the version in effect.
+    // Each case: the node, the version of the file that it receives, whether it restarts, and the expected
+    // version in effect.
     for (at, version, restarts, expected) in [
         (0, 1, false, 1),
         (1, 0, true, 1),
@@ -96,7 +98,7 @@ fn a_node_that_receives_file_changes_late_never_restores_an_older_version() {
         cluster.run(20);
         assert_applies(&cluster, &format!("a={expected}"));
         for at in 0..3 {
-            let view = cluster.node(at).view();
+            let view = cluster.view(at);
             let names = Vec::from_iter(view.rows(None).map(|row| row.title().to_string()));
             assert_eq!(names, [format!("t{expected}")], "n{at}");
         }
@@ -106,7 +108,7 @@ fn a_node_that_receives_file_changes_late_never_restores_an_older_version() {
 #[test]
 fn of_two_reloads_during_a_partition_the_later_one_applies() {
     let mut cluster = new_cluster(["a=1"; 3]);
-    (1..3).for_each(|other| cluster.partition(0, other));
+    cluster.isolate(0);
     reload(&mut cluster, 0, "b=1");
     reload(&mut cluster, 1, "c=1");
     cluster.heal();
@@ -126,7 +128,7 @@ fn a_rollout_by_restarts_and_its_rollback_take_effect_with_the_last_node() {
 }
 
 #[test]
-fn files_that_always_differed_keep_their_items_until_a_forced_reload() {
+fn the_sections_of_files_that_always_differed_are_merged_until_a_forced_reload() {
     let mut cluster = new_cluster(["a=1", "b=1", "-"]);
     assert_applies(&cluster, "a=1 b=1");
     reload(&mut cluster, 0, "a=2");
@@ -141,7 +143,7 @@ fn files_that_always_differed_keep_their_items_until_a_forced_reload() {
 }
 
 #[test]
-fn a_rollout_to_two_groups_of_nodes_keeps_the_items_of_both() {
+fn a_rollout_to_two_groups_of_nodes_keeps_the_section_items_of_both() {
     let mut cluster = new_cluster(["a=1", "a=1", "b=1"]);
     for (at, file) in [(0, "a=2"), (2, "b=2"), (1, "a=2")] {
         reload(&mut cluster, at, file);
@@ -152,7 +154,7 @@ fn a_rollout_to_two_groups_of_nodes_keeps_the_items_of_both() {
     }
     assert_applies(&cluster, "b=3 d=1");
     assert_eq!(section(&cluster, 0).unwrap().unrelated, ["b".into()].into());
-    (1..3).for_each(|other| cluster.partition(0, other));
+    cluster.isolate(0);
     reload(&mut cluster, 0, "e=1");
     reload(&mut cluster, 2, "b=4");
     cluster.heal();
@@ -198,17 +200,13 @@ fn a_section_larger_than_a_store_entry_replicates_and_is_deleted_when_unused() {
     assert_applies(&cluster, &large);
     reload(&mut cluster, 1, "a=1");
     cluster.run(70);
-    let entries = cluster.node(2).shared.cluster.store.iter();
-    assert_eq!(
-        entries
-            .filter(|(key, held)| key[0] == b'd' && held.value.is_some())
-            .count(),
-        1
-    );
+    let entries = cluster.store(2).iter();
+    let parts = entries.filter(|(key, held)| key[0] == b'd' && held.value.is_some());
+    assert_eq!(parts.count(), 1);
 }
 
 #[test]
-fn all_nodes_know_which_live_nodes_can_use_an_item() {
+fn all_nodes_know_which_live_nodes_can_use_an_item_of_a_section() {
     let mut cluster = new_cluster(["a=1", "-", "-"]);
     let item = section(&cluster, 0).unwrap().items[0].clone();
     (1..3).for_each(|at| cluster.handle(at, Input::Unusable([item.id()].into())));
@@ -226,9 +224,8 @@ fn all_nodes_know_which_live_nodes_can_use_an_item() {
 fn a_node_that_ran_alone_does_not_replace_the_items_of_the_cluster_that_it_joins() {
     for reloads in [false, true] {
         let mut cluster = TestCluster::with_agents(3, Vec::new(), |_, agent| write(agent, "a=0"));
-        (0..3).for_each(|at| cluster.kill(at));
-        (0..3).for_each(|at| cluster.disk(at).wipe());
-        (1..3).for_each(|other| cluster.partition(0, other));
+        (0..3).for_each(|at| cluster.wipe(at));
+        cluster.isolate(0);
         cluster.run(1);
         restart(&mut cluster, 0, "a=sample");
         (1..3).for_each(|at| restart(&mut cluster, at, "a=1"));

@@ -6,7 +6,7 @@ use crate::cluster::{definition_key, status_key};
 /// Lists the data that rows do not share with the store, or the view with the rows.
 fn duplicates(cluster: &TestCluster, at: usize) -> Vec<String> {
     let node = cluster.node(at);
-    // A clone of the store shares exactly the same allocations with the rows as the original.
+    // `share` needs a mutable store. A clone refers to the same allocations as the original.
     let mut store = cluster.store(at).clone();
     let mut duplicates = Vec::new();
     for (_, row) in node.shared.targets.rows().iter() {
@@ -19,14 +19,9 @@ fn duplicates(cluster: &TestCluster, at: usize) -> Vec<String> {
             duplicates.push(format!("the status of {}", row.name()));
         }
     }
-    let chunks = node
-        .shared
-        .targets
-        .rows()
-        .iter()
-        .count()
-        .div_ceil(crate::rows::CHUNK);
-    if node.view().shared_with(node.shared.targets.rows()) != chunks {
+    let rows = node.shared.targets.rows();
+    let chunks = rows.iter().count().div_ceil(crate::rows::CHUNK);
+    if node.view().shared_with(rows) != chunks {
         duplicates.push("chunks".to_owned());
     }
     duplicates
@@ -53,8 +48,7 @@ fn rows_share_memory_with_the_store_and_the_view_after_a_restart_and_a_change() 
 /// Fails if a rewritten definition or status is skipped because its value is unchanged.
 #[test]
 fn entries_that_are_rewritten_for_a_forgotten_node_still_share_memory() {
-    let mut cluster = TestCluster::new(3, 40);
-    cluster.run(10);
+    let mut cluster = TestCluster::settled(3, 40);
     cluster.create_target(2, "made");
     cluster.run(3);
     let written = |cluster: &TestCluster, by| {

@@ -1,27 +1,23 @@
-//! No turn of the scheduler handles all targets.
+//! Work on all targets is split into slices, so that no single tick handles every target.
 
 use super::*;
 use crate::cluster_view::Basis;
 use crate::definition::{DownIf, Locations};
 
-/// Nodes with slices of 2 targets, whose scans therefore visit 64 per tick. A verdict takes 30
-/// failures.
+/// Nodes with slices of 2 targets. A scan is cheaper than other work, and visits 64 targets per tick with
+/// that slice. A verdict takes 30 failures.
 fn sliced(is_standalone: bool) -> TestCluster {
-    let file = (0..400).map(|i| {
-        let mut definition = Definition::clone(&target(&format!("t{i}"), 0));
-        (definition.rule.fall, definition.rule.of) = (30, 30);
-        Arc::new(definition)
-    });
+    let file = edited(numbered(400, 0), |it| (it.rule.fall, it.rule.of) = (30, 30));
     let hosts = if is_standalone { 1 } else { 2 };
-    let mut cluster = TestCluster::with_agents(hosts, file.collect(), |_, agent| {
+    let mut cluster = TestCluster::with_agents(hosts, file, |_, agent| {
         (agent.slice, agent.is_standalone) = (Some(2), is_standalone);
     });
     cluster.run(12);
     cluster
 }
 
-/// A few pending verdicts become exceptions to the settled watermark, and many need a progress
-/// watermark.
+/// With a few pending verdicts, the owner publishes a `Basis::Settled` watermark that lists them as
+/// exceptions. With many, it needs a `Basis::Progress` watermark.
 #[test]
 fn sliced_scans_keep_healthy_targets_fresh_while_verdicts_are_pending() {
     for (failing, basis) in [(6, Basis::Settled), (200, Basis::Progress)] {
@@ -29,7 +25,7 @@ fn sliced_scans_keep_healthy_targets_fresh_while_verdicts_are_pending() {
         (0..failing).for_each(|i| cluster.all_see(&format!("t{i}"), REFUSED));
         cluster.run(20);
         for at in 0..2 {
-            let (node, view) = (cluster.node(at), cluster.node(at).view());
+            let (node, view) = (cluster.node(at), cluster.view(at));
             let cluster_view = view.cluster().unwrap();
             for name in (failing..400).map(|i| format!("t{i}")) {
                 let row = view.get(&name).unwrap();
@@ -46,7 +42,7 @@ fn sliced_scans_keep_healthy_targets_fresh_while_verdicts_are_pending() {
 #[test]
 fn streaks_are_saved_a_slice_per_tick_and_all_at_shutdown() {
     let mut cluster = sliced(true);
-    (0..400).for_each(|i| cluster.all_see(&format!("t{i}"), REFUSED));
+    cluster.set_all_results(0, REFUSED);
     cluster.run(8);
     let saved = |node: &mut Node, now, input| {
         node.handle(now, input);
@@ -70,12 +66,8 @@ fn streaks_are_saved_a_slice_per_tick_and_all_at_shutdown() {
 /// Runs a node with slices of 2 targets through the loss and the arrival of a zone. Returns the final
 /// `measure`, and its largest change in one step.
 fn largest_step(from: &Locations, measure: fn(&Node) -> usize) -> (usize, usize) {
-    let file = (0..40).map(|i| {
-        let mut definition = Definition::clone(&target(&format!("t{i}"), 0));
-        definition.from = Some(from.clone());
-        Arc::new(definition)
-    });
-    let mut cluster = TestCluster::with_agents(3, file.collect(), |at, agent| {
+    let file = edited(numbered(40, 0), |it| it.from = Some(from.clone()));
+    let mut cluster = TestCluster::with_agents(3, file, |at, agent| {
         (agent.slice, agent.zone) = (Some(2), ["eu", "eu", "us"][at]);
     });
     cluster.run(12);
@@ -93,7 +85,7 @@ fn largest_step(from: &Locations, measure: fn(&Node) -> usize) -> (usize, usize)
 }
 
 #[test]
-fn the_targets_of_a_lost_zone_are_masked_a_slice_per_tick() {
+fn the_targets_of_a_lost_zone_become_unknown_a_slice_per_tick() {
     let from = Locations::Only(Locations::zones(["us"]));
     let (masked, step) = largest_step(&from, |node| node.shared.targets.masked().len());
     assert_eq!(masked, 40);

@@ -38,7 +38,7 @@ fn post(cluster: &mut TestCluster, at: usize, id: u64, progress: Progress) -> An
 }
 
 fn shown(cluster: &TestCluster, at: usize) -> String {
-    let all = cluster.node(at).view().notices.iter();
+    let all = cluster.view(at).notices.iter();
     all.map(|one| {
         let texts = Vec::from_iter(one.updates().iter().map(|u| &*u.text)).join(" ");
         let (services, state) = (one.services().join(","), one.latest().progress.name());
@@ -53,11 +53,6 @@ fn assert_all_show(cluster: &mut TestCluster, expected: &str) {
     for at in cluster.running() {
         assert_eq!(shown(cluster, at), expected, "n{at}");
     }
-}
-
-fn isolate(cluster: &mut TestCluster, at: usize) {
-    cluster.partition(at, (at + 1) % 3);
-    cluster.partition(at, (at + 2) % 3);
 }
 
 #[test]
@@ -89,14 +84,14 @@ fn updates_from_both_sides_of_a_partition_are_kept_in_order_of_time() {
     let mut cluster = new_cluster([0; 3]);
     post(&mut cluster, 0, 0, Progress::Investigating);
     cluster.run(2);
-    isolate(&mut cluster, 0);
+    cluster.isolate(0);
     post(&mut cluster, 0, 9, Progress::Identified);
     post(&mut cluster, 0, 8, Progress::Monitoring);
     post(&mut cluster, 1, 7, Progress::Resolved);
-    let before = cluster.node(1).view().notices[0].updated();
+    let before = cluster.view(1).notices[0].updated();
     cluster.heal();
     assert_all_show(&mut cluster, "title a,b: 0 9 8 7 resolved");
-    assert!(cluster.node(1).view().notices[0].updated() > before);
+    assert!(cluster.view(1).notices[0].updated() > before);
 }
 
 #[test]
@@ -116,7 +111,7 @@ fn a_deletion_also_hides_a_concurrent_update() {
     let mut cluster = new_cluster([0; 3]);
     post(&mut cluster, 0, 0, Progress::Investigating);
     cluster.run(2);
-    isolate(&mut cluster, 0);
+    cluster.isolate(0);
     post(&mut cluster, 0, 1, Progress::Identified);
     let delete = || Change::Delete("x".into());
     assert_eq!(change(&mut cluster, 1, delete()), Answer::Accepted);

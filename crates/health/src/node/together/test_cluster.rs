@@ -25,7 +25,8 @@ impl world::Node for Process {
         self.0.handle(now, Input::Received(from, way, bytes));
     }
 
-    /// The test cluster builds the input instead, because only it knows the targets' current state.
+    /// Does nothing. [`TestCluster::replied`] builds the input, because it needs the targets' current
+    /// results.
     fn call(&mut self, _: Time, _: Reply) {}
 
     fn persisted(&mut self, now: Time, transaction: u64) {
@@ -64,32 +65,32 @@ pub(super) struct Agent {
     pub(super) replies: Vec<(Request, Answer)>,
     pub(super) restored: Vec<(Origin, Vec<crate::input::Event>)>,
     pub(super) stats: Vec<(Time, Request, Result<OwnerStats, Missing>)>,
-    /// The history replication messages that it has received, with their senders.
+    /// The history replication messages that the node has received, with their senders.
     pub(super) history_messages: Vec<(Arc<str>, Vec<u8>)>,
-    /// Its targets are remote, so checks depend on the uplink.
+    /// The node's targets are remote, so its checks depend on its uplink.
     pub(super) is_remote: bool,
     /// A target that is local even if `is_remote` is set.
     pub(super) local: Option<Arc<str>>,
     /// Ignores requests for owner statistics, which a real agent never does.
     pub(super) ignores_stats_requests: bool,
-    pub(super) log_events: Vec<crate::cluster::LogEvent>,
-    /// The notifications that it has sent. Every delivery succeeds.
+    pub(super) log_events: Vec<LogEvent>,
+    /// The notifications that the node has sent. Every delivery succeeds.
     pub(super) alerts: Vec<alerts::Message>,
     pub(super) has_left: bool,
-    /// The results of its loads, each with the number of targets that it showed then.
+    /// The diff of each config load, with the number of targets in the view when the diff was reported.
     pub(super) loads: Vec<(crate::Diff, usize)>,
     /// Replaces the default of [`Config::slice`].
     pub(super) slice: Option<usize>,
-    /// How far its wall clock is ahead.
+    /// How far the node's wall clock is ahead.
     pub(super) skew_ms: i64,
-    /// It knows no address until it is given [`Input::Join`].
+    /// The node knows no peer's address until it receives [`Input::Join`].
     pub(super) joins_by_name: bool,
-    /// It runs without a cluster address.
+    /// The node runs without a cluster address.
     pub(super) is_standalone: bool,
-    /// Its join list is empty.
+    /// The node's join list is empty.
     pub(super) is_seed: bool,
     pub(super) forget_unlisted_after: Option<Duration>,
-    /// The newest wire version that it supports.
+    /// The newest wire version that the node supports.
     pub(super) wire: u8,
     pub(super) zone: &'static str,
     pub(super) defect: Option<Defect>,
@@ -129,8 +130,7 @@ pub(super) fn target(name: &str, confirm: u8) -> Arc<Definition> {
 
 impl TestCluster {
     pub(super) fn new(hosts: usize, targets: usize) -> Self {
-        let file = (0..targets).map(|i| target(&format!("t{i}"), 2));
-        Self::with_file(hosts, file.collect())
+        Self::with_file(hosts, numbered(targets, 2))
     }
 
     pub(super) fn with_file(hosts: usize, file: Vec<Arc<Definition>>) -> Self {
@@ -169,6 +169,7 @@ impl TestCluster {
         cluster
     }
 
+    /// Starts a node from its disk. A node that is running is killed first.
     pub(super) fn boot(&mut self, at: usize) {
         self.start(at);
         self.load(at);
@@ -192,7 +193,7 @@ impl TestCluster {
             seeks,
             forget_unlisted_after: self.hosts[at].forget_unlisted_after,
             seed,
-            // A host that has moved gets a different id if it needs a new one.
+            // The id for a node without one on its disk. A host that has moved must not reuse its first id.
             fresh_id: match self.world.address(host(at)) == address(at) {
                 true => NodeId(at as u64 + 1),
                 false => NodeId(at as u64 + 101),
@@ -219,10 +220,10 @@ impl TestCluster {
             .collect();
         self.handle(at, Input::Restored(records));
         self.send_wall_clock(at);
-        self.reload(at, crate::file::Cause::Requested);
+        self.reload(at, Cause::Requested);
     }
 
-    pub(super) fn reload(&mut self, at: usize, cause: crate::file::Cause) {
+    pub(super) fn reload(&mut self, at: usize, cause: Cause) {
         let file = crate::file::File {
             sections: self.hosts[at].file_sections.clone(),
             cause,
@@ -300,9 +301,9 @@ impl TestCluster {
                 );
                 self.probes.push((self.world.now(), at, Arc::clone(&name)));
                 let seen = self.seen.get(&(at, Arc::clone(&name)));
-                let is_silent = seen == Some(&CheckResult::Failed(Reason::Timeout(Phase::Connect)));
-                // A silent target takes as long as the timeout in its definition.
-                let takes = if is_silent { 500 } else { self.probe_ms } * MS;
+                // A check that times out takes as long as the timeout that `target` defines.
+                let times_out = seen == Some(&TIMEOUT);
+                let takes = if times_out { 500 } else { self.probe_ms } * MS;
                 self.reply(takes, at, Reply::Probed(check.slot, check.ticket, name));
             }
             Output::Persist { .. } => unreachable!("the world handles disk writes"),
@@ -348,7 +349,7 @@ impl TestCluster {
             Output::Refused { .. } => panic!("names are unique here"),
             Output::ReadFile => {
                 let file = crate::file::File {
-                    cause: crate::file::Cause::Wanted,
+                    cause: Cause::Wanted,
                     ..agent.file.clone().into()
                 };
                 self.handle(at, Input::Load(file));
@@ -432,14 +433,12 @@ impl TestCluster {
     }
 
     pub(super) fn state(&self, at: usize, name: &str) -> (State, u32) {
-        let row = self.node(at).view().get(name).expect("it is defined");
+        let row = self.row(at, name);
         (row.status().state, row.status().transition)
     }
 
     pub(super) fn owner(&self, at: usize, name: &str) -> String {
-        let view = self.node(at).view();
-        let row = view.get(name).expect("it is defined");
-        let owner = view.owners(row.slot).next();
+        let owner = self.view(at).owners(self.row(at, name).slot).next();
         owner.map_or_else(String::new, |name| name.to_string())
     }
 

@@ -2,19 +2,17 @@
 
 use super::*;
 
-/// This happens before the failure detector suspects any node.
+/// The voter is replaced before the failure detector suspects any node.
 #[test]
 fn an_unresponsive_voter_is_replaced_by_another_live_node() {
-    let mut file: Vec<_> = (0..6).map(|i| target(&format!("t{i}"), 1)).collect();
-    file.sort_by(|a, b| a.name.cmp(&b.name));
-    let mut cluster = TestCluster::with_file(5, file);
+    let mut cluster = TestCluster::with_file(5, numbered(6, 1));
     cluster.run(10);
     let owner = cluster.owner_host("t1");
     cluster.all_see("t1", REFUSED);
     let voters = |cluster: &TestCluster| {
         let log_events = cluster.hosts[owner].log_events.iter();
         let of = log_events.filter_map(|log_event| match log_event {
-            crate::cluster::LogEvent::VotesRequested { of, .. } => Some(of.clone()),
+            LogEvent::VotesRequested { of, .. } => Some(of.clone()),
             _ => None,
         });
         of.collect::<Vec<_>>()
@@ -22,13 +20,11 @@ fn an_unresponsive_voter_is_replaced_by_another_live_node() {
     cluster.run_ms(1_900);
     while voters(&cluster).is_empty() {
         // Isolate the likely voter, which is the next node in the target's ownership order.
-        let order = cluster.node(owner).view().clone();
+        let order = cluster.view(owner).clone();
         let row = order.get("t1").expect("it is defined");
         let next = order.owners(row.slot).nth(1).expect("five live");
         let next: usize = next[1..].parse().expect("n and a number");
-        (0..5).for_each(|at| {
-            cluster.partition(at, next);
-        });
+        cluster.isolate(next);
         cluster.run_ms(50);
     }
     cluster.run_ms(2_600);
@@ -40,21 +36,13 @@ fn an_unresponsive_voter_is_replaced_by_another_live_node() {
 /// The newer status has reached the owner's store, but not yet its disk.
 #[test]
 fn an_owner_with_a_slow_disk_never_overwrites_a_newer_status_that_it_has_received() {
-    let mut cluster = TestCluster::new(3, 9);
-    cluster.run(10);
-    let name = (0..9)
-        .map(|i| format!("t{i}"))
-        .find(|n| cluster.owner_host(n) == 0)
-        .unwrap();
-    for other in [1, 2] {
-        cluster.partition(0, other);
-    }
+    let mut cluster = TestCluster::settled(3, 9);
+    let name = cluster.first_owned_by(0);
+    cluster.isolate(0);
     cluster.run(15);
     for _ in 0..2 {
         for result in [REFUSED, CheckResult::Passed] {
-            [1, 2]
-                .into_iter()
-                .for_each(|at| cluster.sees(at, &name, result));
+            (1..3).for_each(|at| cluster.sees(at, &name, result));
             cluster.run(8);
         }
     }
@@ -71,32 +59,19 @@ fn an_owner_with_a_slow_disk_never_overwrites_a_newer_status_that_it_has_receive
     }
 }
 
-fn cut(cluster: &mut TestCluster, some: &[usize], others: &[usize]) {
-    for (&a, &b) in some.iter().flat_map(|a| others.iter().map(move |b| (a, b))) {
-        cluster.partition(a, b);
-    }
-}
-
-/// Restarts a host with an empty disk.
-fn wipe_and_boot(cluster: &mut TestCluster, at: usize) {
-    cluster.kill(at);
-    cluster.disk(at).wipe();
-    cluster.boot(at);
-}
-
 #[test]
 fn a_new_node_that_reaches_none_of_its_configured_peers_confirms_no_outage() {
     let mut cluster = TestCluster::new(3, 3);
     cluster.run(5);
-    cut(&mut cluster, &[0], &[1, 2]);
+    cluster.isolate(0);
     // A packet that is still in flight would count as contact with a peer.
     cluster.run(1);
-    wipe_and_boot(&mut cluster, 0);
+    cluster.wipe(0);
+    cluster.boot(0);
     cluster.sees(0, "t1", REFUSED);
     cluster.run(20);
     assert_eq!(cluster.state(0, "t1").0, State::Unknown);
     // The same holds after a restart.
-    cluster.kill(0);
     cluster.boot(0);
     cluster.run(20);
     assert_eq!(cluster.state(0, "t1").0, State::Unknown);
@@ -107,16 +82,18 @@ fn a_new_node_that_reaches_none_of_its_configured_peers_confirms_no_outage() {
     assert_eq!(cluster.state(0, "t1").0, State::Down);
 }
 
-/// One node remembers all five members, and the other has met only that node.
+/// n1 remembers all five members. n0 has lost its disk, and has met only n1 since.
 #[test]
 fn two_of_five_nodes_confirm_no_outage_although_one_has_lost_its_disk() {
     let mut cluster = TestCluster::new(5, 8);
     cluster.run(8);
-    cut(&mut cluster, &[0, 1], &[2, 3, 4]);
+    for at in 0..2 {
+        (2..5).for_each(|other| cluster.partition(at, other));
+    }
     cluster.kill(0);
-    cluster.kill(1);
     cluster.boot(1);
-    wipe_and_boot(&mut cluster, 0);
+    cluster.wipe(0);
+    cluster.boot(0);
     cluster.run(8);
     (0..8).for_each(|i| cluster.all_see(&format!("t{i}"), REFUSED));
     cluster.run(20);
@@ -131,27 +108,13 @@ fn two_of_five_nodes_confirm_no_outage_although_one_has_lost_its_disk() {
 #[test]
 fn rarely_checked_targets_stay_fresh_between_watermark_updates() {
     for (hosts, interval) in [(4, 30), (6, 30), (12, 5), (13, 30)] {
-        let targets = 60;
-        let file = (0..targets).map(|i| {
-            Arc::new(Definition {
-                interval: Duration::from_secs(interval),
-                ..Definition::clone(&target(&format!("t{i}"), 2))
-            })
-        });
-        let mut cluster = TestCluster::with_file(hosts, file.collect());
+        let mut cluster = TestCluster::with_file(hosts, numbered_every(60, interval));
         cluster.run(120);
         for _ in 0..30 {
             cluster.run(2);
-            for (at, i) in (0..hosts).flat_map(|at| (0..targets).map(move |i| (at, i))) {
-                let view = cluster.node(at).view();
-                let row = view.get(&format!("t{i}")).expect("it is defined");
-                let freshness = view
-                    .freshness(row, cluster.now())
-                    .expect("a cluster's view");
-                assert!(
-                    !freshness.is_stale,
-                    "t{i} on n{at} of {hosts}: {freshness:?}"
-                );
+            for at in 0..hosts {
+                assert_eq!(cluster.view(at).len(), 60);
+                assert_eq!(cluster.stale_targets(at), [""; 0], "n{at} of {hosts}");
             }
         }
     }

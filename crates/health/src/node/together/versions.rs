@@ -1,17 +1,13 @@
 //! Nodes of two releases in one cluster: upgrades, downgrades and unsupported wire versions.
 
-use base::Way;
-
 use super::*;
-use crate::cluster::{LogEvent, WIRE, WIRE_OLDEST};
+use crate::cluster::WIRE_OLDEST;
 use crate::definition::ProbeSpec;
 
-/// The wire versions used between two hosts, in either direction, since the last call.
-fn between(cluster: &mut TestCluster, a: usize, b: usize) -> BTreeSet<u8> {
-    let packets = std::mem::take(&mut cluster.packets);
-    let of_both = packets
-        .iter()
-        .filter(|(from, to, _)| (*from, *to) == (a, b) || (*from, *to) == (b, a));
+/// The wire versions of the recorded packets between two hosts, in either direction.
+fn between(cluster: &TestCluster, a: usize, b: usize) -> BTreeSet<u8> {
+    let packets = cluster.packets.iter();
+    let of_both = packets.filter(|(from, to, _)| (*from, *to) == (a, b) || (*from, *to) == (b, a));
     of_both.map(|(.., wire)| *wire).collect()
 }
 
@@ -35,11 +31,10 @@ fn each_pair_of_nodes_uses_the_newest_wire_version_that_both_support() {
     replace(&mut cluster, 2, WIRE_OLDEST);
     cluster.packets.clear();
     cluster.run(5);
-    let packets = cluster.packets.clone();
-    assert_eq!(between(&mut cluster, 0, 1), [3].into());
+
+    assert_eq!(between(&cluster, 0, 1), [3].into());
     for new in [0, 1] {
-        cluster.packets.clone_from(&packets);
-        assert_eq!(between(&mut cluster, new, 2), [WIRE_OLDEST].into());
+        assert_eq!(between(&cluster, new, 2), [WIRE_OLDEST].into());
     }
 }
 
@@ -58,22 +53,8 @@ fn a_rolling_upgrade_and_a_downgrade_change_no_status() {
     ] {
         replace(&mut cluster, at, wire);
         for host in 0..3 {
-            assert_eq!(
-                cluster
-                    .node(host)
-                    .view()
-                    .cluster_view()
-                    .unwrap()
-                    .seen_of_known(),
-                (3, 3)
-            );
-            for name in ["t0", "t1", "t2", "t3", "t4", "t5"] {
-                assert_eq!(
-                    cluster.state(host, name),
-                    (State::Up, 1),
-                    "{name} on {host}"
-                );
-            }
+            assert_eq!(cluster.cluster_view(host).seen_of_known(), (3, 3));
+            cluster.assert_all_targets(host, (State::Up, 1));
         }
     }
     let logged = cluster.hosts.iter().flat_map(|host| &host.log_events);
@@ -92,10 +73,7 @@ fn watermarks_reach_nodes_of_every_version() {
     replace(&mut cluster, 2, WIRE_OLDEST);
     cluster.run(5);
     for host in 0..3 {
-        let view = cluster.node(host).view();
-        let is_stale = |row: &&Row| view.freshness(row, cluster.now()).unwrap().is_stale;
-        let stale = view.rows(None).filter(is_stale);
-        assert_eq!(stale.count(), 0, "on {host}");
+        assert_eq!(cluster.stale_targets(host), [""; 0], "on {host}");
     }
 }
 
@@ -109,11 +87,7 @@ fn packets_of_a_newer_wire_version_are_counted_and_logged() {
         cluster.handle(0, Input::Received(from, Way::Datagram, packet.clone()));
         cluster.run_ms(100);
     }
-    let log_events = &cluster.hosts[0].log_events;
-    let logged: Vec<_> = log_events
-        .iter()
-        .filter(|n| matches!(n, LogEvent::TooNew { .. }))
-        .collect();
+    let logged = cluster.logged(0, |it| matches!(it, LogEvent::TooNew { .. }));
     let expected = LogEvent::TooNew {
         from: address(8),
         version: WIRE + 1,
@@ -129,7 +103,8 @@ fn an_older_node_gets_no_target_that_it_cannot_probe_until_it_is_upgraded() {
     older_node_yields(400, 3);
 }
 
-/// A node with wire version `older` cannot run probes with this tag.
+/// Asserts that a node with wire version `older` checks no target whose probe has this tag, until it is
+/// upgraded.
 fn older_node_yields(tag: u64, older: u8) {
     let newer = |name: &str| {
         Arc::new(Definition {
@@ -139,7 +114,7 @@ fn older_node_yields(tag: u64, older: u8) {
     };
     let names: Vec<String> = (0..12).map(|nth| format!("g{nth}")).collect();
     let file = names.iter().map(|name| newer(name));
-    let plain = (0..12).map(|nth| target(&format!("t{nth}"), 0));
+    let plain = numbered(12, 0);
     let mut cluster = TestCluster::with_file(3, file.chain(plain).collect());
     cluster.run(12);
     let checked_by = |cluster: &mut TestCluster, at: usize| {

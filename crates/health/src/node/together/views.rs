@@ -3,20 +3,15 @@
 use super::*;
 
 fn is_contested(cluster: &TestCluster, at: usize) -> bool {
-    let votes = cluster.node(at).view().get("t0").unwrap().votes();
+    let votes = cluster.row(at, "t0").votes();
     votes.is_some_and(|votes| votes.contested)
 }
 
 /// How many votes on `t0` are shown as failed, passed and missing.
 fn votes(cluster: &TestCluster, at: usize) -> [usize; 3] {
-    let votes = cluster.node(at).view().get("t0").unwrap().votes().unwrap();
-    [Some(false), Some(true), None].map(|passed| {
-        votes
-            .votes
-            .iter()
-            .filter(|vote| vote.passed == passed)
-            .count()
-    })
+    let votes = cluster.row(at, "t0").votes().unwrap();
+    let count = |passed| votes.votes.iter().filter(|it| it.passed == passed).count();
+    [Some(false), Some(true), None].map(count)
 }
 
 fn every(seconds: u64, name: &str) -> Arc<Definition> {
@@ -27,15 +22,14 @@ fn every(seconds: u64, name: &str) -> Arc<Definition> {
 }
 
 #[test]
-fn contested_clears_once_the_owner_passes_also_after_a_restart_or_takeover() {
+fn a_target_stops_being_contested_once_its_owner_sees_it_pass_also_after_a_restart_or_takeover() {
     let disruptions: [fn(&mut TestCluster, usize); 3] = [
         |_, _| {},
         |cluster, _| (0..3).for_each(|at| cluster.boot(at)),
         |cluster, owner| cluster.kill(owner),
     ];
     for disrupt in disruptions {
-        let mut cluster = TestCluster::new(3, 1);
-        cluster.run(10);
+        let mut cluster = TestCluster::settled(3, 1);
         let owner = cluster.owner_host("t0");
         cluster.sees(owner, "t0", REFUSED);
         cluster.run(5);
@@ -52,10 +46,9 @@ fn contested_clears_once_the_owner_passes_also_after_a_restart_or_takeover() {
 
 #[test]
 fn votes_that_arrive_after_the_decision_are_shown_without_a_transition() {
-    let slow = CheckResult::Failed(Reason::Timeout(Phase::Connect));
     for (result, shown) in [
         (REFUSED, [5, 0, 0]),
-        (slow, [5, 0, 0]),
+        (TIMEOUT, [5, 0, 0]),
         (CheckResult::Passed, [4, 1, 0]),
     ] {
         for voter in 1..5 {
@@ -90,13 +83,13 @@ fn votes_after_the_deadline_confirm_an_outage_before_the_next_check() {
 #[test]
 fn new_targets_are_not_stale_on_any_node_until_their_checks_stop() {
     let stale = |cluster: &TestCluster, at: usize, skew_ms: i64| {
-        let (view, now) = (cluster.node(at).view(), cluster.now());
+        let (view, now) = (cluster.view(at), cluster.now());
         let wall = || Wall(1_700_000_000_000 + i64::try_from(now.0 / MS).unwrap() + skew_ms);
         let rows = view.rows(None);
         rows.filter(|row| view.is_stale_remotely(row, now, wall))
             .count()
     };
-    // A watermark cannot list as many exceptions as the larger batch needs.
+    // A watermark lists the new targets as exceptions. The larger batch exceeds the limit of that list.
     for (interval, count) in [(20, 9), (30, 150)] {
         let mut cluster = TestCluster::with_file(3, vec![every(20, "old")]);
         cluster.run(70);
@@ -122,8 +115,7 @@ fn new_targets_are_not_stale_on_any_node_until_their_checks_stop() {
 
 #[test]
 fn isolated_failures_cause_no_disk_writes_in_a_cluster() {
-    let file = (0..50).map(|n| every(10, &format!("t{n}")));
-    let mut cluster = TestCluster::with_file(3, file.collect());
+    let mut cluster = TestCluster::with_file(3, numbered_every(50, 10));
     cluster.run(180);
     let disks = |cluster: &mut TestCluster| [0, 1, 2].map(|at| cluster.disk(at).read());
     let before = disks(&mut cluster);
@@ -137,8 +129,7 @@ fn isolated_failures_cause_no_disk_writes_in_a_cluster() {
 
 #[test]
 fn failures_of_one_target_do_not_make_the_others_stale() {
-    let file = (0..15).map(|n| every(30, &format!("t{n}")));
-    let mut cluster = TestCluster::with_file(3, file.collect());
+    let mut cluster = TestCluster::with_file(3, numbered_every(15, 30));
     cluster.run(100);
     for n in 0..4 {
         let failing = format!("t{n}");
@@ -148,14 +139,8 @@ fn failures_of_one_target_do_not_make_the_others_stale() {
                 cluster.seen.clear();
             }
             cluster.run(1);
-            let view = cluster.node(0).view();
-            for row in view.rows(None).filter(|row| row.name() != failing) {
-                let freshness = view.freshness(row, cluster.now()).unwrap();
-                assert!(
-                    !freshness.is_stale,
-                    "{}, {second} s after {failing}",
-                    row.name()
-                );
+            for name in cluster.stale_targets(0) {
+                assert_eq!(name, failing, "{second} s after the failure");
             }
         }
     }
@@ -166,7 +151,7 @@ fn a_watermark_covers_a_new_target_after_its_first_check_although_delays_vary() 
     let mut cluster = TestCluster::new(3, 12);
     cluster.run(15);
     for n in 0..12 {
-        // With a shorter delay, an update within a round looks older than the previous watermark.
+        // Shorten the delay each time. An updated watermark then appears to be older than the previous one.
         for (from, to) in [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)] {
             let link = world::Link::distant(40 - 3 * n);
             cluster.world.network.set(host(from), host(to), Some(link));
@@ -175,9 +160,7 @@ fn a_watermark_covers_a_new_target_after_its_first_check_although_delays_vary() 
         cluster.handle(0, Input::Put(Request(n), every(3_600, &name)));
         cluster.run(5);
         for at in 0..3 {
-            let view = cluster.node(at).view();
-            let freshness = view.freshness(view.get(&name).unwrap(), cluster.now());
-            assert!(!freshness.unwrap().is_stale, "{name} on n{at}");
+            assert!(!cluster.is_stale(at, &name), "{name} on n{at}");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The conditions for a watermark to count. No node may show a target as up and fresh as of a time
-//! after it began to fail.
+//! When a node may trust a watermark. No node may show a target as up and fresh as of a time after the target
+//! began to fail.
 
 use super::*;
 use crate::cluster::{NodeOrigins, origins_key, status_key};
@@ -16,7 +16,7 @@ fn run_asserting_freshness(
     for _ in 0..ms / 20 {
         cluster.run_ms(20);
         for at in cluster.running() {
-            let view = cluster.node(at).view();
+            let view = cluster.view(at);
             let Some(row) = view.get(name).filter(|row| row.state() == State::Up) else {
                 continue;
             };
@@ -33,25 +33,12 @@ fn run_asserting_freshness(
     }
 }
 
-/// The name of the first target that this host owns.
-fn owned_by(cluster: &TestCluster, at: usize) -> String {
-    let names = (0..9).map(|i| format!("t{i}"));
-    let mut owned = names.filter(|name| cluster.owner_host(name) == at);
-    owned.next().expect("it owns a target")
-}
-
-fn without_votes(hosts: usize) -> TestCluster {
-    let file = (0..9).map(|i| target(&format!("t{i}"), 0));
-    TestCluster::with_file(hosts, file.collect())
-}
-
-fn is_stale(cluster: &TestCluster, at: usize, name: &str) -> bool {
-    let view = cluster.node(at).view();
-    let row = view.get(name).expect("it is defined");
-    let freshness = view
-        .freshness(row, cluster.now())
-        .expect("a cluster's view");
-    freshness.is_stale
+/// A cluster with `confirm: 0` that has run for ten seconds, and the name of a target that n0 owns.
+fn without_votes(hosts: usize) -> (TestCluster, String) {
+    let mut cluster = TestCluster::with_file(hosts, numbered(9, 0));
+    cluster.run(10);
+    let name = cluster.first_owned_by(0);
+    (cluster, name)
 }
 
 fn cluster_state(cluster: &mut TestCluster, at: usize) -> &mut Cluster {
@@ -77,33 +64,23 @@ fn found(cluster: &TestCluster, (of, at): (usize, usize)) -> Vec<Version> {
 /// former identity are not recorded when they arrive.
 #[test]
 fn a_restarted_node_publishes_the_versions_of_the_statuses_from_its_earlier_boots() {
-    let mut cluster = without_votes(2);
-    cluster.run(10);
-    let name = owned_by(&cluster, 0);
+    let (mut cluster, name) = without_votes(2);
     cluster.all_see(&name, REFUSED);
     cluster.run(6);
     let written = cluster.store(0).version().expect("it has written");
     assert_eq!(found(&cluster, (0, 1)), [], "no earlier boot");
     for _ in 0..2 {
-        cluster.kill(0);
         cluster.boot(0);
         cluster.run(6);
         let found = found(&cluster, (0, 1));
         let of_origin = found.iter().find(|found| found.origin == written.origin);
-        assert!(
-            of_origin.is_some_and(|found| found.seq <= written.seq),
-            "{found:?}"
-        );
-        assert!(
-            cluster
-                .store(1)
-                .claims_all_up_to(*of_origin.expect("it was seen"))
-        );
-        assert!(!is_stale(&cluster, 1, &name));
+        let version = *of_origin.expect("the earlier origin is listed");
+        assert!(version.seq <= written.seq, "{found:?}");
+        assert!(cluster.store(1).claims_all_up_to(version));
+        assert!(!cluster.is_stale(1, &name));
     }
-    // It loses its disk, and gets its earlier statuses back from its peer.
-    cluster.kill(0);
-    cluster.disk(0).wipe();
+    // The node loses its disk, and gets its earlier statuses back from its peer.
+    cluster.wipe(0);
     cluster.boot(0);
     cluster.run(9);
     let found = found(&cluster, (0, 1));
@@ -111,16 +88,14 @@ fn a_restarted_node_publishes_the_versions_of_the_statuses_from_its_earlier_boot
         found.iter().any(|found| found.origin == written.origin),
         "{found:?}"
     );
-    assert!(!is_stale(&cluster, 1, &name));
+    assert!(!cluster.is_stale(1, &name));
 }
 
 /// Fails if a watermark counts before the statuses from its owner's earlier boots have arrived.
 #[test]
 fn a_watermark_waits_for_the_statuses_from_its_owners_earlier_boots() {
-    let mut cluster = without_votes(2);
-    cluster.run(10);
-    let name = owned_by(&cluster, 0);
-    assert!(!is_stale(&cluster, 1, &name));
+    let (mut cluster, name) = without_votes(2);
+    assert!(!cluster.is_stale(1, &name));
     let missing = Version {
         origin: Origin(77),
         seq: 3,
@@ -129,20 +104,18 @@ fn a_watermark_waits_for_the_statuses_from_its_owners_earlier_boots() {
         .found
         .insert(NodeId(1), vec![missing]);
     cluster.run(12);
-    assert!(is_stale(&cluster, 1, &name));
-    assert!(!is_stale(&cluster, 0, &name), "the owner has the statuses");
+    assert!(cluster.is_stale(1, &name));
+    assert!(!cluster.is_stale(0, &name), "the owner has the statuses");
     cluster_state(&mut cluster, 1).found.remove(&NodeId(1));
     cluster.run(3);
-    assert!(!is_stale(&cluster, 1, &name));
+    assert!(!cluster.is_stale(1, &name));
 }
 
-/// Fails if a target counts as settled before the verdict that another node wrote is shown.
+/// Fails if a watermark covers a target before the view shows the verdict that another node wrote for it.
 #[test]
 fn a_watermark_waits_until_a_verdict_written_by_another_node_is_shown() {
     for ms in (1_000..4_000).step_by(125) {
-        let mut cluster = without_votes(3);
-        cluster.run(10);
-        let name = owned_by(&cluster, 0);
+        let (mut cluster, name) = without_votes(3);
         let failed = cluster.now();
         cluster.all_see(&name, REFUSED);
         cluster.disk(0).latency = Some(Duration::from_secs(3));
@@ -150,12 +123,7 @@ fn a_watermark_waits_until_a_verdict_written_by_another_node_is_shown() {
         // Two nodes that briefly act as the owner have reached the same verdict.
         cluster.partition(1, 2);
         for at in 1..3 {
-            let status = cluster
-                .node(at)
-                .view()
-                .get(&name)
-                .expect("defined")
-                .status();
+            let status = cluster.row(at, &name).status();
             let entry = StatusEntry {
                 status: status.changed(State::Down, Wall(1), Reason::Refused, None, 0),
                 by: format!("n{at}").into(),
@@ -176,9 +144,7 @@ fn a_watermark_waits_until_a_verdict_written_by_another_node_is_shown() {
 /// Fails if the age of a watermark that waited in a socket buffer counts from when it was read.
 #[test]
 fn a_watermark_that_was_buffered_during_a_stall_includes_the_stall_in_its_age() {
-    let mut cluster = without_votes(2);
-    cluster.run(10);
-    let name = owned_by(&cluster, 0);
+    let (mut cluster, name) = without_votes(2);
     // Stall the node. Its packets are buffered, and arrive all at once.
     cluster
         .world

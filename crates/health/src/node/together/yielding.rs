@@ -3,14 +3,14 @@
 use super::*;
 use crate::definition::Locations;
 
-const UNABLE: CheckResult = CheckResult::Inconclusive(InconclusiveReason::NameServer);
+const NO_DNS: CheckResult = CheckResult::Inconclusive(InconclusiveReason::NameServer);
 
 /// Three nodes, none of which has been able to probe `t0` for ten seconds.
 fn all_unable(defect: Option<Defect>) -> TestCluster {
-    let file = (0..6).map(|i| target(&format!("t{i}"), 2)).collect();
+    let file = numbered(6, 2);
     let mut cluster = TestCluster::with_agents(3, file, |_, agent| agent.defect = defect);
     cluster.run(10);
-    cluster.all_see("t0", UNABLE);
+    cluster.all_see("t0", NO_DNS);
     cluster.run(10);
     cluster
 }
@@ -52,7 +52,7 @@ fn the_only_node_that_recovers_takes_the_target_and_the_others_stop_trying() {
 }
 
 #[test]
-fn the_unable_nodes_try_again_when_the_only_able_one_dies_or_drains() {
+fn nodes_retry_a_yielded_target_when_the_only_node_that_can_probe_it_dies_or_drains() {
     for dies in [true, false] {
         let mut cluster = all_unable(None);
         cluster.sees(2, "t0", CheckResult::Passed);
@@ -91,7 +91,7 @@ fn only_the_nodes_of_its_zone_retry_a_restricted_target() {
         agent.zone = if at < 2 { "office" } else { "cloud" };
     });
     cluster.run(10);
-    cluster.all_see("t0", UNABLE);
+    cluster.all_see("t0", NO_DNS);
     cluster.run(10);
     assert_eq!(checkers(&mut cluster), [0, 1]);
     cluster.all_see("t0", REFUSED);
@@ -99,15 +99,16 @@ fn only_the_nodes_of_its_zone_retry_a_restricted_target() {
     assert_eq!(cluster.state(2, "t0").0, State::Down);
 }
 
-/// An older release does not retry, even if the newer nodes regard it as the owner.
+/// A node of an older release never retries a target that it has yielded, even if the newer nodes regard it
+/// as the owner.
 #[test]
-fn a_newer_node_keeps_trying_among_older_ones() {
+fn a_newer_node_among_older_ones_keeps_retrying_a_target_that_all_have_yielded() {
     for newer in 0..3 {
         let mut cluster = TestCluster::with_agents(3, vec![target("t0", 2)], |at, agent| {
             agent.defect = (at != newer).then_some(Defect::EveryNodeYields);
         });
         cluster.run(10);
-        cluster.all_see("t0", UNABLE);
+        cluster.all_see("t0", NO_DNS);
         cluster.run(10);
         cluster.all_see("t0", REFUSED);
         cluster.run(8);
@@ -117,16 +118,13 @@ fn a_newer_node_keeps_trying_among_older_ones() {
 
 #[test]
 fn targets_that_no_node_can_probe_are_stale_and_the_others_stay_fresh() {
-    let mut cluster = TestCluster::new(2, 200);
-    cluster.run(10);
-    for (result, stale) in [(UNABLE, 180), (CheckResult::Passed, 0)] {
+    let mut cluster = TestCluster::settled(2, 200);
+    for (result, stale) in [(NO_DNS, 180), (CheckResult::Passed, 0)] {
         (0..180).for_each(|i| cluster.all_see(&format!("t{i}"), result));
         cluster.run(20);
         for (at, i) in (0..2).flat_map(|at| (0..200).map(move |i| (at, i))) {
-            let view = cluster.node(at).view();
-            let row = view.get(&format!("t{i}")).unwrap();
-            let freshness = view.freshness(row, cluster.now()).unwrap();
-            assert_eq!(freshness.is_stale, i < stale, "t{i} on n{at}");
+            let is_stale = cluster.is_stale(at, &format!("t{i}"));
+            assert_eq!(is_stale, i < stale, "t{i} on n{at}");
         }
     }
 }

@@ -1,10 +1,9 @@
 //! Targets with `from`, among nodes in several zones.
 
 use super::*;
-use crate::alerts::{Act, Plan, Sink};
+use crate::alerts::Act;
 use crate::definition::{DownIf, Locations, zone_check_name};
 
-const SILENT: CheckResult = CheckResult::Failed(Reason::Timeout(Phase::Connect));
 const SITES: [&str; 3] = ["ap", "eu", "us"];
 
 fn located(name: &str, from: Locations) -> Arc<Definition> {
@@ -30,26 +29,16 @@ fn sites(zones: &[&'static str], file: Vec<Arc<Definition>>) -> TestCluster {
     let mut cluster = TestCluster::with_agents(zones.len(), file, |at, agent| {
         (agent.zone, agent.is_remote) = (zones[at], true);
     });
-    (0..zones.len()).for_each(|at| add_sink(&mut cluster, at));
+    (0..zones.len()).for_each(|at| cluster.add_sink(at));
     cluster.run(18);
     cluster
-}
-
-fn add_sink(cluster: &mut TestCluster, at: usize) {
-    let plan = Plan {
-        sinks: vec![Sink::new("oncall")],
-        ..Plan::default()
-    };
-    cluster.handle(at, Input::Alerting(Arc::new(plan)));
 }
 
 /// The notifications of these nodes since the last call.
 fn sent_by(cluster: &mut TestCluster, nodes: std::ops::Range<usize>) -> Vec<String> {
     let mut sent = Vec::new();
-    for message in cluster.hosts[nodes]
-        .iter_mut()
-        .flat_map(|it| it.alerts.drain(..))
-    {
+    let hosts = cluster.hosts[nodes].iter_mut();
+    for message in hosts.flat_map(|it| it.alerts.drain(..)) {
         for item in message.items {
             let (kind, subject) = (item.kind.name(), &item.subject);
             let kind = if subject.is_zone { "zone" } else { kind };
@@ -72,20 +61,16 @@ fn shop_from(cluster: &mut TestCluster, at: usize, result: CheckResult) {
     cluster.sees(at, &name, result);
 }
 
-fn disconnect_first(cluster: &mut TestCluster) {
-    (1..cluster.hosts.len()).for_each(|other| cluster.partition(0, other));
-}
-
 fn checkers(cluster: &TestCluster, name: &str) -> BTreeSet<usize> {
     let probes = cluster.probes.iter().filter(|(.., of)| **of == *name);
     probes.map(|(_, at, _)| *at).collect()
 }
 
 #[test]
-fn a_one_node_site_decides_alone_even_when_all_its_targets_are_silent() {
+fn a_one_node_site_decides_alone_even_when_all_its_targets_time_out() {
     let names: Vec<String> = (0..15).map(|i| format!("t{i}")).collect();
     let mut cluster = sites(&SITES, names.iter().map(|name| only(name, "ap")).collect());
-    names.iter().for_each(|name| cluster.sees(0, name, SILENT));
+    names.iter().for_each(|name| cluster.sees(0, name, TIMEOUT));
     cluster.run(12);
     for name in &names {
         assert_eq!(cluster.state(2, name), (State::Down, 2), "{name}");
@@ -111,7 +96,7 @@ fn failover_votes_and_quorum_stay_inside_the_zone() {
 #[test]
 fn a_restarted_node_remembers_the_size_of_its_zone() {
     let mut cluster = sites(&["a", "a", "a"], vec![only("printer", "a")]);
-    disconnect_first(&mut cluster);
+    cluster.isolate(0);
     cluster.boot(0);
     cluster.sees(0, "printer", REFUSED);
     cluster.run(25);
@@ -119,11 +104,11 @@ fn a_restarted_node_remembers_the_size_of_its_zone() {
 }
 
 #[test]
-fn a_disconnected_site_notifies_and_the_others_send_one_notification() {
+fn a_disconnected_site_sends_its_own_alerts_and_the_other_sites_send_one_about_its_zone() {
     let mut cluster = sites(&SITES, vec![only("nas", "ap"), only("printer", "ap")]);
-    disconnect_first(&mut cluster);
+    cluster.isolate(0);
     cluster.run(45);
-    let status = cluster.node(1).view().get("nas").unwrap().status();
+    let status = cluster.row(1, "nas").status();
     assert_eq!(
         (status.state, status.reason),
         (State::Unknown, Reason::NoLiveNode)
@@ -174,7 +159,7 @@ fn a_target_that_becomes_restricted_is_not_checked_during_a_handover() {
     let mut cluster = sites(&SITES, vec![target("printer", 2)]);
     let next = (cluster.owner_host("printer") + 1) % 3;
     cluster.file = vec![only("printer", SITES[next])];
-    (0..3).for_each(|at| cluster.reload(at, crate::file::Cause::Requested));
+    (0..3).for_each(|at| cluster.reload(at, Cause::Requested));
     cluster.run_ms(100);
     cluster.probes.clear();
     cluster.run(5);
@@ -182,7 +167,7 @@ fn a_target_that_becomes_restricted_is_not_checked_during_a_handover() {
 }
 
 #[test]
-fn an_older_node_neither_owns_nor_votes() {
+fn a_node_of_a_release_without_zones_neither_owns_nor_votes_on_restricted_targets() {
     let file = (0..8).map(|i| only(&format!("t{i}"), "a")).collect();
     let mut cluster = TestCluster::with_agents(3, file, |at, agent| {
         (agent.zone, agent.wire) = ("a", if at == 0 { 3 } else { WIRE });
@@ -190,14 +175,14 @@ fn an_older_node_neither_owns_nor_votes() {
     (0..8).for_each(|i| cluster.all_see(&format!("t{i}"), REFUSED));
     cluster.run(15);
     assert!(cluster.probes.iter().all(|(_, at, _)| *at != 0));
-    assert_eq!(cluster.node(1).view().counts().down, 8);
+    assert_eq!(cluster.view(1).counts().down, 8);
 }
 
 #[test]
 fn down_if_decides_whether_a_regional_failure_is_a_warning_or_an_outage() {
     for (down_if, kind) in [(DownIf::Majority, "partial"), (DownIf::Any, "outage")] {
         let mut cluster = sites(&SITES, shop(down_if));
-        shop_from(&mut cluster, 0, SILENT);
+        shop_from(&mut cluster, 0, TIMEOUT);
         cluster.run(20);
         let text = format!("{kind} shop: down from ap (timeout in connect), up from eu, us");
         assert_eq!(sent(&mut cluster), [text]);
@@ -224,7 +209,7 @@ fn a_full_outage_is_one_notification_and_one_event() {
         cluster.hosts[1].events,
         ["shop 1 up", "shop 2 down", "shop 3 up"]
     );
-    let view = cluster.node(1).view();
+    let view = cluster.view(1);
     assert_eq!((view.len(), view.counts().up), (1, 1));
     let zones = view.zone_rows(view.get("shop").unwrap());
     assert_eq!(Vec::from_iter(zones.map(|(zone, _)| zone)), SITES);
@@ -246,8 +231,8 @@ fn a_zone_without_fresh_data_counts_as_neither_up_nor_down() {
 fn a_site_that_lost_its_uplink_causes_no_alert_when_it_returns() {
     for down_if in DownIf::ALL {
         let mut cluster = sites(&SITES, shop(down_if));
-        disconnect_first(&mut cluster);
-        shop_from(&mut cluster, 0, SILENT);
+        cluster.isolate(0);
+        shop_from(&mut cluster, 0, TIMEOUT);
         cluster.run(50);
         assert_eq!(sent_by(&mut cluster, 1..3), ["zone ap"]);
         cluster.heal();
@@ -273,7 +258,7 @@ fn of_two_zones_the_smaller_alerts_on_losing_the_larger_and_the_larger_keeps_its
     let mut cluster = sites(&["a", "b", "b"], file);
     (1..3).for_each(|at| cluster.handle(at, Input::Uplink(vec!["isp:443".into()])));
     cluster.kill(0);
-    cluster.all_see("web", SILENT);
+    cluster.all_see("web", TIMEOUT);
     cluster.run(40);
     assert_eq!(sent(&mut cluster), ["outage web", "zone a"]);
 }
@@ -284,19 +269,19 @@ fn a_disconnected_site_does_not_turn_its_partial_outage_into_a_full_one() {
     shop_from(&mut cluster, 0, REFUSED);
     cluster.run(12);
     assert_eq!(sent(&mut cluster).len(), 1);
-    disconnect_first(&mut cluster);
+    cluster.isolate(0);
     cluster.run(40);
     assert_eq!(cluster.state(0, "shop"), (State::Up, 1));
 }
 
 #[test]
-fn a_partial_warning_does_not_outlast_a_pause() {
+fn the_warning_about_a_partial_outage_does_not_outlast_a_pause() {
     let mut cluster = sites(&SITES, shop(DownIf::Majority));
     shop_from(&mut cluster, 0, REFUSED);
     cluster.run(12);
     for paused in [true, false] {
         Arc::make_mut(&mut cluster.file[0]).paused = paused;
-        (0..3).for_each(|at| cluster.reload(at, crate::file::Cause::Requested));
+        (0..3).for_each(|at| cluster.reload(at, Cause::Requested));
         shop_from(&mut cluster, 0, CheckResult::Passed);
         cluster.run(8);
     }
@@ -304,12 +289,12 @@ fn a_partial_warning_does_not_outlast_a_pause() {
 }
 
 #[test]
-fn an_older_node_leaves_the_sinks_to_newer_ones() {
+fn the_newer_node_sends_the_notifications_if_its_peer_is_of_a_release_without_zones() {
     for older in 0..2 {
         let mut cluster = TestCluster::with_agents(2, vec![only("printer", "a")], |at, agent| {
             (agent.zone, agent.wire) = ("a", if at == older { 3 } else { WIRE });
         });
-        (0..2).for_each(|at| add_sink(&mut cluster, at));
+        (0..2).for_each(|at| cluster.add_sink(at));
         cluster.run(10);
         cluster.all_see("printer", REFUSED);
         cluster.run(8);
@@ -321,38 +306,33 @@ fn an_older_node_leaves_the_sinks_to_newer_ones() {
 }
 
 #[test]
-fn a_returning_zone_is_fresh_although_its_owner_did_not_write_the_statuses() {
+fn the_targets_of_a_reconnected_zone_are_fresh_although_their_owner_did_not_write_their_statuses() {
     let file = (0..8).map(|i| only(&format!("t{i}"), "a")).collect();
     let mut cluster = sites(&["a", "a", "b"], file);
     cluster.kill(1);
     cluster.run(15);
-    disconnect_first(&mut cluster);
+    cluster.isolate(0);
     cluster.run(25);
     cluster.heal();
     cluster.run(20);
-    let view = cluster.node(2).view();
-    let is_stale = |row: &&Row| view.freshness(row, cluster.now()).unwrap().is_stale;
-    assert_eq!(
-        Vec::from_iter(view.rows(None).filter(is_stale).map(Row::name)),
-        [""; 0]
-    );
+    assert_eq!(cluster.stale_targets(2), [""; 0]);
 }
 
 #[test]
-fn each_all_checks_from_every_zone_and_a_removed_target_leaves_no_state() {
+fn each_without_a_zone_list_checks_from_every_zone_and_a_removed_target_leaves_no_state() {
     let file = vec![located("shop", Locations::Each(None, DownIf::Majority))];
     let mut cluster = sites(&["", "eu", "us"], file);
     for at in 0..3 {
-        let view = cluster.node(at).view();
+        let view = cluster.view(at);
         let zones = view.zone_rows(view.get("shop").unwrap());
         let zones = Vec::from_iter(zones.map(|(zone, row)| (zone, row.state())));
         assert_eq!(zones, [("eu", State::Up), ("us", State::Up)]);
     }
     assert!(cluster.probes.iter().all(|(_, at, _)| *at != 0));
     cluster.file.clear();
-    (0..3).for_each(|at| cluster.reload(at, crate::file::Cause::Requested));
+    (0..3).for_each(|at| cluster.reload(at, Cause::Requested));
     cluster.run(5);
-    assert_eq!(cluster.node(0).view().all_rows().count(), 0);
+    assert_eq!(cluster.view(0).all_rows().count(), 0);
     assert_eq!(
         cluster.node(0).shared.cluster.names_with_status().count(),
         0
