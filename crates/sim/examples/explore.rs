@@ -56,7 +56,8 @@ fn main() -> Result<()> {
                     let entry = minimized(&scenario, defect, &known, &run);
                     println!("{entry}");
                     known.extend(known::parse(&entry));
-                    // The minimized scenario may have drifted to another cause.
+                    // Minimizing may have led to a violation with another cause. The entry then explains
+                    // nothing in this run, and the loop would not end.
                     if known::unexplained(&known, &run).count() >= before {
                         break;
                     }
@@ -225,7 +226,8 @@ fn minimized(
                 .iter()
                 .all(|it| it.invariant != invariant)
     };
-    // If the nodes cannot test their uplink against some host, the violation is unavoidable.
+    // Minimizing must keep a public sink that never fails, if there is one. Without such a witness the nodes
+    // cannot test their uplink, and a violation may be unavoidable.
     let has_witness = |it: &Scenario| {
         let mut public = it.sinks.iter().filter(|sink| !sink.private).peekable();
         public.peek().is_some() && public.all(|sink| sink.site.is_empty())

@@ -1,8 +1,8 @@
-//! The oracle: decides from a scenario and its [`Record`] which invariants were violated.
+//! Decides from a scenario and its [`Record`] which invariants were violated.
 //!
-//! It knows only what a user knows, so nothing here may import the node or the cluster. Its time
-//! limits are those of the manual. `truth.rs` works out what really happened, and each other file
-//! checks a group of invariants.
+//! The checkers may know only what a user knows, so nothing here may import the node or the cluster. Their
+//! time limits are those of the manual. `truth.rs` works out what really happened, `limits.rs` lists what no
+//! node could know, and each other file checks a group of invariants.
 
 mod alerts;
 mod config;
@@ -28,7 +28,10 @@ pub(crate) use config::{CONVERGENCE, disagreement};
 pub use independence::{check_independence, without_unrelated};
 pub(crate) use truth::{Truth, recovery_time, verdict_time};
 
-/// A property of every run. T, the alert deadline, is a target's time to a verdict plus 60 s.
+/// A property that must hold in every run.
+///
+/// The letters A to G are the groups in `docs/internals/simulator.md`. T, the alert deadline, is the time that
+/// a target's `interval`, `timeout` and `fall` need for a verdict, plus 60 s.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Invariant {
@@ -36,7 +39,8 @@ pub enum Invariant {
     /// running node reaches has an open alert that covers it. The same holds for a node's own
     /// fault.
     NoSilence,
-    /// A: the dead man's switch is not called while such an alert is missing from any sink.
+    /// A: the dead man's switch is not called while any sink lacks an alert that [`Self::NoSilence`]
+    /// requires.
     HonestSwitch,
     /// B: no sink receives an alert about a problem that does not exist.
     NoFalsePage,
@@ -48,7 +52,7 @@ pub enum Invariant {
     RecoveryHasEvidence,
     /// C: an alert ends within T of the recovery.
     RecoveryIsSent,
-    /// C: a duplicate needs a fault of a node, the network or the sink.
+    /// C: a sink receives an alert twice only after a fault of a node, the network or the sink.
     NoDuplicate,
     /// D: the public page shows "up" only if a check has passed recently.
     NoFalseUp,
@@ -77,7 +81,7 @@ pub enum Invariant {
     NoFalseDown,
     /// A healthy target does not change its state, and a standalone node follows `fall` and `rise`.
     NoInventedTransition,
-    /// A reported check time is true.
+    /// If the API reports that a target was checked at some time, the status is at least that recent.
     HonestAge,
     /// The event stream and the state history lose nothing, also in a restart.
     CompleteHistory,
@@ -97,9 +101,9 @@ pub enum Invariant {
     BestRoute,
     /// A flat network has no two-way connections, and a fixed budget of link probes.
     FlatNetworkIsCheap,
-    /// Exactly the later of two nodes with one address is rejected.
+    /// If two nodes have the same address, the one that joins later is rejected, and no other node is.
     UniqueAddress,
-    /// A node with nothing to do waits.
+    /// A node with nothing to do sleeps instead of waking up repeatedly.
     NoBusyLoop,
 }
 
@@ -108,11 +112,11 @@ pub enum Invariant {
 pub struct Violation {
     /// The invariant.
     pub invariant: Invariant,
-    /// When.
+    /// The time of the violation.
     pub at: Time,
-    /// The node that it is about.
+    /// The node that the violation concerns.
     pub node: Option<usize>,
-    /// The target that it is about.
+    /// The target that the violation concerns.
     pub target: Option<usize>,
     /// What was observed.
     pub message: String,
@@ -194,7 +198,7 @@ impl Violations {
         });
     }
 
-    /// Adds a violation at the first of `times`, unless there is none.
+    /// Adds a violation at the earliest of `times`, unless `times` is empty.
     fn forbid(
         &mut self,
         invariant: Invariant,

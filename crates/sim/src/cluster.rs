@@ -1,9 +1,8 @@
 //! The simulated cluster: the only loop that steps whole nodes.
 //!
-//! It owns the machines (`machine.rs`), the network, and everything outside them: targets, jobs and
-//! sinks (`services.rs`) and the operator. Each process is driven as the agent drives it
-//! (`process.rs`), and `api.rs` writes what users could see to a [`Record`]. Start reading at
-//! [`Cluster::run_until`]. Does not know the invariants.
+//! The cluster owns the machines (`machine.rs`), the network, the targets, jobs and sinks (`services.rs`), and
+//! the operator. Each process is driven as the agent drives it (`process.rs`), and `api.rs` writes what users
+//! could see to a [`Record`]. This module does not know the invariants. Start reading at [`Cluster::run_until`].
 
 mod api;
 mod config;
@@ -40,7 +39,7 @@ const SOCKET_BUFFER: u32 = 256;
 
 #[derive(Debug)]
 enum Event {
-    /// A step begins.
+    /// The step with this index in `Environment::effects` begins.
     Begin(usize),
     /// Start this node's process, unless it runs or must stay stopped.
     Supervise(usize),
@@ -48,7 +47,8 @@ enum Event {
     Starve(usize),
     /// This job is due.
     Job(usize),
-    /// A message for one process of a node. It is lost if that process has ended.
+    /// A message for a process, identified by its node and its boot number. The message is lost if that
+    /// process has ended.
     Process(usize, usize, Message),
 }
 
@@ -62,13 +62,13 @@ pub struct Cluster {
     agenda: Agenda<Event>,
     machines: Vec<Machine>,
     network: Network,
-    /// Parsed config files by selection and edition; `None` if each node parses its own.
+    /// Parsed config files, keyed by their target names and edition; `None` if each node parses its own copy.
     files: Option<BTreeMap<(String, u32), File>>,
     record: Record,
 }
 
 impl Cluster {
-    /// A cluster at the time zero, at which every node starts that no step keeps stopped.
+    /// Creates a cluster at time zero. Every node starts then, unless a step keeps it stopped.
     #[must_use]
     pub fn new(scenario: &Scenario) -> Self {
         let env = Rc::new(Environment::new(scenario));

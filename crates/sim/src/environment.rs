@@ -1,7 +1,8 @@
 //! The world outside the nodes: what a scenario's power, uplinks, targets and sinks do at any time.
 //!
-//! The cluster uses it to decide what a packet or a probe meets, and the checkers to know what
-//! really happened. Sites, nodes, targets and sinks are indexes here. Does not know the product.
+//! The cluster uses the environment to decide what happens to a packet or a probe, and the checkers use it to
+//! know what really happened. Sites, nodes, targets and sinks are identified by their indexes. This module does
+//! not depend on the product's code.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -27,11 +28,11 @@ pub struct Environment {
     /// The steps, in the order in which they begin.
     pub effects: Vec<Effect>,
     by_name: BTreeMap<Arc<str>, usize>,
-    /// The indexes in `effects`, by [`Subject`] and subject.
+    /// Indexes in `effects`, by the kind of [`Subject`] and then by the subject's index.
     effects_on: [Vec<Vec<usize>>; 4],
 }
 
-/// What a target's name stands for.
+/// The server or job behind a target's name, which all editions of the target share.
 #[derive(Debug)]
 pub struct Server {
     /// The name.
@@ -68,7 +69,8 @@ impl Effect {
 /// The state of the network path from one site to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Path {
-    /// It loses this many of a thousand packets on the source's and on the destination's uplink.
+    /// The path works. The values are the losses per thousand packets on the source's and on the
+    /// destination's uplink.
     Open(u64, u64),
     /// The source has no uplink.
     SourceOffline,
@@ -230,7 +232,8 @@ impl Environment {
         entries.map(|&entry| &self.scenario.targets[entry])
     }
 
-    /// The first edition, for what is the same in all: the kind of target and its location.
+    /// The first edition of a target. Use it for the settings that all editions share: the kind of target and
+    /// its location.
     #[must_use]
     pub fn original(&self, target: usize) -> &Target {
         &self.scenario.targets[self.targets[target].entries[0]]
@@ -243,7 +246,7 @@ impl Environment {
         older.max_by_key(|it| it.edition)
     }
 
-    /// The selection and edition of the config file on a node's disk.
+    /// The target names and the edition of the config file on a node's disk.
     #[must_use]
     pub fn file(&self, node: usize, at: Time) -> (&Names, u32) {
         let is_written = |it: &&Effect| matches!(it.step.action, Action::Deploy | Action::Reload);
@@ -260,6 +263,15 @@ impl Environment {
         let entries = self.targets_named(names).into_iter().filter_map(entry);
         let in_file = entries.filter(|(_, it)| !it.api);
         in_file.map(|(target, it)| (target, it.edition)).collect()
+    }
+
+    /// All steps of these kinds, in the order in which they begin.
+    pub(crate) fn effects_of(
+        &self,
+        actions: &[Action],
+    ) -> impl DoubleEndedIterator<Item = &Effect> + Clone {
+        let effects = self.effects.iter();
+        effects.filter(move |it| actions.contains(&it.step.action))
     }
 
     /// All steps that happen to one subject.
@@ -280,7 +292,7 @@ impl Environment {
         self.active(action, index, at).next().is_some()
     }
 
-    /// The first of these actions that is in effect for a subject, as `node` finds it.
+    /// The first of `actions` that is in effect for the subject `index` and applies to `node`.
     #[must_use]
     pub fn meets(&self, actions: &[Action], index: usize, node: usize, at: Time) -> Option<Action> {
         let applies = |it: &Action| self.active(*it, index, at).any(|it| it.applies_to(node));

@@ -1,6 +1,6 @@
 //! `roundsman simulate`: builds a scenario from a user's description, runs it and measures it.
 //!
-//! Does not know the command line, or how the results are printed.
+//! This module does not know the command line, or how the results are printed.
 
 mod measure;
 
@@ -17,7 +17,7 @@ use crate::scenario::{
 };
 pub use measure::{Bounds, Fate, Forecast, Gap, Healed, Share, Spread, Summary};
 
-/// No target fails until this time plus one check has passed.
+/// Outages begin only after this time plus one interval and one timeout.
 const START: Duration = Duration::from_secs(10);
 /// The margin between the last recovery deadline and the end of the run.
 const MARGIN: Duration = Duration::from_secs(5);
@@ -60,7 +60,7 @@ pub struct Simulation {
 pub struct Kill {
     /// The node.
     pub host: Host,
-    /// When.
+    /// The time of the kill.
     pub at: Time,
     /// When it is restarted; `None` for never.
     pub returns: Option<Time>,
@@ -86,14 +86,14 @@ pub struct Zones {
     pub rtt: Duration,
     /// The zones that check the targets; none for all.
     pub from: Vec<Arc<str>>,
-    /// If set, each of them checks every target. Every second outage then affects only one zone.
+    /// If set, each zone of `from` checks every target. Every second outage then affects only one zone.
     pub each: Option<DownIf>,
     /// Zones that lose their uplink, with the start and the end.
     pub disconnects: Vec<(Arc<str>, Time, Time)>,
 }
 
 impl Zones {
-    /// Every zone once, by name.
+    /// The distinct zone names, sorted.
     fn names(&self) -> Vec<Arc<str>> {
         health::Locations::zones(self.of_node.iter().cloned()).to_vec()
     }
@@ -138,9 +138,9 @@ fn span(from: Time, until: Time) -> (Duration, Duration) {
 }
 
 impl Simulation {
-    /// The most nodes.
+    /// The maximum number of nodes.
     pub const NODES_MAX: u32 = 200;
-    /// The most rows, of which each node has one for each target.
+    /// The maximum number of nodes times targets, because each node has a row for each target.
     pub const ROWS_MAX: u64 = 1_000_000;
 
     /// Runs the simulation. It gives the same result on every machine.
@@ -152,7 +152,7 @@ impl Simulation {
         )
     }
 
-    /// Checks that a config may define the targets.
+    /// Checks that the targets' settings would be valid in a config file.
     pub fn check(&self) -> Result<(), DefinitionError> {
         crate::definition(&"t1".into(), &self.target(), 0).check()
     }
@@ -171,9 +171,9 @@ impl Simulation {
     /// How many targets fail during the run.
     #[must_use]
     pub fn outages(&self) -> u32 {
-        let has_room = self.span >= self.least_span_of_outages();
+        let is_long_enough = self.span >= self.least_span_of_outages();
         self.outages
-            .unwrap_or(self.targets.div_ceil(5) * u32::from(has_room))
+            .unwrap_or(self.targets.div_ceil(5) * u32::from(is_long_enough))
     }
 
     fn least_outage(&self) -> Duration {
@@ -283,14 +283,14 @@ impl Simulation {
     /// Each of the drawn targets fails once, for long enough that every node must show it.
     fn draw_outages(&self, zones: &Zones) -> Vec<Step> {
         let (rng, checking) = (&mut Rng::new(self.seed ^ 0x0f0_7ece), zones.checking());
-        let room = self.span.saturating_sub(self.least_span_of_outages());
+        let slack = self.span.saturating_sub(self.least_span_of_outages());
         let mut healthy: Vec<u32> = (1..=self.targets).collect();
         let outage = |nth: usize| {
             let target = healthy.swap_remove(rng.below(healthy.len() as u64) as usize);
-            let delay = up_to(rng, room);
+            let delay = up_to(rng, slack);
             let at = START + self.interval + self.timeout + delay;
             let until =
-                at + self.least_outage() + up_to(rng, (self.interval * 2).min(room - delay));
+                at + self.least_outage() + up_to(rng, (self.interval * 2).min(slack - delay));
             let action = [Action::Refuse, Action::Drop, Action::Error][rng.below(3) as usize];
             let zone = checking
                 .get(nth / 2 % checking.len().max(1))

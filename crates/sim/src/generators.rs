@@ -1,7 +1,7 @@
 //! Draws scenarios from seeds. A generator produces only data.
 //!
 //! Each scenario uses a random subset of the features and faults (swarm testing: Groce et al.
-//! 2012), so that some mix everything and others have one fault without a known failure beside it.
+//! 2012), so some scenarios mix everything, and others have a single fault that no known failure can hide.
 
 mod deployment;
 mod faults;
@@ -28,7 +28,7 @@ pub const ALL: [(&str, Generator); 6] = [
 struct Draw {
     rng: Rng,
     scenario: Scenario,
-    /// When faults may begin, and when all must have ended.
+    /// The earliest start and the latest end of a fault.
     window: (Duration, Duration),
     /// The ranges from which a fault's length is drawn, in milliseconds.
     lengths: &'static [(u64, u64)],
@@ -78,7 +78,7 @@ impl Draw {
     }
 
     fn add(&mut self, span: (Duration, Duration), action: Action, on: &str) -> &mut Step {
-        // The text form has the resolution of the simulated clock.
+        // Round to microseconds, the resolution of the simulated clock and of the text form.
         let span = [span.0, span.1].map(|it| Duration::from_micros(it.as_micros() as u64));
         self.scenario.steps.push(Step::new(span.into(), action, on));
         self.scenario.steps.last_mut().expect("it was just added")
@@ -139,8 +139,8 @@ pub fn disaster(seed: u64) -> Scenario {
     draw.finish()
 }
 
-/// Like [`disaster`], with intervals that are long beside the constants of the time limits, and
-/// with more nodes.
+/// Like [`disaster`], with more nodes, and with check intervals so long that they dominate the fixed parts of
+/// the time limits.
 #[must_use]
 pub fn slow(seed: u64) -> Scenario {
     let mut draw = Draw::new("slow", seed, (70, 480), 660);

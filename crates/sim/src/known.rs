@@ -1,8 +1,8 @@
 //! The list of known failures, and the recognition of their violations in other scenarios.
 //!
-//! A violation is explained by a known failure of the same invariant whose setup and steps all
-//! occur in its scenario. So no invariant has an exemption of its own, and removing an entry from
-//! the list makes the generated tests strict for it.
+//! A known failure explains a violation of the same invariant if all its features and steps also occur in the
+//! violation's scenario. The invariants therefore need no exemptions for known bugs, and removing an entry from
+//! the list makes the generated tests fail for that bug again.
 
 use base::Duration;
 
@@ -78,7 +78,7 @@ impl KnownFailure {
     pub fn explains(&self, env: &Environment, violation: &Violation) -> bool {
         let features: [fn(&Target) -> bool; 6] = [
             |it| it.each.is_some(),
-            |it| it.each.is_some() || !it.from.is_empty(),
+            Target::is_restricted,
             Target::is_job,
             |it| it.by_name,
             |it| !it.depends_on.is_empty(),
@@ -114,7 +114,7 @@ impl KnownFailure {
             && features.iter().all(|feature| !has(own, feature) || has(other, feature))
             // A heartbeat and a probe fail for different reasons.
             && (own.targets.is_empty() || violation.target.is_none_or(is_same_kind))
-            // Without steps, the cause is the start.
+            // A known failure without steps is caused by the startup, so it explains only early violations.
             && (!own.steps.is_empty() || violation.at.since(base::Time::ZERO) <= own.end + AFTERMATH)
             && (!is_large(own) || is_large(other))
             && (own.nodes.iter().map(|it| it.count.max(1)).sum::<u32>() == 1 || env.nodes.len() > 1)

@@ -4,7 +4,7 @@ use base::Duration;
 
 use crate::scenario::Scenario;
 
-/// A small scenario for which `fails` still holds. It must hold for `scenario`.
+/// Returns a small scenario for which `fails` is still true. `fails` must be true for `scenario`.
 pub fn minimize(scenario: &Scenario, mut fails: impl FnMut(&Scenario) -> bool) -> Scenario {
     let mut holds = |lines: &[String]| {
         let scenario = lines.join("\n").parse::<Scenario>();
@@ -39,7 +39,8 @@ pub fn minimize(scenario: &Scenario, mut fails: impl FnMut(&Scenario) -> bool) -
     }
 }
 
-/// The line with one of its words removed or reduced; `None` if it has no such word.
+/// Returns the variants of a line in which the word at `index` is removed or reduced; `None` if the line has
+/// no such word.
 fn simplify(line: &str, index: usize) -> Option<Vec<String>> {
     let words: Vec<&str> = line.split(' ').collect();
     let number = |text: &str| text.parse::<f64>().map_or(0, |it| it as u64);

@@ -14,7 +14,7 @@ use crate::spans::{Series, Spans};
 /// Everything that was observed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
-    /// By node.
+    /// The record of each node.
     pub nodes: Vec<NodeRecord>,
     /// By target: its probes, or the heartbeats that nodes accepted, earliest first.
     pub probes: Vec<Vec<Probe>>,
@@ -53,23 +53,23 @@ pub struct NodeRecord {
     pub links: BTreeMap<usize, (&'static str, Option<Duration>)>,
     /// The sinks that `/v1/alerts` showed as failing.
     pub failing_sinks: Series<BTreeSet<usize>>,
-    /// The silences that it listed, as indexes in [`Record::writes`].
+    /// The silences that `/v1/alerts` listed, as indexes in [`Record::writes`].
     pub silences: Series<BTreeSet<usize>>,
     /// When it logged that its config file is not in effect.
     pub file_conflicts: Vec<Time>,
-    /// At the end, by target.
+    /// The uptime of each target at the end of the run.
     pub uptime: BTreeMap<usize, Uptime>,
     /// At the end, by target: the states of its recent transitions.
     pub transitions: BTreeMap<usize, Vec<State>>,
     /// Its traffic to other nodes, without encryption and headers.
     pub sent: Bytes,
-    /// Its traffic from other nodes, likewise.
+    /// Its traffic from other nodes, without encryption and headers.
     pub received: Bytes,
     /// The total of `sent` in bytes, every second.
     pub sent_bytes: Series<u64>,
     /// The bytes of `sent` by protocol.
     pub sent_by_kind: BTreeMap<&'static str, u64>,
-    /// When datagram messages from other nodes arrived that took over 50 ms, and how long they took.
+    /// The arrival time and the delay of each datagram message from another node that took over 50 ms.
     pub late_arrivals: Vec<(Time, Duration)>,
     /// When it opened two-way connections.
     pub dials: Vec<Time>,
@@ -118,9 +118,9 @@ pub struct Boot {
     pub until: Time,
     /// Why it ended.
     pub exit: Exit,
-    /// It had no `cluster` section.
+    /// The process ran without a `cluster` section.
     pub is_standalone: bool,
-    /// It was a release without zones and fallback routes.
+    /// The process ran a release without zones and fallback routes.
     pub is_older: bool,
     /// Where its event stream resumed: the stream's id and the last position.
     pub cursor: (u64, u64),
@@ -196,7 +196,7 @@ pub struct Event {
     pub position: u64,
 }
 
-/// A response which says that a target was checked at or after some time.
+/// An API response that reports that a target was checked at or after some time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Age {
     /// When it was returned.
@@ -220,7 +220,7 @@ pub struct Probe {
     pub took_ms: u32,
     /// The node.
     pub node: u16,
-    /// Another node requested it, to confirm a failure.
+    /// Whether another node requested the probe to confirm a failure.
     pub is_vote: bool,
     /// What the target did.
     pub response: Response,
@@ -248,7 +248,7 @@ pub struct Notification {
     pub sink: usize,
     /// The key of the incident that a keyed sink opens or updates.
     pub group: u64,
-    /// It resolves that incident.
+    /// Whether the request resolves the incident of `group`.
     pub closes_group: bool,
     /// The alerts.
     pub alerts: Vec<Alert>,
@@ -269,7 +269,8 @@ pub struct Alert {
     pub reason: Arc<str>,
     /// For a target with `each`, the state from every zone.
     pub zones: Option<Arc<str>>,
-    /// The start of the incident by its timestamp, which is wrong if a wall clock was.
+    /// The start of the incident according to the alert's timestamp, which is wrong if a node's wall clock
+    /// was wrong.
     pub began: Time,
     /// For a recovery: `recovered`, `paused` or `deleted`.
     pub end: Option<&'static str>,
@@ -308,7 +309,7 @@ pub struct Uptime {
 /// A line of the merged log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogLine {
-    /// When.
+    /// The time of the line.
     pub at: Time,
     /// The node, unless the line is about a step.
     pub node: Option<usize>,

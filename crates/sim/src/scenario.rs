@@ -1,6 +1,6 @@
 //! A scenario: a deployment and everything that happens to it, as plain data.
 //!
-//! `text.rs` reads and writes scenarios as text. Does not know how a scenario is run or checked.
+//! `text.rs` reads and writes scenarios as text. This module does not know how they are run or checked.
 
 mod action;
 mod text;
@@ -17,7 +17,7 @@ pub const FOREVER: Duration = Duration::from_hours(10 * 365 * 24);
 /// One run. The same scenario always gives the same [`crate::Record`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Scenario {
-    /// Identifies it in a list.
+    /// The name that identifies the scenario in a list.
     pub name: String,
     /// The source of delays, losses and node ids.
     pub seed: u64,
@@ -25,11 +25,12 @@ pub struct Scenario {
     pub end: Duration,
     /// How much is simulated and recorded.
     pub detail: Detail,
-    /// Everything without a site is in one more site, which has no name and never fails.
+    /// The sites. Nodes, targets and sinks that name no site are in an additional unnamed site, which never
+    /// fails.
     pub sites: Vec<Site>,
-    /// A scenario with one node runs it without a `cluster` section.
+    /// The nodes. If there is only one, it runs without a `cluster` section.
     pub nodes: Vec<Node>,
-    /// Entries with the same name are editions (successive definitions) of one target.
+    /// The targets. Entries with the same name are editions (successive definitions) of one target.
     pub targets: Vec<Target>,
     /// The sinks in every node's config.
     pub sinks: Vec<Sink>,
@@ -158,9 +159,10 @@ pub struct Node {
     pub slowness: u32,
     /// The most checks that it runs at once.
     pub concurrency: u32,
-    /// A node in another private network that has the same address.
+    /// The name of a node in another private network whose address this node also uses.
     pub address_of: String,
-    /// A node in another site whose address leads to this node inside this site.
+    /// The name of a node in another site. Inside this node's site, packets to that node's address arrive at
+    /// this node.
     pub alias_of: String,
 }
 
@@ -190,19 +192,20 @@ pub struct Target {
     pub name: String,
     /// If above 0, the entry stands for this many targets, with a number from 1 after the name.
     pub count: u32,
-    /// A file or an API request of some edition uses the latest entry that is not newer.
+    /// The edition of this entry. A config file or an API request of edition N uses the target's latest entry
+    /// with an edition of at most N.
     pub edition: u32,
     /// It is created through the API or by discovery, and is in no config file.
     pub api: bool,
     /// Where it runs.
     pub site: String,
-    /// It is on the machine of whichever node checks it.
+    /// The target runs on the machine of whichever node checks it, like `localhost`.
     pub local: bool,
     /// Its address is a host name.
     pub by_name: bool,
     /// It has a private address, which other sites reach through their uplinks.
     pub vpn: bool,
-    /// A program checks it, so every failure is an exit status and no address is known.
+    /// An external program checks the target, so every failure is an exit status and no address is known.
     pub plugin: bool,
     /// The length of its URL's path.
     pub path: u32,
@@ -212,37 +215,42 @@ pub struct Target {
     pub cron: bool,
     /// The job sends only the heartbeats that the steps list.
     pub manual: bool,
-    /// As in the config.
+    /// The time between two checks.
     pub interval: Duration,
-    /// As in the config.
+    /// The time limit of one probe.
     pub timeout: Duration,
-    /// As in the config.
+    /// The number of failed checks after which the target is down.
     pub fall: u16,
     /// If above `fall`, the number of recent checks of which `fall` must fail.
     pub of: u16,
-    /// As in the config.
+    /// The number of passed checks after which the target is up again.
     pub rise: u16,
-    /// As in the config.
+    /// The number of other nodes that must confirm an outage.
     pub confirm: u8,
-    /// As in the config.
+    /// Whether the config pauses the target.
     pub paused: bool,
-    /// The zones that check it; none for all.
+    /// The zones that check the target; empty for all zones.
     pub from: Names,
-    /// If set, each of the zones checks it, and this is its `down_if`.
+    /// If set, each zone checks the target separately, and this is the target's `down_if`.
     pub each: Option<DownIf>,
     /// The value of its label `team`.
     pub team: String,
-    /// As in the config.
+    /// The targets whose outages suppress this target's alerts.
     pub depends_on: Names,
     /// It has thresholds for latency and certificate warnings.
     pub warn: bool,
-    /// Notifications about other subjects must be the same without it.
+    /// Marks a target whose removal must not change the notifications about other subjects.
     pub unrelated: bool,
 }
 
 impl Target {
     /// The grace period of every job.
     pub const GRACE: Duration = Duration::from_secs(6);
+
+    /// Whether the zones matter for its checks, because it has `from` or `each`.
+    pub(crate) const fn is_restricted(&self) -> bool {
+        self.each.is_some() || !self.from.is_empty()
+    }
 
     /// Whether it sends heartbeats instead of being probed.
     #[must_use]
@@ -284,7 +292,7 @@ impl Default for Target {
     }
 }
 
-/// From how many zones a target must be down.
+/// From how many zones a target must fail to count as down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DownIf {
@@ -310,7 +318,7 @@ pub struct Sink {
     pub team: String,
     /// It does not match this target.
     pub except: String,
-    /// As in the config.
+    /// How long a problem must last before the sink is notified.
     pub after: Duration,
     /// It tracks incidents by group key, as PagerDuty does.
     pub keyed: bool,
@@ -330,7 +338,7 @@ pub struct Step {
     pub action: Action,
     /// The sites, nodes, targets or sinks that it happens to; see [`Action::subject`].
     pub on: Names,
-    /// The nodes that it applies to or is sent to; none for all.
+    /// The nodes that the step applies to or is sent to; empty for all nodes.
     pub by: Names,
     /// The targets that it concerns.
     pub targets: Names,
@@ -342,7 +350,7 @@ pub struct Step {
     pub permille: u64,
     /// The new setting of a router.
     pub access: Access,
-    /// Notifications about other subjects must be the same without this step.
+    /// Marks a step whose removal must not change the notifications about other subjects.
     pub unrelated: bool,
 }
 

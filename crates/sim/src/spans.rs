@@ -4,7 +4,7 @@ use std::ops::{BitAnd, BitOr, Sub};
 
 use base::{Duration, Time};
 
-/// Later than any run.
+/// A time after the end of any run.
 pub const NEVER: Time = Time(u64::MAX);
 
 /// A set of times, as sorted intervals that include their start, exclude their end and never touch.
@@ -103,7 +103,7 @@ impl FromIterator<(Time, Time)> for Spans {
 }
 
 impl FromIterator<Self> for Spans {
-    /// The union.
+    /// Returns the union of the sets.
     fn from_iter<I: IntoIterator<Item = Self>>(sets: I) -> Self {
         sets.into_iter().flat_map(|set| set.0).collect()
     }

@@ -36,8 +36,8 @@ fn scenario(nodes: u32, targets: u32, is_rich: bool) -> Scenario {
         true => "frontend.shop.eu-central.cloud1.host team=payments path=60",
         false => "host",
     };
-    // Add the targets after the cluster has formed. Otherwise the start order would decide how many
-    // each node briefly owns, and keeps the capacity for.
+    // Add the targets after the cluster has formed. Otherwise the start order would decide how many targets
+    // each node briefly owns, and the node would keep the capacity for them.
     let name = target.split(' ').next().expect("a name");
     let text = format!(
         "seed 1\ndetail minimal\nnode n count={nodes} join=n1,n2,n3,n4,n5 file=first\n\
@@ -91,8 +91,8 @@ fn beside(targets: u32, is_rich: bool) -> f64 {
 
 #[test]
 fn a_target_takes_at_most_400_bytes_plus_its_definition_on_a_non_owner() {
-    // One test, because the allocator counts for all threads. Tables double at some of these sizes.
-    // CI runs the first size, and runs with more seeds cover all of them.
+    // All sizes share one test, because the allocator counts for all threads. The node's tables double their
+    // capacity at some of these sizes. CI runs the first size, and runs with more seeds cover all of them.
     let sizes = [(1_000, true), (1_000, false), (1_600, false)];
     for ((targets, is_rich), _) in sizes.into_iter().zip(world::seeds(1)) {
         let beside = beside(targets, is_rich);

@@ -18,7 +18,7 @@ pub(super) const NODE_DOWN: &str = "NodeDown";
 pub(super) const ZONE_UNREACHABLE: &str = "ZoneUnreachable";
 pub(super) const PARTIAL: &str = "TargetDownFromSomeZones";
 pub(super) const FLAPPING: &str = "TargetFlapping";
-/// The warnings that a step causes.
+/// The `alertname` of each warning, with the kind of step that causes it.
 pub(super) const WARNINGS: [(&str, Action); 2] = [
     ("TargetSlow", Action::Slow),
     ("CertificateEndsSoon", Action::Expiring),
@@ -29,7 +29,8 @@ pub(super) const LIMIT: Duration = Duration::from_secs(70);
 const RESTART_MAX: Duration = Duration::from_secs(10);
 
 impl Truth<'_> {
-    /// `spans` with the node's short restarts that it holds before and after.
+    /// Extends `spans` across each short restart of the node, if `spans` covers the times just before and
+    /// after that restart.
     fn across_restarts(&self, node: usize, spans: &Spans) -> Spans {
         let (losses, boots) = (self.data_losses(), &self.record.nodes[node].boots);
         let restarts = boots.windows(2).map(|it| (it[0].until, it[1].from));
@@ -67,7 +68,7 @@ impl Truth<'_> {
         effects.map(|it| (it.from, it.until)).collect()
     }
 
-    /// When a sink rejects the problems or the recoveries of a target.
+    /// When a sink rejects alerts about a target. `action` selects problems or recoveries.
     pub(super) fn rejects(&self, action: Action, sink: usize, name: &str) -> Spans {
         let effects = self.env.effects_on(Subject::Sink, sink);
         let effects =
@@ -97,7 +98,7 @@ impl Truth<'_> {
         self.env.target(name).filter(|_| is_target)
     }
 
-    /// When the node that an alert names cannot reach five or more targets that others can.
+    /// When the node that an alert names cannot reach five or more targets that other nodes reach.
     pub(super) fn blocked(&self, alertname: &str, name: &str) -> Spans {
         let Some(node) = self.env.node(name).filter(|_| alertname == NODE_DOWN) else {
             return Spans::default();
@@ -156,7 +157,7 @@ fn covered(truth: &Truth<'_>, incidents: &[Incident<'_>], sink: usize, target: u
         causes.extend(more.filter(|it| !causes.contains(it)).collect::<Vec<_>>());
     }
     let is_cause = |name: &str| causes[1..].iter().any(|&it| truth.name(it) == name);
-    // An alert that ends while its target is down again is followed by the next one at once.
+    // If an alert ends while its target is down again, the next alert may take 2 s to follow.
     let replaced = truth.alerts().filter(|(request, it)| {
         request.sink == sink && *it.name == *truth.name(target) && it.state == State::Down
     });
@@ -167,8 +168,8 @@ fn covered(truth: &Truth<'_>, incidents: &[Incident<'_>], sink: usize, target: u
         | &open(incidents, sink, TARGET_DOWN, is_cause).recently(SECOND * 300)
 }
 
-/// When a sink has an alert about one of a target's zones. It explains why there is no result, but
-/// not a failure that the other zones see.
+/// When a sink has an alert about one of a target's zones. Such an alert covers the target's missing results,
+/// but not a failure that the other zones see.
 fn zone_is_notified(incidents: &[Incident<'_>], sink: usize, edition: &Target) -> Spans {
     let is_needed = |zone: &str| {
         edition.from.selects(zone) || edition.each.is_some() && edition.from.is_empty()
@@ -189,7 +190,7 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                 .running()
                 .filter(|&node| truth.is_eligible(edition, node, at));
             nodes.any(|node| truth.sight(target, node, at).can_pass)
-        }) - &truth.unheard(target, edition);
+        }) - &truth.without_heartbeat(target, edition);
         for sink in sinks
             .clone()
             .filter(|&sink| truth.matches(sink, target, edition))
@@ -211,8 +212,8 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
             let (mut anywhere, mut reported) = (Spans::default(), None);
             for (node, _) in truth.nodes() {
                 let listed = truth.lists(node, target, edition);
-                // A config file that is rolled out by restarts has no single time at which it takes
-                // effect.
+                // A config file that is rolled out by restarts takes effect at no exact time, so no alert is
+                // due just before a target is removed.
                 let removed = Spans::after(listed.iter().map(|it| it.1 - SECOND / 4), SECOND / 4);
                 let listed = (listed & &truth.runs[node]) - &silenced - &removed;
                 let sees = |verdict| verdicts[node].when(|it| *it == Some(verdict));
@@ -226,7 +227,8 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                 let lasting = truth.across_restarts(node, &(seen.clone() & &sends)) - &can_pass;
                 let lasting = overdue(&lasting.held(RESTART_MAX)) & &sends.held(SECOND * 30);
                 due.push(("an outage, and the node a short restart,", lasting - &zone));
-                // The manual adds an interval, in which the other zones may fail too.
+                // The manual allows one more interval for this warning, because the other zones may be about
+                // to fail too.
                 let partial =
                     (sees(Verdict::Partial) & &sends).held(limit + edition.interval) - &covered;
                 due.push(("a failing zone", partial - &of(PARTIAL)));
@@ -275,7 +277,7 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// A job's failure is an outage, even if a success follows at once.
+/// Checks that each failure that a job reports is notified, even if a success follows at once.
 fn failed_runs_are_notified(
     truth: &Truth<'_>,
     (job, sink): (usize, usize),
@@ -341,7 +343,7 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
             .map(|it| truth.spans(Action::Silence, it))
             .unwrap_or_default();
         let delayed = truth.disturbed.clone() | &truth.sink_faults(request.sink) | &silenced;
-        // A warning ends only with a passed check.
+        // A warning ends only with a passed check, so it may still be sent while the target fails.
         let delayed = delayed
             | &target
                 .filter(|_| warning.is_some())
@@ -353,19 +355,10 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
         let is_false = !may_be_sent.contains(request.at);
         if is_false || warning.is_none() && is_stale(truth, request, alert) {
             let kind = if is_false { "false" } else { "stale" };
-            let (
-                sink,
-                Alert {
-                    alertname,
-                    name,
-                    reason,
-                    ..
-                },
-            ) = (&truth.env.scenario.sinks[request.sink].name, alert);
-            let message = format!(
-                "{} sent {sink} a {kind} {alertname} about {name} ({reason})",
-                truth.node_name(request.node)
-            );
+            let (sender, sink) = (truth.node_name(request.node), truth.sink_name(request.sink));
+            let (alertname, name, reason) = (alert.alertname, &alert.name, &alert.reason);
+            let message =
+                format!("{sender} sent {sink} a {kind} {alertname} about {name} ({reason})");
             violations.add(
                 Invariant::NoFalsePage,
                 request.at,
@@ -376,8 +369,8 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// Whether the sender can know that a problem is over: it has had time to see that, or it has
-/// reconnected to the sink since.
+/// Whether the sender could have known that the problem was over. That is the case if it has had time to see
+/// the recovery, or if it has reconnected to the sink since.
 fn is_stale(truth: &Truth<'_>, request: &Notification, alert: &Alert) -> bool {
     let Notification { at, node, sink, .. } = *request;
     // A request that arrives as a stall ends was already on its way when the process stopped.
@@ -410,7 +403,7 @@ fn is_stale(truth: &Truth<'_>, request: &Notification, alert: &Alert) -> bool {
         || returns.any(|it| (since..=at).contains(&it) && !real.meets(it - recovery, at))
 }
 
-/// When the node or zone that an alert names is out of reach for some running node, or all stopped.
+/// When no running node is connected with the node or zone that an alert names.
 fn lost_by_others(truth: &Truth<'_>, alert: &Alert) -> Spans {
     let contacts: Spans = truth
         .nodes()
@@ -419,7 +412,7 @@ fn lost_by_others(truth: &Truth<'_>, alert: &Alert) -> Spans {
     contacts.complement()
 }
 
-/// When a node and those that it is connected with may be unable to get a result for a target.
+/// When neither a node nor its connected peers may be able to get a result for a target.
 fn no_result(truth: &Truth<'_>, node: usize, target: usize) -> Spans {
     if truth.env.original(target).is_job() {
         return no_heartbeat(truth, node, target) | &truth.broken_links();
@@ -443,14 +436,14 @@ fn no_result(truth: &Truth<'_>, node: usize, target: usize) -> Spans {
 /// When a job is overdue, going by the heartbeats that have reached a node and its peers.
 fn no_heartbeat(truth: &Truth<'_>, node: usize, job: usize) -> Spans {
     let settings = truth.env.original(job);
-    let is_heard = |it: &&Probe| {
+    let is_received = |it: &&Probe| {
         let is_connected = |at| truth.moment(at).connects(node, it.node.into());
         it.response == Response::Good && is_connected(it.at) && is_connected(it.at + SECOND)
     };
-    let heard = truth.record.probes[job].iter().filter(is_heard);
-    let heard = Spans::after(heard.map(|it| it.at), settings.every);
+    let received = truth.record.probes[job].iter().filter(is_received);
+    let received = Spans::after(received.map(|it| it.at), settings.every);
     let first = Spans::after([Time::ZERO], settings.every * u32::from(!settings.cron));
-    ((heard | &first).complement() & &truth.runs[node]).held(Target::GRACE - SECOND)
+    ((received | &first).complement() & &truth.runs[node]).held(Target::GRACE - SECOND)
 }
 
 pub(super) fn routing(truth: &Truth<'_>, violations: &mut Violations) {
@@ -458,10 +451,8 @@ pub(super) fn routing(truth: &Truth<'_>, violations: &mut Violations) {
         let Some(target) = truth.target_of(alert.alertname, &alert.name) else {
             continue;
         };
-        let (sink, about) = (
-            &truth.env.scenario.sinks[request.sink].name,
-            (Some(request.node), Some(target)),
-        );
+        let sink = truth.sink_name(request.sink);
+        let about = (Some(request.node), Some(target));
         let is_matched = truth
             .env
             .editions(target)
@@ -524,8 +515,8 @@ fn unnamed_zone<'a>(
     })
 }
 
-/// The acknowledged silences as indexes in the writes, with the times at which all nodes must list
-/// them, and at which they must be in effect.
+/// Returns each acknowledged silence as its index in `Record::writes`, the times at which all nodes must list
+/// it, and the times at which it must be in effect.
 fn silences<'a>(truth: &'a Truth<'_>) -> impl Iterator<Item = (usize, Spans, Spans)> + 'a {
     let writes = truth.record.writes.iter().enumerate();
     writes.filter_map(|(index, write)| {
@@ -535,7 +526,7 @@ fn silences<'a>(truth: &'a Truth<'_>) -> impl Iterator<Item = (usize, Spans, Spa
             .filter(|_| effect.step.action == Action::Silence)?;
         let span = Spans::from_iter([(from, effect.until - SECOND)]);
         let known = (span & &truth.whole).held(SECOND * 15 + truth.transfer_time());
-        let has_wrong_clock = truth.during(|it| matches!(it, Action::Ahead | Action::Behind));
+        let has_wrong_clock = truth.wrong_clocks();
         let is_kept = truth.survives(from) && !has_wrong_clock.contains(write.at);
         is_kept.then(|| {
             (

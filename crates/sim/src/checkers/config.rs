@@ -5,10 +5,10 @@ use base::{Duration, Time};
 use super::truth::{AMPLIFICATION, SECOND, Truth};
 use super::{Invariant, Violations, seconds};
 use crate::record::{Status, Write};
-use crate::scenario::Action;
+use crate::scenario::{Action, Target};
 use crate::spans::{NEVER, Series, Spans};
 
-/// From the end of the last fault until all nodes agree.
+/// The time from the end of the last fault until all nodes must agree.
 pub(crate) const CONVERGENCE: Duration = Duration::from_secs(5);
 /// The time that a change takes to reach all nodes.
 const SPREAD: Duration = Duration::from_millis(1_500);
@@ -16,7 +16,8 @@ const SPREAD: Duration = Duration::from_millis(1_500);
 const ROLLOUT: Duration = Duration::from_secs(20);
 /// Nodes that start within this time are the cluster's founding members.
 const FOUNDING: Duration = Duration::from_mins(1);
-/// The traffic budget of a node: per idle second, and per probe or state change.
+/// A node's traffic budget in bytes: for each idle second, and for each failed probe, heartbeat, transition
+/// or alert.
 const IDLE_BYTES: u64 = 4_000;
 const STATUS_BYTES: u64 = 128;
 
@@ -49,7 +50,7 @@ pub(super) fn operator_owns_config(truth: &Truth<'_>, violations: &mut Violation
     writes_take_effect(truth, violations);
 }
 
-/// By target: when an operator first did something that removes it.
+/// For each target, the first time at which an operator did something that removes it.
 fn removable_from(truth: &Truth<'_>) -> Vec<Time> {
     let env = truth.env;
     let is_api = |target| env.editions(target).all(|it| it.api);
@@ -74,10 +75,7 @@ fn removable_from(truth: &Truth<'_>) -> Vec<Time> {
             remove_all_but((&effect.step.targets, effect.step.edition), effect.from);
         }
     }
-    let deletes = env
-        .effects
-        .iter()
-        .filter(|it| it.step.action == Action::Delete);
+    let deletes = env.effects_of(&[Action::Delete]);
     for (effect, &target) in deletes.flat_map(|it| it.on.iter().map(move |target| (it, target))) {
         from[target] = from[target].min(effect.from);
     }
@@ -91,7 +89,8 @@ fn rolled_out(truth: &Truth<'_>, steady: &Spans) -> Spans {
         .held(ROLLOUT + truth.transfer_time() + truth.env.poll_period())
 }
 
-/// Adds a violation if some current node does not list `edition` of a target at one of `times`.
+/// Adds a violation and returns `false` if, at one of `times`, a node of the current release does not list
+/// `edition` of a target. `None` means that the target must be absent.
 fn require_listed(
     truth: &Truth<'_>,
     times: &Spans,
@@ -128,13 +127,11 @@ fn require_listed(
     false
 }
 
-/// A file is in effect if all nodes have read it, or if an operator has reloaded it last.
+/// Checks that the nodes list the targets of the file in effect. That is the file that all nodes have read,
+/// or else the one that an operator reloaded last.
 fn files_take_effect(truth: &Truth<'_>, violations: &mut Violations) {
     let env = truth.env;
-    let writes = env
-        .effects
-        .iter()
-        .filter(|it| matches!(it.step.action, Action::Deploy | Action::Reload));
+    let writes = env.effects_of(&[Action::Deploy, Action::Reload]);
     let mut instants: Vec<Time> = writes
         .clone()
         .map(|it| it.from)
@@ -150,7 +147,8 @@ fn files_take_effect(truth: &Truth<'_>, violations: &mut Violations) {
                 .filter(|it| it.step.action == Action::Reload && it.on.contains(&node));
             let boot = truth.record.nodes[node].boot(at).map(|it| it.from);
             let read = env.file(node, reloads.map(|it| it.from).chain(boot).max()?);
-            // The node may read its file again at any time.
+            // The node may read its file again at any time, so its file is known only if it has not changed
+            // on disk since.
             (read == env.file(node, at)).then_some(read)
         };
         let mut files = truth.members(at).map(read);
@@ -196,7 +194,8 @@ fn files_take_effect(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// The last acknowledged write of a target is in effect, unless an earlier one was concurrent.
+/// Checks that the last acknowledged write of each target is in effect, unless an earlier write was
+/// concurrent with it.
 fn writes_take_effect(truth: &Truth<'_>, violations: &mut Violations) {
     let step = |write: &Write| &truth.env.effects[write.effect].step;
     let mut by_target = vec![Vec::new(); truth.env.targets.len()];
@@ -262,9 +261,7 @@ pub(super) fn read_your_writes(truth: &Truth<'_>, violations: &mut Violations) {
                         step(it).action == Action::Delete && (write.at..=at).contains(&it.at)
                     }) =>
                 {
-                    let is_older = truth.record.nodes[node]
-                        .boot(at)
-                        .is_some_and(|it| it.is_older);
+                    let is_older = truth.is_older(node, at);
                     (!is_older && truth.survives(write.at))
                         .then(|| (at, "did not find it".to_owned()))
                 }
@@ -288,11 +285,7 @@ pub(super) fn read_your_writes(truth: &Truth<'_>, violations: &mut Violations) {
 
 pub(super) fn replication(truth: &Truth<'_>, violations: &mut Violations) {
     // Concurrent reloads take as long to reconcile as a fault.
-    let reloads = truth
-        .env
-        .effects
-        .iter()
-        .filter(|it| it.step.action == Action::Reload);
+    let reloads = truth.env.effects_of(&[Action::Reload]);
     let changes = truth
         .changes
         .iter()
@@ -303,7 +296,8 @@ pub(super) fn replication(truth: &Truth<'_>, violations: &mut Violations) {
     // Nodes that have to find each other at new addresses, or behind NAT, need longer.
     let reconnection = truth.detection_times()[0] - SECOND * 6;
     let calm = calm.held(CONVERGENCE + reconnection + truth.distance() * 20);
-    // A change is shown once it is on disk. It may wait for one commit, and then needs its own.
+    // A change is shown once it is on disk. It may have to wait for a running commit before its own commit
+    // starts.
     let disks = truth.env.scenario.nodes.iter().map(|it| it.disk);
     let commits = disks.max().unwrap_or_default() * 2;
     let spread =
@@ -361,12 +355,10 @@ pub(super) fn replication(truth: &Truth<'_>, violations: &mut Violations) {
     bounded_traffic(truth, violations);
 }
 
-/// When current nodes show different editions or transitions of a target, and neither changes.
+/// When the running nodes show different states, transition numbers or editions of a target. Nodes of older
+/// releases are ignored for targets with `from` or `each`.
 pub(crate) fn disagreement(truth: &Truth<'_>, target: usize) -> Spans {
-    let is_restricted = truth
-        .env
-        .editions(target)
-        .any(|it| it.each.is_some() || !it.from.is_empty());
+    let is_restricted = truth.env.editions(target).any(Target::is_restricted);
     let key = |it: Option<Status>| it.map(|it| (it.state, it.number, it.edition));
     let statuses = truth
         .nodes()
@@ -393,12 +385,8 @@ pub(crate) fn disagreement(truth: &Truth<'_>, target: usize) -> Spans {
 
 fn bounded_traffic(truth: &Truth<'_>, violations: &mut Violations) {
     let nodes = truth.runs.len() as u64;
-    let edits = truth
-        .env
-        .effects
-        .iter()
-        .filter(|it| matches!(it.step.action, Action::Reload | Action::Deploy));
-    // Every process may need a full copy, and so may every edit of the config.
+    let edits = truth.env.effects_of(&[Action::Reload, Action::Deploy]);
+    // Each new process may need a full copy of the config, and each edit may send one to every node.
     let boots: usize = truth.nodes().map(|(_, it)| it.boots.len()).sum();
     let copies = boots as u64 + edits.count() as u64 * nodes;
     let changes = truth.transitions().len() + truth.alerts().count();

@@ -1,4 +1,5 @@
-//! A lasting fault of a node itself reaches the sinks as a warning, which ends when the fault does.
+//! Checks that a node's own lasting fault, such as a full disk, reaches the sinks as a warning that ends when
+//! the fault does.
 
 use base::Time;
 
@@ -31,7 +32,7 @@ pub(super) fn faults(truth: &Truth<'_>, violations: &mut Violations) {
             let mut possible = present.clone();
             match action {
                 Action::FullDisk => possible = possible | &truth.spans(Action::SlowDisk, node),
-                // A list is expected to be unreadable without an uplink.
+                // A discovery list is expected to be unreadable without an uplink, so no warning is due then.
                 Action::BadList => {
                     present = present - &truth.spans(Action::Offline, truth.env.nodes[node].1);
                 }
@@ -55,12 +56,10 @@ pub(super) fn faults(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// When a node runs, and it or a peer can notify a sink. Older releases send no such warnings.
+/// When a node runs, and it or a connected peer can notify a sink. Excludes times with nodes of older
+/// releases, which send no warnings about faults.
 fn can_notify(truth: &Truth<'_>, node: usize, sink: usize) -> Spans {
-    let through = |(peer, _)| {
-        let is_connected = truth.when(None, |moment, _| moment.connects(node, peer));
-        truth.reaches(peer, sink) & &is_connected
-    };
+    let through = |(peer, _)| truth.reaches(peer, sink) & &truth.connected(node, peer);
     truth.nodes().map(through).collect::<Spans>()
         - &truth.broken_links()
         - &truth.during(|it| it == Action::Older)
@@ -76,14 +75,10 @@ fn follows_fault(
 ) {
     let (about, (first, alert)) = ((Some(node), None), incident.alerts[0]);
     let what = format!("{} about {}", incident.alertname, incident.name);
-    let sink = &truth.env.scenario.sinks[incident.sink].name;
+    let sink = truth.sink_name(incident.sink);
     let works = truth.runs[node].clone() - possible;
-    let knows = |sender| {
-        let is_connected = truth.when(None, |moment, _| moment.connects(node, sender));
-        (is_connected & &works) - &truth.broken_links()
-    };
-    let removals = [Action::Forget, Action::Rename, Action::Standalone];
-    let removals = Spans::from_iter(removals.map(|it| truth.spans(it, node)));
+    let knows = |sender| (truth.connected(node, sender) & &works) - &truth.broken_links();
+    let removals = truth.retirements(node);
     let since = began(truth, alert, first.at).unwrap_or_default();
     for (request, alert) in &incident.alerts {
         let (at, sender) = (request.at, truth.node_name(request.node));
@@ -92,7 +87,7 @@ fn follows_fault(
             let message = format!("{sender} sent {sink} a false {what}");
             violations.add(Invariant::NoFalsePage, at, about, message);
         }
-        // A slow disk works in between its hangs.
+        // A slow disk works between its hangs, so its warning may end at any time.
         let has_worked =
             (works.clone() | &truth.spans(Action::SlowDisk, node)).meets(since + SECOND, at);
         if alert.end.is_some() && !has_worked && !removals.meets(Time::ZERO, at) {

@@ -25,7 +25,7 @@ pub fn without_unrelated(scenario: &Scenario) -> Option<Scenario> {
     (rest != *scenario).then_some(rest)
 }
 
-/// Compares the run of a scenario with that of its [`without_unrelated`].
+/// Compares the run of a scenario with the run of the scenario that [`without_unrelated`] returns.
 #[must_use]
 pub fn check_independence(
     with: (&Environment, &Record),
@@ -60,7 +60,8 @@ pub fn check_independence(
         .iter()
         .flatten()
         .map(|it| (it.sink, it.alertname, it.name));
-    // A zone has incidents only if a target needs it, so the added target may be their subject.
+    // A zone has incidents only if a target needs it, so an unrelated target may cause alerts about its
+    // zones.
     let unrelated = || env.scenario.targets.iter().filter(|it| it.unrelated);
     let is_added = |zone: &str| unrelated().any(|it| it.from.selects(zone));
     let subjects: BTreeSet<_> = subjects
@@ -94,7 +95,8 @@ pub fn check_independence(
             continue;
         }
         let [with, without] = all.each_ref().map(|all| {
-            // The alert about a zone that the added target needs names the zone's nodes.
+            // If an unrelated target needs a zone, the alert about that zone replaces the alerts about its
+            // nodes.
             let node = env.node(name).filter(|_| alertname == NODE_DOWN);
             let zone = node.map(|node| (ZONE_UNREACHABLE, truths[0].zone(node)));
             let zone = zone.filter(|it| is_added(it.1));
@@ -105,10 +107,11 @@ pub fn check_independence(
             own.map(super::pairing::Incident::open).collect::<Spans>()
         });
         let differs = (with.clone() - &without) | &(without.clone() - &with);
-        // A restart loses what a failing disk has refused, so those alerts stay open.
+        // A restart loses the writes that a failing disk has refused. The node forgets those alerts, so they
+        // stay open.
         let is_lost = |at: &Time| !truths[0].survives(*at) && truths[1].survives(*at);
         let lost = with.iter().map(|it| it.0 - SECOND).find(is_lost);
-        // Which checks get a scarce descriptor is a matter of chance too.
+        // Which checks get one of the few free file descriptors is a matter of chance.
         let scarce = target.map(|it| truths[0].lacks_descriptors(it).recently(limit));
         let differs = differs
             - &scarce.unwrap_or_default()
@@ -127,7 +130,8 @@ pub fn check_independence(
         if is_named && loses_addresses {
             continue;
         }
-        // A target that never fails is notified in both runs or in neither, whenever that is.
+        // An alert about a target that never fails must occur in both runs or in neither, even close to a
+        // step.
         let never_fails = target.is_some_and(|it| truths[0].failing(it).first().is_none());
         let is_in_one = with.first().is_some() != without.first().is_some();
         let differs = if never_fails && is_in_one {

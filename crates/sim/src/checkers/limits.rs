@@ -9,7 +9,7 @@ use crate::record::{Probe, Response};
 use crate::scenario::{Action, Subject};
 use crate::spans::{NEVER, Spans};
 
-/// How long the manual lets an outage wait for the nodes that saw it.
+/// How long an outage may stay open while the nodes that saw it are absent, in case they are restarting.
 pub(super) const RESTART_MAX: Duration = Duration::from_mins(2);
 
 impl Truth<'_> {
@@ -20,7 +20,8 @@ impl Truth<'_> {
         (self.during(|it| it == Action::SinkDown) & &refusals).recently(SECOND * 8)
     }
 
-    /// When several targets and nothing else lie beyond a single node's uplink, and all are silent.
+    /// When a standalone node cannot distinguish an outage from a lost uplink: it has at least two remote
+    /// targets and no remote sink, and none of those targets responds.
     pub(super) fn looks_offline(&self) -> Spans {
         let env = self.env;
         let [(_, home)] = env.nodes[..] else {
@@ -51,8 +52,9 @@ impl Truth<'_> {
         probes.filter(move |it| (period.0..period.1).contains(&it.at))
     }
 
-    /// When a node shows an outage that only absent nodes have seen, so that no pass can come from
-    /// where the target failed. Unless the target passed elsewhere meanwhile, the wait is limited.
+    /// When a node shows an outage that only absent nodes have seen. Only a pass on one of those nodes ends
+    /// the outage, so the node must wait for them. The wait ends after [`RESTART_MAX`], unless other nodes
+    /// saw the target pass during the outage.
     pub(super) fn lacks_witness(&self, node: usize, target: usize) -> Spans {
         let shown = self.record.nodes[node].shows(target, |it| it.state.is_outage());
         if self.runs.len() == 1 || shown.first().is_none() || self.env.original(target).is_job() {
@@ -64,7 +66,7 @@ impl Truth<'_> {
         let of = |(&(from, until), next): (&(Time, Time), Time)| {
             let mut witnesses = self.saw_failure(target, (from - original.timeout, until));
             if original.confirm == 0 {
-                // Without votes, only the last owner is on record.
+                // Without votes, the stored outage names only the last owner as having seen it.
                 let last = self
                     .probes_in(target, (from - original.timeout, until))
                     .last();

@@ -8,12 +8,13 @@ use crate::record::Exit;
 use crate::scenario::{Access, Action};
 use crate::spans::Spans;
 
-/// The time for a suspicion to run out, and for a node that returns to be listed again.
+/// The time within which earlier suspicions must have expired, and a returning node must be listed as alive
+/// again.
 const MEMBERSHIP: Duration = Duration::from_secs(30);
 
 pub(super) fn membership(truth: &Truth<'_>, violations: &mut Violations) {
     let good = truth.united.clone() - &truth.rough - &truth.lossy;
-    // A new cluster has no earlier suspicions.
+    // A new cluster has no earlier suspicions, so the first period counts without the `MEMBERSHIP` delay.
     let reachable = |node: usize| {
         let spans = good.clone() & &truth.runs[node];
         let first = spans.around(Time::ZERO).into_iter().collect::<Spans>();
@@ -75,7 +76,8 @@ const fn transports(from: Access, to: Access) -> &'static [&'static str] {
     }
 }
 
-/// Routes are chosen on demand, so they are checked only after a `ping` step that lasts to the end.
+/// Checks the delivery of messages and the choice of routes. Routes are chosen on demand, so this needs a
+/// `ping` step that lasts to the end.
 pub(super) fn transport(truth: &Truth<'_>, violations: &mut Violations) {
     let (env, end) = (truth.env, truth.env.end());
     let Some(ping) = env.effects.iter().find(|it| it.step.action == Action::Ping) else {
@@ -102,7 +104,8 @@ pub(super) fn transport(truth: &Truth<'_>, violations: &mut Violations) {
                 .pings
                 .range((from, to, size, 0)..=(from, to, size, u8::MAX));
             let counts: Vec<u32> = counts.map(|it| *it.1).collect();
-            // The first messages may reveal a failure, and the last are still on their way.
+            // Five messages may be missing: the first ones may be lost before the route changes, and the last
+            // ones are still in flight.
             if counts.iter().any(|it| *it > 1)
                 || (SECOND * (counts.len() as u32 + 5)) < end.since(ping.from)
             {
@@ -120,8 +123,8 @@ pub(super) fn transport(truth: &Truth<'_>, violations: &mut Violations) {
         }
     }
     for (node, record) in truth.nodes().filter(|_| is_flat) {
-        // Allow a probe and a response for both probe budgets: their bursts, plus one per 10 s and
-        // one per second.
+        // A router has two rate limits for link probes. Each allows a burst of 17, and then one probe per 10
+        // s or per second. Every probe also causes a response.
         let budget = 2 * (2 * 17 + env.scenario.end.as_secs() * 11 / 10);
         // On a long link, the first probe times out, because it takes two round trips.
         let dials = record
@@ -148,11 +151,7 @@ pub(super) fn transport(truth: &Truth<'_>, violations: &mut Violations) {
 
 fn route_problem(truth: &Truth<'_>, (from, to): (usize, usize), is_flat: bool) -> Option<String> {
     let (env, end, record) = (truth.env, truth.env.end(), &truth.record.nodes[from]);
-    let is_older = |node: usize| {
-        truth.record.nodes[node]
-            .boot(end)
-            .is_some_and(|it| it.is_older)
-    };
+    let is_older = |node| truth.is_older(node, end);
     let (source, destination) = (env.nodes[from].1, env.nodes[to].1);
     let allowed = match source == destination {
         true => &["udp"],
@@ -165,7 +164,7 @@ fn route_problem(truth: &Truth<'_>, (from, to): (usize, usize), is_flat: bool) -
         * 2
         * u32::from(source != destination);
     let plausible = least..=least * 6 + Duration::from_millis(300);
-    // The budget spreads the first measurements in a large cluster over a longer time.
+    // In a large cluster, the rate limit of link probes delays the first measurements.
     let is_measured =
         rtt.is_some_and(|it| plausible.contains(&it)) || is_older(to) || env.nodes.len() > 12;
     let logged: Vec<&str> = record

@@ -1,4 +1,5 @@
-//! Invariant C: per sink and key, one or more problems are followed by a justified recovery.
+//! Invariant C: for each sink and alert key, one or more problem notifications are followed by a justified
+//! recovery.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,10 +55,7 @@ pub(super) fn pairing(truth: &Truth<'_>, violations: &mut Violations) {
     let incidents = incidents(truth);
     for incident in incidents.iter().filter(|it| it.alertname != FLAPPING) {
         let target = truth.target_of(incident.alertname, incident.name);
-        let (sink, (first, alert)) = (
-            &truth.env.scenario.sinks[incident.sink].name,
-            incident.alerts[0],
-        );
+        let (sink, (first, alert)) = (truth.sink_name(incident.sink), incident.alerts[0]);
         let what = format!("{} about {}", incident.alertname, incident.name);
         let about: About = (Some(first.node), target);
         let began = began(truth, alert, first.at).unwrap_or_default();
@@ -98,9 +96,9 @@ pub(super) fn pairing(truth: &Truth<'_>, violations: &mut Violations) {
     groups_are_closed(truth, &incidents, violations);
 }
 
-/// When an incident began, unless a wrong clock may have stamped it.
+/// The start of an incident according to its alert; `None` if a wrong clock may have produced the timestamp.
 pub(super) fn began(truth: &Truth<'_>, alert: &Alert, received: Time) -> Option<Time> {
-    let clocks = truth.during(|it| matches!(it, Action::Ahead | Action::Behind));
+    let clocks = truth.wrong_clocks();
     (!clocks.meets(Time::ZERO, received)).then(|| alert.began.min(received) - SECOND / 10)
 }
 
@@ -110,13 +108,14 @@ fn may_be_lost(truth: &Truth<'_>, sink: usize) -> Spans {
     let side = |node, at| truth.moment(at).side(node).count();
     let interruptions = truth.nodes().map(|(node, record)| {
         let exits = Spans::after(record.boots.iter().map(|it| it.until), SECOND);
-        // A node may lose a peer while its request is failing.
+        // If a node loses a peer while its request is failing, the peer cannot learn the result.
         let failing = (truth.runs[node].clone() - &truth.reaches(node, sink)).held(SECOND);
         let changes = truth.changes.windows(2);
         let is_split = |it: &&[Time]| side(node, it[1]) < side(node, it[0]);
         let splits = changes.filter(is_split).map(|it| it[1]);
         let splits = Spans::after(splits.filter(|at| failing.contains(*at)), SECOND);
-        // A node stops its requests once it has found that the sink's server does not respond.
+        // A node stops its requests once it has found that the sink's server does not respond, so an
+        // interruption loses nothing then.
         let has_no_path =
             |_: &_, at| !matches!(truth.env.path_to_sink(node, sink, at), Path::Open(..));
         let is_idle = truth.when(None, has_no_path).held(SECOND * 30);
@@ -154,10 +153,9 @@ fn has_evidence(
             };
             let stops = it.boots.iter().filter(|it| it.exit == Exit::Stopped);
             let stops = Spans::after(stops.map(|it| it.until), SECOND);
-            let steps = [Action::Forget, Action::Rename, Action::Standalone];
-            let steps = Spans::from_iter(steps.map(|it| truth.spans(it, node)));
+
             is_named
-                && (has_happened(steps)
+                && (has_happened(truth.retirements(node))
                     || alert.alertname == NODE_DOWN && stops.meets(since - LIMIT, request.at))
         };
         // A zone has no incident once no target needs it.
@@ -166,10 +164,10 @@ fn has_evidence(
                 && (it.each.is_some() || it.from.selects(&alert.name))
                 && has_happened(truth.edits_of(target))
         };
-        // The sender may have learned of the return from another node.
+        // The sender may have learned from another node that the missing node or zone is back.
         let has_seen = |(node, _): (usize, _)| {
             let contact = truth.contact(node, alert.alertname, &alert.name) & &Spans::since(since);
-            let met = truth.when(None, |moment, _| moment.connects(request.node, node));
+            let met = truth.connected(request.node, node);
             (contact.first()).is_some_and(|at| at <= request.at && met.meets(at, request.at))
         };
         return truth.nodes().any(has_seen)
@@ -207,7 +205,8 @@ fn has_evidence(
         .filter(|it| !is_good(it))
         .map(group)
         .collect();
-    // A job's success counts for its period, and may reach the deciding node after the failure.
+    // A job's heartbeat is valid for a whole period, and may reach the owner only after the owner has
+    // declared the job down.
     let since = since - original.timeout - original.every;
     // An alert that reported no failure, only a lack of results, is ended by a pass anywhere.
     let mut problems = incident.alerts.iter().filter(|it| it.1.end.is_none());
@@ -216,34 +215,33 @@ fn has_evidence(
     let is_down = incident.alerts[0].1.state == State::Down;
     let is_confirmed = is_down && original.each.is_none() && !original.is_job();
     let is_elsewhere = |it: &Probe| is_confirmed && is_elsewhere(truth, target, it);
-    // A sender behind a congested link reports a gap that only it has. A check whose result it has not
-    // received is evidence.
+    // A sender behind a congested link may report a gap although other nodes check the target. A recent pass
+    // on one of those nodes is evidence, even if it preceded the alert.
     let (first, problem) = incident.alerts[0];
     let is_cut_off = problem.state == State::Unchecked
         && (truth.env).is(Action::Congest, truth.env.nodes[first.node].1, opened);
-    let is_unheard = |it: &Probe| {
+    let is_undelivered = |it: &Probe| {
         is_cut_off && usize::from(it.node) != first.node && it.at + original.interval >= request.at
     };
-    let mut passes = probes.filter(|it| (it.at >= since || is_unheard(it)) && is_evidence(it));
+    let mut passes = probes.filter(|it| (it.at >= since || is_undelivered(it)) && is_evidence(it));
     passes.any(|it| !is_elsewhere(it))
 }
 
-/// Whether a check has passed on a node that never saw the outage, while the target still fails for
-/// all that did, and none of those is gone for good.
+/// Whether a pass is no evidence of a recovery: it comes from a node that never saw the outage, while the
+/// target still fails for all nodes that did, and none of those is gone for good.
 fn is_elsewhere(truth: &Truth<'_>, target: usize, pass: &Probe) -> bool {
     let Some((from, _)) = truth.failing(target).around(pass.at) else {
         return false;
     };
     let witnesses = truth.saw_failure(target, (from, pass.at));
     let still_fails = |&node: &usize| {
-        let met = truth.when(None, |moment, _| moment.connects(node, pass.node.into()));
-        let removals = [Action::Forget, Action::Rename, Action::Standalone];
-        let removed = Spans::from_iter(removals.map(|it| truth.spans(it, node)));
+        let met = truth.connected(node, pass.node.into());
+        let removed = truth.retirements(node);
         !truth.sight(target, node, pass.at).can_pass
             && met.meets(pass.at - RESTART_MAX / 2, pass.at)
             && !removed.meets(Time::ZERO, pass.at)
     };
-    // The manual lets the partner's pass end an outage that one node of a pair has declared alone.
+    // If one node of a pair has declared an outage alone, the manual lets a pass on the other node end it.
     witnesses.len() > 1 && witnesses.iter().all(still_fails)
 }
 
@@ -286,9 +284,9 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
         - &truth.rejects(Action::RejectRecoveries, incident.sink, incident.name);
     let limit = target.map_or(LIMIT, |it| truth.limit(it));
     let due = |(node, _)| {
-        // Only a node that has since been connected with the sender can know of the alert.
-        let met =
-            truth.when(None, |moment, _| moment.connects(node, sender)) - &truth.broken_links();
+        // A node can know of the alert only if it has been connected with the sender since the alert was
+        // sent.
+        let met = truth.connected(node, sender) - &truth.broken_links();
         // Another side of a partition may still have the problem.
         let can_send = (met.clone() | &truth.united) & &can_send;
         let informed = Spans::since(
@@ -306,7 +304,7 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
 
 fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
     let (mut last, mut opened) = (BTreeMap::new(), BTreeMap::new());
-    // A node that stays stopped explains no duplicate.
+    // A start or an exit can explain a duplicate, but a node that merely stays stopped cannot.
     let changes = Spans::after(truth.changes[1..].iter().copied(), SECOND)
         | &truth.united.complement()
         | &truth.broken_links()
@@ -332,7 +330,7 @@ fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
         // Each side of a partition may have opened the incident, and has a group to close.
         let since = alert.end.map_or(then, |_| opened[&alert.key]);
         if !faults.meets(since - LIMIT, request.at) {
-            let sink = &truth.env.scenario.sinks[request.sink].name;
+            let sink = truth.sink_name(request.sink);
             let message = format!(
                 "{sink} received the same {} about {} at {}",
                 alert.alertname,
@@ -349,7 +347,8 @@ fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// A keyed sink sees only one group key per request, which must be closed like any other key.
+/// Checks that every group is closed once all its alerts have ended. A keyed sink, such as PagerDuty, tracks
+/// one incident per group of alerts.
 fn groups_are_closed(truth: &Truth<'_>, incidents: &[Incident<'_>], violations: &mut Violations) {
     let mut groups: BTreeMap<_, (Series<bool>, BTreeSet<&str>)> = BTreeMap::new();
     for request in truth
@@ -373,7 +372,7 @@ fn groups_are_closed(truth: &Truth<'_>, incidents: &[Incident<'_>], violations: 
         let any_open: Spans = members.map(Incident::open).collect();
         let works = truth.whole.clone() - &truth.disturbed - &truth.sink_faults(sink);
         let overdue = ((is_open.when(|it| *it) - &any_open) & &works).held(LIMIT);
-        let name = &truth.env.scenario.sinks[sink].name;
+        let name = truth.sink_name(sink);
         let message = |_| {
             format!("{name} still has group {group:x} open, although all of {keys:?} have ended")
         };

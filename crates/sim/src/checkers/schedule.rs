@@ -11,13 +11,13 @@ use crate::record::{Probe, State};
 use crate::scenario::{Action, Target};
 use crate::spans::Spans;
 
-/// How far a check may be from its scheduled time, with the errors of wall clocks.
+/// How far a check may be from its scheduled time, including the errors of wall clocks.
 const JITTER: Duration = Duration::from_millis(240);
 /// A node that has started, resumed or taken over checks catches up for this long.
 const CATCH_UP: Duration = Duration::from_secs(4);
 
 impl Truth<'_> {
-    /// The scheduled checks of a target, by the group of nodes that shares them.
+    /// The scheduled checks of a target, without votes, keyed by [`Truth::group`].
     fn checks(&self, target: usize, edition: &Target) -> BTreeMap<&str, Vec<&Probe>> {
         let mut groups: BTreeMap<&str, Vec<&Probe>> = BTreeMap::new();
         for probe in self.record.probes[target].iter().filter(|it| !it.is_vote) {
@@ -98,10 +98,8 @@ fn overdue(
     (unsettled, usual): (&Spans, Duration),
 ) -> Option<(Time, Time)> {
     let until = until.min(truth.env.end());
-    let starts = &starts[starts.partition_point(|at| *at < from)
-        ..starts
-            .partition_point(|at| *at < until)
-            .max(starts.partition_point(|at| *at < from))];
+    let index = |time: Time| starts.partition_point(|at| *at < time);
+    let starts = &starts[index(from)..index(until).max(index(from))];
     let bounds = || {
         [from]
             .into_iter()
@@ -112,15 +110,16 @@ fn overdue(
         .zip(bounds().skip(1))
         .enumerate()
         .find_map(|(nth, (last, next))| {
-            // The first check is early, and a check that takes a whole interval delays the next.
+            // Allow two intervals at the start, because the first check runs ahead of the schedule. Do the
+            // same if a check can take a whole interval, which delays the next one.
             let intervals = if nth < 2 || edition.timeout + JITTER > edition.interval {
                 2
             } else {
                 1
             };
             let mut deadline = last + edition.interval * intervals + usual;
-            // A check that falls into a takeover is made up for when the takeover is complete. Only
-            // a second fault, or a slow takeover, moves the limit.
+            // A check that is due during a takeover runs when the takeover is complete, which `usual` allows
+            // for. Only a second fault or a slow takeover extends the deadline.
             let faults = truth
                 .changes
                 .iter()
@@ -136,23 +135,18 @@ fn overdue(
 }
 
 pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
-    let clocks = truth.during(|it| matches!(it, Action::Ahead | Action::Behind));
-    let pauses = truth
-        .env
-        .effects
-        .iter()
-        .filter(|it| it.step.action == Action::Pause)
-        .map(|it| it.until);
+    let clocks = truth.wrong_clocks();
+    let pauses = truth.env.effects_of(&[Action::Pause]).map(|it| it.until);
     let edits = Spans::after(edits(truth).into_iter().chain(pauses), CATCH_UP)
         .extended_by(&truth.disturbed.recently(CATCH_UP * 3));
     let split = truth.during(|it| matches!(it, Action::Congest | Action::Partition));
-    // A node that suspects its router takes its targets back when the sink accepts connections again.
+    // A node that suspects its router of resetting connections yields its targets, until the sink accepts
+    // connections again.
     let sinks_down = truth.during(|it| it == Action::SinkDown);
     let yields = truth
         .looks_reset()
         .extended_by(&sinks_down.recently(SECOND * 8));
-    // A node takes back the targets that it gave up a minute after the hosts that it tests its
-    // uplink against are reachable again.
+    // A node takes its yielded targets back a minute after its witnesses are reachable again.
     let lost = truth.united.complement() | &truth.rough | &yields;
     let lost = lost | &truth.during(|it| matches!(it, Action::Offline | Action::Blackout));
     let longer = lost.extended_by(&truth.disturbed);
@@ -175,7 +169,8 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
     {
         let (name, interval) = (truth.name(target), edition.interval);
         let least = (interval * 45 / 100).min(SECOND * 49 / 10);
-        // While no pass counts, the nodes yield the target and all check it.
+        // While an outage waits for the nodes that saw it, all other nodes yield the target and keep checking
+        // it.
         let waits = truth.nodes().map(|it| truth.lacks_witness(it.0, target));
         let healthy = truth.healthy(target) - &waits.collect();
         // While the owner fails to reach a target, another node may take it over and overlap.
@@ -241,7 +236,7 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
                     ),
                 ));
             }
-            // A new owner repeats only the checks that were due shortly before it took over.
+            // A new owner may repeat only the checks that were due shortly before it took over.
             let is_needless = |pair: &&[&Probe]| {
                 let (made, again, late) = (pair[0].at, pair[1].at, offset(pair[1]));
                 first != Time::ZERO
@@ -269,11 +264,7 @@ fn catching_up_is_paced(truth: &Truth<'_>, violations: &mut Violations) {
         .map(|(_, it)| 1.0 / it.interval.as_secs_f64())
         .sum();
     let most = (rate * 1.5 + rate.sqrt() * 3.0) as usize + 10;
-    let stalls = truth
-        .env
-        .effects
-        .iter()
-        .filter(|it| it.step.action == Action::Stall);
+    let stalls = truth.env.effects_of(&[Action::Stall]);
     for (stall, &node) in stalls.flat_map(|it| it.on.iter().map(move |node| (it, node))) {
         let is_counted = |it: &&Probe| {
             !it.is_vote

@@ -15,7 +15,7 @@ const CLOCK_ERROR: Duration = Duration::from_millis(60);
 
 type Predicate = fn(&Status) -> bool;
 
-/// The end of the five minutes of history in which a run starts.
+/// The uptime history counts in periods of five minutes. This is the end of the period in which a run starts.
 const FIRST_PERIOD_END: Time = Time((300_000 - world::EPOCH_MS % 300_000) * 1_000);
 
 impl Truth<'_> {
@@ -27,8 +27,8 @@ impl Truth<'_> {
         passed.map(|it| it.at)
     }
 
-    /// When the nodes have reason to show a healthy target as up. A job needs a heartbeat that
-    /// arrived: without one, they cannot tell whether it runs.
+    /// When the nodes have evidence to show a healthy target as up. For a probed target that is always. A job
+    /// needs a recent heartbeat that a node has received.
     pub(super) fn has_reported(&self, target: usize, edition: &Target) -> Spans {
         if !edition.is_job() {
             return Spans::since(Time::ZERO);
@@ -41,7 +41,7 @@ impl Truth<'_> {
                 && boot.is_some_and(|boot| self.runs[node].length(it.at, boot.until) >= SECOND)
         };
         let received = self.record.probes[target].iter().filter(is_received);
-        // A job that is removed and defined again is new.
+        // A job that is removed and defined again loses its heartbeats.
         let edits = self.removals_of(target);
         let losses = self.data_losses();
         let valid = |it: &Probe| {
@@ -56,7 +56,7 @@ impl Truth<'_> {
         received.map(valid).collect()
     }
 
-    /// When a node that has seen a target fail from too few zones has lost some of the zones.
+    /// When a node has seen a partial outage of a target, and has since lost the results of some zones.
     pub(super) fn lost_support(&self, node: usize, target: usize, edition: &Target) -> Spans {
         let verdicts = self.verdicts(target, edition);
         let partial = verdicts[node].when(|it| *it == Some(Verdict::Partial));
@@ -74,8 +74,8 @@ impl Truth<'_> {
     fn downtime(&self, target: usize) -> Spans {
         let sees = |(node, _)| self.sees_pass(node, target);
         let sees: Vec<Spans> = self.nodes().map(sees).collect();
-        let doubts = self.runs.iter().zip(&sees).map(|it| it.0.clone() - it.1);
-        let blind = Spans::from_iter(sees.clone()).complement() | &doubts.collect();
+        let without_pass = self.runs.iter().zip(&sees).map(|it| it.0.clone() - it.1);
+        let blind = Spans::from_iter(sees.clone()).complement() | &without_pass.collect();
         let recovery = self.env.editions(target).map(recovery_time).max();
         let recovery = recovery.unwrap_or_default() + SECOND * 22;
         let failing = self.failing(target).recently(recovery);
@@ -107,12 +107,9 @@ impl Truth<'_> {
                 |node: usize| !self.runs[node].meets(Time::ZERO, *at) || wipes(node).contains(*at);
             (0..self.runs.len()).all(is_lost)
         };
-        let all = self.env.effects.iter();
-        all.filter(|it| matches!(it.step.action, Action::Wipe | Action::Restore))
-            .map(|it| it.from)
-            .filter(is_total)
-            .max()
-            .unwrap_or_default()
+        let losses = self.env.effects_of(&[Action::Wipe, Action::Restore]);
+        let total = losses.map(|it| it.from).filter(is_total);
+        total.max().unwrap_or_default()
     }
 
     /// Each transition of any target, with the node that showed it first and therefore made it.
@@ -169,8 +166,7 @@ pub(super) fn no_false_up(truth: &Truth<'_>, violations: &mut Violations) {
 
 pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
     let end = truth.env.end();
-    let clocks = truth.env.effects.iter();
-    let clocks = clocks.filter(|it| matches!(it.step.action, Action::Ahead | Action::Behind));
+    let clocks = truth.env.effects_of(&[Action::Ahead, Action::Behind]);
     // A clock jumps at the start and at the end of such a step.
     let clock_error: Duration = clocks.map(|it| it.step.delay * 2).sum();
     for target in 0..truth.env.targets.len() {
@@ -182,8 +178,8 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         };
         let (name, about) = (truth.name(target), (Some(node), Some(target)));
         let down = truth.downtime(target).length(Time::ZERO, end);
-        // Both sides of a partition count the same time. Only the elapsed time of a period limits
-        // their sum, and the first period began before the run.
+        // Both sides of a partition count the same downtime. The history caps their sum at the elapsed time
+        // of a period, but the first period began before the run, so that cap is too high.
         let down =
             down + (truth.failing(target) - &truth.united).length(Time::ZERO, FIRST_PERIOD_END);
         if uptime.down > down + clock_error * u32::from(!down.is_zero()) {
@@ -193,10 +189,11 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
             );
             violations.add(Invariant::NoFalseDowntime, end, about, message);
         }
-        // Every target is new to nodes that have lost all their data or have never reached a peer.
+        // A node that has lost its data, or has never reached a peer, has no history of earlier checks. Start
+        // at the first check that it can know of.
         let wiped = truth.spans(Action::Wipe, node).iter().last().map(|it| it.1);
         let has_met = |it: &Probe| {
-            let met = truth.when(None, |moment, _| moment.connects(node, it.node.into()));
+            let met = truth.connected(node, it.node.into());
             met.meets(it.at.max(wiped.unwrap_or_default()), end)
                 && (usize::from(it.node) != node || Some(it.at) >= wiped)
         };
@@ -220,7 +217,8 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         let unchecked = end
             .since(first.at)
             .saturating_sub(uptime.up + uptime.down + excluded.length(first.at, end));
-        // A crash also loses the last minute of results, but those were checked.
+        // A crash loses the last minute of history although the target was checked then, so count only the
+        // time without results.
         let stale = truth
             .env
             .editions(target)
@@ -286,7 +284,7 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
     let edits = Spans::after(edits(truth), SECOND * 3 + truth.transfer_time());
     for (target, edition) in truth.editions() {
         let verdicts = truth.verdicts(target, edition);
-        // The zones of a restricted target are combined once the data of the others is in, or stale.
+        // With `each`, the overall state waits until every zone has a result or is stale.
         let extra = if edition.each.is_some() {
             stale_age(edition)
         } else {
@@ -294,11 +292,11 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
         } + truth.distance() * 4
             + truth.transfer_time();
         let [down, up] = [verdict_time(edition), recovery_time(edition)].map(|it| it + extra);
-        // A failed run is held until its notification is sent, for up to 20 s.
+        // After a job reports a failure, it stays down until the notification is sent, for up to 20 s.
         let failures = truth.record.probes[target].iter();
         let failures = failures.filter(|it| edition.is_job() && it.response == Response::Bad);
         let mut held = Spans::after(failures.map(|it| it.at), SECOND * 20);
-        // A new process does not know for how long its predecessor has tried.
+        // A new process does not know how long the previous one has waited, so the 20 s start again.
         let boots = truth.nodes().flat_map(|(_, it)| it.boots.windows(2));
         let mut restarts = Vec::from_iter(boots.map(|it| (it[0].until, it[1].from)));
         restarts.sort_unstable();
@@ -382,16 +380,12 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// When an operator changed the targets.
+/// The times at which an operator changed the targets.
 pub(super) fn edits(truth: &Truth<'_>) -> Vec<Time> {
-    let is_edit = |it: Action| matches!(it, Action::Reload | Action::Put | Action::Delete);
-    truth
+    let edits = truth
         .env
-        .effects
-        .iter()
-        .filter(|it| is_edit(it.step.action))
-        .map(|it| it.from)
-        .collect()
+        .effects_of(&[Action::Reload, Action::Put, Action::Delete]);
+    edits.map(|it| it.from).collect()
 }
 
 /// When a node is connected with most of the members that vote on a target, in each of its zones.
@@ -434,7 +428,8 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
         };
         let probes = &truth.record.probes[target];
         let probes = &probes[..probes.partition_point(|it| it.at <= at)];
-        // Votes count from the first failure, and a suspended node decides late.
+        // Votes count from the first failure after the node's last pass. A suspended node decides late, so
+        // the window grows by its stalls.
         let last_pass = probes
             .iter()
             .rfind(|it| usize::from(it.node) == node && it.response == Response::Good);
@@ -465,20 +460,10 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
         let members: Vec<usize> = members
             .filter(|_| !departures.meets(from, at) && !stops.meets(from, at))
             .collect();
-        let connected = members.iter().filter(|&&it| {
-            truth
-                .when(None, |moment, _| moment.connects(node, it))
-                .meets(from, at)
-        });
-        let (connected, confirm) = (
-            connected.count(),
-            truth
-                .env
-                .editions(target)
-                .map(|it| it.confirm)
-                .min()
-                .unwrap_or(0),
-        );
+        let is_connected = |it: &&usize| truth.connected(node, **it).meets(from, at);
+        let connected = members.iter().filter(is_connected).count();
+        let confirm = truth.env.editions(target).map(|it| it.confirm).min();
+        let confirm = confirm.unwrap_or(0);
         // A node that has just joined can complete the majority.
         let joined = truth.members(at).filter(|it| !members.contains(it));
         let joined = joined
@@ -512,7 +497,8 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
 }
 
 pub(super) fn honest_age(truth: &Truth<'_>, violations: &mut Violations) {
-    // The manual exempts the time that a watermark spends on the network or in a socket.
+    // A reported age may omit the time that a watermark spends on the network or in a socket buffer, as the
+    // manual states.
     let stalls = truth.during(|it| matches!(it, Action::Stall | Action::Starve));
     let mut arrivals: Vec<(Time, Duration)> = truth
         .nodes()

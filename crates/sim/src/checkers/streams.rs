@@ -1,4 +1,4 @@
-//! The sequence of each target's states: nothing is invented, and nothing is lost.
+//! Checks the event streams and state histories: no transition is invented, and none is lost.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::record::{Exit, Response, State};
 use crate::scenario::{Action, Target};
 use crate::spans::Spans;
 
-/// From the result that decides a transition until a standalone node shows it.
+/// The time from the result that decides a transition until a standalone node must show it.
 const SHOWN_WITHIN: Duration = Duration::from_millis(250);
 
 pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violations) {
@@ -18,9 +18,9 @@ pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violati
     let resets = |target| truth.edits_of(target) | &truth.spans(Action::Pause, target) | &losses;
     let transitions = truth.transitions().into_iter();
     for (node, event) in transitions.filter(|it| it.1.to == Some(State::New)) {
-        // A job whose heartbeat is overdue must not stay up.
+        // A job may return to `New` if its heartbeat is overdue, because it must not stay up.
         let job = truth.env.original(event.target);
-        // It may have gone to a node that this one cannot reach.
+        // The heartbeat may have gone to a node that this node cannot reach.
         let apart = truth.united.complement() | &truth.broken_links();
         let apart = apart.recently(job.every + Target::GRACE);
         let reported = || match job.is_job() {
@@ -139,7 +139,7 @@ pub(super) fn complete_history(truth: &Truth<'_>, violations: &mut Violations) {
                 );
             }
         }
-        // A process that never got to run has no stream.
+        // A process that exited before it restored its events has no event stream.
         let boots = Vec::from_iter(node.boots.iter().filter(|it| it.cursor != (0, 0)));
         for pair in boots.windows(2).filter(|it| it[1].from < until) {
             let sent = node
@@ -163,7 +163,7 @@ pub(super) fn complete_history(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// An outage that only one node can check stays in the target's history on all nodes.
+/// Checks that an outage of a target that only one node can check is in the target's history on all nodes.
 fn outages_are_merged(truth: &Truth<'_>, violations: &mut Violations) {
     let end = truth.env.end();
     let transitions = truth.transitions();
@@ -181,10 +181,10 @@ fn outages_are_merged(truth: &Truth<'_>, violations: &mut Violations) {
             })
         };
         let outage = own().find(|it| it.1.to == Some(State::Down) && it.1.at + SECOND * 30 < end);
-        // A status keeps its last eight transitions.
         if truth.edits_of(target).first().is_some() {
             continue;
         }
+        // A status keeps only its last eight transitions.
         if checkers.len() != 1 || edition.each.is_some() || outage.is_none() || own().count() > 8 {
             continue;
         }

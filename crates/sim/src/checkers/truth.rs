@@ -25,15 +25,15 @@ const ROUGH: [Action; 7] = [
 ];
 /// The bytes of a target's definition, apart from its URL's path.
 const TARGET_BYTES: u64 = 128;
-/// How many times the changed bytes may be sent to each node.
+/// Each node may be sent this multiple of the changed bytes.
 pub(super) const AMPLIFICATION: u64 = 4;
 
-/// From the start of an outage until every node shows it.
+/// The time from the start of an outage until every node must show it.
 pub(crate) fn verdict_time(target: &Target) -> Duration {
     target.interval * u32::from(target.fall) + target.timeout * 2 + SECOND * 2
 }
 
-/// From the end of an outage until every node shows the target as up.
+/// The time from the end of an outage until every node must show the target as up.
 pub(crate) fn recovery_time(target: &Target) -> Duration {
     target.interval * (u32::from(target.rise) + 1) + target.timeout * 2 + SECOND * 2
 }
@@ -43,11 +43,12 @@ pub(super) fn stale_age(target: &Target) -> Duration {
     target.interval * 2 + target.timeout + SECOND * 5
 }
 
-/// The state of the nodes from one change to the next.
+/// Which nodes run and are connected, during a period in which that does not change.
 #[derive(Debug)]
 pub(crate) struct Moment {
     from: Time,
-    /// By node: the lowest of the nodes that it is connected with, or `None` if it does not run.
+    /// For each node, its side of a partition, identified by the lowest node index on that side; `None` if
+    /// the node does not run.
     pub(crate) sides: Vec<Option<usize>>,
 }
 
@@ -74,41 +75,44 @@ pub(super) struct Sight {
     pub(super) can_pass: bool,
     /// The target really fails. A failure that the node's own uplink causes does not count.
     pub(super) can_fail: bool,
-    /// The node has a working path, so that exactly one of the two holds.
+    /// The node has a working path, so exactly one of `can_pass` and `can_fail` is set.
     pub(super) is_clear: bool,
 }
 
-/// What a group of nodes sees of a target together.
+/// The state of a target according to the combined checks of a group of nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Up,
-    /// It fails from some zones, but from too few for its `down_if`.
+    /// The target fails from some zones, but from too few for its `down_if`.
     Partial,
     Down,
-    /// None of them is in its zones.
+    /// None of the nodes is in the target's zones.
     Unchecked,
-    /// They disagree, or one of them has no working path. The manual defines no state for this.
+    /// The nodes disagree, or one of them has no working path. The manual defines no state for this.
     Undefined,
 }
 
+/// What really happened in a run, derived from its scenario and its record.
 #[derive(Debug)]
 pub(crate) struct Truth<'a> {
     pub(crate) env: &'a Environment,
     pub(crate) record: &'a Record,
     moments: Vec<Moment>,
-    /// By node: its process exists and is not suspended.
+    /// For each node, when its process exists and is not suspended.
     pub(crate) runs: Vec<Spans>,
     /// The instants at which a process or an infrastructure fault began or ended.
     pub(crate) changes: Vec<Time>,
-    /// Some infrastructure fault is in effect, or some member does not run.
+    /// When some infrastructure fault is in effect, or some member does not run.
     pub(crate) disturbed: Spans,
+    /// When one of the [`LOSSY`] faults is in effect.
     pub(super) lossy: Spans,
+    /// When one of the [`ROUGH`] faults is in effect.
     pub(super) rough: Spans,
-    /// All running nodes are connected.
+    /// When all running nodes are connected.
     pub(crate) united: Spans,
-    /// All members run and are connected over good links.
+    /// When all members run and are connected over good links.
     pub(super) whole: Spans,
-    /// By job: when it may be reported as down, and when it must be.
+    /// For each job, when it may be reported as down, and when it must be.
     late: BTreeMap<usize, [Spans; 2]>,
 }
 
@@ -154,11 +158,7 @@ impl<'a> Truth<'a> {
         let lasts = |it: Action| !matches!(it, Action::Ahead | Action::Behind | Action::Filter);
         let faults = self.during(|it| it.is_infrastructure_fault() && lasts(it));
         // A slow disk is still busy for a while after the fault.
-        let rough = self
-            .env
-            .effects
-            .iter()
-            .filter(|it| ROUGH.contains(&it.step.action));
+        let rough = self.env.effects_of(&ROUGH);
         let rough = rough
             .map(|it| (it.from, it.until + it.step.delay * 2))
             .collect();
@@ -172,7 +172,8 @@ impl<'a> Truth<'a> {
         self.united = united;
     }
 
-    /// Groups the running nodes by who can exchange messages, directly or through others.
+    /// Groups the running nodes into sides. The nodes of one side can exchange messages, directly or through
+    /// other nodes.
     fn snapshot(&self, at: Time) -> Moment {
         let (env, nodes) = (self.env, 0..self.runs.len());
         let is_peer = |node: usize| {
@@ -210,7 +211,7 @@ impl<'a> Truth<'a> {
         self.record.nodes.iter().enumerate()
     }
 
-    /// The nodes that have ever run.
+    /// The nodes that have started at least once by `at`.
     pub(super) fn members(&self, at: Time) -> impl Iterator<Item = usize> + Clone + use<'a> {
         let has_run = move |it: &NodeRecord| it.boots.first().is_some_and(|it| it.from <= at);
         self.nodes()
@@ -230,6 +231,16 @@ impl<'a> Truth<'a> {
 
     pub(super) fn node_name(&self, node: usize) -> &'a str {
         &self.env.nodes[node].0.name
+    }
+
+    pub(super) fn sink_name(&self, sink: usize) -> &'a str {
+        &self.env.scenario.sinks[sink].name
+    }
+
+    /// Whether a node runs a release without zones and fallback routes at `at`.
+    pub(super) fn is_older(&self, node: usize, at: Time) -> bool {
+        let boot = self.record.nodes[node].boot(at);
+        boot.is_some_and(|it| it.is_older)
     }
 
     pub(super) fn zone(&self, node: usize) -> &'a str {
@@ -279,7 +290,7 @@ impl<'a> Truth<'a> {
         series.when(|holds| *holds)
     }
 
-    /// When it is true that a target fails, from any node that may check it, running or not.
+    /// When a target really fails for some node that may check it, whether or not that node runs.
     pub(super) fn failing(&self, target: usize) -> Spans {
         self.when(Some((Subject::Target, target)), |_, at| {
             let mut nodes = (0..self.runs.len()).filter(|&node| self.may_check(target, node, at));
@@ -300,13 +311,13 @@ impl<'a> Truth<'a> {
         })
     }
 
-    /// When a node and those that it is connected with see a target pass, in all of its zones.
+    /// When a node and its connected peers see a target pass, in all of the target's zones.
     pub(super) fn sees_pass(&self, node: usize, target: usize) -> Spans {
-        let doubts = self.env.editions(target).map(|edition| {
+        let without_pass = self.env.editions(target).map(|edition| {
             let verdicts = self.verdicts(target, edition);
             verdicts[node].when(|it| *it != Some(Verdict::Up)) | &self.lacks_zone(node, edition)
         });
-        doubts.collect::<Spans>().complement() - &self.lacks_witness(node, target)
+        without_pass.collect::<Spans>().complement() - &self.lacks_witness(node, target)
     }
 
     /// When a node may have no results from one of the zones of a target with `each`.
@@ -321,6 +332,22 @@ impl<'a> Truth<'a> {
             zones.any(|it| (edition.from.is_empty() || edition.from.selects(it)) && !is_present(it))
         });
         lacks | &self.broken_links()
+    }
+
+    /// When two nodes run and can exchange messages, directly or through other nodes.
+    pub(super) fn connected(&self, a: usize, b: usize) -> Spans {
+        self.when(None, |moment, _| moment.connects(a, b))
+    }
+
+    /// When some node's wall clock is wrong.
+    pub(super) fn wrong_clocks(&self) -> Spans {
+        self.during(|it| matches!(it, Action::Ahead | Action::Behind))
+    }
+
+    /// When an operator ends a node's membership: by forgetting it, renaming it or making it standalone.
+    pub(super) fn retirements(&self, node: usize) -> Spans {
+        let steps = [Action::Forget, Action::Rename, Action::Standalone];
+        Spans::from_iter(steps.map(|it| self.spans(it, node)))
     }
 
     /// When some nodes that count as connected may be unable to exchange messages.
@@ -338,7 +365,8 @@ impl<'a> Truth<'a> {
         self.edits_by(target, |_| 0)
     }
 
-    /// The steps that write a target, or a file in which its `version` differs from an earlier one's.
+    /// When a step writes this target through the API, or writes a file after the target has differed between
+    /// files. `version` maps an edition to the value that is compared.
     fn edits_by(&self, target: usize, version: fn(u32) -> u32) -> Spans {
         let env = self.env;
         let in_file = |(names, edition): (&Names, u32)| {
@@ -385,16 +413,17 @@ impl<'a> Truth<'a> {
             ),
             Path::Unreachable => (false, true),
         };
-        // A node with a bad uplink cannot know that a timeout in its own site has another cause.
+        // A node with a bad uplink cannot know whether a timeout is caused by the uplink, even for a target
+        // in its own site.
         let own_site = env.nodes[node].1;
-        let is_doubtful = !env.original(target).local
+        let is_ambiguous = !env.original(target).local
             && (env.is(Action::Offline, own_site, at) || env.is(Action::Congest, own_site, at))
             && (path == Path::Unreachable
                 || env
                     .meets(&[Action::Drop, Action::Hang], target, node, at)
                     .is_some());
         let is_clear =
-            has_dns && !is_doubtful && (path == Path::CLEAR || path == Path::Unreachable);
+            has_dns && !is_ambiguous && (path == Path::CLEAR || path == Path::Unreachable);
         Sight {
             can_pass,
             can_fail,
@@ -402,9 +431,9 @@ impl<'a> Truth<'a> {
         }
     }
 
-    /// Whether a node's uplink recovers before the node can test it during the first lost check of
-    /// a target with `fall: 1`. The test starts after a second, or after a timeout below 2 s, and
-    /// within another second.
+    /// Whether the uplink returns too early for a node to blame it for a lost check, so that a target with
+    /// `fall: 1` may go down. The node tests its uplink one second into the check, or at the timeout if that
+    /// is below 2 s. The test may start up to a second late.
     fn is_blip(&self, target: usize, node: usize, at: Time) -> bool {
         if self.env.editions(target).all(|it| it.fall > 1) {
             return false;
@@ -429,17 +458,12 @@ impl<'a> Truth<'a> {
 
     /// Whether the config lets a node check an edition of a target.
     pub(super) fn is_eligible(&self, edition: &Target, node: usize, at: Time) -> bool {
-        let is_restricted = edition.each.is_some() || !edition.from.is_empty();
-        let is_older = || {
-            self.record.nodes[node]
-                .boot(at)
-                .is_some_and(|it| it.is_older)
-        };
         let is_inside = edition.from.is_empty() || edition.from.selects(self.zone(node));
-        !is_restricted || is_inside && !is_older()
+        !edition.is_restricted() || is_inside && !self.is_older(node, at)
     }
 
-    /// The nodes whose results count together: those of one zone with `each`, and otherwise all.
+    /// The key of the group of nodes whose results count together: the node's zone for a target with `each`,
+    /// and otherwise `""` for all nodes.
     pub(super) fn group(&self, edition: &Target, node: usize) -> &'a str {
         edition.each.map_or("", |_| self.zone(node))
     }
@@ -468,7 +492,8 @@ impl<'a> Truth<'a> {
         }
     }
 
-    /// By node: what it and the nodes that it is connected with see; `None` while it does not run.
+    /// For each node, the verdict of the node and its connected peers over time; `None` while the node does
+    /// not run.
     pub(super) fn verdicts(&self, target: usize, edition: &Target) -> Vec<Series<Option<Verdict>>> {
         let mut all = vec![Series::default(); self.runs.len()];
         for at in self.instants(Some((Subject::Target, target))) {
@@ -508,12 +533,8 @@ impl<'a> Truth<'a> {
     /// How long the nodes may take to notice that one of them is gone: with good links, with bad
     /// ones, and without a majority that can confirm a suspicion.
     pub(crate) fn detection_times(&self) -> [Duration; 3] {
-        let is_hard = self.runs.len() > 10
-            || self
-                .env
-                .effects
-                .iter()
-                .any(|it| it.step.action == Action::Move);
+        let has_moves = self.env.effects_of(&[Action::Move]).next().is_some();
+        let is_hard = self.runs.len() > 10 || has_moves;
         let seconds = if is_hard { [8, 14, 25] } else { [6, 10, 22] };
         seconds.map(|it| SECOND * it + self.distance() * 20 + self.transfer_time())
     }
@@ -537,7 +558,7 @@ impl<'a> Truth<'a> {
         }
     }
 
-    /// The times until the nodes must have adapted to the latest change.
+    /// When the nodes may still be adapting to the latest start, exit or fault.
     pub(crate) fn unsettled(&self) -> Spans {
         let [usual, lossy, lonely] = self.detection_times();
         let is_split = |moment: &Moment, at| {
@@ -556,7 +577,8 @@ impl<'a> Truth<'a> {
         changes.collect::<Spans>() | &self.rough.recently(lossy)
     }
 
-    /// When an uplink has returned, until the nodes' tests of the sinks must have shown that.
+    /// The time after the return of an uplink in which the nodes' connection tests may not have detected the
+    /// return yet.
     pub(super) fn reconnecting(&self) -> Spans {
         let times = [
             (Action::Offline, SECOND * 12),
@@ -615,40 +637,32 @@ impl<'a> Truth<'a> {
             .collect()
     }
 
-    /// Whether data from `at` must still exist at the end: before each loss of a disk, all members
-    /// have had time to copy it.
+    /// Whether data written at `at` must still exist at the end of the run. It must if all members had time
+    /// to copy it before each loss of a disk.
     pub(super) fn survives(&self, at: Time) -> bool {
         let losses = self.data_losses();
         let copied = (self.whole.clone() - &losses).held(SECOND * 10 + self.transfer_time());
         let mut since = at;
         let is_covered = |(from, until): (Time, Time)| {
             let earliest = std::mem::replace(&mut since, until) + SECOND * 10;
-            let lost = self
-                .env
-                .effects
-                .iter()
-                .filter(|it| (from..until).contains(&it.from));
-            let lost = lost.filter(|it| {
-                matches!(
-                    it.step.action,
-                    Action::Wipe | Action::Restore | Action::FullDisk | Action::SlowDisk
-                )
-            });
+            let lost = self.env.effects_of(&DISK_FAULTS);
+            let lost = lost.filter(|it| (from..until).contains(&it.from));
             let disks: usize = lost.map(|it| it.on.len()).sum();
             disks < self.members(from).count() && earliest < from && copied.meets(earliest, from)
         };
         losses.iter().filter(|it| it.1 > at).all(is_covered)
     }
 
-    /// When no node has received a job's heartbeat for a whole period, in which nothing else has
-    /// changed. Whatever faults last, the job is then either late or cannot be checked.
-    pub(super) fn unheard(&self, job: usize, edition: &Target) -> Spans {
+    /// When no node has received a job's heartbeat for a whole period, and no process or fault began or ended
+    /// in that period. The job then needs an alert even if a fault lasts, because it is either late or cannot
+    /// be checked.
+    pub(super) fn without_heartbeat(&self, job: usize, edition: &Target) -> Spans {
         if !edition.is_job() {
             return Spans::default();
         }
-        let heard = Spans::after(self.passes(job).chain(self.changes.clone()), SECOND);
+        let received = Spans::after(self.passes(job).chain(self.changes.clone()), SECOND);
         let resets = self.edits_of(job) | &self.spans(Action::Pause, job);
-        (heard | &resets)
+        (received | &resets)
             .complement()
             .held(edition.every + Target::GRACE)
     }
@@ -690,12 +704,12 @@ impl<'a> Truth<'a> {
         // disk.
         let resets = self.edits_of(job) | &self.spans(Action::Pause, job) | &self.data_losses();
         let offline = self.during(|it| it == Action::Offline);
-        let deaf = self.disturbed.recently(SECOND * 3) | &offline | &self.reconnecting();
+        let unreachable = self.disturbed.recently(SECOND * 3) | &offline | &self.reconnecting();
         let late = |at: Time| {
             let (every, grace) = (settings.every, Target::GRACE);
             // The first heartbeat, and the first after a reset, may be sent at any time.
             let is_run = at != created;
-            let lost_until = deaf
+            let lost_until = unreachable
                 .around(at)
                 .filter(|_| is_run)
                 .map(|it| it.1.min(self.env.end()));
@@ -709,7 +723,9 @@ impl<'a> Truth<'a> {
                     (from, from + every)
                 };
                 // The heartbeat may have been sent while no node listened, so one more run is awaited.
-                let missed = deaf.iter().filter(|it| it.0 <= due + grace && sent <= it.1);
+                let missed = unreachable
+                    .iter()
+                    .filter(|it| it.0 <= due + grace && sent <= it.1);
                 let reset = resets.iter().filter(|it| it.0 <= from + every + grace);
                 let [missed, reset] = [missed.last(), reset.last()].map(|it| Some(it?.1));
                 match missed.max(reset).filter(|until| *until > from) {
@@ -723,11 +739,12 @@ impl<'a> Truth<'a> {
             }
         };
         let is_late: Spans = successes.chain([created]).map(late).collect();
-        // A job that was late is new to nodes that have lost their data.
+        // Nodes that have lost their data no longer know that a job was late, and wait for a whole period
+        // again.
         let losses = self.data_losses();
         let losses = losses.iter().filter(|it| !self.survives(it.0 - SECOND));
-        let anew = losses.map(|it| (it.0, it.1 + settings.every + Target::GRACE));
-        [may_be_late, is_late - &anew.collect()]
+        let forgotten = losses.map(|it| (it.0, it.1 + settings.every + Target::GRACE));
+        [may_be_late, is_late - &forgotten.collect()]
     }
 }
 

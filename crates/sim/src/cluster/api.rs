@@ -14,12 +14,12 @@ use super::process::Process;
 use crate::record::{Age, Event, State, Status};
 use crate::scenario::Detail;
 
-/// The least time between two samples of ages.
+/// The minimum time between two samples of the check times that the API reports ([`Age`]).
 const AGES_EVERY: Duration = Duration::from_millis(200);
-/// How many rows each sample has, in all nodes together.
+/// The number of rows in each sample, summed over all nodes.
 const AGES: usize = 320;
 
-/// When a process's API is read next.
+/// The state of the periodic reads of one process's API.
 #[derive(Debug, Default)]
 pub(super) struct Polls {
     statuses_at: Time,
@@ -120,7 +120,7 @@ impl Cluster {
         })
     }
 
-    /// Whether every target that a node has as up has a recent result.
+    /// Whether a node's disk accepts writes, and every target that the node shows as up has a recent result.
     pub(super) fn is_current(&self, node: usize) -> bool {
         self.api(node)
             .is_some_and(|api| api.process.commits.refused.is_empty() && api.recency().is_current())
@@ -264,7 +264,7 @@ impl Cluster {
         let record = &mut self.record.nodes[node];
         match status {
             Some(status) => record.statuses[target].set(self.now, status),
-            // Every target of a large run comes up on every node.
+            // With `Detail::Minimal`, skip these events, because there is one for every target on every node.
             None if to == Some(State::Up) => return,
             None => {}
         }
@@ -279,14 +279,18 @@ impl Cluster {
         });
     }
 
-    pub(super) fn read_board(&mut self, node: usize, board: Arc<AlertStatus>) {
+    pub(super) fn read_alert_status(&mut self, node: usize, alert_status: Arc<AlertStatus>) {
         let (record, sinks) = (&mut self.record.nodes[node], &self.env.scenario.sinks);
-        let failing = board.sinks.iter().filter(|it| it.failure.is_some());
+        let failing = alert_status.sinks.iter().filter(|it| it.failure.is_some());
         let failing = failing.filter_map(|it| sinks.iter().position(|sink| *sink.name == *it.name));
         record.failing_sinks.set(self.now, failing.collect());
-        let silences = board.quiet.silences.keys().filter_map(|id| id.parse().ok());
+        let silences = alert_status
+            .quiet
+            .silences
+            .keys()
+            .filter_map(|id| id.parse().ok());
         record.silences.set(self.now, silences.collect());
-        self.process(node).board = board;
+        self.process(node).alert_status = alert_status;
     }
 
     pub(super) fn read_log_event(&mut self, node: usize, log_event: &LogEvent) {
@@ -332,7 +336,7 @@ impl Cluster {
                 .links
                 .extend(link.map(|it| (peer, (it.route.name(), it.rtt))));
         }
-        // One transition is the first result, which every target has.
+        // Skip the targets with a single transition, which is only their first result.
         for row in process
             .node
             .view()

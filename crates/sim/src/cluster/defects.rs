@@ -11,7 +11,7 @@ use super::process::Message;
 pub enum Defect {
     /// A bug inside the node, which needs the `defects` feature of `health`.
     Node(health::Defect),
-    /// A bug in the code around it.
+    /// A bug in the code around the node.
     Edge(EdgeDefect),
 }
 
@@ -101,7 +101,8 @@ impl Cluster {
             | (EdgeDefect::KeepFault, Input::Fault(_, None)) => return None,
             (EdgeDefect::LeakCapacity, Input::Probed(_)) if self.rng.chance(2) => return None,
             (EdgeDefect::RepeatSeq, Input::Restored(all)) => all.retain(|it| it.key != Key::Origin),
-            // The store keeps such a target under `a` and its name.
+            // The store key of an API target is `a` plus its name, and the names of these targets start with
+            // `api`.
             (EdgeDefect::ForgetTargets, Input::Restored(all)) => {
                 all.retain(|it| !it.value.windows(4).any(|part| part == b"aapi"));
             }

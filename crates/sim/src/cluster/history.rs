@@ -137,7 +137,8 @@ impl Cluster {
         }
     }
 
-    /// Passes the collected notes and the current replicas on, if `is_due` or a note is urgent.
+    /// Passes the recorder's pending notes and the current set of replicas to the history, if `is_due` is set
+    /// or a note is urgent.
     pub(super) fn update_history(&mut self, node: usize, is_due: bool) {
         if self.process(node).uptimes.is_none() {
             return;

@@ -32,9 +32,11 @@ pub(super) struct Machine {
     /// The error of its wall clock that NTP leaves, in milliseconds.
     skew_ms: i64,
     pub(super) renames: usize,
-    /// The next process has a new address: that of this node, or a fresh one.
+    /// Set if the next process gets a new address: the address of the given node, or an unused one for
+    /// `Some(None)`.
     pub(super) moves_to: Option<Option<usize>>,
-    /// The version tokens that readers wait for on this node, with their writes.
+    /// The reads that wait on this node, each as an index in `Record::writes` and the version token of that
+    /// write.
     pub(super) awaited: Vec<(usize, Version)>,
 }
 
@@ -61,7 +63,7 @@ impl Machine {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Clock {
     started: Time,
-    /// Its microseconds per true second.
+    /// The clock's microseconds per true second.
     rate: u128,
 }
 
@@ -85,7 +87,7 @@ pub(super) struct Commits {
     unsynced_since: Option<Time>,
     /// A [`Message::CheckDisk`] is scheduled.
     is_watched: bool,
-    /// What a full disk has refused. The agent retries it with the next batch.
+    /// The writes that a full disk has refused. The agent retries them with the next batch.
     pub(super) refused: Vec<world::Write>,
     /// The API rejects writes while this is set.
     pub(super) is_hung: bool,
@@ -167,7 +169,8 @@ impl Cluster {
                 ..ClusterConfig::alone(seed)
             },
             in_flight_max: settings.concurrency,
-            // Half of the scenarios need several slices for bulk work, however few targets they have.
+            // With an odd seed, use small slices, so that bulk work takes several ticks even with few
+            // targets.
             slice: match env.scenario.seed % 2 {
                 0 => Config::default().slice,
                 _ => Config::default().slice.min(env.targets.len() / 4),
@@ -228,7 +231,8 @@ impl Cluster {
         let delay = match exit {
             Exit::Killed | Exit::Stopped => Duration::from_millis(50),
             Exit::NameTaken => Duration::from_secs(3),
-            // It would be rejected again until its operator fixes the address.
+            // Do not restart the node, because it would be rejected again until an operator fixes its
+            // address.
             Exit::AddressTaken => return,
         };
         self.agenda.push(self.now + delay, Event::Supervise(node));
@@ -249,7 +253,8 @@ impl Cluster {
         }
     }
 
-    /// Gives a batch to the disk. Records are written one after the other, but commits are shared.
+    /// Gives a batch to the disk. The records of successive batches are written in sequence, but their commit
+    /// latencies overlap.
     pub(super) fn commit(&mut self, node: usize, batch: Batch, writes: Vec<health::Write>) {
         let (now, mean) = (self.now, self.env.nodes[node].0.disk);
         let slow = self.env.active(Action::SlowDisk, node, now);

@@ -1,7 +1,7 @@
 //! UDP and TCP between nodes: addresses, NAT, firewalls, delay, loss and bandwidth.
 //!
 //! A packet's fate is decided when it is sent. The limits and timeouts are those of the `transport`
-//! crate. Does not know what a packet contains.
+//! crate. This module does not know what a packet contains.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -23,7 +23,7 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
 const SMALL_MTU: usize = 1_000;
 const PACKET: usize = 1_400;
-/// Encryption and headers.
+/// The bytes that encryption and headers add to a message.
 const OVERHEAD: usize = 100;
 const LAN_KBITS: u64 = 1_000_000;
 /// TCP fills a router's buffer but no more, so a single packet waits at most this long.
@@ -51,16 +51,16 @@ impl Packet {
 struct Host {
     address: SocketAddr,
     moves: u8,
-    /// The id of the process that listens, and whether it has no router.
+    /// The id of the listening process, and whether that process is of an older release without a router.
     listener: Option<(u64, bool)>,
-    /// The source port that its NAT uses for it.
+    /// The source port that the site's NAT uses for this host.
     mapped_port: u16,
 }
 
 /// A two-way connection.
 #[derive(Debug)]
 struct Duplex {
-    /// Each end's node, its name for the connection, and the arrival time of its last frame.
+    /// For each end: the node, its handle for the connection, and the arrival time of the last frame to it.
     ends: [(usize, Connection, Time); 2],
     used: Time,
 }
@@ -75,7 +75,7 @@ enum Pipe {
 
 #[derive(Debug)]
 pub(super) struct Network {
-    /// What is to arrive, when and where. The cluster drains it.
+    /// The packets in flight, each with its arrival time and its receiver. The cluster drains this list.
     pub(super) arrivals: Vec<(Time, usize, Packet)>,
     env: Rc<Environment>,
     rng: Rng,
@@ -162,7 +162,7 @@ impl Network {
         self.hosts[node].listener = Some((instance, is_older));
     }
 
-    /// A process has ended, so the kernel resets its connections.
+    /// Resets the connections of a process that has ended, as the kernel would.
     pub(super) fn close(&mut self, now: Time, node: usize) {
         let ends = self.duplexes.values().flat_map(|it| it.ends);
         let own: Vec<Connection> = ends.filter(|end| end.0 == node).map(|end| end.1).collect();
@@ -205,7 +205,7 @@ impl Network {
         permille > 0 && self.rng.below(1_000) < permille
     }
 
-    /// The sum of `permille` of the steps of this kind that affect a link.
+    /// How many of a thousand packets on a link the active steps of this kind affect.
     fn share(&self, action: Action, now: Time, (from, to): (usize, usize)) -> u64 {
         let steps = self
             .env
@@ -237,8 +237,8 @@ impl Network {
         (env.is_open(from, to, now) && !self.happens(loss)).then_some(delay)
     }
 
-    /// When the last of `legs` alternating TCP segments arrives, with retransmissions, if that is
-    /// within `timeout`.
+    /// Sends `legs` TCP segments in alternating directions, with retransmissions. Returns the arrival time of
+    /// the last one, or `None` after `timeout`.
     fn exchange(
         &mut self,
         now: Time,
@@ -267,8 +267,8 @@ impl Network {
         Some(at)
     }
 
-    /// Queues `len` bytes for the links on the way, and returns how long they wait there; `None`
-    /// if the slowest link needs longer for them than the transport allows for a frame.
+    /// Queues `len` bytes on each link of the path, and returns the resulting delay. Returns `None` if the
+    /// slowest link needs longer than [`FRAME_TIMEOUT`] for them.
     fn serialize(&mut self, now: Time, (from, to): (usize, usize), len: usize) -> Option<Duration> {
         let (source, destination) = (self.site(from), self.site(to));
         let uplink = |site: usize| self.env.sites[site].kbits * u64::from(source != destination);
@@ -345,7 +345,8 @@ impl Network {
         }
     }
 
-    /// Opens a connection: the node that accepts it and when, or when the attempt fails.
+    /// Opens a connection. Returns the accepting node and the time of the accept, or else the time at which
+    /// the attempt fails.
     fn connect(
         &mut self,
         now: Time,
@@ -359,7 +360,8 @@ impl Network {
             .locate(now, from, to)
             .filter(is_dialable)
             .ok_or(now + timeout)?;
-        // The TCP handshake, the listener's greeting and the hello; or a reset.
+        // A connection takes five segments: three for the TCP handshake, then the listener's greeting and the
+        // dialer's hello. A refusal takes two.
         let is_listening = self.hosts[to].listener.is_some();
         let at = self.exchange(now, (from, to), if is_listening { 5 } else { 2 }, timeout);
         let at = at.ok_or(now + timeout)?;
@@ -462,7 +464,8 @@ impl Network {
             return;
         };
         let (first, at) = (first.max(last), (first + wait).max(last));
-        // The transport reports the parts of a long frame, so that its connection stays healthy.
+        // The transport reports progress while a long frame arrives, so that the router does not consider the
+        // connection dead.
         let parts = (1..).map(|nth| first + Duration::from_millis(250) * nth);
         for part in parts.take_while(|part| *part < at) {
             self.arrivals

@@ -1,6 +1,9 @@
 //! Starts the steps of a scenario, and sends operators' requests to the API.
 //!
-//! Most faults need nothing here, because the network, the disks and the services look them up.
+
+//! Starts the steps of a scenario, and sends operators' requests to the API.
+//!
+//! Most faults need no code here, because the network, the disks and the services look up the active steps.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -16,9 +19,10 @@ use crate::environment::Effect;
 use crate::record::{Exit, Write};
 use crate::scenario::{Action, Subject};
 
-/// A request whose response is not recorded. The others are indexes in [`crate::Record::writes`].
+/// The id of a request whose response is not recorded. All other ids are indexes in
+/// [`crate::Record::writes`].
 pub(super) const UNTRACKED: Request = Request(u64::MAX);
-/// The most requests in progress, as in discovery.
+/// The maximum number of API requests in progress. Discovery has the same limit.
 const CONCURRENCY: usize = 256;
 
 impl Cluster {

@@ -25,7 +25,8 @@ use crate::scenario::{Action, Subject};
 const TICK: Duration = Duration::from_millis(8);
 /// How long a stopping agent waits for the responses of sinks.
 const FLUSH: Duration = Duration::from_secs(2);
-/// The outputs of a shorter turn take effect at once, which saves an event per input.
+/// The outputs of a turn that is shorter than this take effect at once, which saves one simulator event per
+/// input.
 const NOTICEABLE: Duration = Duration::from_millis(1);
 /// This many ticks in a row without an output or a later deadline are a busy loop.
 const SPINS: u32 = 250;
@@ -43,7 +44,7 @@ pub(super) enum Message {
     Second,
     /// A packet from another node.
     Packet(Packet),
-    /// A probe that was due to end at this time.
+    /// The result of a probe, and the time at which the probe was due to end.
     Probed(Time, Probed),
     /// The request for a notification reaches the sink's address.
     Deliver(Box<alerting::Message>),
@@ -53,7 +54,7 @@ pub(super) enum Message {
     CheckDisk,
     /// The API requests of this step arrive.
     Requests(usize),
-    /// Send the messages of this second of a `ping` step.
+    /// Send the messages of a `ping` step, given the step's index and the number of seconds since its start.
     Ping(usize, u8),
     /// SIGTERM.
     Terminate,
@@ -66,9 +67,9 @@ pub(super) enum Message {
 pub(super) struct Check {
     pub(super) definition: Arc<Definition>,
     pub(super) target: usize,
-    /// When its last check timed out or would have, by the process's clock.
+    /// The time at which its last check times out, on the process's clock.
     deadline: Time,
-    /// Its last conclusive result, by the same clock.
+    /// The time of its last conclusive result, on the process's clock.
     pub(super) checked: Option<Time>,
     pub(super) passed: Option<Time>,
     pub(super) is_inconclusive: bool,
@@ -83,7 +84,7 @@ pub(super) struct Process {
     pub(super) uptimes: Option<Uptimes>,
     pub(super) commits: Commits,
     pub(super) checks: BTreeMap<Slot, Check>,
-    pub(super) board: Arc<AlertStatus>,
+    pub(super) alert_status: Arc<AlertStatus>,
     /// When each target's host name was last resolved.
     pub(super) resolved: BTreeMap<usize, Time>,
     /// The notifications in flight, each with its result and the time at which that is known.
@@ -92,7 +93,7 @@ pub(super) struct Process {
     faults: BTreeMap<Fault, bool>,
     /// When the dead man's switch is called next.
     pub(super) alive_at: Time,
-    /// API requests that wait for earlier ones, as steps and targets, and the number in progress.
+    /// The queued API requests, each as a step and a target, and the number of requests in progress.
     pub(super) requests: (VecDeque<(usize, usize)>, usize),
     pub(super) polls: super::api::Polls,
     pub(super) stalled_until: Time,
@@ -101,7 +102,7 @@ pub(super) struct Process {
     /// The start and the end of the latest turn.
     busy_since: Time,
     busy_until: Time,
-    /// The responder that acknowledges pings during that turn.
+    /// Acknowledges membership pings while the event loop is busy with the latest turn.
     responder: Option<Responder>,
     /// The outputs of the turn in progress; `Some` while a [`Message::Idle`] is scheduled.
     turn: Option<Vec<Output>>,
@@ -122,7 +123,7 @@ impl Process {
             uptimes: None,
             commits: Commits::default(),
             checks: BTreeMap::new(),
-            board: Arc::default(),
+            alert_status: Arc::default(),
             resolved: BTreeMap::new(),
             responses: BTreeMap::new(),
             faults: BTreeMap::new(),
@@ -147,7 +148,7 @@ impl Process {
         self.node
             .view()
             .cluster_view()
-            .is_none_or(|fleet| fleet.is_ready)
+            .is_none_or(|cluster| cluster.is_ready)
     }
 
     fn handle(&mut self, now: Time, input: Input) -> Vec<Output> {
@@ -339,7 +340,7 @@ impl Cluster {
             }
             Output::View(_) => self.read_view(node),
             Output::Event(event) | Output::ZoneEvent(event) => self.read_event(node, &event),
-            Output::AlertStatus(board) => self.read_board(node, board),
+            Output::AlertStatus(alert_status) => self.read_alert_status(node, alert_status),
             Output::Log(log_event) => self.read_log_event(node, &log_event),
             Output::Overall(..) | Output::Posted(..) => {}
             Output::Loaded(_)
@@ -361,7 +362,8 @@ impl Cluster {
         self.poll_api(node);
     }
 
-    /// Notifies the node when a subsystem starts or stops failing, if the scenario ever breaks it.
+    /// Notifies the node when a subsystem starts or stops failing. Only subsystems that a step of the
+    /// scenario breaks are reported.
     fn report_faults(&mut self, node: usize) {
         let (now, env) = (self.now, Rc::clone(&self.env));
         for effect in env.effects_on(Subject::Node, node) {

@@ -99,7 +99,8 @@ impl Cluster {
         self.send_at(now + took, node, Message::Probed(now + took, probed));
     }
 
-    /// The targets of one entry share a host, which has a private address behind a router.
+    /// The IP address of a target. The targets of one scenario entry share an address, which is private
+    /// behind a VPN, or behind the NAT or firewall of the node's own site.
     fn address_of_target(&self, node: usize, target: usize) -> IpAddr {
         let (env, site) = (&self.env, self.env.targets[target].site);
         let name = &env.original(target).name;
@@ -211,7 +212,8 @@ impl Cluster {
         self.submit(node, Input::Probed(probed));
     }
 
-    /// Returns the result of a check that the node has made itself.
+    /// Passes the outcome of a job's check, which the node has evaluated itself, back to the node as a probe
+    /// result.
     pub(super) fn evaluate_job(&mut self, node: usize, check: Check, outcome: Outcome) {
         let probed = Probed {
             slot: check.slot,
@@ -330,7 +332,8 @@ impl Cluster {
         self.send_at(self.now + took, node, answered);
     }
 
-    /// Whether a sink accepts a request, what the sender learns of that, and after how long.
+    /// Returns whether a sink accepts a request, the response that the sender sees, and how long that
+    /// response takes.
     fn respond(
         &mut self,
         node: usize,
@@ -389,7 +392,7 @@ impl Cluster {
         };
         let process = self.process(node);
         let (sinks, is_alone) = (
-            &process.board.sinks,
+            &process.alert_status.sinks,
             process.node.view().cluster_view().is_none(),
         );
         let switch = sinks
@@ -397,7 +400,7 @@ impl Cluster {
             .find(|it| *it.name == *env.scenario.sinks[sink].name);
         let is_mine =
             switch.is_some_and(|it| is_alone || it.sender.as_ref() == Some(&process.name));
-        let is_healthy = process.board.is_delivered()
+        let is_healthy = process.alert_status.is_delivered()
             && process.is_ready()
             && switch.is_some_and(|it| !it.is_avoided);
         if is_mine && is_healthy && now >= process.alive_at {
@@ -409,7 +412,7 @@ impl Cluster {
     }
 }
 
-/// The fields of a webhook's item.
+/// Converts a notification item to the fields that a webhook would receive.
 fn alert(item: &Item) -> Alert {
     let subject = &item.subject;
     let is = |reason: Reason| *subject.reason == *reason.description();

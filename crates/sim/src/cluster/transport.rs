@@ -11,7 +11,8 @@ use super::network::Packet;
 use super::process::Message;
 use crate::record::Exit;
 
-/// The prefix of a message of a `ping` step, which is followed by its size and its second.
+/// The prefix of each message of a `ping` step. It is followed by an index in [`PINGS`] and the number of
+/// seconds since the step began.
 const PING: &[u8] = b"test message";
 /// How each message of a `ping` step is sent, and its length.
 const PINGS: [(Way, usize); 3] = [
@@ -20,7 +21,7 @@ const PINGS: [(Way, usize); 3] = [
     (Way::Stream, 5_000),
 ];
 
-/// A longer delay is recorded.
+/// A packet that takes longer than this is recorded in `NodeRecord::late_arrivals`.
 const LATE: Duration = Duration::from_millis(50);
 
 const fn count(total: &mut Bytes, way: Way, len: usize) {

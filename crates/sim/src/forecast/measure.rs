@@ -43,14 +43,14 @@ impl Spread {
     }
 }
 
-/// The limits of the invariants in this simulation.
+/// The time limits that the invariants impose in this simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
     /// From the start of an outage until every node shows it.
     pub outage: Duration,
-    /// From its end until every node shows the target as up.
+    /// From the end of an outage until every node shows the target as up.
     pub recovery: Duration,
-    /// What a kill, a restart or a partition adds to both.
+    /// The time that a kill, a restart or a partition adds to `outage` and `recovery`.
     pub detection: Duration,
     /// From one check of a target to the next.
     pub gap: Duration,
@@ -76,11 +76,11 @@ pub struct Gap {
 pub struct Fate {
     /// The kill.
     pub kill: Kill,
-    /// How many targets the node had checked last.
+    /// The number of targets whose last check before the kill was made by this node.
     pub targets: usize,
-    /// Until every other running node had declared it dead; `None` if it returned before.
+    /// The time until every other running node had declared the node dead; `None` if it returned first.
     pub dead: Option<Duration>,
-    /// Until those targets were checked again.
+    /// The times until the node's targets were checked again.
     pub taken_over: Spread,
 }
 
@@ -108,7 +108,7 @@ pub struct Share {
     pub votes: u64,
     /// What it sent, without encryption and headers.
     pub sent: Bytes,
-    /// What it received, likewise.
+    /// What it received, without encryption and headers.
     pub received: Bytes,
 }
 
@@ -117,11 +117,11 @@ pub struct Share {
 pub struct Summary {
     /// The invariant.
     pub invariant: Invariant,
-    /// When.
+    /// The time of the violation.
     pub at: Time,
-    /// The node that it is about.
+    /// The node that the violation concerns.
     pub host: Option<Host>,
-    /// The target that it is about.
+    /// The target that the violation concerns.
     pub target: Option<String>,
     /// What was observed.
     pub message: String,
@@ -134,10 +134,10 @@ pub struct Summary {
 pub struct Forecast {
     /// The limits.
     pub bounds: Bounds,
-    /// From the start of an outage until every node showed it: far from any fault, and near one.
-    /// Those near a fault count from the last fault.
+    /// The times from the start of an outage until every node showed it. The first entry covers outages far
+    /// from any fault. The second covers those near a fault, and counts from the last fault.
     pub shown: [Spread; 2],
-    /// The same for the ends of outages.
+    /// Like `shown`, for the ends of outages.
     pub recovered: [Spread; 2],
     /// Outages that ended before every node showed them.
     pub unseen: usize,
@@ -153,15 +153,15 @@ pub struct Forecast {
     pub gap: Option<Gap>,
     /// The scheduled checks that were started.
     pub checks: u64,
-    /// The checks that were due while some node ran, of all targets and of one.
+    /// The number of checks that were due while some node ran: for all targets, and for a single target.
     pub due: (u64, u64),
     /// The target with the most checks, counted from 1, and their number.
     pub most: Option<(usize, u64)>,
-    /// By kill.
+    /// What followed each kill.
     pub kills: Vec<Fate>,
-    /// By partition.
+    /// What followed each partition.
     pub partitions: Vec<Healed>,
-    /// By node.
+    /// What each node did.
     pub shares: Vec<Share>,
     /// What the sink received.
     pub notifications: Vec<Notification>,
@@ -311,7 +311,8 @@ fn longest_gap(truth: &Truth<'_>, running: &Spans) -> Option<Gap> {
         let starts = checks(probes)
             .map(|it| it.at)
             .filter(|at| (from..until).contains(at));
-        // The first check is early, so the next may come later than an interval after it.
+        // Skip the first check. It runs ahead of the schedule, so the second may follow more than an interval
+        // later.
         let starts = starts
             .skip(1)
             .chain((until == NEVER).then(|| truth.env.end()));

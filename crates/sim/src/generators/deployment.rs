@@ -30,7 +30,8 @@ impl Draw {
             ];
             let site = Site {
                 name: (*name).into(),
-                // The others join through the first site.
+                // The first site is open, because the nodes of other sites join through it. The last has only
+                // targets.
                 access: if nth == 0 || nth == count {
                     Access::Open
                 } else {
@@ -51,7 +52,7 @@ impl Draw {
             self.scenario.nodes[nth].site = site.into();
             self.scenario.nodes[nth].zone = match naming {
                 0 => String::new(),
-                // A provider's availability zones fail together.
+                // The cloud site has several availability zones, which fail together.
                 1 | 2 if site == SITES[0] => format!("{site}-{}", nth + 1),
                 _ => site.into(),
             };

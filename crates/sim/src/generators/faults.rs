@@ -1,4 +1,4 @@
-//! Draws faults, outages and operators' actions. Faults that come together in practice do so here.
+//! Draws faults, outages and operators' actions. Faults that occur together in practice are drawn together.
 
 use base::Duration;
 
@@ -95,7 +95,7 @@ impl Draw {
         }
     }
 
-    /// A site, more often one with nodes.
+    /// A random site. Sites with nodes are more likely.
     fn site(&mut self) -> String {
         let of_nodes = self.scenario.nodes.iter().map(|it| &it.site);
         let sites: Vec<String> = of_nodes
@@ -207,7 +207,8 @@ impl Draw {
                 (step.permille, step.delay) =
                     (permille, delay * u32::from(action == Action::Delay));
             }
-            // The first node stays, so that a node which has also lost its disk can still join.
+            // The first node never moves, so that a node that has moved and lost its disk can still join
+            // through it.
             Family::Move if node != "n1" => {
                 self.add(span, Action::Kill, &node);
                 self.add(instant, Action::Move, &node);
@@ -309,7 +310,7 @@ impl Draw {
     }
 
     fn is_supported_by_older_releases(&self) -> bool {
-        let is_plain = |it: &Target| it.each.is_none() && it.from.is_empty();
+        let is_plain = |it: &Target| !it.is_restricted();
         let sites = &self.scenario.sites;
         sites
             .iter()
@@ -364,7 +365,7 @@ impl Draw {
         self.add((at, at), action, &name).edition = edition * u32::from(is_put);
     }
 
-    /// Outages of targets: for everyone, or as seen from some nodes. Some never end.
+    /// Adds `count` outages of targets, which all nodes or only some nodes see. Some outages never end.
     pub(super) fn outages(&mut self, count: u64) {
         let is_regional = self.scenario.nodes.len() > 1 && self.rng.chance(50);
         for _ in 0..count {

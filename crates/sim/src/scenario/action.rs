@@ -19,12 +19,13 @@ pub enum Action {
     /// A site's router loses its NAT table, so connections die silently.
     Flush,
 
-    /// A node is killed, and restarts at the end of the step. From 0 s, the node joins late.
+    /// A node is killed, and restarts at the end of the step. A step that begins at 0 s makes the node join
+    /// late.
     #[default]
     Kill,
-    /// The same, and it restarts with an empty disk.
+    /// Like [`Self::Kill`], but the node restarts with an empty disk.
     Wipe,
-    /// The same, and it restarts from its last [`Self::Backup`].
+    /// Like [`Self::Kill`], but the node restarts from its last [`Self::Backup`].
     Restore,
     /// A node gets SIGTERM, and restarts after it has exited and the step has ended.
     Stop,
@@ -50,16 +51,16 @@ pub enum Action {
     Cut,
     /// `permille` of the packets from these nodes to those of `by` are lost.
     Lose,
-    /// `permille` of the same packets arrive up to `delay` later.
+    /// `permille` of the packets from these nodes to those of `by` arrive up to `delay` later.
     Delay,
-    /// `permille` of the same datagrams arrive twice.
+    /// `permille` of the datagrams from these nodes to those of `by` arrive twice.
     Duplicate,
 
     /// A node that starts during the step has no `cluster` section.
     Standalone,
     /// A node that starts during the step is a release with the wire version `edition`.
     Older,
-    /// A node gets a new address at its next start: that of `by` if that node is stopped.
+    /// A node gets a new address at its next start. If `by` names a stopped node, the two swap addresses.
     Move,
     /// A node gets a new name at its next start.
     Rename,
@@ -67,7 +68,7 @@ pub enum Action {
     Backup,
     /// A node's config file is replaced by one with `targets` of `edition`.
     Deploy,
-    /// The same, followed by `roundsman reload`.
+    /// Like [`Self::Deploy`], followed by `roundsman reload`.
     Reload,
     /// `roundsman drain`.
     Drain,
@@ -120,7 +121,7 @@ pub enum Action {
     Throttle,
     /// A sink rejects problems of `targets`: with status 400, or with 500 after a `delay`.
     RejectProblems,
-    /// The same for their recoveries.
+    /// Like [`Self::RejectProblems`], for the recoveries of `targets`.
     RejectRecoveries,
 }
 
@@ -138,7 +139,8 @@ pub enum Subject {
 }
 
 impl Action {
-    /// What `on` names. The variants are declared in this order.
+    /// The kind of thing that a step's `on` names. This relies on the variants being declared in the order of
+    /// [`Subject`].
     #[must_use]
     pub fn subject(self) -> Subject {
         match self {

@@ -32,12 +32,17 @@ fn kill(host: u32, from: u64, returns: Option<u64>) -> Kill {
     }
 }
 
-fn two_against_two(from: u64, until: u64) -> Partition {
+fn partition(sides: &[&[u32]], from: u64, until: u64) -> Partition {
+    let hosts = |side: &&[u32]| side.iter().copied().map(Host).collect();
     Partition {
-        sides: vec![vec![Host(0), Host(1)], vec![Host(2), Host(3)]],
+        sides: sides.iter().map(hosts).collect(),
         from: at(from),
         until: at(until),
     }
+}
+
+fn two_against_two(from: u64, until: u64) -> Partition {
+    partition(&[&[0, 1], &[2, 3]], from, until)
 }
 
 #[test]
@@ -115,15 +120,8 @@ fn check_gaps_never_exceed_the_detection_time_plus_one_interval() {
 fn invariants_hold_during_partitions_and_the_cluster_reconverges() {
     for seed in 0..20 {
         let mut simulation = small(seed);
-        let alone = (0..4).map(|host| vec![Host(host)]).collect();
-        simulation.partitions = vec![
-            two_against_two(30, 50),
-            Partition {
-                sides: alone,
-                from: at(70),
-                until: at(90),
-            },
-        ];
+        let all_alone = partition(&[&[0], &[1], &[2], &[3]], 70, 90);
+        simulation.partitions = vec![two_against_two(30, 50), all_alone];
         let forecast = simulation.run();
         assert_eq!(forecast.violations, [], "seed {seed}");
         for healed in &forecast.partitions {
@@ -162,7 +160,7 @@ fn clusters_with_extreme_settings_can_be_simulated() {
     }
 }
 
-/// A new owner checks a target with a long interval at once, and that is no burst.
+/// A new owner checks a target with a long interval at once, which must not count as a burst.
 #[test]
 fn a_target_with_a_long_interval_is_checked_soon_after_a_takeover() {
     let simulation = Simulation {
@@ -177,7 +175,7 @@ fn a_target_with_a_long_interval_is_checked_soon_after_a_takeover() {
     assert_eq!(simulation.run().violations, []);
 }
 
-/// The survivor of a pair decides alone. While the link between the two is cut, both do.
+/// The survivor of a pair decides alone. While the link between the two nodes is cut, each decides alone.
 #[test]
 fn the_survivor_of_two_nodes_shows_every_outage_and_no_false_one() {
     for seed in 0..10 {
@@ -190,11 +188,7 @@ fn the_survivor_of_two_nodes_shows_every_outage_and_no_false_one() {
         assert_eq!(forecast.violations, [], "seed {seed}");
         assert_eq!((forecast.downs, forecast.missed), (4, 0), "seed {seed}");
         simulation.kills.clear();
-        simulation.partitions = vec![Partition {
-            sides: vec![vec![Host(0)], vec![Host(1)]],
-            from: at(20),
-            until: at(90),
-        }];
+        simulation.partitions = vec![partition(&[&[0], &[1]], 20, 90)];
         assert_eq!(simulation.run().violations, [], "seed {seed}, cut");
     }
 }
@@ -216,11 +210,7 @@ fn a_vote_completes_after_its_target_is_handed_over() {
                 rise: 1,
             },
             outages: Some(20),
-            partitions: vec![Partition {
-                sides: vec![vec![Host(0), Host(2)], vec![Host(1), Host(3), Host(4)]],
-                from: at(87),
-                until: at(164),
-            }],
+            partitions: vec![partition(&[&[0, 2], &[1, 3, 4]], 87, 164)],
             ..small(seed)
         };
         assert_eq!(simulation.run().violations, [], "seed {seed}");
@@ -248,8 +238,9 @@ fn a_run_too_short_for_an_outage_has_none() {
     assert_eq!(simulation.run().downs, 0);
 }
 
-/// The invariants that a planted defect violates on some seed.
-fn violated_by(defect: Defect, change: impl Fn(&mut Simulation)) -> Vec<Invariant> {
+/// Asserts that a planted defect violates `invariant` on some seed, and that no seed fails without the defect.
+#[track_caller]
+fn assert_detected(defect: Defect, invariant: Invariant, change: impl Fn(&mut Simulation)) {
     let mut invariants = Vec::new();
     for seed in 0..8 {
         let mut simulation = small(seed);
@@ -263,60 +254,54 @@ fn violated_by(defect: Defect, change: impl Fn(&mut Simulation)) -> Vec<Invarian
         let violations = simulation.run().violations;
         invariants.extend(violations.iter().map(|violation| violation.invariant));
     }
-    invariants
+    assert!(invariants.contains(&invariant), "{invariants:?}");
 }
 
 #[test]
 fn a_minority_marking_down_without_votes_is_detected_as_a_false_alarm() {
-    let invariants = violated_by(Defect::VotesIgnored, |simulation| {
+    assert_detected(Defect::VotesIgnored, Invariant::NoFalseDown, |simulation| {
         simulation.partitions = vec![two_against_two(15, 105)];
     });
-    assert!(
-        invariants.contains(&Invariant::NoFalseDown),
-        "{invariants:?}"
+}
+
+#[test]
+fn a_watermark_that_ignores_a_pending_verdict_is_detected_as_a_false_check_time() {
+    assert_detected(
+        Defect::WatermarkIgnoresPending,
+        Invariant::HonestAge,
+        |_| {},
     );
 }
 
 #[test]
-fn a_watermark_past_a_pending_verdict_is_detected_as_a_false_check_time() {
-    let invariants = violated_by(Defect::WatermarkIgnoresPending, |_| {});
-    assert!(invariants.contains(&Invariant::HonestAge), "{invariants:?}");
-}
-
-#[test]
 fn a_takeover_that_resets_the_schedule_is_detected_as_a_burst() {
-    let invariants = violated_by(Defect::TakeoverWithoutPhase, |simulation| {
-        simulation.interval = Duration::from_secs(60);
-        simulation.span = Duration::from_secs(260);
-        simulation.outages = Some(0);
-        simulation.kills = vec![kill(0, 220, None)];
-    });
-    assert!(invariants.contains(&Invariant::NoBurst), "{invariants:?}");
+    assert_detected(
+        Defect::TakeoverWithoutPhase,
+        Invariant::NoBurst,
+        |simulation| {
+            simulation.interval = Duration::from_secs(60);
+            simulation.span = Duration::from_secs(260);
+            simulation.outages = Some(0);
+            simulation.kills = vec![kill(0, 220, None)];
+        },
+    );
 }
 
 #[test]
 fn a_late_first_check_after_a_takeover_is_detected_as_a_gap() {
-    let invariants = violated_by(Defect::NoCatchUp, |simulation| {
+    assert_detected(Defect::NoCatchUp, Invariant::NoneUnchecked, |simulation| {
         simulation.interval = Duration::from_secs(20);
         simulation.targets = 40;
         simulation.outages = Some(0);
         simulation.kills = vec![kill(0, 70, None)];
     });
-    assert!(
-        invariants.contains(&Invariant::NoneUnchecked),
-        "{invariants:?}"
-    );
 }
 
 #[test]
 fn unmerged_concurrent_statuses_are_detected_as_a_convergence_failure() {
-    let invariants = violated_by(Defect::NoCollapse, |simulation| {
+    assert_detected(Defect::NoCollapse, Invariant::Convergence, |simulation| {
         simulation.partitions = vec![two_against_two(15, 105)];
     });
-    assert!(
-        invariants.contains(&Invariant::Convergence),
-        "{invariants:?}"
-    );
 }
 
 /// The cluster in the README.
@@ -342,11 +327,7 @@ fn a_thousand_targets_violate_no_invariant_at_startup_or_after_a_restart() {
 fn the_simulation_of_the_readme_violates_no_invariant_on_other_seeds() {
     for seed in 1..=11 {
         let mut simulation = of_the_readme(seed, 10);
-        simulation.partitions = vec![Partition {
-            sides: vec![vec![Host(0), Host(1)], vec![Host(2), Host(3), Host(4)]],
-            from: at(300),
-            until: at(360),
-        }];
+        simulation.partitions = vec![partition(&[&[0, 1], &[2, 3, 4]], 300, 360)];
         assert_eq!(simulation.run().violations, [], "seed {seed}");
     }
 }

@@ -59,11 +59,10 @@ fn the_same_scenario_gives_the_same_record_and_another_seed_gives_another() {
 
 #[test]
 fn every_scenario_survives_a_round_trip_through_text() {
-    for ((_, generator), seed) in generators::ALL
-        .into_iter()
-        .flat_map(|it| (0..100).map(move |seed| (it, seed)))
-    {
-        assert_eq!(parse(&generator(seed).to_string()), generator(seed));
+    for (_, generator) in generators::ALL {
+        for scenario in (0..100).map(generator) {
+            assert_eq!(parse(&scenario.to_string()), scenario);
+        }
     }
 }
 

@@ -1,16 +1,40 @@
-//! What sinks receive when nodes restart during an incident, or a router answers for the targets.
+//! What sinks receive when nodes restart, uplinks fail or routers reset connections during an incident.
 
 use sim::{Run, State};
 
-use crate::script::{holds, parse};
+use crate::script::{holds, parse, received, simulate};
 
-/// The seconds at which sinks received problems (`true`) and recoveries of the targets with a prefix.
+/// The alerts about subjects whose names start with `prefix`, each as its second of arrival and whether it is
+/// a problem (`true`) or a recovery.
 fn alerts(run: &Run, prefix: &str) -> Vec<(u64, bool)> {
     let notifications = run.record.notifications.iter();
     let all = notifications.flat_map(|it| it.alerts.iter().map(move |alert| (it.at, alert)));
     all.filter(|(_, alert)| alert.name.starts_with(prefix))
         .map(|(at, alert)| (at.0 / 1_000_000, alert.end.is_none()))
         .collect()
+}
+
+/// The seconds at which sinks received recoveries of the subjects whose names start with `prefix`.
+fn recoveries(run: &Run, prefix: &str) -> Vec<u64> {
+    let ends = alerts(run, prefix).into_iter().filter(|it| !it.1);
+    ends.map(|it| it.0).collect()
+}
+
+/// The seconds at which sinks received a request that has some target as down.
+fn downs(run: &Run) -> Vec<u64> {
+    let requests = run.record.notifications.iter();
+    let downs = requests.filter(|it| it.alerts.iter().any(|it| it.state == State::Down));
+    downs.map(|it| it.at.0 / 1_000_000).collect()
+}
+
+/// The states in the alerts about the subjects whose names start with `prefix`.
+fn states(run: &Run, prefix: &str) -> Vec<State> {
+    received(&run.record, prefix).map(|it| it.state).collect()
+}
+
+fn has_downtime(run: &Run) -> bool {
+    let mut uptimes = run.record.nodes.iter().flat_map(|it| it.uptime.values());
+    uptimes.any(|it| !it.down.is_zero())
 }
 
 #[test]
@@ -58,7 +82,7 @@ fn the_return_of_an_uplink_during_a_check_causes_no_alert() {
 }
 
 #[test]
-fn a_target_that_passes_many_nodes_before_one_can_check_it_causes_no_alert() {
+fn a_target_that_many_nodes_yield_before_one_can_check_it_causes_no_alert() {
     let run = holds(
         "seed 1\nend 1400s\nsite a\nsite b\nnode a count=5 site=a\nnode b count=2 site=b\n\
          target web count=12 interval=60s timeout=10s fall=1 by_name=true\nsink hook\n0s.. no-dns a",
@@ -121,7 +145,7 @@ fn a_restart_of_the_healthy_zone_does_not_turn_a_partial_outage_into_a_full_one(
              100s.. refuse web* by=a1,a2\n{at}s..{}s stop b",
             at + 3
         ));
-        let mut all = run.record.notifications.iter().flat_map(|it| &it.alerts);
+        let mut all = received(&run.record, "");
         assert!(all.all(|it| it.alertname != "TargetDown"), "{at}");
     }
 }
@@ -139,8 +163,7 @@ fn a_restart_neither_delays_the_warning_of_a_partial_outage_nor_reports_a_gap() 
              target web count=12 each=all interval=60s fall={fall}\n\
              100s.. refuse web* by=a1,a2\n{steps}"
         ));
-        let all = run.record.notifications.iter().flat_map(|it| &it.alerts);
-        let mut warned = all.filter(|it| it.name.starts_with("web"));
+        let mut warned = received(&run.record, "web");
         assert!(warned.all(|it| it.alertname != "TargetDown"), "{steps}");
     }
 }
@@ -165,7 +188,8 @@ fn an_outage_is_notified_in_time_if_its_zone_is_lost_before_the_verdict() {
 }
 
 #[test]
-fn a_group_is_closed_although_each_side_of_a_partition_has_ended_a_part_of_it() {
+fn an_alert_group_is_closed_although_each_side_of_a_partition_has_resolved_only_some_of_its_alerts()
+{
     let text = "seed 468\nend 480s\nsite cloud\nsite office delay=0.02s\nsite home delay=0.06s loss=5\n\
          node n1 zone=cloud\nnode n2 site=office zone=office\nnode n3 site=home zone=home\n\
          target web count=6 each=any interval=30s team=web\n\
@@ -178,7 +202,8 @@ fn a_group_is_closed_although_each_side_of_a_partition_has_ended_a_part_of_it() 
 
 #[test]
 fn an_uplink_that_returns_during_a_check_is_no_outage_with_fall_1() {
-    // Whatever the target's phase is, some of these end during its first lost check.
+    // Whenever the target's checks are scheduled, some of these uplink losses end during its first lost
+    // check.
     for until in (103..170).step_by(3) {
         let run = holds(&format!(
             "end 300s\nsite a\nnode a site=a\ntarget web interval=60s timeout=10s fall=1\n\
@@ -217,7 +242,7 @@ fn an_outage_that_follows_a_gap_does_not_restart_the_delay_of_a_sink() {
 }
 
 #[test]
-fn an_outage_that_has_ended_in_a_disconnected_site_is_not_notified_when_that_returns() {
+fn an_outage_that_has_ended_in_a_disconnected_site_is_not_notified_when_the_site_reconnects() {
     for (interval, healed) in [(20, 295), (30, 275), (60, 290), (60, 298)] {
         let run = holds(&format!(
             "end 500s\nsite office\nnode c count=2 zone=cloud\nnode o site=office zone=office\n\
@@ -243,11 +268,7 @@ fn a_network_that_returns_shortly_after_a_sleep_is_no_outage_with_fall_1() {
              100s..{until}s stall laptop\n100s..{}s offline home",
             until + 3
         ));
-        let mut all = run.record.notifications.iter().flat_map(|it| &it.alerts);
-        assert!(
-            !all.any(|it| it.name.starts_with("web") && it.state == State::Down),
-            "{until}s"
-        );
+        assert!(!states(&run, "web").contains(&State::Down), "{until}s");
     }
 }
 
@@ -294,7 +315,7 @@ fn a_restart_of_the_only_node_of_a_zone_does_not_postpone_an_outage() {
 }
 
 #[test]
-fn scenarios_with_long_intervals_that_have_failed_once_hold() {
+fn seeds_of_the_slow_generator_that_once_failed_have_no_new_failure() {
     for seed in [521, 629, 688, 756, 857, 1145] {
         crate::script::has_no_new_failure(&sim::generators::slow(seed));
     }
@@ -303,27 +324,16 @@ fn scenarios_with_long_intervals_that_have_failed_once_hold() {
 #[test]
 fn an_outage_that_a_node_learns_of_after_a_partition_is_not_held_back() {
     let run = holds(
-        &[
-            "seed 1",
-            "end 1500s",
-            "site office",
-            "node n1 site=office",
-            "node n2",
-            "node n3",
-            "target db count=8 interval=300s fall=1 rise=2",
-            "sink mail private=true site=office",
-            "100s..700s partition n1",
-            "100s.. refuse db* by=n2,n3",
-            "690s.. refuse db*",
-        ]
-        .join("\n"),
+        "seed 1\nend 1500s\nsite office\nnode n1 site=office\nnode n2\nnode n3\n\
+         target db count=8 interval=300s fall=1 rise=2\nsink mail private=true site=office\n\
+         100s..700s partition n1\n100s.. refuse db* by=n2,n3\n690s.. refuse db*",
     );
     let problems = alerts(&run, "db").into_iter().filter(|it| it.1);
     assert!(matches!(problems.max(), Some((..=1_050, _))));
 }
 
 #[test]
-fn the_record_of_one_sink_does_not_delay_the_recovery_for_another() {
+fn storing_the_delivery_to_one_sink_does_not_delay_the_recovery_for_another() {
     holds(
         "end 90s\nnode n1\nnode n2\ntarget t1 interval=0.5s timeout=0.2s\ntarget t5\nsink hook\nsink pager\n\
          48.302s..49.061s pause t5\n50.548s..55.372s refuse t1\n79s..84.408s refuse t1",
@@ -348,7 +358,7 @@ fn zones_that_are_stopped_and_started_one_after_the_other_cause_no_alert() {
 }
 
 #[test]
-fn a_gap_after_a_result_does_not_inherit_the_start_of_an_earlier_one() {
+fn a_gap_that_follows_a_check_result_does_not_inherit_the_start_of_an_earlier_gap() {
     let run = holds(
         "end 160s\nsite home\nnode n1 site=home\ntarget web by_name=true interval=5s\n\
          sink mail private=true site=home\n0s..20s no-dns home\n15s..80s kill n1\n\
@@ -359,7 +369,7 @@ fn a_gap_after_a_result_does_not_inherit_the_start_of_an_earlier_one() {
 
 #[test]
 fn an_alert_that_is_cancelled_by_a_shutdown_has_no_recovery() {
-    // One of these times falls into the first attempt to connect.
+    // One of these shutdowns happens during the first attempt to connect to the sink.
     for (nodes, at) in [1, 3]
         .into_iter()
         .flat_map(|it| (33..45).map(move |at| (it, at)))
@@ -378,11 +388,8 @@ fn a_restart_does_not_end_an_outage_that_only_a_stopped_zone_has_seen() {
         "end 200s\nnode a zone=a\nnode b zone=b\ntarget web each=any interval=5s\nsink hook\n\
          20s.. refuse web by=b\n60s.. stop b\n100s stop a",
     );
-    assert!(
-        matches!(alerts(&run, "web")[..], [(_, true)]),
-        "{:?}",
-        alerts(&run, "web")
-    );
+    let alerts = alerts(&run, "web");
+    assert!(matches!(alerts[..], [(_, true)]), "{alerts:?}");
 }
 
 #[test]
@@ -392,9 +399,9 @@ fn a_restart_of_the_sender_does_not_end_the_alert_about_overdue_checks() {
             "end 520s\nnode n1 concurrency=1\nnode n2\n\
              target web count=80 interval=30s timeout=20s\nsink hook\n50s.. hang web*\n{restart}"
         );
-        // The checkers expect nodes to have enough capacity.
-        let run = sim::run(&parse(&text), None);
-        let all = run.record.notifications.iter().flat_map(|it| &it.alerts);
+        // Ignore violations, because the checkers assume that nodes have enough capacity.
+        let run = simulate(&text);
+        let all = received(&run.record, "");
         let of_node = all.filter(|it| it.key.starts_with("node/n1/outage"));
         let ends = Vec::from_iter(of_node.map(|it| it.end.is_some()));
         assert_eq!(ends, [false], "{restart}");
@@ -424,8 +431,7 @@ fn a_sink_that_refuses_connections_does_not_hide_an_outage() {
         "end 120s\nnode n1\ntarget web interval=5s\ntarget other interval=5s\nsink hook\n\
          sink mail private=true\n20s.. sink-down hook\n30s.. refuse web",
     );
-    let mut alerts = run.record.notifications.iter().flat_map(|it| &it.alerts);
-    assert_eq!(alerts.next().map(|it| it.state), Some(State::Down));
+    assert_eq!(states(&run, "").first(), Some(&State::Down));
 }
 
 #[test]
@@ -436,16 +442,13 @@ fn a_lost_uplink_is_no_outage_of_a_plugin_or_of_a_target_behind_a_vpn() {
              target erp {kind}=true interval=5s\nsink hook\nsink mail private=true site=home\n\
              30s..120s offline home\n200s.. drop erp"
         ));
-        let mut notifications = run.record.notifications.iter();
-        let is_down = |it: &sim::Alert| it.state == State::Down;
-        let down = notifications.find(|it| it.alerts.iter().any(is_down));
-        let at = down.map(|it| it.at.0 / 1_000_000);
+        let at = downs(&run).first().copied();
         assert!(matches!(at, Some(200..230)), "{kind} on {nodes}: {at:?}");
     }
 }
 
 #[test]
-fn a_plugin_has_no_outage_after_a_boot_without_uplink_or_when_only_peers_can_test_it() {
+fn a_lost_uplink_is_no_outage_of_a_plugin_after_a_restart_or_with_only_peers_as_witnesses() {
     let zones = "node far count=2 zone=far\n";
     for rest in [
         "sink hook\n45s kill n1",
@@ -457,12 +460,9 @@ fn a_plugin_has_no_outage_after_a_boot_without_uplink_or_when_only_peers_can_tes
              target erp count=6 plugin=true interval=5s\nsink mail private=true site=home\n\
              {rest}\n30s..130s offline home"
         );
-        let run = sim::run(&parse(&text), None);
-        let mut alerts = run.record.notifications.iter().flat_map(|it| &it.alerts);
-        let is_down = |it: &sim::Alert| it.name.starts_with("erp") && it.state == State::Down;
-        assert!(!alerts.any(is_down), "{text}");
-        let mut uptimes = run.record.nodes.iter().flat_map(|it| it.uptime.values());
-        assert!(uptimes.all(|it| it.down.is_zero()), "{text}");
+        let run = simulate(&text);
+        assert!(!states(&run, "erp").contains(&State::Down), "{text}");
+        assert!(!has_downtime(&run), "{text}");
     }
 }
 
@@ -477,9 +477,8 @@ fn a_plugin_that_fails_along_with_the_only_peer_or_public_host_is_notified() {
             "end 120s\nnode n count={nodes}\ntarget erp count=6 plugin=true interval=5s\n\
              target web interval=5s\nsink mail private=true\n{fault}\n30s.. drop erp*"
         );
-        let run = sim::run(&parse(&text), None);
-        let alerts = run.record.notifications.iter().flat_map(|it| &it.alerts);
-        let down = alerts.filter(|it| it.name.starts_with("erp") && it.state == state);
+        let run = simulate(&text);
+        let down = received(&run.record, "erp").filter(|it| it.state == state);
         assert_eq!(down.count(), 6, "{text}");
     }
 }
@@ -497,20 +496,18 @@ fn a_disconnected_node_reports_itself_once_and_blames_no_peer_even_after_a_resta
 }
 
 #[test]
-fn targets_in_the_network_of_a_lost_site_have_no_outage_on_a_node_that_never_reached_them() {
+fn a_node_that_never_reached_the_private_targets_of_a_lost_site_reports_a_gap_and_no_outage() {
     for nodes in [1, 2] {
         let text = format!(
             "end 240s\nsite home\nnode n count={nodes} site=home\nnode vps\n\
              target lan count=9 vpn=true site=home interval=5s\ntarget web count=6 interval=5s\n\
              sink hook\n0s.. drop lan* by=vps\n90s..180s offline home"
         );
-        let run = sim::run(&parse(&text), None);
-        let alerts = run.record.notifications.iter().flat_map(|it| &it.alerts);
-        let problems = alerts.filter(|it| it.name.starts_with("lan") && it.end.is_none());
+        let run = simulate(&text);
+        let problems = received(&run.record, "lan").filter(|it| it.end.is_none());
         let states = Vec::from_iter(problems.map(|it| it.state));
         assert_eq!(states, [State::Unchecked; 9], "{text}");
-        let mut uptimes = run.record.nodes.iter().flat_map(|it| it.uptime.values());
-        assert!(uptimes.all(|it| it.down.is_zero()), "{text}");
+        assert!(!has_downtime(&run), "{text}");
     }
 }
 
@@ -521,11 +518,7 @@ fn an_outvoted_public_target_does_not_hide_the_outage_of_a_private_one() {
          target web count=9 interval=2s\nsink hook\n0s.. drop erp*\n2s..10s drop web* by=n3\n\
          10s..18s drop web* by=n2\n18s..26s drop web* by=n1",
     );
-    let alerts = run.record.notifications.iter().flat_map(|it| &it.alerts);
-    let states = alerts
-        .filter(|it| it.name.starts_with("erp"))
-        .map(|it| it.state);
-    assert_eq!(Vec::from_iter(states), [State::Down; 12]);
+    assert_eq!(states(&run, "erp"), [State::Down; 12]);
 }
 
 #[test]
@@ -595,7 +588,7 @@ fn a_link_that_keeps_losing_most_packets_does_not_open_and_close_alerts() {
 }
 
 #[test]
-fn a_target_on_this_side_of_a_lossy_uplink_recovers_in_time() {
+fn a_target_in_the_nodes_own_site_recovers_in_time_despite_a_lossy_uplink() {
     let run = holds(
         "end 400s\nsite home\nnode n site=home\ntarget lan site=home interval=5s\n\
          target web interval=5s\nsink hook\nsink mail private=true site=home\n\
@@ -622,7 +615,7 @@ fn a_node_that_has_never_seen_an_outage_does_not_end_it() {
             "end 400s\nnode n count=3\ntarget web count=6 interval=5s\nsink hook\n\
              20s..300s refuse web* by=n1,n2\n{step}"
         );
-        let run = sim::run(&parse(&text), None);
+        let run = simulate(&text);
         let alerts = alerts(&run, "web");
         let (problems, ends): (Vec<_>, Vec<_>) = alerts.iter().partition(|it| it.1);
         let is_timely = |it: &&(u64, bool)| (300..345).contains(&it.0);
@@ -642,11 +635,10 @@ fn a_restart_of_all_nodes_that_saw_an_outage_does_not_end_it() {
             "end 400s\nnode n count={count}\ntarget web count=10 interval=5s confirm={confirm}\n\
              sink hook\n20s..300s refuse web* by={by}\n{step} {by}"
         );
-        let alerts = alerts(&holds(&text), "web");
-        let ends = Vec::from_iter(alerts.iter().filter(|it| !it.1).map(|it| it.0));
-        assert!(!ends.is_empty(), "{text}: {alerts:?}");
+        let ends = recoveries(&holds(&text), "web");
+        assert!(!ends.is_empty(), "{text}");
         let is_timely = |at: &u64| (300..345).contains(at);
-        assert!(ends.iter().all(is_timely), "{text}: {alerts:?}");
+        assert!(ends.iter().all(is_timely), "{text}: {ends:?}");
     }
 }
 
@@ -656,18 +648,17 @@ fn an_outage_that_only_dead_nodes_could_see_lasts_until_they_are_forgotten() {
         "end 600s\nnode n count=3\ntarget web count=3 interval=5s\nsink hook\n\
          20s..200s refuse web* by=n1,n2\n100s.. kill n1,n2\n500s forget n1,n2",
     );
-    let alerts = alerts(&run, "web");
-    let ends = Vec::from_iter(alerts.iter().filter(|it| !it.1).map(|it| it.0));
-    assert!(!ends.is_empty(), "{alerts:?}");
-    assert!(ends.iter().all(|at| (500..545).contains(at)), "{alerts:?}");
+    let ends = recoveries(&run, "web");
+    assert!(!ends.is_empty());
+    assert!(ends.iter().all(|at| (500..545).contains(at)), "{ends:?}");
 }
 
 #[test]
 fn a_node_that_joins_does_not_end_an_outage_that_the_others_still_see() {
     let text = "end 300s\nnode n count=4\ntarget web count=12 interval=5s\nsink hook\n\
                 0s..100s kill n4\n20s..200s refuse web* by=n1,n2,n3";
-    let alerts = alerts(&sim::run(&parse(text), None), "web");
-    let ends = Vec::from_iter(alerts.iter().filter(|it| !it.1).map(|it| it.0));
+    let run = simulate(text);
+    let (alerts, ends) = (alerts(&run, "web"), recoveries(&run, "web"));
     assert_eq!((alerts.len(), ends.len()), (24, 12), "{alerts:?}");
     assert!(ends.iter().all(|at| (200..230).contains(at)), "{alerts:?}");
 }
@@ -678,8 +669,7 @@ fn an_outage_ends_although_the_nodes_that_saw_it_are_gone() {
         "end 280s\nnode n count=7\ntarget web count=14 interval=5s confirm=1\nsink hook\n\
          20s..100s refuse web*\n100s.. kill n1,n2,n3",
     );
-    let ends = alerts(&run, "web").into_iter().filter(|it| !it.1);
-    assert_eq!(ends.count(), 14);
+    assert_eq!(recoveries(&run, "web").len(), 14);
 }
 
 #[test]
@@ -713,7 +703,7 @@ fn a_lost_uplink_is_no_outage_of_a_restricted_target_behind_a_vpn() {
 }
 
 #[test]
-fn a_host_with_a_long_interval_distinguishes_a_lost_uplink_from_an_outage() {
+fn a_rarely_checked_second_target_lets_a_node_distinguish_a_lost_uplink_from_an_outage() {
     let (sink, once) = ("sink mail private=true site=home", "30s..120s offline home");
     let twice = "30s..60s offline home\n62s..120s offline home";
     for (sink, timeout, loss) in [(sink, 1, once), ("", 1, twice), (sink, 30, once)] {
@@ -772,10 +762,7 @@ fn a_lost_uplink_is_no_outage_with_fall_1_if_there_is_a_second_host() {
              target web interval=30s fall=1\ntarget blog count={hosts} interval=45s fall=1\n\
              {start}s..300s offline home\n500s.. drop web"
         );
-        let run = holds(&text);
-        let requests = run.record.notifications.iter();
-        let downs = requests.filter(|it| it.alerts.iter().any(|it| it.state == State::Down));
-        let downs = Vec::from_iter(downs.map(|it| it.at.0 / 1_000_000));
+        let downs = downs(&holds(&text));
         assert!(matches!(downs[..], [500..535]), "{text}: {downs:?}");
     }
 }

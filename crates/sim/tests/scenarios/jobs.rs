@@ -2,9 +2,9 @@
 
 use health::State;
 
-use crate::script::Script;
+use crate::script::{Script, received};
 
-/// A job, an edition in which it is paused, and another target.
+/// A script with a job, an edition of the job that is paused, and another target.
 fn script(nodes: u32, every: u64) -> Script {
     let job = format!("every={every}s manual=true interval=1s fall=2 rise=1");
     let targets = format!("target job {job}\ntarget job {job} edition=1 paused=true\ntarget other");
@@ -24,7 +24,7 @@ fn scripts() -> [Script; 2] {
     })
 }
 
-/// After `seconds`, all running nodes but `except` show the job in `state`.
+/// Waits for `seconds`, and asserts that all running nodes but `except` show the job in `state`.
 #[track_caller]
 fn expect_without(script: &mut Script, except: Option<usize>, seconds: u64, state: State) {
     script.wait(seconds);
@@ -48,14 +48,8 @@ fn expect(script: &mut Script, seconds: u64, state: State) {
 /// What the sink has received about a target, as `+alertname` for a problem and `-alertname` for its end.
 fn alerts(script: &Script, target: &str) -> Vec<String> {
     let cluster = script.cluster();
-    let alerts = cluster
-        .record()
-        .notifications
-        .iter()
-        .flat_map(|it| &it.alerts);
     let sign = |it: &sim::Alert| if it.end.is_some() { '-' } else { '+' };
-    alerts
-        .filter(|it| &*it.name == target)
+    received(cluster.record(), target)
         .map(|it| format!("{}{}", sign(it), it.alertname))
         .collect()
 }
@@ -63,15 +57,8 @@ fn alerts(script: &Script, target: &str) -> Vec<String> {
 /// The states in the sink's alerts about the job.
 fn notified_states(script: &Script) -> Vec<sim::State> {
     let cluster = script.cluster();
-    let alerts = cluster
-        .record()
-        .notifications
-        .iter()
-        .flat_map(|it| &it.alerts);
-    alerts
-        .filter(|it| &*it.name == "job")
-        .map(|it| it.state)
-        .collect()
+    let alerts = received(cluster.record(), "job");
+    alerts.map(|it| it.state).collect()
 }
 
 #[test]
@@ -190,7 +177,7 @@ fn heartbeats_lost_with_a_full_disk_raise_no_alert() {
         script.wait(1);
         script.during(77, "full-disk *");
         for run in 0..6 {
-            // The restart has lost the heartbeats, so the job is awaited again.
+            // The restart has lost the heartbeats, so the job is unknown until its next one.
             let state = if run == 4 { State::Unknown } else { State::Up };
             expect(&mut script, 18, state);
             script.step("succeed job");
@@ -204,7 +191,7 @@ fn heartbeats_lost_with_a_full_disk_raise_no_alert() {
 }
 
 #[test]
-fn refused_connections_postpone_the_deadline() {
+fn a_jobs_deadline_is_postponed_while_the_api_refuses_connections() {
     for mut script in scripts() {
         script.wait(1);
         script.during(90, "overload *");
@@ -218,7 +205,7 @@ fn refused_connections_postpone_the_deadline() {
 }
 
 #[test]
-fn a_deadline_survives_the_replacement_of_all_nodes_with_one_wrong_clock() {
+fn a_jobs_deadline_survives_the_replacement_of_all_nodes_although_one_clock_is_wrong() {
     for (wrong, node) in ["ahead", "behind"]
         .into_iter()
         .flat_map(|it| (1..=3).map(move |node| (it, node)))
@@ -300,7 +287,7 @@ fn the_later_of_two_unreplicated_results_wins_despite_a_wrong_clock() {
 }
 
 #[test]
-fn a_long_partition_or_stall_of_another_node_does_not_move_a_deadline() {
+fn a_long_partition_or_stall_of_another_node_does_not_move_a_jobs_deadline() {
     for (node, fault) in (0..3).flat_map(|node| [(node, "partition"), (node, "stall")]) {
         let [_, mut script] = scripts();
         script.wait(1);

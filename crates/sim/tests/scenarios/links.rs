@@ -2,7 +2,8 @@
 
 use crate::script::{has_no_new_failure, holds, parse};
 
-/// One node per site, each with one of `accesses`. All join through the first two.
+/// Declares one site with one node for each word of `accesses`. All nodes join through the first two.
+/// [`links_work`] replaces `LINK` with a delay and a loss.
 fn sites(accesses: &str) -> String {
     let site = |(nth, access)| {
         format!("site s{nth} access={access} LINK\nnode n{nth} site=s{nth} join=n1,n2\n")
@@ -32,13 +33,13 @@ fn links_work(declarations: &str, steps: &str) {
 }
 
 #[test]
-fn a_flat_network_opens_no_connection_and_probes_within_its_budget() {
+fn an_open_network_needs_no_tcp_connection_and_few_link_probes() {
     links_work(&sites("open open open open"), "");
     links_work("node n count=14", "");
 }
 
 #[test]
-fn nodes_without_a_router_keep_using_udp() {
+fn nodes_of_a_release_without_fallback_routes_keep_using_udp() {
     links_work(&sites("open open open open"), "0s.. older n1,n3 edition=1");
 }
 

@@ -4,7 +4,7 @@ use sim::scenario::parse_all;
 
 use crate::script::{KNOWN, has_no_new_failure};
 
-/// Remove an entry from `known_failures.txt` when this fails, and add it to `regressions.txt`.
+/// If this test fails, a bug has been fixed. Move its entry from `known_failures.txt` to `regressions.txt`.
 #[test]
 fn every_known_failure_still_fails() {
     let mut fixed = Vec::new();

@@ -2,7 +2,7 @@
 
 use sim::{Invariant, Run, State};
 
-use crate::script::{KNOWN, holds, parse};
+use crate::script::{KNOWN, holds, simulate};
 
 fn scenario(targets: &str, end: u64, steps: &str) -> String {
     let timing = if targets.contains("timeout") {
@@ -20,6 +20,12 @@ fn downs(run: &Run) -> usize {
     events.filter(|it| it.to == Some(State::Down)).count()
 }
 
+/// Runs a [`scenario`] in which no invariant may be violated, and counts the transitions to `down`.
+#[track_caller]
+fn downs_in(targets: &str, end: u64, steps: &str) -> usize {
+    downs(&holds(&scenario(targets, end, steps)))
+}
+
 #[test]
 fn wall_clock_jumps_of_an_hour_change_nothing() {
     let run = holds(&scenario("count=500", 30, "8s..16s ahead n1 delay=3600s"));
@@ -29,10 +35,7 @@ fn wall_clock_jumps_of_an_hour_change_nothing() {
 
 #[test]
 fn a_stall_of_thirty_seconds_causes_no_outage_and_no_burst() {
-    assert_eq!(
-        downs(&holds(&scenario("count=1999", 45, "5s..35s stall n1"))),
-        0
-    );
+    assert_eq!(downs_in("count=1999", 45, "5s..35s stall n1"), 0);
 }
 
 #[test]
@@ -42,42 +45,31 @@ fn only_unresponsive_targets_go_down_with_a_limit_of_fifty_concurrent_checks() {
         40,
         "target silent count=100 interval=1s timeout=0.5s\n5s.. drop silent*",
     );
-    let run = sim::run(
-        &parse(&text.replace("node n1", "node n1 concurrency=50")),
-        None,
-    );
+    let run = simulate(&text.replace("node n1", "node n1 concurrency=50"));
     let events = run.record.nodes[0].events.iter();
-    assert!(
-        events
-            .filter(|it| it.to == Some(State::Down))
-            .all(|it| it.target >= 1_899)
-    );
+    let mut went_down = events.filter(|it| it.to == Some(State::Down));
+    assert!(went_down.all(|it| it.target >= 1_899));
     assert!((90..=100).contains(&downs(&run)), "{}", downs(&run));
 }
 
 #[test]
 fn all_local_targets_may_go_down_at_once() {
     for outage in ["refuse", "drop", "error"] {
-        assert_eq!(
-            downs(&holds(&scenario(
-                "count=200 local=true",
-                20,
-                &format!("5s..13s {outage} t*")
-            ))),
-            200
-        );
+        let steps = format!("5s..13s {outage} t*");
+        assert_eq!(downs_in("count=200 local=true", 20, &steps), 200);
     }
 }
 
 #[test]
 fn a_lost_uplink_marks_none_of_many_targets_down() {
     let losses = "5s..25s offline home\n35s..35.3s offline home\n40s..50s offline home";
-    // Either a sink or a second host shows that the cause is not one dead server.
+    // A sink or a second host that also stops responding shows that the cause is the uplink, and not one dead
+    // server.
     for witness in ["sink hook", "target other interval=1s timeout=0.5s"] {
         let steps = format!("{witness}\n{losses}");
-        assert_eq!(downs(&holds(&scenario("count=200", 60, &steps))), 0);
+        assert_eq!(downs_in("count=200", 60, &steps), 0);
         let rare = format!("{witness}\ntarget rare count=270 interval=60s\n65s..85s offline home");
-        assert_eq!(downs(&holds(&scenario("count=30", 90, &rare))), 0);
+        assert_eq!(downs_in("count=30", 90, &rare), 0);
     }
 }
 
@@ -86,22 +78,13 @@ fn a_target_whose_timeout_is_its_interval_is_down_in_time() {
     let outages: String = (1..10)
         .map(|nth| format!("{}s..{}s drop t{nth}\n", 4 + nth, 14 + nth))
         .collect();
-    assert_eq!(
-        downs(&holds(&scenario(
-            "count=100 interval=1s timeout=1s",
-            30,
-            &outages
-        ))),
-        9
-    );
+    let targets = "count=100 interval=1s timeout=1s";
+    assert_eq!(downs_in(targets, 30, &outages), 9);
 }
 
 #[test]
 fn a_starved_process_causes_no_outage() {
-    assert_eq!(
-        downs(&holds(&scenario("count=300", 30, "5s..20s starve n1"))),
-        0
-    );
+    assert_eq!(downs_in("count=300", 30, "5s..20s starve n1"), 0);
 }
 
 #[test]
@@ -119,7 +102,7 @@ fn a_hundred_crashes_lose_nothing_that_was_shown_or_acknowledged() {
             at + 5.0
         );
     }
-    let run = sim::run(&parse(&scenario("count=10 fall=1", 240, &steps)), None);
+    let run = simulate(&scenario("count=10 fall=1", 240, &steps));
     assert_eq!(run.record.nodes[0].boots.len(), 101);
     assert!(downs(&run) > 20);
     assert_eq!(sim::known::unexplained(&KNOWN, &run).next(), None);

@@ -1,4 +1,5 @@
-//! The simulated world has the costs of the real one, and the oracle knows nothing of the node.
+//! Tests of the simulator itself: its costs match those of real nodes, and its checkers do not depend on the
+//! node.
 
 use base::{Duration, Time};
 use sim::{Cluster, Record, State};
@@ -41,7 +42,7 @@ fn a_state_is_shown_only_after_the_commit() {
     assert!(shown("0.001s") + Duration::from_millis(200) < shown("1s"));
 }
 
-/// The measurement is that of `docs/internals/simulator.md`, per target.
+/// `docs/internals/simulator.md` gives the measurement on real nodes: 10 µs per target.
 #[test]
 fn the_longest_event_loop_turn_is_within_a_factor_of_two_of_real_nodes() {
     for targets in [2_000, 8_000] {
@@ -58,14 +59,14 @@ fn the_longest_event_loop_turn_is_within_a_factor_of_two_of_real_nodes() {
 }
 
 #[test]
-fn the_oracle_imports_nothing_from_the_node_or_the_cluster() {
+fn the_checkers_import_nothing_from_the_node_or_the_cluster() {
     let source = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let folders =
-        ["checkers", "scenario"].map(|it| std::fs::read_dir(source.join(it)).expect("a folder"));
-    let files = folders
+    let folders = ["checkers", "checkers/truth", "scenario"];
+    let entries = folders
         .into_iter()
-        .flatten()
-        .map(|it| it.expect("an entry").path());
+        .flat_map(|it| std::fs::read_dir(source.join(it)).expect("a folder"));
+    let paths = entries.map(|it| it.expect("an entry").path());
+    let files = paths.filter(|it| !folders.iter().any(|folder| it.ends_with(folder)));
     let others = [
         "checkers.rs",
         "environment.rs",

@@ -5,7 +5,8 @@ use sim::{Run, State};
 
 use crate::script::holds;
 
-/// The targets that a running node did not show as up at some time after `from` seconds.
+/// The node, the target and the first second, from `from` on, at which a running node showed a target as
+/// stale or not up.
 fn not_up(run: &Run, from: u64) -> Vec<(usize, usize, u64)> {
     let mut found = Vec::new();
     for (node, record) in run.record.nodes.iter().enumerate() {

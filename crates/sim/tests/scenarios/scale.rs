@@ -3,7 +3,7 @@
 use base::{Duration, Time};
 use sim::{Run, State};
 
-use crate::script::{holds, parse};
+use crate::script::{holds, parse, received, simulate};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -31,7 +31,7 @@ fn a_mass_outage_notifies_each_target_once_and_makes_no_other_stale() {
          target web count=1000 interval=4s timeout=1s fall=4\n\
          target bad count=2000 interval=4s timeout=1s fall=4\n20s.. refuse bad*",
     );
-    let alerts = run.record.notifications.iter().flat_map(|it| &it.alerts);
+    let alerts = received(&run.record, "");
     let states = Vec::from_iter(alerts.map(|it| it.state));
     assert_eq!(states, [State::Down; 2_000]);
 }
@@ -39,18 +39,15 @@ fn a_mass_outage_notifies_each_target_once_and_makes_no_other_stale() {
 #[test]
 fn an_overloaded_node_checks_all_targets_equally_often_and_warns_once() {
     // 60 checks of half a second are due per second, and there is capacity for 40.
-    let run = sim::run(
-        &parse(
-            "end 220s\ndetail api\nnode n1 concurrency=20\nsink hook\n\
+    let run = simulate(
+        "end 220s\ndetail api\nnode n1 concurrency=20\nsink hook\n\
              target t count=300 interval=5s timeout=0.5s fall=1 local=true\n\
              target new count=20 interval=5s timeout=0.5s api=true\n\
              0s..120s hang t*\n20s put new*",
-        ),
-        None,
     );
     let gap = longest_gap(&run, Time::ZERO + SECOND * 25);
     assert!(gap <= SECOND * 10, "{gap:?}");
-    let alerts = run.record.notifications.iter().flat_map(|it| &it.alerts);
+    let alerts = received(&run.record, "");
     let warnings = alerts.filter(|it| it.alertname == "NodeOverloaded");
     let ends = Vec::from_iter(warnings.map(|it| it.end));
     assert_eq!(ends, [None, Some("recovered")]);
@@ -60,7 +57,7 @@ fn an_overloaded_node_checks_all_targets_equally_often_and_warns_once() {
 fn the_nodes_of_a_new_cluster_share_the_first_checks() {
     let text = "end 40s\nnode n1\nnode n2 slowness=4\nnode n3 slowness=4\n\
          target web count=20000 interval=20s";
-    let run = sim::run(&parse(text), None);
+    let run = simulate(text);
     let mut first_checks = [0; 3];
     for probes in &run.record.probes {
         first_checks[usize::from(probes[0].node)] += 1;
@@ -69,7 +66,7 @@ fn the_nodes_of_a_new_cluster_share_the_first_checks() {
     assert!(first_checks.iter().all(is_fair), "{first_checks:?}");
 }
 
-/// One node needs this many seconds to load a file that is reloaded at 20 s.
+/// Runs a scenario in which n1 needs about `seconds` to load a file that is reloaded at 20 s.
 fn slow_reload(seconds: u32) -> Run {
     let slowness = seconds * 1_000 / 15;
     let text = format!(
@@ -77,7 +74,7 @@ fn slow_reload(seconds: u32) -> Run {
          target web count=3\ntarget big count=1000 interval=86400s edition=1\n\
          20s reload n1 targets=web*,big* edition=1"
     );
-    sim::run(&parse(&text), None)
+    simulate(&text)
 }
 
 #[test]
@@ -132,7 +129,7 @@ fn event_loop_turns_during_a_takeover_do_not_grow_with_the_number_of_targets() {
 }
 
 #[test]
-fn a_sender_that_is_still_applying_a_revision_ends_no_alert_of_its_targets() {
+fn a_node_that_is_still_applying_a_revision_resolves_no_alert_about_the_revisions_targets() {
     let run = holds(
         "seed 1\nend 95s\ndetail api\nnode n1\nnode n2\nnode n3 slowness=60\nsink hook\n\
          target old count=4 interval=10s\ntarget old count=4 interval=10s edition=1\n\
@@ -142,7 +139,7 @@ fn a_sender_that_is_still_applying_a_revision_ends_no_alert_of_its_targets() {
          10s..70s kill n3\n15s.. refuse new*,bad*\n\
          20s reload n1 targets=old*,new*,big*,bad* edition=1",
     );
-    let alerts = run.record.notifications.iter().flat_map(|it| &it.alerts);
+    let alerts = received(&run.record, "");
     let ends = alerts
         .filter(|it| it.alertname == "TargetDown")
         .map(|it| it.end);

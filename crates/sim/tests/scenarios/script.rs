@@ -1,10 +1,10 @@
-//! Builds a scenario step by step, and shows the cluster as it is after the steps so far.
+//! Runs scenarios in tests, reads their results, and builds them step by step with [`Script`].
 
 use std::sync::LazyLock;
 
 use base::{Duration, Time};
 use sim::known::{self, KnownFailure};
-use sim::{Cluster, Run, Scenario};
+use sim::{Alert, Cluster, Record, Run, Scenario};
 
 pub(crate) static KNOWN: LazyLock<Vec<KnownFailure>> =
     LazyLock::new(|| known::parse(include_str!("../../known_failures.txt")));
@@ -13,15 +13,27 @@ pub(crate) fn parse(text: &str) -> Scenario {
     text.parse().expect("a valid scenario")
 }
 
+/// Runs a scenario that may violate invariants.
+pub(crate) fn simulate(text: &str) -> Run {
+    sim::run(&parse(text), None)
+}
+
+/// The alerts that sinks received about the subjects whose names start with `prefix`, in order.
+pub(crate) fn received<'a>(record: &'a Record, prefix: &'a str) -> impl Iterator<Item = &'a Alert> {
+    let alerts = record.notifications.iter().flat_map(|it| &it.alerts);
+    alerts.filter(move |it| it.name.starts_with(prefix))
+}
+
 /// Runs a scenario in which no invariant may be violated.
 #[track_caller]
 pub(crate) fn holds(text: &str) -> Run {
-    let run = sim::run(&parse(text), None);
+    let run = simulate(text);
     assert_eq!(run.violations, [], "{text}");
     run
 }
 
-/// Runs a scenario in which only known failures may occur. Others are reported minimized.
+/// Runs a scenario in which only known failures may occur. Panics with a minimized scenario for any other
+/// violation.
 #[track_caller]
 pub(crate) fn has_no_new_failure(scenario: &Scenario) {
     let first = |scenario: &Scenario| {

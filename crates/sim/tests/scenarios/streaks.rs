@@ -2,16 +2,14 @@
 
 use sim::Cluster;
 
-use crate::script::parse;
+use crate::script::{parse, received};
 
-/// In each scenario, no target fails three checks in a row.
+/// Asserts that no alert about a `web` target is sent. No target fails three checks in a row in these
+/// scenarios, so an alert means that an ended streak was continued.
 #[track_caller]
 fn assert_no_outage(text: &str) {
     let record = Cluster::new(&parse(text)).run();
-    let alerts = record.notifications.iter().flat_map(|it| &it.alerts);
-    let names = alerts
-        .map(|it| &*it.name)
-        .filter(|it| it.starts_with("web"));
+    let names = received(&record, "web").map(|it| &*it.name);
     assert_eq!(Vec::from_iter(names), [""; 0]);
 }
 
@@ -30,7 +28,7 @@ fn a_standby_that_was_down_during_the_pass_does_not_use_its_saved_streak() {
 }
 
 #[test]
-fn a_repetition_does_not_make_a_saved_streak_look_recent() {
+fn a_second_restart_does_not_make_a_saved_streak_look_recent() {
     assert_no_outage(
         "end 1600s
         node n count=3
