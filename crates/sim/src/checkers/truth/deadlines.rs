@@ -1,0 +1,119 @@
+//! The time limits of the manual, scaled to a scenario's settings, distances and size.
+
+use base::Duration;
+
+use super::{Moment, SECOND, Truth};
+use crate::scenario::{Action, Target};
+use crate::spans::Spans;
+
+/// The bytes of a target's definition, apart from its URL's path.
+const TARGET_BYTES: u64 = 128;
+/// Each node may be sent this multiple of the changed bytes.
+pub(crate) const AMPLIFICATION: u64 = 4;
+
+/// The time from the start of an outage until every node must show it.
+pub(crate) fn verdict_time(target: &Target) -> Duration {
+    target.interval * u32::from(target.fall) + target.timeout * 2 + SECOND * 2
+}
+
+/// The time from the end of an outage until every node must show the target as up.
+pub(crate) fn recovery_time(target: &Target) -> Duration {
+    target.interval * (u32::from(target.rise) + 1) + target.timeout * 2 + SECOND * 2
+}
+
+/// The age at which the manual calls a result stale.
+pub(crate) fn stale_age(target: &Target) -> Duration {
+    target.interval * 2 + target.timeout + SECOND * 5
+}
+
+impl Truth<'_> {
+    /// The alert deadline (the time to a verdict plus 60 s) for the slowest edition of a target.
+    pub(crate) fn limit(&self, target: usize) -> Duration {
+        let editions = self.env.editions(target);
+        let slowest = editions
+            .map(|it| verdict_time(it).max(recovery_time(it)))
+            .max();
+        slowest.unwrap_or_default() + SECOND * 60
+    }
+
+    /// How long the nodes may take to notice that one of them is gone: with good links, with bad
+    /// ones, and without a majority that can confirm a suspicion.
+    pub(crate) fn detection_times(&self) -> [Duration; 3] {
+        let has_moves = self.env.effects_of(&[Action::Move]).next().is_some();
+        let is_hard = self.runs.len() > 10 || has_moves;
+        let seconds = if is_hard { [8, 14, 25] } else { [6, 10, 22] };
+        seconds.map(|it| SECOND * it + self.distance() * 20 + self.transfer_time())
+    }
+
+    /// The longest one-way delay between two sites, with a relay if some site is behind NAT.
+    pub(crate) fn distance(&self) -> Duration {
+        let sites = self.env.sites.iter();
+        let hops = if sites.clone().all(|it| it.access.is_dialable()) {
+            2
+        } else {
+            4
+        };
+        sites.map(|it| it.delay).max().unwrap_or_default() * hops
+    }
+
+    /// When the nodes may still be adapting to the latest start, exit or fault.
+    pub(crate) fn unsettled(&self) -> Spans {
+        let [usual, lossy, lonely] = self.detection_times();
+        let is_split = |moment: &Moment, at| {
+            let members = self.members(at).count();
+            moment
+                .running()
+                .any(|node| moment.side(node).count() * 2 <= members)
+        };
+        let (is_lonely, is_lossy) = (self.when(None, is_split), self.lossy.recently(SECOND * 30));
+        let time = |at| match (is_lonely.contains(at), is_lossy.contains(at)) {
+            (true, _) => lonely,
+            (false, true) => lossy,
+            (false, false) => usual,
+        };
+        let changes = self.changes.iter().map(|&at| (at, at + time(at)));
+        changes.collect::<Spans>() | &self.rough.recently(lossy)
+    }
+
+    /// The time after the return of an uplink in which the nodes' connection tests may not have detected the
+    /// return yet.
+    pub(crate) fn reconnecting(&self) -> Spans {
+        let times = [
+            (Action::Offline, SECOND * 12),
+            (Action::Congest, SECOND * 22),
+        ];
+        let after = |(action, time)| {
+            Spans::after(self.during(|it| it == action).iter().map(|it| it.1), time)
+        };
+        times.into_iter().map(after).collect()
+    }
+
+    /// The bytes of all definitions.
+    pub(crate) fn config_bytes(&self) -> u64 {
+        let of = |it: &Target| u64::from(it.count.max(1)) * (TARGET_BYTES + u64::from(it.path));
+        self.env.scenario.targets.iter().map(of).sum()
+    }
+
+    /// The time that the slowest link and the slowest node may need for all targets, in whole
+    /// seconds. It is zero in all but large scenarios.
+    pub(crate) fn transfer_time(&self) -> Duration {
+        // Each definition has a status of about the same size.
+        let bits = self.config_bytes() * 2 * 8 * AMPLIFICATION * self.runs.len() as u64;
+        let kbits = self
+            .env
+            .sites
+            .iter()
+            .map(|it| it.kbits)
+            .filter(|it| *it > 0)
+            .min();
+        let slowness = self
+            .env
+            .scenario
+            .nodes
+            .iter()
+            .map(|it| u64::from(it.slowness))
+            .max();
+        let work = self.env.targets.len() as u64 * slowness.unwrap_or(1) / 5_000;
+        Duration::from_secs(kbits.map_or(0, |kbits| bits / kbits / 1_000) + work)
+    }
+}

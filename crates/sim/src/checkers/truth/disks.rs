@@ -1,0 +1,51 @@
+//! When disks lost data, and which data the cluster must have kept nevertheless.
+
+use base::Time;
+
+use super::{SECOND, Truth, extent};
+use crate::environment::Effect;
+use crate::scenario::Action;
+use crate::spans::{NEVER, Spans};
+
+const DISK_FAULTS: [Action; 4] = [
+    Action::Wipe,
+    Action::Restore,
+    Action::FullDisk,
+    Action::SlowDisk,
+];
+
+impl Truth<'_> {
+    /// When a disk was replaced, or refused writes that a later exit may have lost.
+    pub(crate) fn data_losses(&self) -> Spans {
+        let exits_after = |it: &Effect| {
+            let mut boots = it.on.iter().flat_map(|&it| &self.record.nodes[it].boots);
+            boots.any(|boot| (it.from..NEVER).contains(&boot.until))
+        };
+        let loses = |it: &&Effect| match it.step.action {
+            Action::Wipe | Action::Restore => true,
+            Action::FullDisk => exits_after(it),
+            Action::SlowDisk => it.step.delay >= SECOND && exits_after(it),
+            _ => false,
+        };
+        let losses = self.env.effects.iter().filter(loses);
+        losses
+            .map(|it| (it.from, extent(it).1 + it.step.delay))
+            .collect()
+    }
+
+    /// Whether data written at `at` must still exist at the end of the run. It must if all members had time
+    /// to copy it before each loss of a disk.
+    pub(crate) fn survives(&self, at: Time) -> bool {
+        let losses = self.data_losses();
+        let copied = (self.whole.clone() - &losses).held(SECOND * 10 + self.transfer_time());
+        let mut since = at;
+        let is_covered = |(from, until): (Time, Time)| {
+            let earliest = std::mem::replace(&mut since, until) + SECOND * 10;
+            let lost = self.env.effects_of(&DISK_FAULTS);
+            let lost = lost.filter(|it| (from..until).contains(&it.from));
+            let disks: usize = lost.map(|it| it.on.len()).sum();
+            disks < self.members(from).count() && earliest < from && copied.meets(earliest, from)
+        };
+        losses.iter().filter(|it| it.1 > at).all(is_covered)
+    }
+}

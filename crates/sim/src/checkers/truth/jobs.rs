@@ -1,0 +1,103 @@
+//! When a job is late. A job is a target that sends heartbeats instead of being probed.
+
+use base::{Duration, Time};
+
+use super::{SECOND, Truth};
+use crate::scenario::{Action, Target};
+use crate::spans::{NEVER, Spans};
+
+impl Truth<'_> {
+    /// When no node has received a job's heartbeat for a whole period, and no process or fault began or ended
+    /// in that period. The job then needs an alert even if a fault lasts, because it is either late or cannot
+    /// be checked.
+    pub(crate) fn without_heartbeat(&self, job: usize, edition: &Target) -> Spans {
+        if !edition.is_job() {
+            return Spans::default();
+        }
+        let received = Spans::after(self.passes(job).chain(self.changes.clone()), SECOND);
+        let resets = self.edits_of(job) | &self.spans(Action::Pause, job);
+        (received | &resets)
+            .complement()
+            .held(edition.every + Target::GRACE)
+    }
+
+    /// When a job may be reported as down, and when it must be.
+    pub(super) fn lateness(&self, job: usize) -> [Spans; 2] {
+        let (settings, runs) = (self.env.original(job), &self.record.runs[job]);
+        let listings = self
+            .nodes()
+            .flat_map(|(_, it)| it.shows(job, |_| true).first());
+        let created = listings.min().unwrap_or(NEVER);
+        let first = if settings.cron {
+            created - settings.every
+        } else {
+            created
+        } - SECOND * 3;
+        let next_success = |after| {
+            runs.iter()
+                .find(|it| it.1 && it.0 > after)
+                .map_or(NEVER, |it| it.0)
+        };
+        let successes = runs.iter().filter(|it| it.1).map(|it| it.0);
+        let failures = runs
+            .iter()
+            .filter(|it| !it.1)
+            .map(|it| (it.0, next_success(it.0 - Duration::from_micros(1))));
+        // A heartbeat within the grace period is punctual.
+        let allowed = settings.every + Target::GRACE - SECOND * 3;
+        let overdue = successes
+            .clone()
+            .map(|at| (at, at))
+            .chain([(first, created)])
+            .filter(|it| next_success(it.0).since(it.1) > allowed)
+            .map(|it| (it.0 + settings.every, next_success(it.0)));
+        let may_be_late = overdue
+            .chain(failures.map(|it| (it.0, it.1 + Duration::from_millis(1))))
+            .collect();
+        // These steps start a new period, because a deadline is lost with its definition or its
+        // disk.
+        let resets = self.edits_of(job) | &self.spans(Action::Pause, job) | &self.data_losses();
+        let offline = self.during(|it| it == Action::Offline);
+        let unreachable = self.disturbed.recently(SECOND * 3) | &offline | &self.reconnecting();
+        let late = |at: Time| {
+            let (every, grace) = (settings.every, Target::GRACE);
+            // The first heartbeat, and the first after a reset, may be sent at any time.
+            let is_run = at != created;
+            let lost_until = unreachable
+                .around(at)
+                .filter(|_| is_run)
+                .map(|it| it.1.min(self.env.end()));
+            let (mut from, mut has_rhythm) = (lost_until.unwrap_or(at), is_run);
+            loop {
+                let runs = from.since(at).as_micros() / every.as_micros() + 1;
+                let due = at + every * runs as u32;
+                let (sent, due) = if has_rhythm {
+                    (due, due)
+                } else {
+                    (from, from + every)
+                };
+                // The heartbeat may have been sent while no node listened, so one more run is awaited.
+                let missed = unreachable
+                    .iter()
+                    .filter(|it| it.0 <= due + grace && sent <= it.1);
+                let reset = resets.iter().filter(|it| it.0 <= from + every + grace);
+                let [missed, reset] = [missed.last(), reset.last()].map(|it| Some(it?.1));
+                match missed.max(reset).filter(|until| *until > from) {
+                    Some(until) if until < self.env.end() => {
+                        has_rhythm &= reset.is_none_or(|it| it <= from);
+                        from = until;
+                    }
+                    Some(_) => return (NEVER, NEVER),
+                    None => return (from + every + grace, next_success(at)),
+                }
+            }
+        };
+        let is_late: Spans = successes.chain([created]).map(late).collect();
+        // Nodes that have lost their data no longer know that a job was late, and wait for a whole period
+        // again.
+        let losses = self.data_losses();
+        let losses = losses.iter().filter(|it| !self.survives(it.0 - SECOND));
+        let forgotten = losses.map(|it| (it.0, it.1 + settings.every + Target::GRACE));
+        [may_be_late, is_late - &forgotten.collect()]
+    }
+}

@@ -1,0 +1,205 @@
+//! What each node's probes of a target can find, and the verdict that connected nodes should reach.
+
+use std::collections::BTreeMap;
+
+use base::{Duration, Time};
+
+use super::{SECOND, Truth};
+use crate::environment::Path;
+use crate::record::{Probe, Response};
+use crate::scenario::{Action, DownIf, Subject, Target};
+use crate::spans::{NEVER, Series, Spans};
+
+const OUTAGES: [Action; 4] = [Action::Drop, Action::Refuse, Action::Hang, Action::Error];
+
+/// What a node's probe of a target may find.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sight {
+    pub(crate) can_pass: bool,
+    /// The target really fails. A failure that the node's own uplink causes does not count.
+    pub(crate) can_fail: bool,
+    /// The node has a working path, so exactly one of `can_pass` and `can_fail` is set.
+    pub(crate) is_clear: bool,
+}
+
+/// The state of a target according to the combined checks of a group of nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Up,
+    /// The target fails from some zones, but from too few for its `down_if`.
+    Partial,
+    Down,
+    /// None of the nodes is in the target's zones.
+    Unchecked,
+    /// The nodes disagree, or one of them has no working path. The manual defines no state for this.
+    Undefined,
+}
+
+impl<'a> Truth<'a> {
+    /// When a target really fails for some node that may check it, whether or not that node runs.
+    pub(crate) fn failing(&self, target: usize) -> Spans {
+        self.when(Some((Subject::Target, target)), |_, at| {
+            let mut nodes = (0..self.runs.len()).filter(|&node| self.may_check(target, node, at));
+            nodes.any(|node| self.sight(target, node, at).can_fail)
+        })
+    }
+
+    pub(crate) fn may_check(&self, target: usize, node: usize, at: Time) -> bool {
+        let mut editions = self.env.editions(target);
+        editions.any(|it| self.is_eligible(it, node, at))
+    }
+
+    /// When every running node sees a target pass.
+    pub(crate) fn healthy(&self, target: usize) -> Spans {
+        self.when(Some((Subject::Target, target)), |moment, at| {
+            let mut sights = moment.running().map(|node| self.sight(target, node, at));
+            sights.all(|it| it.is_clear && !it.can_fail)
+        })
+    }
+
+    /// When a node and its connected peers see a target pass, in all of the target's zones.
+    pub(crate) fn sees_pass(&self, node: usize, target: usize) -> Spans {
+        let without_pass = self.env.editions(target).map(|edition| {
+            let verdicts = self.verdicts(target, edition);
+            verdicts[node].when(|it| *it != Some(Verdict::Up)) | &self.lacks_zone(node, edition)
+        });
+        without_pass.collect::<Spans>().complement() - &self.lacks_witness(node, target)
+    }
+
+    /// When a node may have no results from one of the zones of a target with `each`.
+    pub(crate) fn lacks_zone(&self, node: usize, edition: &Target) -> Spans {
+        if edition.each.is_none() {
+            return Spans::default();
+        }
+        let lacks = self.when(None, |moment, at| {
+            let is_present = |zone| moment.side(node).any(|it| self.zone(it) == zone);
+            let members = self.members(at).map(|it| self.zone(it));
+            let mut zones = edition.from.iter().chain(members);
+            zones.any(|it| (edition.from.is_empty() || edition.from.selects(it)) && !is_present(it))
+        });
+        lacks | &self.broken_links()
+    }
+
+    pub(crate) fn sight(&self, target: usize, node: usize, at: Time) -> Sight {
+        let (env, site) = (self.env, self.env.targets[target].site);
+        if let Some([may_be_late, is_late]) = self.late.get(&target) {
+            let (can_fail, can_pass) = (may_be_late.contains(at), !is_late.contains(at));
+            let has_path = env.path(site, env.nodes[node].1, at) == Path::CLEAR;
+            let is_clear = can_fail != can_pass && has_path && self.united.contains(at);
+            return Sight {
+                can_pass,
+                can_fail,
+                is_clear,
+            };
+        }
+        let is_broken = env.meets(&OUTAGES, target, node, at).is_some();
+        let has_dns = !env.original(target).by_name || env.has_dns(node, at);
+        // The resolver keeps the addresses that it has looked up since the process started.
+        let boot = self.record.nodes[node].boot(at);
+        let has_address = has_dns || boot.is_some_and(|it| env.has_dns(node, it.from));
+        let path = env.path_to_target(node, target, at);
+        let is_dark = env.is(Action::Blackout, site, at) || env.is(Action::Offline, site, at);
+        let (can_pass, can_fail) = match path {
+            Path::Open(_, loss) => (!is_broken && has_address, is_broken || loss > 0),
+            Path::SourceOffline => (
+                false,
+                is_broken || is_dark || self.is_blip(target, node, at),
+            ),
+            Path::Unreachable => (false, true),
+        };
+        // A node with a bad uplink cannot know whether a timeout is caused by the uplink, even for a target
+        // in its own site.
+        let own_site = env.nodes[node].1;
+        let is_ambiguous = !env.original(target).local
+            && (env.is(Action::Offline, own_site, at) || env.is(Action::Congest, own_site, at))
+            && (path == Path::Unreachable
+                || env
+                    .meets(&[Action::Drop, Action::Hang], target, node, at)
+                    .is_some());
+        let is_clear =
+            has_dns && !is_ambiguous && (path == Path::CLEAR || path == Path::Unreachable);
+        Sight {
+            can_pass,
+            can_fail,
+            is_clear,
+        }
+    }
+
+    /// Whether the uplink returns too early for a node to blame it for a lost check, so that a target with
+    /// `fall: 1` may go down. The node tests its uplink one second into the check, or at the timeout if that
+    /// is below 2 s. The test may start up to a second late.
+    fn is_blip(&self, target: usize, node: usize, at: Time) -> bool {
+        if self.env.editions(target).all(|it| it.fall > 1) {
+            return false;
+        }
+        let offline = self.spans(Action::Offline, self.env.nodes[node].1);
+        let (from, until) = offline.around(at).unwrap_or((Time::ZERO, NEVER));
+        let is_lost = |it: &&Probe| {
+            usize::from(it.node) == node
+                && it.response == Response::Missing
+                && (from..until).contains(&it.at)
+        };
+        let first = self.record.probes[target].iter().find(is_lost);
+        let wait = |it: &Probe| {
+            if it.took_ms >= 2_000 {
+                1_000
+            } else {
+                it.took_ms
+            }
+        };
+        first.is_some_and(|it| it.at + Duration::from_millis(wait(it).into()) + SECOND > until)
+    }
+
+    /// Whether the config lets a node check an edition of a target.
+    pub(crate) fn is_eligible(&self, edition: &Target, node: usize, at: Time) -> bool {
+        let is_inside = edition.from.is_empty() || edition.from.selects(self.zone(node));
+        !edition.is_restricted() || is_inside && !self.is_older(node, at)
+    }
+
+    /// The key of the group of nodes whose results count together: the node's zone for a target with `each`,
+    /// and otherwise `""` for all nodes.
+    pub(crate) fn group(&self, edition: &Target, node: usize) -> &'a str {
+        edition.each.map_or("", |_| self.zone(node))
+    }
+
+    fn verdict(
+        &self,
+        (target, edition): (usize, &Target),
+        nodes: impl Iterator<Item = usize>,
+        at: Time,
+    ) -> Verdict {
+        let mut fails = BTreeMap::new();
+        for node in nodes.filter(|&node| self.is_eligible(edition, node, at)) {
+            let sight = self.sight(target, node, at);
+            let others = fails.insert(self.group(edition, node), sight.can_fail);
+            if !sight.is_clear || others.is_some_and(|it| it != sight.can_fail) {
+                return Verdict::Undefined;
+            }
+        }
+        let (failing, zones) = (fails.values().filter(|it| **it).count(), fails.len());
+        match edition.each {
+            _ if zones == 0 => Verdict::Unchecked,
+            _ if failing == 0 => Verdict::Up,
+            Some(DownIf::Majority) if failing * 2 <= zones => Verdict::Partial,
+            Some(DownIf::All) if failing < zones => Verdict::Partial,
+            _ => Verdict::Down,
+        }
+    }
+
+    /// For each node, the verdict of the node and its connected peers over time; `None` while the node does
+    /// not run.
+    pub(crate) fn verdicts(&self, target: usize, edition: &Target) -> Vec<Series<Option<Verdict>>> {
+        let mut all = vec![Series::default(); self.runs.len()];
+        for at in self.instants(Some((Subject::Target, target))) {
+            let (moment, mut by_side) = (self.moment(at), BTreeMap::new());
+            for (series, side) in all.iter_mut().zip(&moment.sides) {
+                let of = |&side: &usize| self.verdict((target, edition), moment.side(side), at);
+                series.set(
+                    at,
+                    side.map(|side| *by_side.entry(side).or_insert_with_key(of)),
+                );
+            }
+        }
+        all
+    }
+}
