@@ -238,70 +238,22 @@ fn a_run_too_short_for_an_outage_has_none() {
     assert_eq!(simulation.run().downs, 0);
 }
 
-/// Asserts that a planted defect violates `invariant` on some seed, and that no seed fails without the defect.
-#[track_caller]
-fn assert_detected(defect: Defect, invariant: Invariant, change: impl Fn(&mut Simulation)) {
+/// `defects.rs` tests every defect. This test shows that a [`Simulation`] plants one and reports it.
+#[test]
+fn a_minority_marking_down_without_votes_is_detected_as_a_false_alarm() {
     let mut invariants = Vec::new();
     for seed in 0..8 {
         let mut simulation = small(seed);
-        change(&mut simulation);
-        assert_eq!(
-            simulation.run().violations,
-            [],
-            "seed {seed}, without the defect"
-        );
-        simulation.defect = Some(defect);
+        simulation.partitions = vec![two_against_two(15, 105)];
+        assert_eq!(simulation.run().violations, [], "seed {seed}");
+        simulation.defect = Some(Defect::VotesIgnored);
         let violations = simulation.run().violations;
-        invariants.extend(violations.iter().map(|violation| violation.invariant));
+        invariants.extend(violations.iter().map(|it| it.invariant));
     }
-    assert!(invariants.contains(&invariant), "{invariants:?}");
-}
-
-#[test]
-fn a_minority_marking_down_without_votes_is_detected_as_a_false_alarm() {
-    assert_detected(Defect::VotesIgnored, Invariant::NoFalseDown, |simulation| {
-        simulation.partitions = vec![two_against_two(15, 105)];
-    });
-}
-
-#[test]
-fn a_watermark_that_ignores_a_pending_verdict_is_detected_as_a_false_check_time() {
-    assert_detected(
-        Defect::WatermarkIgnoresPending,
-        Invariant::HonestAge,
-        |_| {},
+    assert!(
+        invariants.contains(&Invariant::NoFalseDown),
+        "{invariants:?}"
     );
-}
-
-#[test]
-fn a_takeover_that_resets_the_schedule_is_detected_as_a_burst() {
-    assert_detected(
-        Defect::TakeoverWithoutPhase,
-        Invariant::NoBurst,
-        |simulation| {
-            simulation.interval = Duration::from_secs(60);
-            simulation.span = Duration::from_secs(260);
-            simulation.outages = Some(0);
-            simulation.kills = vec![kill(0, 220, None)];
-        },
-    );
-}
-
-#[test]
-fn a_late_first_check_after_a_takeover_is_detected_as_a_gap() {
-    assert_detected(Defect::NoCatchUp, Invariant::NoneUnchecked, |simulation| {
-        simulation.interval = Duration::from_secs(20);
-        simulation.targets = 40;
-        simulation.outages = Some(0);
-        simulation.kills = vec![kill(0, 70, None)];
-    });
-}
-
-#[test]
-fn unmerged_concurrent_statuses_are_detected_as_a_convergence_failure() {
-    assert_detected(Defect::NoCollapse, Invariant::Convergence, |simulation| {
-        simulation.partitions = vec![two_against_two(15, 105)];
-    });
 }
 
 /// The cluster in the README.
