@@ -9,7 +9,7 @@ mod faults;
 use base::{Duration, Rng};
 
 use crate::scenario::{Action, Detail, Node, Scenario, Sink, Site, Step, Target};
-use faults::Family;
+use faults::{Family, OF_LINKS, OF_NODES, OF_OPERATORS, OF_SITES};
 
 /// A function from a seed to a scenario.
 pub type Generator = fn(u64) -> Scenario;
@@ -105,16 +105,7 @@ pub fn mixed(seed: u64) -> Scenario {
     draw.targets(&[2_000, 5_000, 5_000, 10_000]);
     draw.sinks();
     let count = draw.pick(&[1, 1, 2, 2, 3, 6]);
-    draw.faults(
-        &[
-            &Family::OF_SITES[..],
-            &Family::OF_SITES,
-            &Family::OF_NODES,
-            &Family::OF_OPERATORS,
-        ]
-        .concat(),
-        count,
-    );
+    draw.faults(&[OF_SITES, OF_SITES, OF_NODES, OF_OPERATORS], count);
     let count = draw.between(0, 4);
     draw.outages(count);
     draw.unrelated_change();
@@ -131,10 +122,10 @@ pub fn disaster(seed: u64) -> Scenario {
     draw.sites(nodes);
     draw.targets(&[2_000]);
     draw.sinks();
-    draw.faults(&[Family::Blackout, Family::Uplink], 1);
+    draw.faults(&[&[Family::Blackout, Family::Uplink]], 1);
     if draw.rng.chance(30) {
         (draw.window.0, draw.lengths) = (seconds(80), &[(100, 8_000)]);
-        draw.faults(&[Family::Restart, Family::Crash], 1);
+        draw.faults(&[&[Family::Restart, Family::Crash]], 1);
     }
     draw.finish()
 }
@@ -150,7 +141,7 @@ pub fn slow(seed: u64) -> Scenario {
     draw.targets(&[30_000, 60_000]);
     draw.sinks();
     let count = draw.pick(&[1, 1, 2]);
-    draw.faults(&Family::OF_SITES, count);
+    draw.faults(&[OF_SITES], count);
     let count = draw.between(0, 2);
     draw.outages(count);
     draw.finish()
@@ -166,15 +157,7 @@ pub fn churn(seed: u64) -> Scenario {
     draw.small_targets(9);
     draw.sinks();
     let count = draw.between(0, 14);
-    draw.faults(
-        &[
-            &Family::OF_NODES[..],
-            &Family::OF_LINKS,
-            &Family::OF_OPERATORS,
-        ]
-        .concat(),
-        count,
-    );
+    draw.faults(&[OF_NODES, OF_LINKS, OF_OPERATORS], count);
     let count = draw.between(4, 30);
     draw.outages(count);
     draw.finish()
@@ -188,15 +171,8 @@ pub fn lone(seed: u64) -> Scenario {
     draw.small_targets(30);
     draw.sinks();
     let count = draw.between(0, 9);
-    draw.faults(
-        &[
-            &Family::OF_NODES[..],
-            &[Family::Uplink, Family::Sleep],
-            &Family::OF_OPERATORS,
-        ]
-        .concat(),
-        count,
-    );
+    let network = &[Family::Uplink, Family::Sleep];
+    draw.faults(&[OF_NODES, network, OF_OPERATORS], count);
     let count = draw.between(4, 40);
     draw.outages(count);
     draw.finish()
@@ -208,10 +184,8 @@ pub fn lone(seed: u64) -> Scenario {
 pub fn bulk(seed: u64) -> Scenario {
     let mut draw = Draw::new("bulk", seed, (65, 70), 110);
     let (nodes, is_discovered) = (draw.between(2, 3), draw.rng.chance(50));
-    let (kbits, has_slow_machines) = (
-        draw.pick(&[0, 0, 1_000, 3_000, 20_000]),
-        draw.rng.chance(40),
-    );
+    let kbits = draw.pick(&[0, 0, 1_000, 3_000, 20_000]);
+    let has_slow_machines = draw.rng.chance(40);
     let hourly = Target {
         interval: seconds(3_600),
         ..Target::default()

@@ -85,16 +85,9 @@ impl KnownFailure {
             |it| it.count >= 100,
         ];
         let has = |scenario: &Scenario, feature| scenario.targets.iter().any(feature);
-        let is_large = |scenario: &Scenario| {
-            scenario
-                .targets
-                .iter()
-                .map(|it| it.count.max(1))
-                .sum::<u32>()
-                >= 10
-        };
         let (own, other) = (&self.scenario, &env.scenario);
-        let conditions: [fn(&Scenario) -> bool; 4] = [
+        let conditions: [fn(&Scenario) -> bool; 5] = [
+            |it| it.targets.iter().map(|it| it.count.max(1)).sum::<u32>() >= 10,
             |it| it.nodes.iter().any(|it| !it.alias_of.is_empty()),
             |it| it.sites.iter().any(|it| it.loss > 0),
             |it| it.sites.iter().any(|it| it.kbits > 0),
@@ -116,7 +109,6 @@ impl KnownFailure {
             && (own.targets.is_empty() || violation.target.is_none_or(is_same_kind))
             // A known failure without steps is caused by the startup, so it explains only early violations.
             && (!own.steps.is_empty() || violation.at.since(base::Time::ZERO) <= own.end + AFTERMATH)
-            && (!is_large(own) || is_large(other))
             && (own.nodes.iter().map(|it| it.count.max(1)).sum::<u32>() == 1 || env.nodes.len() > 1)
             && own.steps.iter().all(|step| env.effects.iter().any(|it| is_counterpart(it, step, env, violation)))
     }

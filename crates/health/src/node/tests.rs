@@ -217,19 +217,24 @@ impl Harness {
 }
 
 fn probed(check: Check, result: CheckResult) -> Input {
-    Input::Probed(Probed {
-        slot: check.slot,
-        ticket: check.ticket,
+    Input::Probed(outcome(check.slot, check.ticket, result))
+}
+
+/// A probe of a public target that has ended on time.
+pub(super) fn outcome(slot: Slot, ticket: base::Ticket, result: CheckResult) -> Probed {
+    Probed {
+        slot,
+        ticket,
         result,
         late: Duration::ZERO,
         timeout: SECOND,
         local: false,
-        address: Some(crate::testing::host(check.slot, [198, 18])),
+        address: Some(crate::testing::host(slot, [198, 18])),
         is_routed: false,
         latency: None,
         cert_expiry: None,
         detail: None,
-    })
+    }
 }
 
 fn every_second(name: &str) -> Arc<Definition> {

@@ -248,12 +248,8 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                 let message = format!(
                     "{name} has had {what} for {limit:?}, but {sink} has no alert, although {sender} reaches it"
                 );
-                violations.add(
-                    Invariant::NoSilence,
-                    at,
-                    (Some(node), Some(target)),
-                    message,
-                );
+                let about = (Some(node), Some(target));
+                violations.add(Invariant::NoSilence, at, about, message);
             }
             if let Some(&at) = truth
                 .record
@@ -305,12 +301,8 @@ fn failed_runs_are_notified(
                 truth.name(job),
                 seconds(run.at)
             );
-            return violations.add(
-                Invariant::NoSilence,
-                run.at + limit,
-                (None, Some(job)),
-                message,
-            );
+            let about = (None, Some(job));
+            return violations.add(Invariant::NoSilence, run.at + limit, about, message);
         }
     }
 }
@@ -359,12 +351,8 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
             let (alertname, name, reason) = (alert.alertname, &alert.name, &alert.reason);
             let message =
                 format!("{sender} sent {sink} a {kind} {alertname} about {name} ({reason})");
-            violations.add(
-                Invariant::NoFalsePage,
-                request.at,
-                (Some(request.node), target),
-                message,
-            );
+            let about = (Some(request.node), target);
+            violations.add(Invariant::NoFalsePage, request.at, about, message);
         }
     }
 }
@@ -379,10 +367,10 @@ fn is_stale(truth: &Truth<'_>, request: &Notification, alert: &Alert) -> bool {
     let (over, real, recovery) = match truth.target_of(alert.alertname, &alert.name) {
         Some(target) => {
             let reported = truth.has_reported(target, truth.env.original(target));
-            let recovery = truth.env.editions(target).map(recovery_time).max();
+            let recovery = truth.longest(target, recovery_time);
             let unable = truth.during(|it| it == Action::NoDescriptors);
             let over = (truth.sees_pass(node, target) & &reported) - &unable;
-            (over, truth.failing(target), recovery.unwrap_or_default())
+            (over, truth.failing(target), recovery)
         }
         None => {
             let blocked = truth.blocked(alert.alertname, &alert.name);
@@ -528,45 +516,29 @@ fn silences<'a>(truth: &'a Truth<'_>) -> impl Iterator<Item = (usize, Spans, Spa
         let known = (span & &truth.whole).held(SECOND * 15 + truth.transfer_time());
         let has_wrong_clock = truth.wrong_clocks();
         let is_kept = truth.survives(from) && !has_wrong_clock.contains(write.at);
-        is_kept.then(|| {
-            (
-                index,
-                known.clone(),
-                known - &has_wrong_clock.recently(SECOND * 2),
-            )
-        })
+        let in_effect = known.clone() - &has_wrong_clock.recently(SECOND * 2);
+        is_kept.then_some((index, known, in_effect))
     })
 }
 
 pub(super) fn alert_status(truth: &Truth<'_>, violations: &mut Violations) {
     for (node, record) in truth.nodes() {
-        let name = truth.node_name(node);
+        let (name, about) = (truth.node_name(node), (Some(node), None));
         for (index, known, _) in silences(truth) {
             let listed = record.silences.when(|listed| listed.contains(&index));
             let missing = (known & &truth.runs[node]) - &listed;
             let message = |_: Time| format!("{name} does not list silence {index}");
-            violations.forbid(
-                Invariant::AlertStatusIsCurrent,
-                &missing,
-                (Some(node), None),
-                message,
-            );
+            violations.forbid(Invariant::AlertStatusIsCurrent, &missing, about, message);
         }
         for (sink, settings) in truth.env.scenario.sinks.iter().enumerate() {
             let reached = truth.nodes().map(|(node, _)| truth.reaches(node, sink));
             let works = (reached.collect::<Spans>() & &truth.whole) - &truth.disturbed;
             let for_all = |it: &&crate::Effect| it.step.by.is_empty();
-            let faults = truth
-                .env
-                .effects_on(Subject::Sink, sink)
-                .filter(for_all)
-                .map(|it| {
-                    (
-                        it.from,
-                        it.until
-                            + SECOND * 300 * u32::from(it.step.action >= Action::RejectProblems),
-                    )
-                });
+            let faults = truth.env.effects_on(Subject::Sink, sink).filter(for_all);
+            let faults = faults.map(|it| {
+                let is_rejection = it.step.action >= Action::RejectProblems;
+                (it.from, it.until + SECOND * 300 * u32::from(is_rejection))
+            });
             let wrong = (works - &faults.collect()).held(LIMIT)
                 & &record.failing_sinks.when(|it| it.contains(&sink));
             let message = |_: Time| {
@@ -575,12 +547,7 @@ pub(super) fn alert_status(truth: &Truth<'_>, violations: &mut Violations) {
                     settings.name
                 )
             };
-            violations.forbid(
-                Invariant::AlertStatusIsCurrent,
-                &wrong,
-                (Some(node), None),
-                message,
-            );
+            violations.forbid(Invariant::AlertStatusIsCurrent, &wrong, about, message);
         }
     }
 }

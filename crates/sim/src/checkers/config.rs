@@ -38,12 +38,8 @@ pub(super) fn operator_owns_config(truth: &Truth<'_>, violations: &mut Violation
                 truth.name(target),
                 truth.node_name(node)
             );
-            violations.add(
-                Invariant::OperatorOwnsConfig,
-                at,
-                (Some(node), Some(target)),
-                message,
-            );
+            let about = (Some(node), Some(target));
+            violations.add(Invariant::OperatorOwnsConfig, at, about, message);
         }
     }
     files_take_effect(truth, violations);
@@ -118,12 +114,8 @@ fn require_listed(
         truth.node_name(node),
         truth.name(target)
     );
-    violations.add(
-        Invariant::OperatorOwnsConfig,
-        at,
-        (Some(node), Some(target)),
-        message,
-    );
+    let about = (Some(node), Some(target));
+    violations.add(Invariant::OperatorOwnsConfig, at, about, message);
     false
 }
 
@@ -344,12 +336,8 @@ pub(super) fn replication(truth: &Truth<'_>, violations: &mut Violations) {
                     truth.node_name(node)
                 )
             };
-            violations.forbid(
-                Invariant::Convergence,
-                &times,
-                (Some(node), Some(target)),
-                message,
-            );
+            let about = (Some(node), Some(target));
+            violations.forbid(Invariant::Convergence, &times, about, message);
         }
     }
     bounded_traffic(truth, violations);

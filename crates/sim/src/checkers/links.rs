@@ -54,12 +54,8 @@ pub(super) fn membership(truth: &Truth<'_>, violations: &mut Violations) {
                 "{name} was {}rejected because of its address",
                 if is_twin { "not " } else { "" }
             );
-            violations.add(
-                Invariant::UniqueAddress,
-                truth.env.end(),
-                (Some(node), None),
-                message,
-            );
+            let about = (Some(node), None);
+            violations.add(Invariant::UniqueAddress, truth.env.end(), about, message);
         }
     }
 }
@@ -94,10 +90,8 @@ pub(super) fn transport(truth: &Truth<'_>, violations: &mut Violations) {
             .filter(move |&to| to != from)
             .map(move |to| (from, to))
     }) {
-        let (about, pair) = (
-            (Some(from), None),
-            format!("from {} to {}", truth.node_name(from), truth.node_name(to)),
-        );
+        let about = (Some(from), None);
+        let pair = format!("from {} to {}", truth.node_name(from), truth.node_name(to));
         for size in 0..3 {
             let counts = truth
                 .record
@@ -123,8 +117,8 @@ pub(super) fn transport(truth: &Truth<'_>, violations: &mut Violations) {
         }
     }
     for (node, record) in truth.nodes().filter(|_| is_flat) {
-        // A router has two rate limits for link probes. Each allows a burst of 17, and then one probe per 10
-        // s or per second. Every probe also causes a response.
+        // A router has two rate limits for link probes. Each allows a burst of up to 17, and then one probe
+        // per 10 s or per second. Every probe also causes a response.
         let budget = 2 * (2 * 17 + env.scenario.end.as_secs() * 11 / 10);
         // On a long link, the first probe times out, because it takes two round trips.
         let dials = record
@@ -139,12 +133,8 @@ pub(super) fn transport(truth: &Truth<'_>, violations: &mut Violations) {
                 "{} dialed {dials} connections, and each node sent {probes} link probes",
                 truth.node_name(node)
             );
-            violations.add(
-                Invariant::FlatNetworkIsCheap,
-                end,
-                (Some(node), None),
-                message,
-            );
+            let about = (Some(node), None);
+            violations.add(Invariant::FlatNetworkIsCheap, end, about, message);
         }
     }
 }

@@ -76,12 +76,8 @@ pub(super) fn pairing(truth: &Truth<'_>, violations: &mut Violations) {
                 "{sink} received the end of the {what} ({:?}) without evidence",
                 alert.end
             );
-            violations.add(
-                Invariant::RecoveryHasEvidence,
-                request.at,
-                (Some(request.node), target),
-                message,
-            );
+            let about = (Some(request.node), target);
+            violations.add(Invariant::RecoveryHasEvidence, request.at, about, message);
         }
         let overdue = incident.open() & &must_be_closed(truth, incident);
         let message = |_| {
@@ -248,11 +244,8 @@ fn is_elsewhere(truth: &Truth<'_>, target: usize, pass: &Probe) -> bool {
 /// When an incident's subject has been healthy or removed for the alert deadline, while its sink
 /// was reachable.
 fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
-    let Notification {
-        at: opened,
-        node: sender,
-        ..
-    } = *incident.alerts[0].0;
+    let first = incident.alerts[0].0;
+    let (opened, sender) = (first.at, first.node);
     let target = truth.target_of(incident.alertname, incident.name);
     if incident.alertname == NODE_DOWN && incident.name.ends_with('+') {
         return Spans::default();
@@ -263,10 +256,7 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
             let warned = warning
                 .map(|it| truth.spans(it.1, target))
                 .unwrap_or_default();
-            let listed: Spans = truth
-                .nodes()
-                .map(|(_, it)| it.shows(target, |it| it.state != State::Paused))
-                .collect();
+            let listed = truth.any_shows(target, |it| it.state != State::Paused);
             let reported = truth.has_reported(target, truth.env.original(target));
             // A gap goes on while the nodes lack the descriptors to check the target.
             let is_gap = incident.alerts[0].1.state == State::Unchecked;
@@ -289,13 +279,8 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
         let met = truth.connected(node, sender) - &truth.broken_links();
         // Another side of a partition may still have the problem.
         let can_send = (met.clone() | &truth.united) & &can_send;
-        let informed = Spans::since(
-            (met & &Spans::since(opened))
-                .held(SECOND * 10)
-                .first()
-                .unwrap_or(NEVER)
-                - SECOND * 10,
-        );
+        let synced = (met & &Spans::since(opened)).held(SECOND * 10);
+        let informed = Spans::since(synced.first().unwrap_or(NEVER) - SECOND * 10);
         (truth.reaches(node, incident.sink) & &is_over(node) & &can_send & &informed).held(limit)
     };
     let nodes = truth.nodes().filter(|_| truth.survives(opened - SECOND));
@@ -337,12 +322,8 @@ fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
                 alert.name,
                 seconds(then)
             );
-            violations.add(
-                Invariant::NoDuplicate,
-                request.at,
-                (Some(request.node), target),
-                message,
-            );
+            let about = (Some(request.node), target);
+            violations.add(Invariant::NoDuplicate, request.at, about, message);
         }
     }
 }

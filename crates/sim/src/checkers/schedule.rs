@@ -314,22 +314,16 @@ pub(super) fn probes_are_allowed(truth: &Truth<'_>, violations: &mut Violations)
                     .any(|it| !it.paused && truth.is_eligible(it, node, probe.at))
         };
         if let Some(probe) = probes.iter().find(|it| !is_allowed(it)) {
-            let (node, verb) = (
-                usize::from(probe.node),
-                if probe.is_vote { "voted on" } else { "checked" },
-            );
+            let node = usize::from(probe.node);
+            let verb = if probe.is_vote { "voted on" } else { "checked" };
             let message = format!(
                 "{} was {verb} by {} in zone '{}'",
                 truth.name(target),
                 truth.node_name(node),
                 truth.zone(node)
             );
-            violations.add(
-                Invariant::ProbesAreAllowed,
-                probe.at,
-                (Some(node), Some(target)),
-                message,
-            );
+            let about = (Some(node), Some(target));
+            violations.add(Invariant::ProbesAreAllowed, probe.at, about, message);
         }
     }
     for (node, record) in truth.nodes() {

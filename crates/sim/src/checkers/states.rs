@@ -6,7 +6,7 @@ use base::{Duration, Time};
 
 use super::truth::{SECOND, Truth, Verdict, recovery_time, stale_age, verdict_time};
 use super::{Invariant, Violations, seconds};
-use crate::record::{Event, Probe, Response, State, Status};
+use crate::record::{Event, NodeRecord, Probe, Response, State, Status};
 use crate::scenario::{Action, Target};
 use crate::spans::{NEVER, Spans};
 
@@ -19,6 +19,12 @@ type Predicate = fn(&Status) -> bool;
 const FIRST_PERIOD_END: Time = Time((300_000 - world::EPOCH_MS % 300_000) * 1_000);
 
 impl Truth<'_> {
+    /// The nodes whose concurrency limit is high enough to start all checks on time.
+    fn nodes_with_capacity(&self) -> impl Iterator<Item = (usize, &NodeRecord)> {
+        let nodes = self.nodes();
+        nodes.filter(|it| self.env.nodes[it.0].0.concurrency >= 100)
+    }
+
     /// The start times of a target's passed checks.
     pub(super) fn passes(&self, target: usize) -> impl Iterator<Item = Time> {
         let passed = self.record.probes[target]
@@ -76,8 +82,7 @@ impl Truth<'_> {
         let sees: Vec<Spans> = self.nodes().map(sees).collect();
         let without_pass = self.runs.iter().zip(&sees).map(|it| it.0.clone() - it.1);
         let blind = Spans::from_iter(sees.clone()).complement() | &without_pass.collect();
-        let recovery = self.env.editions(target).map(recovery_time).max();
-        let recovery = recovery.unwrap_or_default() + SECOND * 22;
+        let recovery = self.longest(target, recovery_time) + SECOND * 22;
         let failing = self.failing(target).recently(recovery);
         failing.extended_by(&(blind | &self.unsettled()).recently(recovery))
     }
@@ -86,17 +91,10 @@ impl Truth<'_> {
     fn validity(&self, target: usize) -> Duration {
         let of = |it: &Target| {
             let failing = it.interval * u32::from(it.of.max(it.fall)) + it.timeout;
-            stale_age(it)
-                + failing
-                + if it.is_job() {
-                    it.every + Target::GRACE
-                } else {
-                    Duration::ZERO
-                }
+            let period = (it.every + Target::GRACE) * u32::from(it.is_job());
+            stale_age(it) + failing + period
         };
-        self.env.editions(target).map(of).max().unwrap_or_default()
-            + self.env.poll_period()
-            + self.distance()
+        self.longest(target, of) + self.env.poll_period() + self.distance()
     }
 
     /// The start of the last `wipe` that left no node with its data.
@@ -131,9 +129,8 @@ pub(super) fn no_false_up(truth: &Truth<'_>, violations: &mut Violations) {
         // After a restart or a takeover, a target stays up while its first failures count towards `fall`.
         let failures = truth.record.probes[target].iter();
         let failures = failures.filter(|it| it.response != Response::Good);
-        let stale = truth.env.editions(target).map(stale_age).max();
-        let failing = Spans::after(failures.map(|it| it.at), stale.unwrap_or_default())
-            & &truth.runs.iter().cloned().collect();
+        let stale = truth.longest(target, stale_age);
+        let failing = Spans::after(failures.map(|it| it.at), stale) & &truth.any_runs();
         let passed =
             passed | &(failing.clone() - &failing.held(truth.limit(target).min(validity * 2)));
         let wrong = truth.nodes().filter_map(|(node, record)| {
@@ -154,12 +151,8 @@ pub(super) fn no_false_up(truth: &Truth<'_>, violations: &mut Violations) {
                 truth.name(target),
                 truth.node_name(node)
             );
-            violations.add(
-                Invariant::NoFalseUp,
-                at,
-                (Some(node), Some(target)),
-                message,
-            );
+            let about = (Some(node), Some(target));
+            violations.add(Invariant::NoFalseUp, at, about, message);
         }
     }
 }
@@ -206,25 +199,17 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
             continue;
         };
         // Time that counts as neither up nor down, between the first check and the end.
-        let shown: Spans = truth
-            .nodes()
-            .map(|(_, it)| it.shows(target, |it| it.state == State::Paused))
-            .collect();
+        let shown = truth.any_shows(target, |it| it.state == State::Paused);
         let is_removed = truth.removals_of(target).first().is_some();
         // A pause that expires while no node runs lasts until one starts.
-        let stopped = truth.runs.iter().cloned().collect::<Spans>().complement();
+        let stopped = truth.any_runs().complement();
         let excluded = shown.extended_by(&stopped) | &truth.spans(Action::Pause, target);
         let unchecked = end
             .since(first.at)
             .saturating_sub(uptime.up + uptime.down + excluded.length(first.at, end));
         // A crash loses the last minute of history although the target was checked then, so count only the
         // time without results.
-        let stale = truth
-            .env
-            .editions(target)
-            .map(stale_age)
-            .max()
-            .unwrap_or_default();
+        let stale = truth.longest(target, stale_age);
         let outages = truth.nodes().map(|(node, it)| {
             it.shows(target, |it| it.state.is_outage() && !it.is_stale) & &truth.runs[node]
         });
@@ -252,28 +237,21 @@ pub(super) fn no_false_stale(truth: &Truth<'_>, violations: &mut Violations) {
             + stale_age(edition) * (1 + u32::from(edition.each.is_some()))
             + truth.distance() * 4
             + truth.transfer_time();
-        let nodes = truth.nodes();
-        let wrong = nodes
-            .filter(|it| truth.env.nodes[it.0].0.concurrency >= 100)
-            .filter_map(|(node, record)| {
-                let passes = verdicts[node].when(|it| *it == Some(Verdict::Up))
-                    & &truth.has_reported(target, edition);
-                let passes = passes - &truth.lacks_witness(node, target);
-                let due = (passes & &truth.lists(node, target, edition) & &settled).held(limit);
-                Some((
-                    (due & &record.shows(target, |it| it.is_stale)).first()?,
-                    node,
-                ))
-            });
+        let wrong = truth.nodes_with_capacity().filter_map(|(node, record)| {
+            let passes = verdicts[node].when(|it| *it == Some(Verdict::Up))
+                & &truth.has_reported(target, edition);
+            let passes = passes - &truth.lacks_witness(node, target);
+            let due = (passes & &truth.lists(node, target, edition) & &settled).held(limit);
+            Some((
+                (due & &record.shows(target, |it| it.is_stale)).first()?,
+                node,
+            ))
+        });
         if let Some((at, node)) = wrong.min() {
             let (name, on) = (truth.name(target), truth.node_name(node));
             let message = format!("{name} passes, but is stale on {on}");
-            violations.add(
-                Invariant::NoFalseStale,
-                at,
-                (Some(node), Some(target)),
-                message,
-            );
+            let about = (Some(node), Some(target));
+            violations.add(Invariant::NoFalseStale, at, about, message);
         }
     }
 }
@@ -305,77 +283,62 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
                 held = Spans::after([start], SECOND * 20) | &held;
             }
         }
-        let wrong = truth
-            .nodes()
-            .filter(|it| truth.env.nodes[it.0].0.concurrency >= 100)
-            .flat_map(|(node, record)| {
-                let steady = (truth.lists(node, target, edition) & &settled) - &edits;
-                let sees = |verdict| verdicts[node].when(|it| *it == Some(verdict)) & &steady;
-                // The loss of a zone that saw an outage does not end it.
-                let lasts = match edition.each {
-                    Some(_) => {
-                        let apart = truth.lacks_results(node, target, edition);
-                        truth.failing(target).recently(up).extended_by(&apart) & &apart
-                    }
-                    None => held.clone(),
-                } | &truth.lacks_witness(node, target);
-                let can_confirm =
-                    has_quorum(truth, node, edition) - &truth.lossy.recently(SECOND * 15);
-                // A partial outage does not become a full one when the other zones are lost.
-                let fails =
-                    sees(Verdict::Down) - &truth.lost_support(node, target, edition) - &looks_lost;
-                let rules: [(Spans, &str, Predicate); 5] = [
-                    (fails.held(down), "fails", |it| it.state.is_outage()),
-                    (
-                        (fails & &can_confirm).held(down),
-                        "fails for a quorum",
-                        |it| it.state == State::Down,
-                    ),
-                    (
-                        ((sees(Verdict::Up) - &lasts) & &truth.has_reported(target, edition))
-                            .held(up),
-                        "passes",
-                        |it| it.state == State::Up,
-                    ),
-                    (
-                        (sees(Verdict::Partial) - &lasts).held(up.max(down)),
-                        "fails from too few zones",
-                        |it| it.state == State::Up,
-                    ),
-                    (
-                        sees(Verdict::Unchecked).held(down),
-                        "has no node in its zones",
-                        // A stale target that is up is shown as unchecked.
-                        |it| it.state == State::Unchecked || it.state == State::Up && it.is_stale,
-                    ),
-                ];
-                rules.into_iter().filter_map(move |(due, fact, holds)| {
-                    Some(((due - &record.shows(target, holds)).first()?, node, fact))
-                })
-            });
+        let wrong = truth.nodes_with_capacity().flat_map(|(node, record)| {
+            let steady = (truth.lists(node, target, edition) & &settled) - &edits;
+            let sees = |verdict| verdicts[node].when(|it| *it == Some(verdict)) & &steady;
+            // The loss of a zone that saw an outage does not end it.
+            let lasts = match edition.each {
+                Some(_) => {
+                    let apart = truth.lacks_results(node, target, edition);
+                    truth.failing(target).recently(up).extended_by(&apart) & &apart
+                }
+                None => held.clone(),
+            } | &truth.lacks_witness(node, target);
+            let can_confirm = has_quorum(truth, node, edition) - &truth.lossy.recently(SECOND * 15);
+            // A partial outage does not become a full one when the other zones are lost.
+            let fails =
+                sees(Verdict::Down) - &truth.lost_support(node, target, edition) - &looks_lost;
+            let rules: [(Spans, &str, Predicate); 5] = [
+                (fails.held(down), "fails", |it| it.state.is_outage()),
+                (
+                    (fails & &can_confirm).held(down),
+                    "fails for a quorum",
+                    |it| it.state == State::Down,
+                ),
+                (
+                    ((sees(Verdict::Up) - &lasts) & &truth.has_reported(target, edition)).held(up),
+                    "passes",
+                    |it| it.state == State::Up,
+                ),
+                (
+                    (sees(Verdict::Partial) - &lasts).held(up.max(down)),
+                    "fails from too few zones",
+                    |it| it.state == State::Up,
+                ),
+                (
+                    sees(Verdict::Unchecked).held(down),
+                    "has no node in its zones",
+                    // A stale target that is up is shown as unchecked.
+                    |it| it.state == State::Unchecked || it.state == State::Up && it.is_stale,
+                ),
+            ];
+            rules.into_iter().filter_map(move |(due, fact, holds)| {
+                Some(((due - &record.shows(target, holds)).first()?, node, fact))
+            })
+        });
         if let Some((at, node, fact)) = wrong.min() {
-            let (name, shown) = (
-                truth.name(target),
-                truth.record.nodes[node].status(target, at),
-            );
+            let name = truth.name(target);
+            let shown = truth.record.nodes[node].status(target, at);
             let shown = shown.map_or("missing".to_owned(), |it| {
-                format!(
-                    "{:?}{}",
-                    it.state,
-                    if it.is_stale { " and stale" } else { "" }
-                )
-                .to_lowercase()
+                let stale = if it.is_stale { " and stale" } else { "" };
+                format!("{:?}{stale}", it.state).to_lowercase()
             });
             let message = format!(
                 "{name} {fact}, but is still {shown} on {}",
                 truth.node_name(node)
             );
-            violations.add(
-                Invariant::TimelyState,
-                at,
-                (Some(node), Some(target)),
-                message,
-            );
+            let about = (Some(node), Some(target));
+            violations.add(Invariant::TimelyState, at, about, message);
         }
     }
 }
@@ -560,12 +523,8 @@ pub(super) fn honest_age(truth: &Truth<'_>, violations: &mut Violations) {
                 "{name} is reported by {} as current as of {checked}, but {problem}",
                 truth.node_name(node)
             );
-            violations.add(
-                Invariant::HonestAge,
-                age.at,
-                (Some(node), Some(age.target)),
-                message,
-            );
+            let about = (Some(node), Some(age.target));
+            violations.add(Invariant::HonestAge, age.at, about, message);
         }
     }
 }

@@ -36,12 +36,8 @@ pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violati
                 truth.name(event.target),
                 truth.node_name(node)
             );
-            violations.add(
-                Invariant::NoInventedTransition,
-                event.at,
-                (Some(node), Some(event.target)),
-                message,
-            );
+            let about = (Some(node), Some(event.target));
+            violations.add(Invariant::NoInventedTransition, event.at, about, message);
         }
     }
     if let [node] = &truth.record.nodes[..] {
@@ -101,12 +97,8 @@ fn follows_thresholds(
                 "{} is not {state:?} after {count} such results in a row",
                 truth.name(target)
             );
-            violations.add(
-                Invariant::TimelyState,
-                at + SHOWN_WITHIN,
-                (Some(0), Some(target)),
-                message,
-            );
+            let about = (Some(0), Some(target));
+            violations.add(Invariant::TimelyState, at + SHOWN_WITHIN, about, message);
         }
     }
 }
@@ -128,15 +120,10 @@ pub(super) fn complete_history(truth: &Truth<'_>, violations: &mut Violations) {
             let is_next = event.number == number + 1 || is_restarted && event.number > number;
             if !is_next && !truth.removals_of(event.target).meets(Time::ZERO, event.at) {
                 let name = truth.name(event.target);
-                violate(
-                    event.at,
-                    Some(event.target),
-                    format!(
-                        "transition {} of {name} follows transition {number} of {}",
-                        event.number,
-                        seconds(then)
-                    ),
-                );
+                let (next, then) = (event.number, seconds(then));
+                let message =
+                    format!("transition {next} of {name} follows transition {number} of {then}");
+                violate(event.at, Some(event.target), message);
             }
         }
         // A process that exited before it restored its events has no event stream.
@@ -150,11 +137,8 @@ pub(super) fn complete_history(truth: &Truth<'_>, violations: &mut Violations) {
             if sent.is_some_and(|it| {
                 pair[1].cursor.0 != pair[0].cursor.0 || pair[1].cursor.1 < it.position
             }) {
-                violate(
-                    pair[1].from,
-                    None,
-                    "the event stream does not resume after a restart".to_owned(),
-                );
+                let message = "the event stream does not resume after a restart".to_owned();
+                violate(pair[1].from, None, message);
             }
         }
     }
@@ -199,12 +183,8 @@ fn outages_are_merged(truth: &Truth<'_>, violations: &mut Violations) {
                 truth.name(target),
                 truth.node_name(node)
             );
-            violations.add(
-                Invariant::CompleteHistory,
-                end,
-                (Some(node), Some(target)),
-                message,
-            );
+            let about = (Some(node), Some(target));
+            violations.add(Invariant::CompleteHistory, end, about, message);
         }
     }
 }

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use base::{Duration, Time};
 
 use crate::environment::{Effect, Environment};
-use crate::record::{NodeRecord, Record};
+use crate::record::{NodeRecord, Record, Status};
 use crate::scenario::{Action, Subject, Target};
 use crate::spans::{Series, Spans};
 pub(super) use deadlines::{AMPLIFICATION, stale_age};
@@ -262,6 +262,16 @@ impl<'a> Truth<'a> {
     /// When two nodes run and can exchange messages, directly or through other nodes.
     pub(super) fn connected(&self, a: usize, b: usize) -> Spans {
         self.when(None, |moment, _| moment.connects(a, b))
+    }
+
+    /// When at least one node runs.
+    pub(crate) fn any_runs(&self) -> Spans {
+        self.runs.iter().cloned().collect()
+    }
+
+    /// When at least one node's API shows a status of `target` that satisfies `holds`.
+    pub(super) fn any_shows(&self, target: usize, holds: impl Fn(&Status) -> bool) -> Spans {
+        self.nodes().map(|it| it.1.shows(target, &holds)).collect()
     }
 
     /// When some node's wall clock is wrong.

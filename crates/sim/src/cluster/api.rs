@@ -242,11 +242,9 @@ impl Cluster {
     pub(super) fn read_event(&mut self, node: usize, event: &health::Event) {
         let (transition, (name, zone)) = (event.transition, split_zone(&event.target));
         self.log(Some(node), Some(name), || {
-            let (from, to, reason) = (
-                transition.from.name(),
-                transition.to.name(),
-                transition.reason.description(),
-            );
+            let from = transition.from.name();
+            let to = transition.to.name();
+            let reason = transition.reason.description();
             let zone = zone.map(|zone| format!(" in {zone}")).unwrap_or_default();
             format!(
                 "{name}{zone} goes from {from} to {to} (number {}) {reason}",

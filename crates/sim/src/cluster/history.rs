@@ -209,10 +209,8 @@ impl Cluster {
     ) {
         let (wall, name) = (self.wall(node), Arc::clone(&self.env.targets[target].name));
         let process = &*self.process(node);
-        let (view, slice) = (
-            process.node.view(),
-            process.uptimes.as_ref().and_then(|it| it.read),
-        );
+        let view = process.node.view();
+        let slice = process.uptimes.as_ref().and_then(|it| it.read);
         let (Some(row), Some(slice), Some(mut periods)) =
             (view.get(&name), slice, histories.into_iter().next())
         else {

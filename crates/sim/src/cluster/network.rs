@@ -455,10 +455,8 @@ impl Network {
         };
         let other = usize::from(duplex.ends[0].1 == on);
         let (to, connection, last) = duplex.ends[other];
-        let (link, len) = (
-            (duplex.ends[1 - other].0, to),
-            bytes.as_ref().map_or(0, Vec::len),
-        );
+        let link = (duplex.ends[1 - other].0, to);
+        let len = bytes.as_ref().map_or(0, Vec::len);
         let first = self.exchange(now, link, 1, FRAME_TIMEOUT);
         let Some((first, wait)) = first.zip(self.serialize(now, link, len)) else {
             return;

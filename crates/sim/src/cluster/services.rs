@@ -391,10 +391,8 @@ impl Cluster {
             return;
         };
         let process = self.process(node);
-        let (sinks, is_alone) = (
-            &process.alert_status.sinks,
-            process.node.view().cluster_view().is_none(),
-        );
+        let sinks = &process.alert_status.sinks;
+        let is_alone = process.node.view().cluster_view().is_none();
         let switch = sinks
             .iter()
             .find(|it| *it.name == *env.scenario.sinks[sink].name);

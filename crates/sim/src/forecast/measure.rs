@@ -175,14 +175,9 @@ fn checks(probes: &[Probe]) -> impl DoubleEndedIterator<Item = &Probe> + Clone {
 
 pub(super) fn forecast(simulation: &Simulation, run: &Run) -> Forecast {
     let truth = &Truth::new(&run.env, &run.record);
-    let (bounds, running) = (
-        bounds(simulation, truth),
-        truth.runs.iter().cloned().collect::<Spans>(),
-    );
-    let (shown, recovered) = (
-        delays(truth, &running, bounds, true),
-        delays(truth, &running, bounds, false),
-    );
+    let (bounds, running) = (bounds(simulation, truth), truth.any_runs());
+    let shown = delays(truth, &running, bounds, true);
+    let recovered = delays(truth, &running, bounds, false);
     let transitions = truth.transitions();
     let count = |state| {
         transitions
@@ -384,11 +379,8 @@ fn shares(truth: &Truth<'_>) -> Vec<Share> {
     let mut shares: Vec<Share> = truth.nodes().map(share).collect();
     for probe in truth.record.probes.iter().flatten() {
         let share = &mut shares[usize::from(probe.node)];
-        *if probe.is_vote {
-            &mut share.votes
-        } else {
-            &mut share.checks
-        } += 1;
+        share.votes += u64::from(probe.is_vote);
+        share.checks += u64::from(!probe.is_vote);
     }
     shares
 }

@@ -148,10 +148,8 @@ impl Draw {
 
     /// Settings with short intervals, for scenarios of a few minutes.
     pub(super) fn small_target(&mut self, name: &str) -> Target {
-        let (interval, fall) = (
-            self.pick(&[500, 1_000, 1_000, 2_000]),
-            self.pick(&[1, 2, 2, 3, 3]),
-        );
+        let interval = self.pick(&[500, 1_000, 1_000, 2_000]);
+        let fall = self.pick(&[1, 2, 2, 3, 3]);
         Target {
             name: name.into(),
             interval: Duration::from_millis(interval),
@@ -190,34 +188,23 @@ impl Draw {
         };
         let node = self.pick(&self.scenario.nodes.clone());
         let after = seconds(self.pick(&[0, 0, 0, 20]));
-        let optional = [
-            (
-                50,
-                Sink {
-                    team: "pay".into(),
-                    keyed: true,
-                    after,
-                    ..named("pager")
-                },
-            ),
-            (
-                25,
-                Sink {
-                    site: node.site,
-                    private: true,
-                    ..named("mail")
-                },
-            ),
-            (
-                50,
-                Sink {
-                    alive: true,
-                    ..named("switch")
-                },
-            ),
-        ];
+        let pager = Sink {
+            team: "pay".into(),
+            keyed: true,
+            after,
+            ..named("pager")
+        };
+        let mail = Sink {
+            site: node.site,
+            private: true,
+            ..named("mail")
+        };
+        let switch = Sink {
+            alive: true,
+            ..named("switch")
+        };
         self.scenario.sinks.push(named("hook"));
-        for (chance, sink) in optional {
+        for (chance, sink) in [(50, pager), (25, mail), (50, switch)] {
             if self.rng.chance(chance) {
                 self.scenario.sinks.push(sink);
             }
@@ -248,10 +235,8 @@ impl Draw {
                 });
             }
             1 => {
-                let (at, action) = (
-                    self.span().0 + seconds(40),
-                    self.pick(&[Action::Kill, Action::Stop]),
-                );
+                let at = self.span().0 + seconds(40);
+                let action = self.pick(&[Action::Kill, Action::Stop]);
                 let until = at + self.millis(100, 10_000);
                 self.add((at, until), action, &node).unrelated = true;
             }

@@ -36,46 +36,44 @@ pub(super) enum Family {
     Sink,
 }
 
-impl Family {
-    pub(super) const OF_SITES: [Self; 9] = [
-        Self::Blackout,
-        Self::Blackout,
-        Self::Uplink,
-        Self::Uplink,
-        Self::Sleep,
-        Self::PowerReturns,
-        Self::Congestion,
-        Self::NatFlush,
-        Self::Partition,
-    ];
-    pub(super) const OF_NODES: [Self; 8] = [
-        Self::Crash,
-        Self::Crash,
-        Self::Restart,
-        Self::LostDisk,
-        Self::Stall,
-        Self::Resources,
-        Self::Clock,
-        Self::Sink,
-    ];
-    pub(super) const OF_LINKS: [Self; 5] = [
-        Self::Partition,
-        Self::Partition,
-        Self::OneWay,
-        Self::BadLinks,
-        Self::Move,
-    ];
-    pub(super) const OF_OPERATORS: [Self; 8] = [
-        Self::Join,
-        Self::Retire,
-        Self::Upgrade,
-        Self::Reload,
-        Self::Rollout,
-        Self::Write,
-        Self::Pause,
-        Self::Silence,
-    ];
-}
+pub(super) const OF_SITES: &[Family] = &[
+    Family::Blackout,
+    Family::Blackout,
+    Family::Uplink,
+    Family::Uplink,
+    Family::Sleep,
+    Family::PowerReturns,
+    Family::Congestion,
+    Family::NatFlush,
+    Family::Partition,
+];
+pub(super) const OF_NODES: &[Family] = &[
+    Family::Crash,
+    Family::Crash,
+    Family::Restart,
+    Family::LostDisk,
+    Family::Stall,
+    Family::Resources,
+    Family::Clock,
+    Family::Sink,
+];
+pub(super) const OF_LINKS: &[Family] = &[
+    Family::Partition,
+    Family::Partition,
+    Family::OneWay,
+    Family::BadLinks,
+    Family::Move,
+];
+pub(super) const OF_OPERATORS: &[Family] = &[
+    Family::Join,
+    Family::Retire,
+    Family::Upgrade,
+    Family::Reload,
+    Family::Rollout,
+    Family::Write,
+    Family::Pause,
+    Family::Silence,
+];
 
 impl Draw {
     pub(super) fn node(&mut self) -> String {
@@ -122,9 +120,9 @@ impl Draw {
     }
 
     /// Adds `count` episodes from a few of the families, or from all of them.
-    pub(super) fn faults(&mut self, families: &[Family], count: u64) {
-        let kinds = self.pick(&[1, 2, 3, 30]);
-        let chosen: Vec<Family> = (0..kinds).map(|_| self.pick(families)).collect();
+    pub(super) fn faults(&mut self, families: &[&[Family]], count: u64) {
+        let (families, kinds) = (families.concat(), self.pick(&[1, 2, 3, 30]));
+        let chosen: Vec<Family> = (0..kinds).map(|_| self.pick(&families)).collect();
         for _ in 0..count {
             let (family, span) = (self.pick(&chosen), self.span());
             self.infrastructure(family, span);
@@ -189,19 +187,15 @@ impl Draw {
                 self.add(span, action, &node).delay = delay * u32::from(action == Action::SlowDisk);
             }
             Family::Clock => {
-                let (action, offset) = (
-                    self.pick(&[Action::Ahead, Action::Behind]),
-                    self.pick(&[350, 1_500, 3_600_000, 2_592_000_000]),
-                );
+                let action = self.pick(&[Action::Ahead, Action::Behind]);
+                let offset = self.pick(&[350, 1_500, 3_600_000, 2_592_000_000]);
                 self.add(span, action, &node).delay = Duration::from_millis(offset);
             }
             Family::Partition if is_cluster => _ = self.add(span, Action::Partition, &others.0),
             Family::OneWay => self.add(span, Action::Cut, &node).by = others,
             Family::BadLinks => {
-                let (action, permille) = (
-                    self.pick(&[Action::Lose, Action::Delay, Action::Duplicate]),
-                    self.between(1, 200),
-                );
+                let action = self.pick(&[Action::Lose, Action::Delay, Action::Duplicate]);
+                let permille = self.between(1, 200);
                 let (on, delay) = (self.pick(&["*", &node]).to_owned(), self.millis(10, 1_000));
                 let step = self.add(span, action, &on);
                 (step.permille, step.delay) =
@@ -245,10 +239,8 @@ impl Draw {
             RejectRecoveries,
         ]);
         let (sink, target) = (self.pick(&["hook", "pager", "*"]), self.target().1);
-        let (is_firewall, delay) = (
-            self.rng.chance(50),
-            Duration::from_millis(self.pick(&[0, 50, 10_000])),
-        );
+        let is_firewall = self.rng.chance(50);
+        let delay = Duration::from_millis(self.pick(&[0, 50, 10_000]));
         let step = self.add(span, action, sink);
         match action {
             SinkDown if is_firewall => (step.by, step.until) = (nodes, FOREVER),

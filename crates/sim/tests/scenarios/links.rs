@@ -16,10 +16,8 @@ fn sites(accesses: &str) -> String {
 #[track_caller]
 fn links_work(declarations: &str, steps: &str) {
     for seed in world::seeds(3) {
-        let (delay, loss) = (
-            ["0.075s", "0.0005s", "0.0375s"][seed as usize % 3],
-            seed / 3 % 3 * 5,
-        );
+        let delay = ["0.075s", "0.0005s", "0.0375s"][seed as usize % 3];
+        let loss = seed / 3 % 3 * 5;
         let declarations = declarations.replace("LINK", &format!("delay={delay} loss={loss}"));
         let text = format!(
             "seed {seed}\nend 75s\ndetail api\n{declarations}\ntarget t count=12\n{steps}\n61s.. ping *"

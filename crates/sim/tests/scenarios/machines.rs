@@ -89,10 +89,8 @@ fn a_starved_process_causes_no_outage() {
 
 #[test]
 fn a_hundred_crashes_lose_nothing_that_was_shown_or_acknowledged() {
-    let (mut rng, mut steps) = (
-        base::Rng::new(42),
-        "target api count=5 api=true\n".to_owned(),
-    );
+    let mut rng = base::Rng::new(42);
+    let mut steps = "target api count=5 api=true\n".to_owned();
     for nth in 1..=100 {
         let at = (2_000 * nth + rng.below(1_900)) as f64 / 1e3;
         let (before, target) = (at - rng.below(30) as f64 / 1e3, 1 + rng.below(5));

@@ -8,7 +8,7 @@ use crate::script::{parse, received};
 /// scenarios, so an alert means that an ended streak was continued.
 #[track_caller]
 fn assert_no_outage(text: &str) {
-    let record = Cluster::new(&parse(text)).run();
+    let record = Cluster::new(&parse(&format!("sink hook\n{text}"))).run();
     let names = received(&record, "web").map(|it| &*it.name);
     assert_eq!(Vec::from_iter(names), [""; 0]);
 }
@@ -19,7 +19,6 @@ fn a_standby_that_was_down_during_the_pass_does_not_use_its_saved_streak() {
         "end 430s
         node n count=3
         target web count=200 interval=60s timeout=10s
-        sink hook
         130s..250s drop web*
         320s..370s refuse web*
         280s..286s kill n1
@@ -28,12 +27,11 @@ fn a_standby_that_was_down_during_the_pass_does_not_use_its_saved_streak() {
 }
 
 #[test]
-fn a_second_restart_does_not_make_a_saved_streak_look_recent() {
+fn resending_a_streak_to_a_restarted_standby_does_not_make_it_look_recent() {
     assert_no_outage(
         "end 1600s
         node n count=3
         target web count=900 interval=300s
-        sink hook
         310s..910s refuse web*
         1210s..1510s refuse web*
         950s..951s kill n1
@@ -48,7 +46,6 @@ fn an_owner_does_not_use_its_saved_streak_after_a_pass_on_another_node() {
         "end 430s
         node n count=3
         target web count=200 interval=60s timeout=10s
-        sink hook
         130s..250s refuse web*
         310s..370s refuse web*
         280s..283s kill n1
@@ -62,7 +59,6 @@ fn a_pass_during_a_handover_reaches_the_new_owner() {
         "end 430s
         node n count=2
         target web count=200 interval=60s
-        sink hook
         130s..250s drop web*
         310s..370s refuse web*
         280s..288s kill n1

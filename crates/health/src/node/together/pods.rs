@@ -129,7 +129,8 @@ fn pods_that_were_removed_while_all_were_down_are_forgotten() {
 #[test]
 fn pods_that_return_under_new_names_inherit_no_dead_members() {
     let mut cluster = pods(3, 3, |_, _| {});
-    // The last new pod never sees an old pod in DNS, and the old pods are replaced before any is forgotten.
+    // The last new pod never sees an old pod in DNS, and the first two new pods are killed before they can
+    // forget the old ones.
     for at in 0..3 {
         cluster.kill(at);
         cluster.boot(3 + at);

@@ -293,12 +293,7 @@ impl TestCluster {
         let agent = &mut self.hosts[at];
         match output {
             Output::Probe(check) => {
-                let name = Arc::clone(
-                    agent
-                        .names
-                        .get(&check.slot)
-                        .expect("defined before checked"),
-                );
+                let name = Arc::clone(&agent.names[&check.slot]);
                 self.probes.push((self.world.now(), at, Arc::clone(&name)));
                 let seen = self.seen.get(&(at, Arc::clone(&name)));
                 // A check that times out takes as long as the timeout that `target` defines.
@@ -399,27 +394,14 @@ impl TestCluster {
             }
             Reply::Probed(slot, ticket, name) => {
                 let is_local = self.hosts[at].local.as_ref() == Some(&name);
-                let result = self
-                    .seen
-                    .get(&(at, name))
-                    .copied()
-                    .unwrap_or(CheckResult::Passed);
-                self.handle(
-                    at,
-                    Input::Probed(Probed {
-                        slot,
-                        ticket,
-                        result,
-                        late: Duration::ZERO,
-                        timeout: Duration::from_millis(500),
-                        local: is_local || !self.hosts[at].is_remote,
-                        address: Some(crate::testing::host(slot, [10, 1])),
-                        is_routed: false,
-                        latency: None,
-                        cert_expiry: None,
-                        detail: None,
-                    }),
-                );
+                let result = self.seen.get(&(at, name)).copied();
+                let probed = Probed {
+                    timeout: Duration::from_millis(500),
+                    local: is_local || !self.hosts[at].is_remote,
+                    address: Some(crate::testing::host(slot, [10, 1])),
+                    ..tests::outcome(slot, ticket, result.unwrap_or(CheckResult::Passed))
+                };
+                self.handle(at, Input::Probed(probed));
             }
         }
     }

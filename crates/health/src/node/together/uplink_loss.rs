@@ -178,8 +178,8 @@ fn a_node_without_an_uplink_hands_its_targets_over_although_most_need_no_votes()
     assert_all_are(&cluster, 1, State::Up);
 }
 
-/// Timeouts are held back until the uplink is proven, and count afterwards. A local target's failures are
-/// never held back, so none may be added to its count.
+/// Fails if the local target is charged with extra failures, to make up for the time in which the timeouts of
+/// the remote targets did not count.
 #[test]
 fn timeouts_of_remote_targets_do_not_make_a_local_target_go_down_early() {
     let targets = 60;
@@ -210,18 +210,12 @@ fn nodes_with_a_restored_uplink_take_over_when_the_last_other_node_loses_its_own
         cluster.set_all_results(at, CheckResult::Passed);
         cluster.run(seconds);
     };
-    for (at, seconds) in [
-        (0, 15),
-        (0, 25),
-        (0, 45),
-        (1, 15),
-        (1, 25),
-        (1, 45),
-        (0, 6),
-        (1, 6),
-    ] {
-        isolate_briefly(&mut cluster, at, seconds);
+    for at in 0..2 {
+        for seconds in [15, 25, 45] {
+            isolate_briefly(&mut cluster, at, seconds);
+        }
     }
+    (0..2).for_each(|at| isolate_briefly(&mut cluster, at, 6));
     cluster.set_all_results(2, TIMEOUT);
     cluster.run(15);
     let name = "t7";
@@ -247,7 +241,8 @@ fn two_of_five_nodes_that_lose_their_uplinks_at_once_cause_no_lasting_outage() {
     }
 }
 
-/// Timeouts that were held back while the uplink was in doubt count afterwards, but a new target has none.
+/// Fails if a new target is charged with extra failures, to make up for the time in which the timeouts of the
+/// older targets did not count.
 #[test]
 fn a_target_added_during_a_mass_outage_does_not_go_down_after_one_check() {
     let mut cluster = with_confirm(3, 60, |_| 2);

@@ -27,13 +27,15 @@ pub(crate) fn stale_age(target: &Target) -> Duration {
 }
 
 impl Truth<'_> {
+    /// The largest value of a time limit among the editions of a target.
+    pub(crate) fn longest(&self, target: usize, limit: impl Fn(&Target) -> Duration) -> Duration {
+        let limits = self.env.editions(target).map(limit);
+        limits.max().unwrap_or_default()
+    }
+
     /// The alert deadline (the time to a verdict plus 60 s) for the slowest edition of a target.
     pub(crate) fn limit(&self, target: usize) -> Duration {
-        let editions = self.env.editions(target);
-        let slowest = editions
-            .map(|it| verdict_time(it).max(recovery_time(it)))
-            .max();
-        slowest.unwrap_or_default() + SECOND * 60
+        self.longest(target, |it| verdict_time(it).max(recovery_time(it))) + SECOND * 60
     }
 
     /// How long the nodes may take to notice that one of them is gone: with good links, with bad
@@ -99,20 +101,9 @@ impl Truth<'_> {
     pub(crate) fn transfer_time(&self) -> Duration {
         // Each definition has a status of about the same size.
         let bits = self.config_bytes() * 2 * 8 * AMPLIFICATION * self.runs.len() as u64;
-        let kbits = self
-            .env
-            .sites
-            .iter()
-            .map(|it| it.kbits)
-            .filter(|it| *it > 0)
-            .min();
-        let slowness = self
-            .env
-            .scenario
-            .nodes
-            .iter()
-            .map(|it| u64::from(it.slowness))
-            .max();
+        let (sites, nodes) = (&self.env.sites, &self.env.scenario.nodes);
+        let kbits = sites.iter().map(|it| it.kbits).filter(|it| *it > 0).min();
+        let slowness = nodes.iter().map(|it| u64::from(it.slowness)).max();
         let work = self.env.targets.len() as u64 * slowness.unwrap_or(1) / 5_000;
         Duration::from_secs(kbits.map_or(0, |kbits| bits / kbits / 1_000) + work)
     }
