@@ -30,8 +30,8 @@ pub(crate) use truth::{Truth, recovery_time, verdict_time};
 
 /// A property that must hold in every run.
 ///
-/// The letters A to G are the groups in `docs/internals/simulator.md`. T, the alert deadline, is the time that
-/// a target's `interval`, `timeout` and `fall` need for a verdict, plus 60 s.
+/// The letters A to G are the groups in `docs/internals/simulator.md`. T, the alert deadline, is the time
+/// that a target's `interval`, `timeout` and `fall` need for a verdict, plus 60 s.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Invariant {

@@ -1,8 +1,9 @@
 //! The simulated cluster: the only loop that steps whole nodes.
 //!
-//! The cluster owns the machines (`machine.rs`), the network, the targets, jobs and sinks (`services.rs`), and
-//! the operator. Each process is driven as the agent drives it (`process.rs`), and `api.rs` writes what users
-//! could see to a [`Record`]. This module does not know the invariants. Start reading at [`Cluster::run_until`].
+//! The cluster owns the machines (`machine.rs`), the network, the targets, jobs and sinks (`services.rs`),
+//! and the operator. Each process is driven as the agent drives it (`process.rs`), and `api.rs` writes what
+//! users could see to a [`Record`]. This module does not know the invariants. Start reading at
+//! [`Cluster::run_until`].
 
 mod api;
 mod config;
@@ -45,7 +46,7 @@ enum Event {
     Supervise(usize),
     /// Take the CPU from this node for a moment.
     Starve(usize),
-    /// This job is due.
+    /// The job with this target index is due to run.
     Job(usize),
     /// A message for a process, identified by its node and its boot number. The message is lost if that
     /// process has ended.

@@ -1,8 +1,8 @@
 //! The world outside the nodes: what a scenario's power, uplinks, targets and sinks do at any time.
 //!
 //! The cluster uses the environment to decide what happens to a packet or a probe, and the checkers use it to
-//! know what really happened. Sites, nodes, targets and sinks are identified by their indexes. This module does
-//! not depend on the product's code.
+//! know what really happened. Sites, nodes, targets and sinks are identified by their indexes. This module
+//! does not depend on the product's code.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

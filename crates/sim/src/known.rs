@@ -1,8 +1,8 @@
 //! The list of known failures, and the recognition of their violations in other scenarios.
 //!
 //! A known failure explains a violation of the same invariant if all its features and steps also occur in the
-//! violation's scenario. The invariants therefore need no exemptions for known bugs, and removing an entry from
-//! the list makes the generated tests fail for that bug again.
+//! violation's scenario. The invariants therefore need no exemptions for known bugs, and removing an entry
+//! from the list makes the generated tests fail for that bug again.
 
 use base::Duration;
 

@@ -16,9 +16,9 @@ use crate::spans::{Series, Spans};
 pub struct Record {
     /// The record of each node.
     pub nodes: Vec<NodeRecord>,
-    /// By target: its probes, or the heartbeats that nodes accepted, earliest first.
+    /// For each target, its probes, or for a job the heartbeats that nodes accepted, earliest first.
     pub probes: Vec<Vec<Probe>>,
-    /// By target: when a job ran, and whether it succeeded.
+    /// For each target that is a job, when it ran and whether it succeeded.
     pub runs: Vec<Vec<(Time, bool)>>,
     /// The requests that sinks accepted, earliest first.
     pub notifications: Vec<Notification>,
@@ -37,7 +37,7 @@ pub struct Record {
 pub struct NodeRecord {
     /// Its processes.
     pub boots: Vec<Boot>,
-    /// By target: what the API returned, polled every second and after each event.
+    /// For each target, the status that the API returned, polled every second and after each event.
     pub statuses: Vec<Series<Option<Status>>>,
     /// Its event stream.
     pub events: Vec<Event>,
@@ -129,9 +129,9 @@ pub struct Boot {
 /// Why a process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// It was killed, or still runs.
+    /// The process was killed, or still runs.
     Killed,
-    /// It shut down after SIGTERM.
+    /// The process shut down after SIGTERM.
     Stopped,
     /// Another node has its name.
     NameTaken,
@@ -229,9 +229,9 @@ pub struct Probe {
 /// What a target did with a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Response {
-    /// It responded correctly.
+    /// The target responded correctly.
     Good,
-    /// It refused the connection or responded with an error.
+    /// The target refused the connection or responded with an error.
     Bad,
     /// No response arrived.
     Missing,
@@ -291,7 +291,8 @@ pub struct Write {
     pub replaced: Option<u32>,
     /// When a successful response arrived.
     pub acknowledged: Option<Time>,
-    /// By node: the edition returned to a read that waited for the response's version token.
+    /// For each node, the time and the edition of the response to a read that waited for this write's version
+    /// token.
     pub reads: BTreeMap<usize, (Time, Option<u32>)>,
 }
 

@@ -195,7 +195,7 @@ pub struct Target {
     /// The edition of this entry. A config file or an API request of edition N uses the target's latest entry
     /// with an edition of at most N.
     pub edition: u32,
-    /// It is created through the API or by discovery, and is in no config file.
+    /// The target is created through the API or by discovery, and is in no config file.
     pub api: bool,
     /// Where it runs.
     pub site: String,
@@ -203,7 +203,7 @@ pub struct Target {
     pub local: bool,
     /// Its address is a host name.
     pub by_name: bool,
-    /// It has a private address, which other sites reach through their uplinks.
+    /// The target has a private address, which other sites reach through their uplinks.
     pub vpn: bool,
     /// An external program checks the target, so every failure is an exit status and no address is known.
     pub plugin: bool,
@@ -237,7 +237,7 @@ pub struct Target {
     pub team: String,
     /// The targets whose outages suppress this target's alerts.
     pub depends_on: Names,
-    /// It has thresholds for latency and certificate warnings.
+    /// The target has thresholds for latency and certificate warnings.
     pub warn: bool,
     /// Marks a target whose removal must not change the notifications about other subjects.
     pub unrelated: bool,
@@ -316,13 +316,13 @@ pub struct Sink {
     pub private: bool,
     /// If set, it matches only this value of the label `team`.
     pub team: String,
-    /// It does not match this target.
+    /// The name of a target that the sink does not match.
     pub except: String,
     /// How long a problem must last before the sink is notified.
     pub after: Duration,
-    /// It tracks incidents by group key, as PagerDuty does.
+    /// The sink tracks incidents by group key, as PagerDuty does.
     pub keyed: bool,
-    /// It is a dead man's switch.
+    /// The sink is a dead man's switch, which the nodes call periodically while alerting works.
     pub alive: bool,
 }
 

@@ -337,8 +337,8 @@ fn no_sequence_number_is_used_twice_over_restarts() {
 fn the_status_of_a_removed_target_is_deleted_from_disk() {
     let mut harness = Harness::with(&[every_second("web"), every_second("old")]);
     harness.run_for(2 * SECOND);
-    let mut restarted = harness.restart(&[every_second("web")]);
-    let mut restarted = restarted.restart(&[every_second("web"), every_second("old")]);
+    let restarted = harness.restart(&[every_second("web")]);
+    let restarted = restarted.restart(&[every_second("web"), every_second("old")]);
     let states = (restarted.state("web"), restarted.state("old"));
     assert_eq!(states, (State::Up, State::Unknown));
 }
@@ -583,7 +583,7 @@ fn unreadable_records_are_counted_and_the_rest_is_used() {
     let mut harness = Harness::with(&[every_second("web")]);
     harness.run_for(2 * SECOND);
     harness.disk.insert(Key::Status("bad".into()), vec![1, 99]);
-    let mut restarted = harness.restart(&[every_second("web"), every_second("bad")]);
+    let restarted = harness.restart(&[every_second("web"), every_second("bad")]);
     assert_eq!(restarted.node.totals().unreadable, 1);
     assert_eq!(
         (restarted.state("web"), restarted.state("bad")),
@@ -726,7 +726,7 @@ fn counters_of_an_old_definition_do_not_come_back_after_a_crash() {
         1,
         "it is checked soon after it was changed"
     );
-    let mut restarted = harness.restart(&[other]);
+    let restarted = harness.restart(&[other]);
     assert!(failures(&restarted) <= 1);
 }
 

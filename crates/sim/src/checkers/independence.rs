@@ -1,7 +1,7 @@
 //! Invariant E: an unrelated target or a short restart changes no other notification.
 //!
-//! It compares a run with one that lacks everything marked as `unrelated`. Any change shifts some
-//! checks slightly, so only facts that do not depend on timing are compared.
+//! The checker compares a run with a second run that lacks every target and step marked as `unrelated`. Any
+//! change shifts some checks slightly, so only facts that do not depend on timing are compared.
 
 use std::collections::BTreeSet;
 

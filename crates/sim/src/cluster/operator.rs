@@ -1,8 +1,5 @@
 //! Starts the steps of a scenario, and sends operators' requests to the API.
 //!
-
-//! Starts the steps of a scenario, and sends operators' requests to the API.
-//!
 //! Most faults need no code here, because the network, the disks and the services look up the active steps.
 
 use std::rc::Rc;

@@ -46,15 +46,15 @@ impl Spread {
 /// The time limits that the invariants impose in this simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// From the start of an outage until every node shows it.
+    /// The limit from the start of an outage until every node shows it.
     pub outage: Duration,
-    /// From the end of an outage until every node shows the target as up.
+    /// The limit from the end of an outage until every node shows the target as up.
     pub recovery: Duration,
     /// The time that a kill, a restart or a partition adds to `outage` and `recovery`.
     pub detection: Duration,
-    /// From one check of a target to the next.
+    /// The limit from one check of a target to the next.
     pub gap: Duration,
-    /// From the end of a partition until all nodes agree.
+    /// The limit from the end of a partition until all nodes agree.
     pub equal: Duration,
     /// The most checks of a target, as a percentage of the scheduled ones.
     pub checks_percent: u64,
@@ -89,9 +89,9 @@ pub struct Fate {
 pub struct Healed {
     /// The partition.
     pub partition: Partition,
-    /// From its end until every running node listed every other as alive.
+    /// The time from the end of the partition until every running node listed every other as alive.
     pub together: Option<Duration>,
-    /// From its end until all running nodes showed the same state of every target.
+    /// The time from the end of the partition until all running nodes showed the same state of every target.
     pub equal: Option<Duration>,
 }
 

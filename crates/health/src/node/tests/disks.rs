@@ -81,9 +81,9 @@ fn an_event_that_was_not_emitted_before_a_crash_is_emitted_after_the_restart() {
     harness.disk_works = false;
     harness.run_for(3 * SECOND);
     assert_eq!(harness.events, [""; 0]);
-    let mut restarted = harness.restart(&[every_second("web")]);
+    let restarted = harness.restart(&[every_second("web")]);
     assert_eq!(restarted.events, ["web 1 unknown>up"]);
-    let mut third = restarted.restart(&[every_second("web")]);
+    let third = restarted.restart(&[every_second("web")]);
     assert_eq!(third.events, [""; 0]);
 }
 
