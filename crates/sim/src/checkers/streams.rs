@@ -1,4 +1,4 @@
-//! The sequence of each target's states: nothing is invented, and nothing is lost.
+//! Checks the event streams and state histories: no transition is invented, and none is lost.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::record::{Exit, Response, State};
 use crate::scenario::{Action, Target};
 use crate::spans::Spans;
 
-/// From the result that decides a transition until a standalone node shows it.
+/// The time from the result that decides a transition until a standalone node must show it.
 const SHOWN_WITHIN: Duration = Duration::from_millis(250);
 
 pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violations) {
@@ -18,9 +18,9 @@ pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violati
     let resets = |target| truth.edits_of(target) | &truth.spans(Action::Pause, target) | &losses;
     let transitions = truth.transitions().into_iter();
     for (node, event) in transitions.filter(|it| it.1.to == Some(State::New)) {
-        // A job whose heartbeat is overdue must not stay up.
+        // A job may return to `New` if its heartbeat is overdue, because it must not stay up.
         let job = truth.env.original(event.target);
-        // It may have gone to a node that this one cannot reach.
+        // The heartbeat may have gone to a node that this node cannot reach.
         let apart = truth.united.complement() | &truth.broken_links();
         let apart = apart.recently(job.every + Target::GRACE);
         let reported = || match job.is_job() {
@@ -36,12 +36,8 @@ pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violati
                 truth.name(event.target),
                 truth.node_name(node)
             );
-            violations.add(
-                Invariant::NoInventedTransition,
-                event.at,
-                (Some(node), Some(event.target)),
-                message,
-            );
+            let about = (Some(node), Some(event.target));
+            violations.add(Invariant::NoInventedTransition, event.at, about, message);
         }
     }
     if let [node] = &truth.record.nodes[..] {
@@ -101,12 +97,8 @@ fn follows_thresholds(
                 "{} is not {state:?} after {count} such results in a row",
                 truth.name(target)
             );
-            violations.add(
-                Invariant::TimelyState,
-                at + SHOWN_WITHIN,
-                (Some(0), Some(target)),
-                message,
-            );
+            let about = (Some(0), Some(target));
+            violations.add(Invariant::TimelyState, at + SHOWN_WITHIN, about, message);
         }
     }
 }
@@ -128,18 +120,13 @@ pub(super) fn complete_history(truth: &Truth<'_>, violations: &mut Violations) {
             let is_next = event.number == number + 1 || is_restarted && event.number > number;
             if !is_next && !truth.removals_of(event.target).meets(Time::ZERO, event.at) {
                 let name = truth.name(event.target);
-                violate(
-                    event.at,
-                    Some(event.target),
-                    format!(
-                        "transition {} of {name} follows transition {number} of {}",
-                        event.number,
-                        seconds(then)
-                    ),
-                );
+                let (next, then) = (event.number, seconds(then));
+                let message =
+                    format!("transition {next} of {name} follows transition {number} of {then}");
+                violate(event.at, Some(event.target), message);
             }
         }
-        // A process that never got to run has no stream.
+        // A process that exited before it restored its events has no event stream.
         let boots = Vec::from_iter(node.boots.iter().filter(|it| it.cursor != (0, 0)));
         for pair in boots.windows(2).filter(|it| it[1].from < until) {
             let sent = node
@@ -150,11 +137,8 @@ pub(super) fn complete_history(truth: &Truth<'_>, violations: &mut Violations) {
             if sent.is_some_and(|it| {
                 pair[1].cursor.0 != pair[0].cursor.0 || pair[1].cursor.1 < it.position
             }) {
-                violate(
-                    pair[1].from,
-                    None,
-                    "the event stream does not resume after a restart".to_owned(),
-                );
+                let message = "the event stream does not resume after a restart".to_owned();
+                violate(pair[1].from, None, message);
             }
         }
     }
@@ -163,7 +147,7 @@ pub(super) fn complete_history(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// An outage that only one node can check stays in the target's history on all nodes.
+/// Checks that an outage of a target that only one node can check is in the target's history on all nodes.
 fn outages_are_merged(truth: &Truth<'_>, violations: &mut Violations) {
     let end = truth.env.end();
     let transitions = truth.transitions();
@@ -181,10 +165,10 @@ fn outages_are_merged(truth: &Truth<'_>, violations: &mut Violations) {
             })
         };
         let outage = own().find(|it| it.1.to == Some(State::Down) && it.1.at + SECOND * 30 < end);
-        // A status keeps its last eight transitions.
         if truth.edits_of(target).first().is_some() {
             continue;
         }
+        // A status keeps only its last eight transitions.
         if checkers.len() != 1 || edition.each.is_some() || outage.is_none() || own().count() > 8 {
             continue;
         }
@@ -199,12 +183,8 @@ fn outages_are_merged(truth: &Truth<'_>, violations: &mut Violations) {
                 truth.name(target),
                 truth.node_name(node)
             );
-            violations.add(
-                Invariant::CompleteHistory,
-                end,
-                (Some(node), Some(target)),
-                message,
-            );
+            let about = (Some(node), Some(target));
+            violations.add(Invariant::CompleteHistory, end, about, message);
         }
     }
 }

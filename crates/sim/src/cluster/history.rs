@@ -137,7 +137,8 @@ impl Cluster {
         }
     }
 
-    /// Passes the collected notes and the current replicas on, if `is_due` or a note is urgent.
+    /// Passes the recorder's pending notes and the current set of replicas to the history, if `is_due` is set
+    /// or a note is urgent.
     pub(super) fn update_history(&mut self, node: usize, is_due: bool) {
         if self.process(node).uptimes.is_none() {
             return;
@@ -208,10 +209,8 @@ impl Cluster {
     ) {
         let (wall, name) = (self.wall(node), Arc::clone(&self.env.targets[target].name));
         let process = &*self.process(node);
-        let (view, slice) = (
-            process.node.view(),
-            process.uptimes.as_ref().and_then(|it| it.read),
-        );
+        let view = process.node.view();
+        let slice = process.uptimes.as_ref().and_then(|it| it.read);
         let (Some(row), Some(slice), Some(mut periods)) =
             (view.get(&name), slice, histories.into_iter().next())
         else {

@@ -2,7 +2,8 @@
 
 use crate::script::{has_no_new_failure, holds, parse};
 
-/// One node per site, each with one of `accesses`. All join through the first two.
+/// Declares one site with one node for each word of `accesses`. All nodes join through the first two.
+/// [`links_work`] replaces `LINK` with a delay and a loss.
 fn sites(accesses: &str) -> String {
     let site = |(nth, access)| {
         format!("site s{nth} access={access} LINK\nnode n{nth} site=s{nth} join=n1,n2\n")
@@ -15,10 +16,8 @@ fn sites(accesses: &str) -> String {
 #[track_caller]
 fn links_work(declarations: &str, steps: &str) {
     for seed in world::seeds(3) {
-        let (delay, loss) = (
-            ["0.075s", "0.0005s", "0.0375s"][seed as usize % 3],
-            seed / 3 % 3 * 5,
-        );
+        let delay = ["0.075s", "0.0005s", "0.0375s"][seed as usize % 3];
+        let loss = seed / 3 % 3 * 5;
         let declarations = declarations.replace("LINK", &format!("delay={delay} loss={loss}"));
         let text = format!(
             "seed {seed}\nend 75s\ndetail api\n{declarations}\ntarget t count=12\n{steps}\n61s.. ping *"
@@ -32,13 +31,13 @@ fn links_work(declarations: &str, steps: &str) {
 }
 
 #[test]
-fn a_flat_network_opens_no_connection_and_probes_within_its_budget() {
+fn an_open_network_needs_no_tcp_connection_and_few_link_probes() {
     links_work(&sites("open open open open"), "");
     links_work("node n count=14", "");
 }
 
 #[test]
-fn nodes_without_a_router_keep_using_udp() {
+fn nodes_of_a_release_without_fallback_routes_keep_using_udp() {
     links_work(&sites("open open open open"), "0s.. older n1,n3 edition=1");
 }
 
