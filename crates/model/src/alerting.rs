@@ -10,7 +10,7 @@ mod subject;
 mod warning;
 
 pub use dependencies::Graph;
-pub use kind::{Fault, Kind};
+pub use kind::{Condition, Fault, Kind};
 pub use matcher::{Labels, Matcher, Patterns, alert_name, label_name};
 pub use message::{Act, Answer, End, Item, Message};
 pub use plan::{Plan, Sink, Subscriptions};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::Wall;
 use model::State;
-use model::alerting::{Act, End, Item, Kind, Message, Subject};
+use model::alerting::{Act, Condition, End, Item, Kind, Message, Subject};
 
 /// A test notification. Its key is derived from `now`, so each test is a separate incident.
 pub fn test_message(sink: &str, now: Wall) -> Message {
@@ -34,7 +34,7 @@ pub(crate) fn of_every_state(sink: &str) -> Vec<Message> {
         (State::Down, Kind::Outage),
         (State::Unknown, Kind::Outage),
         (State::Up, Kind::Certificate),
-        (State::Up, Kind::Slow),
+        (State::Up, Kind::Condition(Condition::Slow)),
         (State::Up, Kind::Flapping),
     ] {
         let subject = Subject::example("a \"web\" server", state, reason);
@@ -48,7 +48,7 @@ pub(crate) fn of_every_state(sink: &str) -> Vec<Message> {
     );
     let partial = item(
         overall(State::Up, "down from ap (refused), up from eu, us"),
-        Kind::Partial,
+        Kind::Condition(Condition::Partial),
         None,
     );
     let of_zones = [outage, partial, item(zone("office"), Kind::Outage, None)];

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use base::{Duration, Wall};
 use config_reader::text::{encode_target, rfc3339};
-use model::alerting::{Act, End, Fault, Item, Kind, Message, Subject};
+use model::alerting::{Act, Condition, End, Fault, Item, Kind, Message, Subject};
 use model::{Reason, State};
 use serde_json::{Value, json};
 
@@ -109,8 +109,7 @@ pub(crate) fn state(item: &Item) -> &'static str {
             None,
             Kind::Flapping
             | Kind::Certificate
-            | Kind::Slow
-            | Kind::Partial
+            | Kind::Condition(_)
             | Kind::LongPause
             | Kind::Fault(_),
         ) => "warning",
@@ -222,7 +221,10 @@ pub(crate) fn names(items: &[&Item], limit: usize) -> String {
 fn by_zone(item: &Item) -> Option<String> {
     let is_about_zones = item.subject.is_overall
         && item.ended.is_none()
-        && matches!(item.kind, Kind::Outage | Kind::Partial);
+        && matches!(
+            item.kind,
+            Kind::Outage | Kind::Condition(Condition::Partial)
+        );
     let detail = item.subject.detail.as_deref().filter(|_| is_about_zones)?;
     match detail.split_once(" from ")? {
         // A site that is cut off cannot confirm what it sees.
@@ -256,7 +258,9 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
             (End::Well, Kind::Outage) if item.subject.is_node => {
                 format!("node {name} is back after {lasted}")
             }
-            (End::Well, Kind::Outage | Kind::Partial) if let Some(zones) = lost_zones(item) => {
+            (End::Well, Kind::Outage | Kind::Condition(Condition::Partial))
+                if let Some(zones) = lost_zones(item) =>
+            {
                 format!(
                     "{name} is no longer known to be down: {}",
                     shortened(zones, width)
@@ -270,11 +274,12 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
                 )
             }
             (End::Well, Kind::Certificate) => format!("{name} has a new certificate"),
-            (End::Well, Kind::Partial) => {
+            (End::Well, Kind::Condition(Condition::Partial)) => {
                 format!("{name} is no longer reported down from any zone")
             }
-            (End::Well, Kind::Slow) => {
-                format!("{name} is no longer slow (it was slow for {lasted})")
+            (End::Well, Kind::Condition(condition)) => {
+                let adjective = condition.adjective();
+                format!("{name} is no longer {adjective} (it was {adjective} for {lasted})")
             }
             (End::Well | End::Paused, Kind::LongPause) => {
                 format!("the pause of {name} was ended or replaced after {lasted}")
@@ -325,17 +330,14 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
             format!("{name} is {still}flapping{reminder} and is currently down")
         }
         Kind::Flapping => format!("{name} is {still}flapping{reminder}"),
-        Kind::Partial => format!("{name} is {still}down from some zones{reminder}"),
         Kind::LongPause => format!("{name} has been paused for {lasted} without an expiry"),
         Kind::Fault(_) => {
             format!("node {name} {still}{}{reminder}", predicate(item))
         }
-        Kind::Slow => match item.subject.slow {
-            Some((took, limit)) => {
-                format!("{name} is {still}slow{reminder}: {took:.0?} (limit: {limit:?})")
-            }
-            None => format!("{name} is {still}slow{reminder}"),
-        },
+        Kind::Condition(Condition::Slow) if let Some((took, limit)) = item.subject.slow => {
+            format!("{name} is {still}slow{reminder}: {took:.0?} (limit: {limit:?})")
+        }
+        Kind::Condition(it) => format!("{name} is {still}{}{reminder}", it.adjective()),
         Kind::Certificate => {
             let left = Duration::from_millis(u64::try_from(item.began.0 - now.0).unwrap_or(0));
             match left.is_zero() {
@@ -354,7 +356,7 @@ pub(crate) fn has_reason(item: &Item) -> bool {
     item.ended.is_none()
         && match item.kind {
             Kind::Flapping => is_down(item),
-            Kind::Certificate | Kind::Slow | Kind::Partial => false,
+            Kind::Certificate | Kind::Condition(_) => false,
             Kind::Outage | Kind::LongPause | Kind::Fault(_) => true,
         }
 }

@@ -153,9 +153,7 @@ impl Evaluation<'_> {
                     && !self.has_lasted(incident.began, FLAPPING_OUTAGE_MIN)
             }
             Kind::Flapping => !self.flaps(delivery, id, subject),
-            Kind::Certificate | Kind::Slow | Kind::Partial | Kind::LongPause | Kind::Fault(_) => {
-                false
-            }
+            Kind::Certificate | Kind::Condition(_) | Kind::LongPause | Kind::Fault(_) => false,
         };
         if is_withheld {
             return None;
@@ -176,8 +174,7 @@ impl Evaluation<'_> {
             Kind::Certificate => delay.is_zero() || self.is_due(after(step(incident), delay)),
             Kind::Outage
             | Kind::Flapping
-            | Kind::Slow
-            | Kind::Partial
+            | Kind::Condition(_)
             | Kind::LongPause
             | Kind::Fault(_) => self.has_lasted(incident.began, delay),
         };
@@ -339,8 +336,7 @@ impl Evaluation<'_> {
                 }
                 Kind::Outage
                 | Kind::Certificate
-                | Kind::Slow
-                | Kind::Partial
+                | Kind::Condition(_)
                 | Kind::LongPause
                 | Kind::Fault(_) => false,
             }
@@ -374,8 +370,7 @@ const fn is_subscribed(sink: &Sink, subject: &Subject, incident: &Incident) -> b
         Kind::Outage => wants.unknown,
         Kind::Flapping
         | Kind::Certificate
-        | Kind::Slow
-        | Kind::Partial
+        | Kind::Condition(_)
         | Kind::LongPause
         | Kind::Fault(_) => wants.warning,
     }

@@ -169,7 +169,7 @@ mod tests {
             ..RECORD
         };
         let other = DeliveryRecord {
-            kind: Kind::Slow,
+            kind: Kind::Condition(crate::alerts::Condition::Slow),
             ..RECORD
         };
         let entries = [vec![RECORD], vec![delivered.clone(), other.clone()]]

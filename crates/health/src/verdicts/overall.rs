@@ -10,7 +10,7 @@ use std::sync::Arc;
 use base::{Duration, Slot, Time, Wall};
 
 use super::{Effect, Verdicts};
-use crate::alerts::{Kind, Warning, Warnings};
+use crate::alerts::{Condition, Kind, Warning, Warnings};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition::{Definition, DownIf, Locations, split_zone};
@@ -452,7 +452,8 @@ impl Verdicts {
                 .min_by_key(|it| (it.incident().began, u8::MAX - it.incident().level))
                 .cloned()
         };
-        let slow = first(Kind::Slow).map(|slow| find(Kind::Slow).unwrap_or(slow));
+        let slow = first(Kind::Condition(Condition::Slow))
+            .map(|slow| find(Kind::Condition(Condition::Slow)).unwrap_or(slow));
         let may_fail = |zone: &ZoneState<'_>| {
             zone.state == State::Down || zone.state != State::Up && zone.data != Data::Missing
         };
@@ -464,13 +465,13 @@ impl Verdicts {
         };
         let wall = cx.wall();
         let begins = is_partial && self.is_settled(cx, slot, rules, lasted);
-        let partial = find(Kind::Partial).filter(is_open);
+        let partial = find(Kind::Condition(Condition::Partial)).filter(is_open);
         let partial = partial.or(begins.then_some(Warning::Partial(wall)));
         let is_waiting =
             is_partial && partial.is_none() || partial.is_some() && !zones.iter().any(is_failing);
         let warnings = Vec::from_iter(Kind::ALL.iter().filter_map(|kind| match kind {
-            Kind::Slow => slow.clone(),
-            Kind::Partial => partial.clone(),
+            Kind::Condition(Condition::Slow) => slow.clone(),
+            Kind::Condition(Condition::Partial) => partial.clone(),
             kind => first(*kind),
         }));
         if is_waiting {

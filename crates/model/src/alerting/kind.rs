@@ -1,7 +1,7 @@
 //! The kinds of incidents, with the number, names and phrases of each kind.
 //!
-//! To add a fault of a node, add a row to the table and a call that reports the fault. Every match on the
-//! kinds of a target is exhaustive, so the compiler lists the places that a new kind needs.
+//! A new fault of a node needs a row in the table and a call that reports it. A new condition of a target
+//! needs a row, a [`Warning`](super::Warning) and the code that detects it.
 
 /// The constants of one kind of incident, from the `kinds!` table below.
 struct Row {
@@ -16,12 +16,17 @@ struct Row {
 macro_rules! kinds {
     (
         targets { $($(#[$doc:meta])* $kind:ident $row:tt,)* }
+        conditions { $($(#[$condition_doc:meta])* $condition:ident $adjective:literal $condition_row:tt,)* }
+        pauses { $($(#[$pause_doc:meta])* $pause:ident $pause_row:tt,)* }
         nodes { $($(#[$fault_doc:meta])* $fault:ident $fault_row:tt,)* }
     ) => {
         /// The kind of an incident.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Kind {
             $($(#[$doc])* $kind,)*
+            /// A target works, but not as it should.
+            Condition(Condition),
+            $($(#[$pause_doc])* $pause,)*
             /// A part of a node has failed.
             Fault(Fault),
         }
@@ -32,6 +37,21 @@ macro_rules! kinds {
             $($(#[$fault_doc])* $fault,)*
         }
 
+        /// A warning about a target that lasts as long as its cause, and needs no rules of its own.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum Condition {
+            $($(#[$condition_doc])* $condition,)*
+        }
+
+        impl Condition {
+            /// Completes the sentence "The target is".
+            pub const fn adjective(self) -> &'static str {
+                match self {
+                    $(Self::$condition => $adjective,)*
+                }
+            }
+        }
+
         impl Fault {
             /// All faults.
             pub const ALL: &[Self] = &[$(Self::$fault,)*];
@@ -39,11 +59,18 @@ macro_rules! kinds {
 
         impl Kind {
             /// All kinds.
-            pub const ALL: &[Self] = &[$(Self::$kind,)* $(Self::Fault(Fault::$fault),)*];
+            pub const ALL: &[Self] = &[
+                $(Self::$kind,)*
+                $(Self::Condition(Condition::$condition),)*
+                $(Self::$pause,)*
+                $(Self::Fault(Fault::$fault),)*
+            ];
 
             const fn row(self) -> Row {
                 let (number, name, alert_name, begins, ends) = match self {
                     $(Self::$kind => $row,)*
+                    $(Self::Condition(Condition::$condition) => $condition_row,)*
+                    $(Self::$pause => $pause_row,)*
                     $(Self::Fault(Fault::$fault) => $fault_row,)*
                 };
                 Row { number, name, alert_name, begins, ends }
@@ -62,11 +89,15 @@ kinds! {
         /// A certificate expires soon.
         Certificate(3, "certificate", "CertificateEndsSoon",
             "have expiring certificates", "have new certificates"),
+    }
+    conditions {
         /// A target's latency exceeds `warn.latency`.
-        Slow(4, "slow", "TargetSlow", "are slow", "are no longer slow"),
+        Slow "slow" (4, "slow", "TargetSlow", "are slow", "are no longer slow"),
         /// A target is down from some zones, but from too few to be down overall.
-        Partial(5, "partial", "TargetDownFromSomeZones",
+        Partial "down from some zones" (5, "partial", "TargetDownFromSomeZones",
             "are down from some zones", "are no longer reported down from any zone"),
+    }
+    pauses {
         /// A target has been paused for a week, without an expiry.
         LongPause(6, "pause", "TargetPausedTooLong",
             "have been paused for over a week", "no longer have a week-old pause"),

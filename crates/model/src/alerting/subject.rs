@@ -131,7 +131,7 @@ impl Subject {
             detail: status.detail.clone(),
             slow: warnings.iter().find_map(|warning| match *warning {
                 Warning::Slow(_, took, most) => Some((took, most)),
-                Warning::Certificate(..) | Warning::Partial(_) => None,
+                _ => None,
             }),
             incidents: incidents.into(),
             falls_in: definition.interval + definition.timeout + Duration::from_secs(1),

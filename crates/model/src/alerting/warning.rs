@@ -9,7 +9,7 @@ use std::sync::Arc;
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Wall};
 
-use super::kind::Kind;
+use super::kind::{Condition, Kind};
 use super::subject::Incident;
 use crate::status::{State, Transition};
 
@@ -61,8 +61,8 @@ impl Warning {
                 level: passed + 1,
                 floor: ends,
             },
-            Self::Slow(since, ..) => Incident::warning(Kind::Slow, since),
-            Self::Partial(since) => Incident::warning(Kind::Partial, since),
+            Self::Slow(since, ..) => Incident::warning(Kind::Condition(Condition::Slow), since),
+            Self::Partial(since) => Incident::warning(Kind::Condition(Condition::Partial), since),
         }
     }
 

@@ -17,7 +17,13 @@ fn ended(item: &Item) -> Item {
 
 #[test]
 fn the_headline_names_the_state_from_each_zone_once() {
-    for (state, kind) in [(State::Down, Kind::Outage), (State::Up, Kind::Partial)] {
+    for (state, kind) in [
+        (State::Down, Kind::Outage),
+        (
+            State::Up,
+            Kind::Condition(model::alerting::Condition::Partial),
+        ),
+    ] {
         let mut items = [item(overall(state, DETAIL), kind, None)];
         assert_eq!(title(&items, NOW), format!("shop is {DETAIL}"));
         assert_eq!(
@@ -32,7 +38,11 @@ fn the_headline_names_the_state_from_each_zone_once() {
     }
     let headline = |state, kind, detail| title(&[item(overall(state, detail), kind, None)], NOW);
     assert_eq!(
-        headline(State::Up, Kind::Partial, "unconfirmed from ap, up from eu"),
+        headline(
+            State::Up,
+            Kind::Condition(model::alerting::Condition::Partial),
+            "unconfirmed from ap, up from eu"
+        ),
         "shop is failing (unconfirmed) from ap, up from eu"
     );
     assert_eq!(
@@ -42,7 +52,11 @@ fn the_headline_names_the_state_from_each_zone_once() {
     let many = format!("down from {}up from eu", "zone (refused), ".repeat(63));
     assert!(headline(State::Down, Kind::Outage, &many).len() < 200);
 
-    let partial = item(overall(State::Up, DETAIL), Kind::Partial, None);
+    let partial = item(
+        overall(State::Up, DETAIL),
+        Kind::Condition(model::alerting::Condition::Partial),
+        None,
+    );
     assert_eq!(
         text(&[ended(&partial)], NOW),
         "shop is no longer reported down from any zone"
@@ -110,7 +124,11 @@ fn programs_can_recognize_zones_and_partial_outages() {
         body("alertmanager", &office)[0]["labels"],
         json!({ "alertname": "ZoneUnreachable", "zone": "office" })
     );
-    let partial = item(overall(State::Up, DETAIL), Kind::Partial, None);
+    let partial = item(
+        overall(State::Up, DETAIL),
+        Kind::Condition(model::alerting::Condition::Partial),
+        None,
+    );
     let sent = &body("webhook", &partial)["items"][0];
     assert_eq!(
         [&sent["kind"], &sent["state"], &sent["detail"]],

@@ -292,3 +292,21 @@ fn a_spread_has_the_median_the_99th_percentile_and_the_maximum() {
     assert_eq!((spread.p99, spread.max), (seconds(198), seconds(200)));
     assert_eq!(Spread::of(Vec::new()), Spread::default());
 }
+
+#[test]
+fn takeovers_with_long_intervals_violate_no_invariant() {
+    for seed in 0..8 {
+        assert_eq!(small(seed).run().violations, [], "seed {seed}");
+        for (interval, span, targets, killed) in [(60, 260, 8, 220), (20, 120, 40, 70)] {
+            let simulation = Simulation {
+                interval: Duration::from_secs(interval),
+                span: Duration::from_secs(span),
+                targets,
+                outages: Some(0),
+                kills: vec![kill(0, killed, None)],
+                ..small(seed)
+            };
+            assert_eq!(simulation.run().violations, [], "seed {seed}, {interval} s");
+        }
+    }
+}

@@ -112,26 +112,21 @@ pub(crate) fn warnings(handle: &NodeHandle, row: &OpenRow) -> Vec<api::Warning> 
         add(Kind::Flapping, text.to_owned());
     }
     for warning in &*handle.warnings(&row.definition.name) {
-        match *warning {
-            Warning::Certificate(ends, _) => {
-                let left = u64::try_from(ends.0 - now.0).unwrap_or(0);
-                let left = format_duration(Duration::from_millis(left));
-                add(Kind::Certificate, format!("certificate expires in {left}"));
+        let incident = warning.incident();
+        let since = rfc3339(incident.began);
+        let text = match (warning, incident.kind, &row.status.detail) {
+            (Warning::Certificate(ends, _), ..) => {
+                let left = Duration::from_millis(u64::try_from(ends.0 - now.0).unwrap_or(0));
+                format!("certificate expires in {}", format_duration(left))
             }
-            Warning::Partial(since) => {
-                let zones = row
-                    .status
-                    .detail
-                    .as_deref()
-                    .unwrap_or("down from some zones");
-                add(Kind::Partial, format!("{zones} (since {})", rfc3339(since)));
+            (Warning::Slow(_, took, most), ..) => {
+                format!("slow since {since}: {} (limit: {most:?})", latency(*took))
             }
-            Warning::Slow(since, took, most) => {
-                let (took, since) = (latency(took), rfc3339(since));
-                let text = format!("slow since {since}: {took} (limit: {most:?})");
-                add(Kind::Slow, text);
-            }
-        }
+            (Warning::Partial(_), _, Some(zones)) => format!("{zones} (since {since})"),
+            (_, Kind::Condition(it), _) => format!("{} (since {since})", it.adjective()),
+            (_, kind, _) => format!("{} (since {since})", kind.name()),
+        };
+        add(incident.kind, text);
     }
     all
 }

@@ -381,7 +381,7 @@ fn a_delivery_record_that_precedes_its_outage_causes_no_recovery_for_a_target_wi
         level: CERTAIN,
         floor: began,
     };
-    let slow = incident(Kind::Slow, harness.wall());
+    let slow = incident(Kind::Condition(Condition::Slow), harness.wall());
     harness.set_state_with("web", State::Up, |it| it.incidents = [slow.clone()].into());
     harness.run_minutes(1);
     assert_eq!(harness.received(), ["Begins 0 web"]);
