@@ -15,7 +15,7 @@ fn write_during_reset() -> TestCluster {
     cluster.hosts[1].is_seed = false;
     cluster.run(8);
     cluster.file.pop();
-    cluster.reload(0, crate::file::Cause::Requested);
+    cluster.reload(0, Cause::Requested);
     cluster.run(20);
     cluster.boot(1);
     let end = cluster.now() + Duration::from_secs(20);
