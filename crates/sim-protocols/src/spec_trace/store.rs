@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 use ::store::Defect;
 use base::{Duration, Origin, Rng, Time};
 
-use crate::store::{Call, Core, Detector, Instrumentation, Replica};
+use crate::store::{Call, Detector, Instrumentation, Replica, View};
 use world::{DiskAfter, Fault, Happened, Host, Link, Plan, Step, World};
 
 /// How many nodes there are.
@@ -153,7 +153,7 @@ impl Recorder {
 
     /// Formats a node's visible state.
     fn row(&self, host: Host, boot: u64, store: &::store::Store) -> String {
-        let view = store.view();
+        let view = View::of(store);
         let mut row = String::new();
         let mut field = |name: &str, values: Vec<String>| {
             if !values.is_empty() {

@@ -8,7 +8,6 @@
 use base::{Duration, Time};
 
 use super::node::{Call, LIVE_TIMEOUT, Replica, id_of};
-use super::view::Core;
 use world::{Host, World};
 
 /// A failure detector for all hosts.
@@ -43,7 +42,7 @@ impl Detector {
     }
 
     /// Sends each running host its peers if they have changed. Call it before every step.
-    pub fn update<C: Core>(&mut self, world: &mut World<Replica<C>>) {
+    pub fn update(&mut self, world: &mut World<Replica>) {
         let now = world.now();
         if now < self.due {
             return;
@@ -96,9 +95,7 @@ mod tests {
             sealed: true,
             marker: None,
         };
-        let mut world = World::new(plan, move |boot| {
-            Replica::<::store::Store>::new(&boot, &tuning, |_| {})
-        });
+        let mut world = World::new(plan, move |boot| Replica::new(&boot, &tuning, |_| {}));
         world.fault_at(Time(5_000_000), fault);
         // Schedule frequent steps, because the detector runs only between steps.
         for n in 0..400 {

@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use base::{Duration, NodeId, Origin, Time, Version, Way, hash64};
 use store::{Config, FlushId, Input, Output, Record, Store};
 
-use super::view::Core;
+use super::view::View;
 use world::{Boot, Effect, Host, Node};
 
 /// A request from the run to a store.
@@ -48,8 +48,8 @@ pub struct Instrumentation {
 
 /// One host with a store.
 #[derive(Debug)]
-pub struct Replica<C = Store> {
-    store: C,
+pub struct Replica {
+    store: Store,
     sealed: bool,
     marker: Option<Vec<u8>>,
     /// How many datagrams with the marker have been sent.
@@ -72,7 +72,7 @@ pub fn host_of(id: NodeId) -> Host {
     Host(u32::try_from(id.0 - 1).expect("ids are made from hosts"))
 }
 
-impl<C: Core> Replica<C> {
+impl Replica {
     /// Starts a store from the host's disk. `change` adjusts the default settings.
     ///
     /// # Panics
@@ -81,9 +81,9 @@ impl<C: Core> Replica<C> {
     #[must_use]
     pub fn new(boot: &Boot, tuning: &Instrumentation, change: impl FnOnce(&mut Config)) -> Self {
         let origin = Origin(hash64(&boot.seed.to_le_bytes()));
-        let mut config = config(id_of(boot.host), origin, boot.seed);
+        let mut config = Config::lan(id_of(boot.host), origin, boot.seed);
         change(&mut config);
-        let store = C::new(config, records(&boot.disk)).expect("a disk that a store wrote");
+        let store = Store::new(config, records(&boot.disk)).expect("a disk that a store wrote");
         Self {
             store,
             sealed: tuning.sealed,
@@ -96,7 +96,7 @@ impl<C: Core> Replica<C> {
 
     /// Returns the store.
     #[must_use]
-    pub const fn store(&self) -> &C {
+    pub const fn store(&self) -> &Store {
         &self.store
     }
 
@@ -153,12 +153,6 @@ impl<C: Core> Replica<C> {
     }
 }
 
-/// The store's default settings.
-#[must_use]
-pub(crate) const fn config(me: NodeId, origin: Origin, seed: u64) -> Config {
-    Config::lan(me, origin, seed)
-}
-
 /// A disk's content as records.
 pub(crate) fn records(disk: &[(Vec<u8>, Vec<u8>)]) -> Vec<Record> {
     let record = |(key, content): &(Vec<u8>, Vec<u8>)| Record {
@@ -176,7 +170,7 @@ fn host_at(address: SocketAddr) -> Host {
     Host(u32::from_be_bytes([0, a, b, c]))
 }
 
-impl<C: Core> Node for Replica<C> {
+impl Node for Replica {
     type Call = Call;
     type Observation = Observation;
 
@@ -191,7 +185,7 @@ impl<C: Core> Node for Replica<C> {
         let input = match call {
             Call::Put(key, value) => Input::Put(key, value),
             Call::Delete(key) => Input::Delete(key),
-            Call::Collapse(key) => match self.store.view().collapse(&key) {
+            Call::Collapse(key) => match View::of(&self.store).collapse(&key) {
                 Some(Some(value)) => Input::Put(key, value),
                 Some(None) => Input::Delete(key),
                 None => return,

@@ -8,9 +8,9 @@ use store::{Config, Store};
 use super::detector::Detector;
 use super::invariants::{Invariant, Violation};
 use super::model::{Failure, Model};
-use super::node::{self, Call, Instrumentation, Observation, Replica, id_of, records};
+use super::node::{Call, Instrumentation, Observation, Replica, id_of, records};
 use super::scenario::{Kind, Scenario};
-use super::view::{Core, View};
+use super::view::View;
 use world::Trace;
 use world::{DiskAfter, Fault, Happened, Host, Step, World};
 
@@ -21,8 +21,6 @@ pub struct Report {
     pub violation: Option<Violation>,
     /// The last `keep` lines of the trace.
     pub trace: Trace,
-    /// How many steps the world took.
-    pub steps: u64,
     /// How many writes there were.
     pub writes: u64,
     /// How many of them were confirmed.
@@ -31,8 +29,6 @@ pub struct Report {
     pub renamed: u64,
     /// How many origins were retired.
     pub retired: u64,
-    /// The final visible state of every host.
-    pub views: Vec<View>,
 }
 
 /// The interval between searches for origins that no host uses any more.
@@ -42,13 +38,7 @@ const RETIRE_EVERY: Duration = Duration::from_secs(4);
 /// settings, and the trace keeps the last `keep` lines.
 #[must_use]
 pub fn run(scenario: &Scenario, tuning: fn(&mut Config), keep: usize) -> Report {
-    run_of::<Store>(scenario, tuning, keep)
-}
-
-/// Like [`run`], with another implementation of the store.
-#[must_use]
-pub fn run_of<C: Core>(scenario: &Scenario, tuning: fn(&mut Config), keep: usize) -> Report {
-    Runner::<C>::new(scenario, tuning, keep).finish()
+    Runner::new(scenario, tuning, keep).finish()
 }
 
 /// Returns the scenario with only the faults and writes that are needed to violate `invariant`.
@@ -73,10 +63,10 @@ pub fn minimize(scenario: &Scenario, tuning: fn(&mut Config), invariant: Invaria
     minimal
 }
 
-struct Runner<'a, C: Core> {
+struct Runner<'a> {
     scenario: &'a Scenario,
     tuning: fn(&mut Config),
-    world: World<Replica<C>>,
+    world: World<Replica>,
     detector: Detector,
     model: Model,
     trace: Trace,
@@ -90,7 +80,7 @@ struct Runner<'a, C: Core> {
     writers: Vec<Option<Origin>>,
 }
 
-impl<'a, C: Core> Runner<'a, C> {
+impl<'a> Runner<'a> {
     fn new(scenario: &'a Scenario, tuning: fn(&mut Config), keep: usize) -> Self {
         let push = scenario.push;
         let settings = Instrumentation {
@@ -118,12 +108,10 @@ impl<'a, C: Core> Runner<'a, C> {
             report: Report {
                 violation: None,
                 trace: Trace::new(0),
-                steps: 0,
                 writes: 0,
                 confirmed: 0,
                 renamed: 0,
                 retired: 0,
-                views: Vec::new(),
             },
             retire_at: Time::ZERO + RETIRE_EVERY,
             gone: BTreeSet::new(),
@@ -139,7 +127,6 @@ impl<'a, C: Core> Runner<'a, C> {
             let Some(step) = self.world.step() else {
                 break;
             };
-            self.report.steps += 1;
             self.note(&step);
             let host = step.host;
             if let Err(failure) = self.check(step) {
@@ -168,12 +155,10 @@ impl<'a, C: Core> Runner<'a, C> {
         let confirmed = self.model.written.iter().filter(|w| w.is_confirmed);
         self.report.confirmed = confirmed.count() as u64;
         self.report.retired = self.gone.len() as u64;
-        let hosts = self.model.hosts.into_iter();
-        self.report.views = hosts.map(|state| state.view).collect();
         self.report
     }
 
-    fn note(&mut self, step: &Step<Replica<C>>) {
+    fn note(&mut self, step: &Step<Replica>) {
         self.trace.line(step.at, || {
             let subject = step
                 .host
@@ -187,7 +172,7 @@ impl<'a, C: Core> Runner<'a, C> {
         });
     }
 
-    fn check(&mut self, step: Step<Replica<C>>) -> Result<(), Failure> {
+    fn check(&mut self, step: Step<Replica>) -> Result<(), Failure> {
         if let Happened::Faulted(Fault::CrashAll(_)) = step.what {
             return Ok(());
         }
@@ -206,7 +191,7 @@ impl<'a, C: Core> Runner<'a, C> {
         let Some(node) = self.world.node(host) else {
             return Ok(());
         };
-        let view = node.store().view();
+        let view = View::of(node.store());
         if let Happened::Called(call) = &step.what {
             self.called(host, call, &view)?;
         }
@@ -214,7 +199,8 @@ impl<'a, C: Core> Runner<'a, C> {
         self.writers[host.index()] = view.last.map(|last| last.origin);
         self.origins.extend(view.last.map(|last| last.origin));
         self.model.observe(host, view)?;
-        self.model.claimed(host, &node.store().claimed())?;
+        let claimed = View::of_vector(&node.store().claimed());
+        self.model.claimed(host, &claimed)?;
         bounded(node)?;
         for observation in step.observed {
             match observation {
@@ -258,7 +244,7 @@ impl<'a, C: Core> Runner<'a, C> {
 
     fn booted(&mut self, host: Host) -> Result<(), Failure> {
         let node = self.world.node(host).expect("it has just booted");
-        let view = node.store().view();
+        let view = View::of(node.store());
         // The disk may be a copy whose last writes no node has shown yet.
         self.settled(host)?;
         self.model.booted(host, view)
@@ -271,11 +257,11 @@ impl<'a, C: Core> Runner<'a, C> {
     }
 
     fn disk(&self, host: Host) -> View {
-        let mut config = node::config(id_of(host), Origin(0), 1);
+        let mut config = Config::lan(id_of(host), Origin(0), 1);
         (self.tuning)(&mut config);
         let records = records(&self.world.disk(host).read());
-        let core = C::new(config, records).expect("a disk that a store wrote");
-        core.view()
+        let store = Store::new(config, records).expect("a disk that a store wrote");
+        View::of(&store)
     }
 
     /// Retires the origins that no host uses any more: randomly during the faults, and on every
@@ -312,7 +298,7 @@ impl<'a, C: Core> Runner<'a, C> {
         for (host, state) in (0..).map(Host).zip(all) {
             let at = Some(host);
             let failure = |invariant, details| Err((at, (invariant, details)));
-            for origin in self.gone.iter().filter(|_| C::COLLECTS) {
+            for origin in &self.gone {
                 let view = &state.view;
                 let entry = view.held.iter().find(|held| held.dot.origin == *origin);
                 if entry.is_some() || view.prefix.contains_key(origin) {
@@ -330,7 +316,7 @@ impl<'a, C: Core> Runner<'a, C> {
                     let details = format!("{held:?} and {other:?} after the collapse");
                     return failure(Invariant::SiblingsBounded, details);
                 }
-                if C::COLLECTS && (held.context > 0 || held.value.is_none()) {
+                if held.context > 0 || held.value.is_none() {
                     return failure(Invariant::ContextsClear, format!("{held:?} is left"));
                 }
             }
@@ -353,7 +339,7 @@ fn dots(view: &View) -> Vec<base::Version> {
 /// The maximum number of messages that one input may cause, for clusters of the simulated sizes.
 const SENDS: usize = 64;
 
-fn bounded<C: Core>(node: &Replica<C>) -> Result<(), Failure> {
+fn bounded(node: &Replica) -> Result<(), Failure> {
     let most = node.store().config().packet_size;
     if node.longest() > most {
         let details = format!("a datagram of {} bytes", node.longest());

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
 
-use base::{Origin, Time, Version};
-use store::{Config, ConfigError, Input, Output, Record, Store, Vector};
+use base::{Origin, Version};
+use store::{Store, Vector};
 
 /// One entry under a key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,57 +69,13 @@ impl Debug for View {
     }
 }
 
-/// A store implementation that the simulation can drive and inspect.
-pub trait Core: Debug + Sized + 'static {
-    /// Whether it collects tombstones and closes origins. If not, those invariants are skipped.
-    const COLLECTS: bool = true;
-    /// Restores a store from the records on its disk.
-    ///
-    /// # Errors
-    ///
-    /// If a setting is out of range, or a record is unreadable.
-    fn new(config: Config, records: Vec<Record>) -> Result<Self, ConfigError>;
-    /// Handles an input.
-    fn handle(&mut self, now: Time, input: Input);
-    /// Returns the next output.
-    fn poll(&mut self) -> Option<Output>;
-    /// When a tick is due.
-    fn deadline(&self) -> Option<Time>;
-    /// The settings.
-    fn config(&self) -> &Config;
-    /// Returns the visible state.
-    fn view(&self) -> View;
-    /// Returns the writes that its next digest would claim, as a view without entries.
-    fn claimed(&self) -> View;
-    /// Returns whether it has no peers.
-    fn is_alone(&self) -> bool;
-}
-
-impl Core for Store {
-    fn new(config: Config, records: Vec<Record>) -> Result<Self, ConfigError> {
-        Self::new(config, records)
-    }
-
-    fn handle(&mut self, now: Time, input: Input) {
-        Self::handle(self, now, input);
-    }
-
-    fn poll(&mut self) -> Option<Output> {
-        Self::poll(self)
-    }
-
-    fn deadline(&self) -> Option<Time> {
-        Self::deadline(self)
-    }
-
-    fn config(&self) -> &Config {
-        Self::config(self)
-    }
-
-    fn view(&self) -> View {
-        let mut view = View::over(&self.vector());
-        view.last = self.version();
-        view.held = self
+impl View {
+    /// Returns the visible state of a store.
+    #[must_use]
+    pub fn of(store: &Store) -> Self {
+        let mut view = Self::of_vector(&store.vector());
+        view.last = store.version();
+        view.held = store
             .iter()
             .map(|(key, held)| Held {
                 key: key.to_vec(),
@@ -133,17 +89,8 @@ impl Core for Store {
         view
     }
 
-    fn claimed(&self) -> View {
-        View::over(&self.claimed())
-    }
-
-    fn is_alone(&self) -> bool {
-        Self::is_alone(self)
-    }
-}
-
-impl View {
-    fn over(vector: &Vector) -> Self {
+    /// Returns the writes that a version vector claims, as a view without entries.
+    pub(super) fn of_vector(vector: &Vector) -> Self {
         let mut view = Self::default();
         for (origin, all) in &vector.retired {
             view.retired.insert(*origin, all.prefix());

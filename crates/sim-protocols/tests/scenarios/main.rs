@@ -8,5 +8,4 @@ mod membership_defects;
 mod membership_scenarios;
 mod store;
 mod store_defects;
-mod store_invariants;
 mod store_spread;

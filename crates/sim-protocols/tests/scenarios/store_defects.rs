@@ -1,6 +1,4 @@
 //! Each planted defect of the store violates the expected invariant.
-//!
-//! `store_invariants.rs` does the same for the minimal reference store.
 
 use std::collections::BTreeMap;
 
@@ -131,4 +129,23 @@ fn retiring_an_origin_without_all_its_writes_claims_missing_writes() {
     is_caught_on(Invariant::ClaimsAreHeld, with_an_old_disk, |config| {
         config.defect = Some(Defect::RetireEarly);
     });
+}
+
+/// No defect of the store prevents convergence, so a partition that never ends takes its place.
+#[test]
+fn a_node_that_receives_nothing_does_not_converge() {
+    let mut plan = Plan::fault_free(1, 3, Duration::from_secs(10));
+    let partition = Fault::Partition(vec![Host(2)], Duration::from_secs(60));
+    plan.faults = vec![(Time(1_000_000), partition)];
+    let scenario = Scenario {
+        kind: Kind::Partitions,
+        plan,
+        retention: Duration::from_secs(25),
+        retires: false,
+        push: true,
+        calls: vec![(Time(2_000_000), Host(0), Call::Put("a".into(), "b".into()))],
+    };
+    let violation = run(&scenario, |_| {}, 0).violation;
+    let invariant = violation.map(|violation| violation.invariant);
+    assert_eq!(invariant, Some(Invariant::Convergence));
 }
