@@ -14,7 +14,7 @@ pub(crate) enum Name {
     Cluster,
     /// Check results processed per second by the pure core, with 1,000 to 1,000,000 targets
     Core,
-    /// Target assignment: moves, balance and computation time
+    /// Time to assign and reassign a million targets
     Ownership,
     /// Traffic, memory and time of the replicated store with a million keys
     Store,
@@ -24,11 +24,11 @@ pub(crate) enum Name {
     Exporter,
     /// Rebalanser handovers with 100 members on the in-memory, log, etcd and ZooKeeper backends
     Groups,
-    /// Failure detection and joins in simulated time, with up to 1,000 members and with partitions
+    /// Failure detection in simulated time, with up to 1,000 members
     MembershipSim,
     /// Latency and cost of replication between stores, in simulated time
     Spread,
-    /// Scalability in the simulator: memory per target, idle traffic and 1,000 nodes
+    /// Traffic of an idle node in large simulated clusters
     Scale,
     /// Five real nodes under fault injection, with each requirement verified at the targets (takes
     /// minutes)

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use base::{Duration, Rng, Time};
 
 use super::node::{Call, Instrumentation, Observation, Replica, id_of};
+use crate::membership::reports::Spans;
 use world::{Host, Link, Plan, World};
 
 /// How many of a thousand datagrams are lost.
@@ -19,58 +20,10 @@ const SETTLE: Duration = Duration::from_secs(5);
 /// How long changes took to become visible on every node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Visible {
-    /// The number of changes.
-    pub changes: u64,
-    /// How many of them were not visible everywhere at the end.
+    /// The number of changes that were not visible everywhere at the end.
     pub missing: u64,
-    /// The median time.
-    pub median: Duration,
-    /// The 99th percentile.
+    /// The 99th percentile of the other changes' times.
     pub p99: Duration,
-    /// The longest time.
-    pub max: Duration,
-}
-
-/// The cost of a steady load of changes.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Load {
-    /// The number of changes.
-    pub changes: u64,
-    /// Datagrams of all nodes, per change.
-    pub datagrams: f64,
-    /// Datagrams per change, minus those that an idle cluster sends in the same time.
-    pub beyond_idle: f64,
-    /// Stream messages of all nodes, per change.
-    pub streams: f64,
-    /// Bytes of all nodes, per change.
-    pub bytes: f64,
-}
-
-/// How often a single change was sent.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Copies {
-    /// Datagrams with the change that a node sent, on average over nodes and seeds.
-    pub mean: f64,
-    /// The most that any node sent.
-    pub max: u64,
-}
-
-/// How a large burst of changes spreads.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Flood {
-    /// The time until all changes were visible on every node, or `None` if it exceeded a minute.
-    pub everywhere: Option<Duration>,
-    /// Bytes of all nodes until then.
-    pub bytes: u64,
-}
-
-/// The traffic of an idle cluster, per node and second.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Idle {
-    /// Bytes of payload.
-    pub bytes: f64,
-    /// Datagrams.
-    pub datagrams: f64,
 }
 
 /// Measures how long `changes` changes take to become visible on all `nodes`. Random nodes make ten
@@ -101,7 +54,7 @@ pub fn visible(seed: u64, nodes: u32, push: bool, changes: u64) -> Visible {
             }
         }
     }
-    let mut spans = Vec::new();
+    let mut spans = Spans::default();
     for (n, at) in (0..).zip(writes) {
         if let Some((count, last)) = shown.get(&key(n))
             && *count >= nodes
@@ -109,30 +62,18 @@ pub fn visible(seed: u64, nodes: u32, push: bool, changes: u64) -> Visible {
             spans.push(last.since(at));
         }
     }
-    summed(changes, spans)
-}
-
-/// Measures the cost of `rate` changes a second by random nodes, over ten seconds.
-#[must_use]
-pub fn load(seed: u64, nodes: u32, rate: u64) -> Load {
-    let span = Duration::from_secs(10);
-    let changes = rate * 10;
-    let idle = spent(seed, nodes, 0, span);
-    let busy = spent(seed, nodes, changes, span);
-    let by_change = |count: u64| float(count) / float(changes);
-    Load {
-        changes,
-        datagrams: by_change(busy.0),
-        beyond_idle: by_change(busy.0.saturating_sub(idle.0)),
-        streams: by_change(busy.1),
-        bytes: by_change(busy.2),
+    Visible {
+        missing: changes - spans.count() as u64,
+        p99: spans.percentile(99),
     }
 }
 
-/// Counts the datagrams, stream messages and bytes of all nodes during the changes and for two
-/// seconds after.
-fn spent(seed: u64, nodes: u32, changes: u64, span: Duration) -> (u64, u64, u64) {
+/// Measures the datagrams of all nodes per change. Random nodes make `rate` changes a second for
+/// ten seconds, and the count includes the two seconds after that.
+#[must_use]
+pub fn datagrams_per_change(seed: u64, nodes: u32, rate: u64) -> f64 {
     let mut rng = Rng::new(seed ^ 0x10ad);
+    let (span, changes) = (Duration::from_secs(10), rate * 10);
     let end = SETTLE + span + Duration::from_secs(2);
     let mut world = world(seed, nodes, end, true, None);
     for n in 0..changes {
@@ -141,28 +82,26 @@ fn spent(seed: u64, nodes: u32, changes: u64, span: Duration) -> (u64, u64, u64)
     }
     let before = until(&mut world, nodes, Time::ZERO + SETTLE);
     let after = until(&mut world, nodes, Time::ZERO + end);
-    (after.0 - before.0, after.1 - before.1, after.2 - before.2)
+    float(after.datagrams - before.datagrams) / float(changes)
 }
 
-/// Measures how often each of `nodes` sends a single change.
+/// Measures the largest number of datagrams with a single change that any of `nodes` sends.
 #[must_use]
-pub fn lone(seed: u64, nodes: u32) -> Copies {
+pub fn most_copies(seed: u64, nodes: u32) -> u64 {
     let marker = b"a change like no other".to_vec();
     let end = SETTLE + Duration::from_secs(15);
     let mut world = world(seed, nodes, end, true, Some(marker.clone()));
     let writer = any(&mut Rng::new(seed), nodes);
     world.call_at(Time::ZERO + SETTLE, writer, Call::Put(key(0), marker));
     while world.step().is_some() {}
-    let sent: Vec<u64> = world.nodes().map(|(_, node)| node.marked()).collect();
-    Copies {
-        mean: float(sent.iter().sum()) / f64::from(nodes),
-        max: sent.into_iter().max().unwrap_or(0),
-    }
+    let copies = world.nodes().map(|(_, node)| node.marked());
+    copies.max().unwrap_or(0)
 }
 
-/// Measures `changes` simultaneous changes, made by one node or spread over all nodes.
+/// Measures the time until `changes` simultaneous changes, made by one node or spread over all
+/// nodes, are visible on every node. Returns `None` if that takes more than a minute.
 #[must_use]
-pub fn flood(seed: u64, nodes: u32, changes: u64, is_spread: bool) -> Flood {
+pub fn flood(seed: u64, nodes: u32, changes: u64, is_spread: bool) -> Option<Duration> {
     let at = Time::ZERO + SETTLE;
     let mut world = world(seed, nodes, SETTLE + Duration::from_secs(60), true, None);
     for n in 0..changes {
@@ -178,21 +117,15 @@ pub fn flood(seed: u64, nodes: u32, changes: u64, is_spread: bool) -> Flood {
             .filter(|w| matches!(w, Observation::Changed(_)));
         shown += changed.count() as u64;
         if shown >= all {
-            return Flood {
-                everywhere: Some(step.at.since(at)),
-                bytes: sent(&world, nodes).2,
-            };
+            return Some(step.at.since(at));
         }
     }
-    Flood {
-        everywhere: None,
-        bytes: sent(&world, nodes).2,
-    }
+    None
 }
 
-/// Measures the traffic of an idle cluster in which every node has written once.
+/// Measures the payload bytes per second that an idle node sends, after every node has written once.
 #[must_use]
-pub fn idle(seed: u64, nodes: u32) -> Idle {
+pub fn idle_bytes_per_second(seed: u64, nodes: u32) -> f64 {
     let settled = Duration::from_secs(20);
     let span = Duration::from_secs(10);
     let mut world = world(seed, nodes, settled + span, true, None);
@@ -201,11 +134,7 @@ pub fn idle(seed: u64, nodes: u32) -> Idle {
     }
     let before = until(&mut world, nodes, Time::ZERO + settled);
     let after = until(&mut world, nodes, Time::ZERO + settled + span);
-    let by_node = |count: u64| float(count) / f64::from(nodes) / span.as_secs_f64();
-    Idle {
-        bytes: by_node(after.2 - before.2),
-        datagrams: by_node(after.0 - before.0),
-    }
+    float(after.bytes - before.bytes) / f64::from(nodes) / span.as_secs_f64()
 }
 
 fn world(
@@ -235,36 +164,23 @@ fn world(
     world
 }
 
-/// Runs until `at`, and returns the traffic so far.
-fn until(world: &mut World<Replica>, nodes: u32, at: Time) -> (u64, u64, u64) {
-    while world.now() < at && world.step().is_some() {}
-    sent(world, nodes)
+/// What all nodes have sent so far.
+#[derive(Debug, Default)]
+struct Traffic {
+    datagrams: u64,
+    bytes: u64,
 }
 
-fn sent(world: &World<Replica>, nodes: u32) -> (u64, u64, u64) {
-    let mut sum = (0, 0, 0);
+/// Runs until `at`, and returns the traffic so far.
+fn until(world: &mut World<Replica>, nodes: u32, at: Time) -> Traffic {
+    while world.now() < at && world.step().is_some() {}
+    let mut traffic = Traffic::default();
     for host in (0..nodes).map(Host) {
         let sent = world.network.sent(host);
-        sum.0 += sent.datagrams;
-        sum.1 += sent.streams;
-        sum.2 += sent.total();
+        traffic.datagrams += sent.datagrams;
+        traffic.bytes += sent.total();
     }
-    sum
-}
-
-fn summed(changes: u64, mut spans: Vec<Duration>) -> Visible {
-    spans.sort();
-    let at = |percent: usize| {
-        let place = (spans.len() * percent).div_ceil(100).max(1) - 1;
-        spans.get(place).copied().unwrap_or_default()
-    };
-    Visible {
-        changes,
-        missing: changes - spans.len() as u64,
-        median: at(50),
-        p99: at(99),
-        max: at(100),
-    }
+    traffic
 }
 
 /// A write of the size of a target's status: 8 bytes of key and 12 of value.

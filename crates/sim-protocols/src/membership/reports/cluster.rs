@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use ::membership::{Member, State};
+use ::membership::State;
 use base::{Duration, NodeId, Time};
 
 use super::super::node::{Call, Observation, Peer};
@@ -55,12 +55,10 @@ impl Spans {
 /// A change in one node's member table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableChange {
-    /// The host whose table changed.
-    pub at: Host,
     /// The host of the changed member.
     pub of: Host,
-    /// The member's new record.
-    pub member: Member,
+    /// The member's new state.
+    pub state: State,
 }
 
 /// Many nodes in one world, all of which join through host 0.
@@ -72,8 +70,6 @@ pub struct Cluster {
     held: Vec<Vec<Option<State>>>,
     /// For each host, the number of nodes that list it as alive, including itself.
     alive: Vec<usize>,
-    /// For each host, the number of nodes that list it as dead.
-    dead: Vec<usize>,
     /// The sum of `alive`.
     pairs: usize,
 }
@@ -90,7 +86,6 @@ impl Cluster {
             hosts: BTreeMap::new(),
             held: vec![vec![None; many]; many],
             alive: vec![0; many],
-            dead: vec![0; many],
             pairs: 0,
         }
     }
@@ -141,12 +136,6 @@ impl Cluster {
         self.alive[host.index()]
     }
 
-    /// Returns how many nodes list this host as dead.
-    #[must_use]
-    pub fn dead(&self, host: Host) -> usize {
-        self.dead[host.index()]
-    }
-
     fn follow(&mut self, step: &Step<Peer>, host: Host) {
         match step.what {
             Happened::Booted => {
@@ -186,22 +175,17 @@ impl Cluster {
         let of = self.hosts[&member.id];
         self.set(host, of, Some(member.state));
         Some(TableChange {
-            at: host,
             of,
-            member,
+            state: member.state,
         })
     }
 
     fn set(&mut self, at: Host, of: Host, state: Option<State>) {
         let before = std::mem::replace(&mut self.held[at.index()][of.index()], state);
-        let counted = |as_what| [before, state].map(|s| usize::from(s == Some(as_what)));
-        let [was, is] = counted(State::Alive);
+        let [was, is] = [before, state].map(|it| usize::from(it == Some(State::Alive)));
         for all in [&mut self.alive[of.index()], &mut self.pairs] {
             *all = *all + is - was;
         }
-        let [was, is] = counted(State::Dead);
-        let dead = &mut self.dead[of.index()];
-        *dead = *dead + is - was;
     }
 }
 

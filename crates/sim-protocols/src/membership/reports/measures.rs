@@ -1,9 +1,8 @@
-//! Measures failure detection, convergence and idle traffic.
+//! Measures failure detection and convergence.
 
 use ::membership::State;
 use base::{Duration, Rng, Time};
 
-use super::super::node::{Call, meta_of};
 use super::cluster::{Cluster, Spans, TableChange};
 use world::{DiskAfter, Fault, Host, Link};
 
@@ -12,30 +11,13 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a cluster runs undisturbed before a fault is injected.
 const SETTLE: Duration = Duration::from_secs(10);
 
-/// The average traffic of an idle node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Idle {
-    /// Bytes of payload per second and node.
-    pub bytes_per_second: u64,
-    /// Datagrams per hundred seconds and node.
-    pub datagrams_per_100_s: u64,
-}
-
 /// The effects of one member that stalls repeatedly.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stalls {
-    /// The number of stalls.
-    pub stalls: u64,
     /// How often another member was declared dead in any table, including the stalling member's.
-    pub false_deaths: u64,
-    /// How often another member was suspected in any table.
-    pub suspicions: u64,
-    /// How often the stalling member was declared dead in any table.
-    pub staller_deaths: u64,
+    pub false_deaths: usize,
     /// The time from each resumption until all nodes listed the member as alive.
     pub alive_again: Spans,
-    /// The time from each resumption until no node listed it as dead, capped at the next stall.
-    pub dead_no_more: Spans,
 }
 
 /// Measures the time from a crash until all other nodes list the node as dead, capped at a minute.
@@ -66,7 +48,7 @@ pub fn crash_known_to_all(seed: u64, hosts: u32, link: Link, crashes: u32) -> Sp
 fn noticed_by_all(cluster: &mut Cluster, dead: Host, at: Time, until: Time) -> Duration {
     let mut unaware = cluster.size() - 1;
     while let Some((now, table_changes)) = cluster.step() {
-        let about = |change: &&TableChange| change.of == dead && change.member.state == State::Dead;
+        let about = |change: &&TableChange| change.of == dead && change.state == State::Dead;
         unaware -= table_changes.iter().filter(about).count();
         if unaware == 0 {
             return now.since(at);
@@ -129,48 +111,19 @@ fn one_stall(
     report: &mut Stalls,
 ) {
     cluster.pass(at);
-    report.stalls += 1;
-    let all = cluster.size();
     let mut alive = None;
-    let mut dead_no_more = Since(wake, true);
     while cluster.world.now() < until {
         let Some((now, table_changes)) = cluster.step() else {
             break;
         };
-        for change in table_changes {
-            match (change.of == staller, change.member.state) {
-                (false, State::Dead) => report.false_deaths += 1,
-                (false, State::Suspect) => report.suspicions += 1,
-                (true, State::Dead) => report.staller_deaths += 1,
-                _ => {}
-            }
-        }
-        if now >= wake {
-            let everywhere = cluster.alive(staller) == all;
-            alive = alive.or_else(|| everywhere.then_some(now));
-            dead_no_more.is(now, cluster.dead(staller) == 0);
+        let is_false_death =
+            |change: &&TableChange| change.of != staller && change.state == State::Dead;
+        report.false_deaths += table_changes.iter().filter(is_false_death).count();
+        if now >= wake && cluster.alive(staller) == cluster.size() {
+            alive.get_or_insert(now);
         }
     }
     report.alive_again.push(alive.unwrap_or(until).since(wake));
-    let span = dead_no_more.after(wake, until);
-    report.dead_no_more.push(span);
-}
-
-/// Tracks since when a condition has held without interruption.
-struct Since(Time, bool);
-
-impl Since {
-    const fn is(&mut self, now: Time, holds: bool) {
-        if holds && !self.1 {
-            self.0 = now;
-        }
-        self.1 = holds;
-    }
-
-    /// The time from `from` until the condition began to hold, or until `end` if it does not hold.
-    fn after(&self, from: Time, end: Time) -> Duration {
-        if self.1 { self.0 } else { end }.since(from)
-    }
 }
 
 /// Partitions a cluster into halves for `span`, and measures the time from the end of the partition
@@ -189,64 +142,6 @@ pub fn heals_after(seed: u64, hosts: u32, link: Link, span: Duration) -> Duratio
     cluster.pass(healed);
     cluster.converge(healed + timeout);
     cluster.world.now().since(healed)
-}
-
-/// Measures the traffic of `hosts` idle nodes over a minute.
-#[must_use]
-pub fn idle(seed: u64, hosts: u32, link: Link) -> Idle {
-    let span = Duration::from_secs(60);
-    let mut cluster = converged(seed, hosts, link, CONVERGENCE_TIMEOUT + SETTLE + span * 2);
-    let from = cluster.world.now() + SETTLE + Duration::from_secs(20);
-    cluster.pass(from);
-    let sent = |cluster: &Cluster| {
-        let all = (0..hosts).map(|host| cluster.world.network.sent(Host(host)));
-        all.fold((0, 0), |(bytes, datagrams), sent| {
-            (bytes + sent.total(), datagrams + sent.datagrams)
-        })
-    };
-    let before = sent(&cluster);
-    cluster.pass(from + span);
-    let after = sent(&cluster);
-    let per_node = |count: u64| count / u64::from(hosts) / span.as_secs();
-    Idle {
-        bytes_per_second: per_node(after.0 - before.0),
-        datagrams_per_100_s: per_node((after.1 - before.1) * 100),
-    }
-}
-
-/// Measures the time from a metadata change until every node has it, `changes` times, 5 s apart.
-#[must_use]
-pub fn description_spread(seed: u64, hosts: u32, link: Link, changes: u16) -> Spans {
-    let each = Duration::from_secs(5);
-    let span = CONVERGENCE_TIMEOUT + SETTLE * 2 + each * u32::from(changes + 1);
-    let mut cluster = converged(seed, hosts, link, span);
-    let mut rng = Rng::new(seed ^ 0xde5c);
-    let mut spans = Spans::default();
-    let from = cluster.world.now() + SETTLE;
-    cluster.pass(from);
-    for change in 0..changes {
-        let at = cluster.world.now();
-        let host = some_host(&mut rng, hosts);
-        let mut meta = meta_of(host);
-        meta.weight = 2 + change % 900;
-        cluster
-            .world
-            .call_at(at, host, Call::Describe(meta.clone()));
-        let mut unaware = cluster.size();
-        let mut took = each;
-        while cluster.world.now() < at + each {
-            let Some((now, table_changes)) = cluster.step() else {
-                break;
-            };
-            let about = |change: &&TableChange| change.of == host && change.member.meta == meta;
-            unaware = unaware.saturating_sub(table_changes.iter().filter(about).count());
-            if unaware == 0 && took == each {
-                took = now.since(at);
-            }
-        }
-        spans.push(took);
-    }
-    spans
 }
 
 /// Returns a cluster that has converged.
