@@ -1,4 +1,4 @@
-//! What the kernel says a process used.
+//! Reads a process's resource usage from `/proc`.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -13,7 +13,7 @@ pub fn cpu_seconds(pid: u32) -> f64 {
     ticks as f64 / rustix::param::clock_ticks_per_second() as f64
 }
 
-/// User and system ticks: fields 14 and 15, counted after the name, which may hold anything.
+/// User and system ticks: fields 14 and 15, counted after the name, which may contain any character.
 fn ticks(stat: &str) -> Option<u64> {
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_whitespace().skip(11);
@@ -97,7 +97,7 @@ impl Thread {
     }
 }
 
-/// How long core `core` was busy so far, in seconds, whoever used it.
+/// How long core `core` was busy so far, in seconds, by all processes.
 #[must_use]
 pub fn core_busy_seconds(core: u32) -> f64 {
     let text = fs::read_to_string("/proc/stat").unwrap_or_default();
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_with_spaces_and_brackets_confuses_nobody() {
+    fn a_process_name_may_contain_spaces_and_brackets() {
         let stat = "12 (a) b) c) S 1 12 12 0 -1 4194560 100 0 0 0 30 12 0 0 20 0 1";
         assert_eq!(ticks(stat), Some(42));
         assert_eq!(ticks(""), None);

@@ -1,6 +1,6 @@
-//! Registries of three servers on this machine, which can be killed, paused and started again, and end with their owner.
+//! Runs a registry of three servers on this machine, which can be killed, paused and restarted.
 //!
-//! Benches use it, and the tests of the program `rebalanser`, which take this file in. Does not know what the servers are asked.
+//! The fault tests of `rebalanser-cli` include this file too.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -20,13 +20,13 @@ pub const LOOPBACK: [Host; 3] = [Host::LOOPBACK; 3];
 
 /// Where Debian puts ZooKeeper.
 const JAR: &str = "/usr/share/java/zookeeper.jar";
-/// A server that is asked whether it leads answers within this time, or doesn't.
-const ANSWERS: Duration = Duration::from_millis(500);
+/// The timeout of a status query.
+const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Three servers that keep one registry.
+/// Three servers of one registry. Dropping it kills them.
 #[derive(Debug)]
 pub struct Ensemble {
-    /// What `registry::open` takes.
+    /// The URL for `registry::open`.
     pub url: String,
     servers: Vec<Server>,
     _folder: TempDir,
@@ -40,24 +40,24 @@ struct Server {
     arguments: Vec<String>,
     address: String,
     log: PathBuf,
-    leads: Leads,
+    kind: Kind,
     running: Option<Child>,
 }
 
-/// How a server is asked whether it leads.
+/// The kind of server, which determines how its leader is found.
 #[derive(Clone, Copy, Debug)]
-enum Leads {
-    /// All of them log who does.
+enum Kind {
+    /// Every server logs the current leader.
     Log,
     Etcd,
     ZooKeeper,
 }
 
 impl Ensemble {
-    /// Three `rebalanser serve`, as `program` has it.
+    /// Three servers that run `program serve`.
     pub fn log(program: &Path, hosts: [Host; 3]) -> Result<Self> {
         let folder = TempDir::new()?;
-        let ports: [[u16; 1]; 3] = places();
+        let ports: [[u16; 1]; 3] = free_ports();
         let addresses = [0, 1, 2].map(|at| format!("{}:{}", hosts[at].ip, ports[at][0]));
         let flags = |at: usize| {
             let data = folder.path().join(at.to_string()).display().to_string();
@@ -75,14 +75,7 @@ impl Ensemble {
         };
         let servers = [0, 1, 2].map(|at| {
             let log = folder.path().join(format!("{at}.log"));
-            Server::new(
-                hosts[at],
-                program,
-                &flags(at),
-                ports[at][0],
-                log,
-                Leads::Log,
-            )
+            Server::new(hosts[at], program, &flags(at), ports[at][0], log, Kind::Log)
         });
         Self::start_all("log", servers, folder)
     }
@@ -92,7 +85,7 @@ impl Ensemble {
         let installed = Host::LOOPBACK.command("etcd").arg("--version").output();
         installed.context("cannot run etcd; install the package etcd-server")?;
         let folder = TempDir::new()?;
-        let ports: [[u16; 2]; 3] = places();
+        let ports: [[u16; 2]; 3] = free_ports();
         let url = |at: usize, port: u16| format!("http://{}:{port}", hosts[at].ip);
         let peers = (0..3).map(|at| format!("n{at}={}", url(at, ports[at][1])));
         let peers = peers.collect::<Vec<_>>().join(",");
@@ -119,21 +112,21 @@ impl Ensemble {
                 &flags,
                 clients,
                 log,
-                Leads::Etcd,
+                Kind::Etcd,
             )
         });
         Self::start_all("etcd", servers, folder)
     }
 
-    /// Three servers of Debian's ZooKeeper, with its settings but for the length of a tick: after five of them a silent
-    /// leader is replaced.
+    /// Three servers of Debian's ZooKeeper, with its default settings except for the tick. A silent
+    /// leader is replaced after five ticks.
     pub fn zookeeper(tick: Duration, hosts: [Host; 3]) -> Result<Self> {
         ensure!(
             Path::new(JAR).exists(),
-            "{JAR} is not there; install the package zookeeper"
+            "{JAR} is missing; install the package zookeeper"
         );
         let folder = TempDir::new()?;
-        let ports: [[u16; 3]; 3] = places();
+        let ports: [[u16; 3]; 3] = free_ports();
         let lines = ports.iter().enumerate();
         let lines = lines.map(|(at, [_, data, votes])| {
             format!("server.{}={}:{data}:{votes}\n", at + 1, hosts[at].ip)
@@ -169,7 +162,7 @@ impl Ensemble {
                 &flags,
                 *clients,
                 log,
-                Leads::ZooKeeper,
+                Kind::ZooKeeper,
             ));
         }
         Self::start_all("zookeeper", servers, folder)
@@ -193,7 +186,7 @@ impl Ensemble {
         Ok(ensemble)
     }
 
-    /// Starts a server that was ended, with what it has on disk.
+    /// Starts a stopped server with its existing data directory.
     pub fn start(&mut self, at: usize) -> Result<()> {
         let server = &mut self.servers[at];
         let log = File::options()
@@ -209,7 +202,7 @@ impl Ensemble {
             .stdout(log.try_clone()?)
             .stderr(log)
             .spawn();
-        let why = || format!("can't start {}", server.program.display());
+        let why = || format!("cannot start {}", server.program.display());
         server.running = Some(child.with_context(why)?);
         Ok(())
     }
@@ -229,7 +222,7 @@ impl Ensemble {
         }
     }
 
-    /// Sends a signal, as to pause a server and let it go on.
+    /// Sends a signal, for example to pause or resume a server.
     pub fn signal(&self, at: usize, signal: Signal) {
         if let Some(child) = &self.servers[at].running {
             let _ = kill_process(Pid::from_child(child), signal);
@@ -242,7 +235,7 @@ impl Ensemble {
         fs::read_to_string(&self.servers[at].log).unwrap_or_default()
     }
 
-    /// Which server leads, if one says so.
+    /// The index of the leader, if a server reports one.
     #[must_use]
     pub fn leader(&self) -> Option<usize> {
         let log = || {
@@ -261,21 +254,20 @@ impl Ensemble {
             all.position(|server| server.address == leader)
         };
         let mut all = self.servers.iter();
-        match self.servers.first()?.leads {
-            Leads::Log => log(),
-            Leads::Etcd => all.position(|server| {
-                let question =
-                    "POST /v3/maintenance/status HTTP/1.0\r\nContent-Length: 2\r\n\r\n{}";
-                let said = server.ask(question).unwrap_or_default();
+        match self.servers.first()?.kind {
+            Kind::Log => log(),
+            Kind::Etcd => all.position(|server| {
+                let request = "POST /v3/maintenance/status HTTP/1.0\r\nContent-Length: 2\r\n\r\n{}";
+                let response = server.query(request).unwrap_or_default();
                 let id = |name: &str| {
-                    let (_, rest) = said.split_once(&format!("\"{name}\":\""))?;
+                    let (_, rest) = response.split_once(&format!("\"{name}\":\""))?;
                     Some(rest.split_once('"')?.0.to_owned())
                 };
                 id("leader").is_some() && id("leader") == id("member_id")
             }),
-            Leads::ZooKeeper => all.position(|server| {
-                let said = server.ask("srvr").unwrap_or_default();
-                said.contains("Mode: leader")
+            Kind::ZooKeeper => all.position(|server| {
+                let response = server.query("srvr").unwrap_or_default();
+                response.contains("Mode: leader")
             }),
         }
     }
@@ -288,7 +280,7 @@ impl Server {
         arguments: &[String],
         port: u16,
         log: PathBuf,
-        leads: Leads,
+        kind: Kind,
     ) -> Self {
         Self {
             host,
@@ -296,18 +288,18 @@ impl Server {
             arguments: arguments.to_vec(),
             address: format!("{}:{port}", host.ip),
             log,
-            leads,
+            kind,
             running: None,
         }
     }
 
-    fn ask(&self, question: &str) -> Result<String> {
-        let mut stream = TcpStream::connect_timeout(&self.address.parse()?, ANSWERS)?;
-        stream.set_read_timeout(Some(ANSWERS))?;
-        stream.write_all(question.as_bytes())?;
-        let mut said = String::new();
-        stream.take(64 << 10).read_to_string(&mut said)?;
-        Ok(said)
+    fn query(&self, request: &str) -> Result<String> {
+        let mut stream = TcpStream::connect_timeout(&self.address.parse()?, QUERY_TIMEOUT)?;
+        stream.set_read_timeout(Some(QUERY_TIMEOUT))?;
+        stream.write_all(request.as_bytes())?;
+        let mut response = String::new();
+        stream.take(64 << 10).read_to_string(&mut response)?;
+        Ok(response)
     }
 }
 
@@ -319,7 +311,7 @@ impl Drop for Ensemble {
     }
 }
 
-/// Free ports for three servers, so many for each.
-fn places<const N: usize>() -> [[u16; N]; 3] {
+/// `N` free ports for each of three servers.
+fn free_ports<const N: usize>() -> [[u16; N]; 3] {
     [[(); N]; 3].map(|ports| ports.map(|()| testkit::free_address().port()))
 }

@@ -1,47 +1,22 @@
-//! How well the checks of each target kept their interval, from the target's log.
+//! Computes the start delays of checks from the target server's log.
 
-use std::collections::BTreeSet;
+use crate::wire::Record;
 
-use crate::wire::{Mode, Record};
-
-/// What the log of a window says.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Timeliness {
-    /// Requests that reached targets which answer.
-    pub checks: usize,
-    /// Targets that were asked.
-    pub targets: usize,
-    /// Gap between two checks of a target minus the interval, in milliseconds: half are below.
-    pub late_p50: f64,
-    /// 99 in a hundred are below.
-    pub late_p99: f64,
-    /// None is above.
-    pub late_max: f64,
-}
-
-/// Reads `records` of targets asked every `interval_ms`; those that are silent are left out.
+/// The time between consecutive checks of a target minus the interval, in ascending order.
 #[must_use]
-pub fn timeliness(records: &[Record], interval_ms: f64) -> Timeliness {
-    let mut answered: Vec<(u32, u64)> = records
+pub fn start_delays_ms(records: &[Record], interval_ms: f64) -> Vec<f64> {
+    let mut checks: Vec<(u32, u64)> = records
         .iter()
-        .filter(|record| record.mode != Mode::Silent.code())
         .map(|record| (record.address, record.ns))
         .collect();
-    answered.sort_unstable();
-    let mut late: Vec<f64> = answered
+    checks.sort_unstable();
+    let mut delays: Vec<f64> = checks
         .windows(2)
         .filter(|pair| pair[0].0 == pair[1].0)
         .map(|pair| (pair[1].1 - pair[0].1) as f64 / 1e6 - interval_ms)
         .collect();
-    late.sort_by(f64::total_cmp);
-    let targets: BTreeSet<u32> = answered.iter().map(|(address, _)| *address).collect();
-    Timeliness {
-        checks: answered.len(),
-        targets: targets.len(),
-        late_p50: quantile(&late, 0.5),
-        late_p99: quantile(&late, 0.99),
-        late_max: quantile(&late, 1.0),
-    }
+    delays.sort_by(f64::total_cmp);
+    delays
 }
 
 /// The value below which a share `q` of `sorted` lies; NaN when there is none.
@@ -68,31 +43,29 @@ pub fn median(values: impl IntoIterator<Item = f64>) -> f64 {
 mod tests {
     use super::*;
 
-    fn record(address: u32, ms: u64, mode: Mode) -> Record {
+    fn record(address: u32, ms: u64) -> Record {
         Record {
             ns: ms * 1_000_000,
             address,
-            mode: mode.code(),
+            is_resumed: false,
         }
     }
 
     #[test]
-    fn lateness_is_the_gap_between_checks_of_one_target_minus_the_interval() {
+    fn a_delay_is_the_gap_between_checks_of_one_target_minus_the_interval() {
         let records = [
-            record(1, 0, Mode::Up),
-            record(2, 500, Mode::Up),
-            record(1, 1_010, Mode::Up),
-            record(2, 1_500, Mode::Up),
-            record(3, 0, Mode::Silent),
-            record(3, 9_000, Mode::Silent),
+            record(1, 0),
+            record(2, 500),
+            record(1, 1_010),
+            record(2, 1_500),
         ];
-        let found = timeliness(&records, 1_000.0);
-        assert_eq!((found.checks, found.targets), (4, 2));
-        assert_eq!((found.late_p50, found.late_max), (10.0, 10.0));
+        let delays = start_delays_ms(&records, 1_000.0);
+        assert_eq!(delays, [0.0, 10.0]);
+        assert_eq!(quantile(&delays, 1.0), 10.0);
     }
 
     #[test]
-    fn the_median_of_an_even_number_lies_between() {
+    fn the_median_of_an_even_count_is_the_mean_of_the_middle_values() {
         assert_eq!(median([3.0, 1.0]), 2.0);
         assert_eq!(median([3.0, 1.0, 2.0]), 2.0);
         assert!(median([]).is_nan());

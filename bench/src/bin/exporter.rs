@@ -1,52 +1,44 @@
-//! What one probe costs beside blackbox_exporter: asked through `/probe` as Prometheus asks, and on
-//! roundsman's own schedule.
+//! Compares the CPU time of one probe with blackbox_exporter's, both when it is requested through
+//! `/probe`, as Prometheus does, and when roundsman schedules it.
 //!
-//! The checker has core 0; targets, and whoever asks, have core 1. CPU times are the kernel's, counts
-//! are those of the answers or of `/metrics`. Start reading at [`measure`].
-#![expect(
-    clippy::print_stdout,
-    clippy::print_stderr,
-    reason = "a tool for people"
-)]
+//! The checker runs on core 0 and the targets on core 1. CPU times come from the kernel, and counts
+//! from the responses or from `/metrics`.
+#![expect(clippy::print_stdout, reason = "the figures are the result")]
 
 use std::fmt::Write as _;
-use std::fs;
 use std::net::UdpSocket;
-use std::path::{Path, PathBuf};
-use std::process::ExitCode;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::path::Path;
+use std::time::Duration;
+use std::{env, fs, thread};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use roundsman_bench::account::cpu_seconds;
-use roundsman_bench::remote::{Running, Targets, beside};
-use roundsman_bench::wire::address;
+use roundsman_bench::checkers::{API, start_roundsman};
+use roundsman_bench::remote::{Running, Targets, sibling};
+use roundsman_bench::wire::{TARGET_PORT, address};
 
-/// CPU time of one probe: blackbox_exporter's beside roundsman's.
+/// Measures the CPU time of one probe, compared with blackbox_exporter.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// How many probes of each kind are asked for through `/probe`, of each checker
+    /// Number of requests to `/probe`, for each kind of probe and each checker
     #[arg(long, default_value_t = 20_000)]
     probes: u32,
-    /// How many targets roundsman checks each second on its own schedule
+    /// Number of targets that roundsman schedules once a second
     #[arg(long, default_value_t = 4_000)]
     targets: u32,
-    /// How long its own schedule is measured
+    /// Length of the measurement of scheduled checks
     #[arg(long, default_value_t = 8)]
     secs: u64,
-    /// How many times all of it is measured; the best of each counts
+    /// Number of repetitions; the best result is printed
     #[arg(long, default_value_t = 2)]
     rounds: u32,
-    /// Where the targets listen; the two ports above are for control and names
-    #[arg(long, default_value_t = 18_080)]
-    port: u16,
 }
 
-/// Who asks at once, each over a connection of its own.
-const ASKERS: u32 = 8;
-/// Where the exporter and roundsman listen.
-const LISTEN: [&str; 2] = ["127.0.0.1:18795", "127.0.0.1:18796"];
+/// The number of concurrent clients, each with its own connection.
+const CLIENTS: u32 = 8;
+const EXPORTER: &str = "127.0.0.1:18795";
+const NAME_SERVER: &str = "127.0.0.1:18082";
 const MODULES: &str = "modules:
   http: { prober: http, timeout: 2s, http: { preferred_ip_protocol: ip4 } }
   tcp: { prober: tcp, timeout: 2s, tcp: { preferred_ip_protocol: ip4 } }
@@ -57,175 +49,130 @@ const MODULES: &str = "modules:
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Http,
-    /// The same over kept connections, which the exporter does not have.
-    Kept,
+    /// HTTP with `keep_alive`, which is compared with the exporter's plain HTTP.
+    KeepAlive,
     Tcp,
     Icmp,
     Dns,
 }
 
 impl Kind {
-    const ALL: [Self; 5] = [Self::Http, Self::Kept, Self::Tcp, Self::Icmp, Self::Dns];
+    const ALL: [Self; 5] = [
+        Self::Http,
+        Self::KeepAlive,
+        Self::Tcp,
+        Self::Icmp,
+        Self::Dns,
+    ];
 
+    /// The name of its module, and its key in roundsman's config.
     const fn name(self) -> &'static str {
         match self {
-            Self::Http => "http",
-            Self::Kept => "kept",
+            Self::Http | Self::KeepAlive => "http",
             Self::Tcp => "tcp",
             Self::Icmp => "icmp",
             Self::Dns => "dns",
         }
     }
 
-    /// What a probe may cost, as a part of the exporter's.
-    const fn most(self) -> f64 {
+    /// The `index`-th target as a parameter of `/probe`.
+    fn target(self, index: u32) -> String {
         match self {
-            Self::Http | Self::Kept => 0.125,
-            Self::Tcp | Self::Icmp | Self::Dns => 0.25,
-        }
-    }
-
-    /// The `index`-th target as `/probe` is told of it.
-    fn target(self, index: u32, port: u16) -> String {
-        match self {
-            Self::Http | Self::Kept => format!("http://{}:{port}/health", address(index)),
-            Self::Tcp => format!("{}:{port}", address(index)),
+            Self::Http | Self::KeepAlive => {
+                format!("http://{}:{TARGET_PORT}/health", address(index))
+            }
+            Self::Tcp => format!("{}:{TARGET_PORT}", address(index)),
             Self::Icmp => address(index).to_string(),
-            Self::Dns => format!("127.0.0.1:{}", port + 2),
+            Self::Dns => NAME_SERVER.to_owned(),
         }
     }
 
-    /// The same in roundsman's own config.
-    fn probe(self, index: u32, port: u16) -> String {
-        let target = self.target(index, port);
+    /// The probe of the `index`-th target in roundsman's config.
+    fn probe(self, index: u32) -> String {
+        let target = self.target(index);
         match self {
             Self::Http | Self::Tcp | Self::Icmp => format!("{}: \"{target}\"", self.name()),
-            Self::Kept => format!("http: {{ url: \"{target}\", keep_alive: true }}"),
+            Self::KeepAlive => format!("http: {{ url: \"{target}\", keep_alive: true }}"),
             Self::Dns => format!("dns: {{ name: bench.test, server: \"{target}\" }}"),
         }
     }
 }
 
-fn main() -> ExitCode {
-    match measure() {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("exporter: {error:#}");
-            ExitCode::FAILURE
-        }
-    }
-}
-
-fn measure() -> Result<()> {
+fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let folder = tempfile::tempdir()?;
-    let _targets = Targets::start(folder.path(), arguments.port, &[])?;
-    answer_names(arguments.port + 2)?;
-    println!(
-        "CPU of one probe in µs: {} asked for through /probe, and {} s of {} targets a second; best of {}",
-        arguments.probes, arguments.secs, arguments.targets, arguments.rounds
-    );
-    println!("probe  exporter  roundsman's /probe           its own schedule");
-    let mut best = [f64::INFINITY; 3];
+    let folder = folder.path();
+    let _targets = Targets::start(folder, &[])?;
+    start_name_server()?;
+    let modules = folder.join("modules.yml");
+    fs::write(&modules, MODULES)?;
+    let prober = format!("probe_modules: {}\ntargets: []\n", modules.display());
+
+    println!("| Probe | blackbox_exporter | Requested through `/probe` | Scheduled by the node |");
+    println!("|---|---|---|---|");
     for kind in Kind::ALL {
-        // What is asked for through `/probe` always comes over a new connection.
-        let is_asked = kind != Kind::Kept;
-        best = if is_asked {
-            [f64::INFINITY; 3]
-        } else {
-            [best[0], f64::NAN, f64::INFINITY]
-        };
+        let [mut theirs, mut requested, mut scheduled] = [f64::INFINITY; 3];
         for _ in 0..arguments.rounds {
-            if is_asked {
-                for (who, best) in best.iter_mut().take(2).enumerate() {
-                    *best = best.min(asked(&arguments, kind, folder.path(), who)?);
-                }
+            let exporter = exporter(&modules, folder)?;
+            theirs = theirs.min(requested_us(exporter, EXPORTER, kind, arguments.probes)?);
+            // `/probe` always opens a new connection.
+            if kind != Kind::KeepAlive {
+                let node = roundsman(&prober, folder)?;
+                requested = requested.min(requested_us(node, API, kind, arguments.probes)?);
             }
-            best[2] = best[2].min(scheduled(&arguments, kind, folder.path())?);
+            scheduled = scheduled.min(scheduled_us(&arguments, kind, folder)?);
         }
-        let [theirs, through, own] = best;
-        let beside = |cost: f64| {
-            if cost.is_nan() {
-                return format!("{:<24}", "     -");
-            }
-            let ratio = cost / theirs;
-            let verdict = if ratio <= kind.most() {
-                "met"
-            } else {
-                "MISSED"
-            };
-            format!("{cost:>6.1} = {ratio:.3} ×, {verdict:<6}")
+        let cell = |us: f64| match us.is_finite() {
+            true => format!("{us:.1} µs, {:.2}×", us / theirs),
+            false => String::new(),
         };
-        println!(
-            "{:<5} {theirs:>9.1}  {}  {}  (at most {:.3})",
-            kind.name(),
-            beside(through),
-            beside(own),
-            kind.most()
-        );
+        let (requested, scheduled) = (cell(requested), cell(scheduled));
+        println!("| {kind:?} | {theirs:.1} µs | {requested} | {scheduled} |");
     }
     Ok(())
 }
 
-/// CPU µs of one probe that is asked for over HTTP; of the exporter if `who` is 0.
-fn asked(arguments: &Arguments, kind: Kind, folder: &Path, who: usize) -> Result<f64> {
-    let modules = folder.join("modules.yml");
-    fs::write(&modules, MODULES)?;
-    let running = if who == 0 {
-        let flags = [
-            format!("--config.file={}", modules.display()),
-            format!("--web.listen-address={}", LISTEN[0]),
-            "--log.level=error".to_owned(),
-        ];
-        start(&exporter(), &flags, folder, LISTEN[0])?
-    } else {
-        let text = format!("probe_modules: {}\ntargets: []\n", modules.display());
-        roundsman(&text, folder)?
-    };
-    let ask_all = |count: u32| -> Result<()> {
+/// The CPU time of one of `probes` requests to `/probe`. Stops the checker afterwards.
+fn requested_us(checker: Running, listen: &str, kind: Kind, probes: u32) -> Result<f64> {
+    let run_clients = |count: u32| -> Result<()> {
         thread::scope(|scope| {
-            let askers: Vec<_> = (0..ASKERS)
-                .map(|asker| {
-                    scope.spawn(move || ask(LISTEN[who], kind, arguments.port, asker, count))
-                })
+            let clients: Vec<_> = (0..CLIENTS)
+                .map(|client| scope.spawn(move || request(listen, kind, client, count)))
                 .collect();
-            let mut askers = askers.into_iter();
-            askers.try_for_each(|asker| asker.join().expect("it does not panic"))
+            let mut clients = clients.into_iter();
+            clients.try_for_each(|client| client.join().expect("it does not panic"))
         })
     };
-    // The first ones fill pools and caches.
-    ask_all(20)?;
-    let before = cpu_seconds(running.pid());
-    ask_all(arguments.probes / ASKERS)?;
-    let seconds = cpu_seconds(running.pid()) - before;
-    Ok(seconds * 1e6 / f64::from(arguments.probes / ASKERS * ASKERS))
+    // The first requests fill pools and caches.
+    run_clients(20)?;
+    let before = cpu_seconds(checker.pid());
+    run_clients(probes / CLIENTS)?;
+    let seconds = cpu_seconds(checker.pid()) - before;
+    Ok(seconds * 1e6 / f64::from(probes / CLIENTS * CLIENTS))
 }
 
-/// Asks for `count` probes, one after the other, over one connection; all of them must pass.
-fn ask(listen: &str, kind: Kind, port: u16, asker: u32, count: u32) -> Result<()> {
+/// Requests `count` probes in sequence over one connection. All of them must pass.
+fn request(listen: &str, kind: Kind, client: u32, count: u32) -> Result<()> {
     let agent = ureq::Agent::new_with_defaults();
     for nth in 0..count {
-        let target = kind.target(nth * ASKERS + asker, port);
-        let mut answer = agent
+        let target = kind.target(nth * CLIENTS + client);
+        let mut response = agent
             .get(format!("http://{listen}/probe"))
             .query("module", kind.name())
             .query("target", &target)
             .call()?;
-        let text = answer.body_mut().read_to_string()?;
-        ensure!(
-            text.contains("\nprobe_success 1\n"),
-            "{listen} says that {} {target} fails:\n{text}",
-            kind.name()
-        );
+        let text = response.body_mut().read_to_string()?;
+        let has_passed = text.contains("\nprobe_success 1\n");
+        ensure!(has_passed, "{listen}: {kind:?} {target} failed:\n{text}");
     }
     Ok(())
 }
 
-/// CPU µs of one check on roundsman's own schedule.
-fn scheduled(arguments: &Arguments, kind: Kind, folder: &Path) -> Result<f64> {
+/// The CPU time of one check that roundsman schedules.
+fn scheduled_us(arguments: &Arguments, kind: Kind, folder: &Path) -> Result<f64> {
     let mut text = "defaults: { interval: 1s, timeout: 1s }\ntargets:\n".to_owned();
     for index in 0..arguments.targets {
-        let probe = kind.probe(index, arguments.port);
+        let probe = kind.probe(index);
         let _ = writeln!(text, "  - {{ name: t{index}, {probe} }}");
     }
     let running = roundsman(&text, folder)?;
@@ -234,17 +181,13 @@ fn scheduled(arguments: &Arguments, kind: Kind, folder: &Path) -> Result<f64> {
     thread::sleep(Duration::from_secs(arguments.secs));
     let (checks, cpu) = (passed()? - before, cpu_seconds(running.pid()) - cpu);
     let due = f64::from(arguments.targets) * arguments.secs as f64;
-    ensure!(
-        checks > 0.9 * due,
-        "of {due} {} checks only {checks} passed",
-        kind.name()
-    );
+    ensure!(checks > 0.9 * due, "only {checks} of {due} checks passed");
     Ok(cpu * 1e6 / checks)
 }
 
-/// How many checks have passed on roundsman so far.
+/// The number of roundsman's checks that have passed so far.
 fn passed() -> Result<f64> {
-    let url = format!("http://{}/metrics", LISTEN[1]);
+    let url = format!("http://{API}/metrics");
     let text = ureq::get(url).call()?.body_mut().read_to_string()?;
     let lines = text.lines().filter(|line| {
         line.starts_with("roundsman_checks_total{") && line.contains("result=\"pass")
@@ -254,66 +197,51 @@ fn passed() -> Result<f64> {
 }
 
 fn roundsman(config: &str, folder: &Path) -> Result<Running> {
-    let (file, data) = (folder.join("roundsman.yaml"), folder.join("state"));
-    fs::write(&file, config)?;
-    let _ = fs::remove_dir_all(&data);
-    let flags = [
-        "run".to_owned(),
-        file.display().to_string(),
-        format!("--data-dir={}", data.display()),
-        format!("--listen={}", LISTEN[1]),
-    ];
-    start(&beside("roundsman")?, &flags, folder, LISTEN[1])
+    let running = start_roundsman(&sibling("roundsman")?, config, folder)?;
+    wait_for_metrics(running, API)
 }
 
-/// Starts a checker on core 0 and waits until it answers.
-fn start(program: &Path, flags: &[String], folder: &Path, listen: &str) -> Result<Running> {
-    let log = folder.join("checker.log");
-    let mut running = Running::pinned(0, program, flags, &log)?;
-    let end = Instant::now() + Duration::from_secs(20);
-    while ureq::get(format!("http://{listen}/metrics"))
-        .call()
-        .is_err()
-    {
-        running.check(&program.display().to_string(), &log)?;
-        if Instant::now() > end {
-            bail!("{} does not answer at {listen}", program.display());
-        }
-        thread::sleep(Duration::from_millis(50));
-    }
+fn exporter(modules: &Path, folder: &Path) -> Result<Running> {
+    let program = env::var_os("ROUNDSMAN_TEST_BLACKBOX");
+    let program = program.unwrap_or_else(|| "prometheus-blackbox-exporter".into());
+    let config = format!("--config.file={}", modules.display());
+    let listen = format!("--web.listen-address={EXPORTER}");
+    let arguments = ["--log.level=error", &config, &listen];
+    let running = Running::pinned(0, program.as_ref(), &arguments, folder.join("exporter.log"))?;
+    wait_for_metrics(running, EXPORTER)
+}
+
+fn wait_for_metrics(mut running: Running, listen: &str) -> Result<Running> {
+    running.wait_until("serve /metrics", Duration::from_secs(20), || {
+        Ok(ureq::get(format!("http://{listen}/metrics")).call().is_ok())
+    })?;
     Ok(running)
 }
 
-/// The exporter as the tests were told, or where Debian puts it.
-fn exporter() -> PathBuf {
-    let told = std::env::var_os("ROUNDSMAN_TEST_BLACKBOX");
-    told.map_or_else(|| "prometheus-blackbox-exporter".into(), PathBuf::from)
-}
-
-/// A name server that knows one address for whatever it is asked.
-fn answer_names(port: u16) -> Result<()> {
-    let socket = UdpSocket::bind(("127.0.0.1", port)).context("the name server's port")?;
+/// Starts a name server that resolves every name to one address.
+fn start_name_server() -> Result<()> {
+    let socket = UdpSocket::bind(NAME_SERVER).context("the name server's port")?;
     thread::spawn(move || {
         let mut packet = [0; 512];
         while let Ok((length, from)) = socket.recv_from(&mut packet) {
-            let Some(answer) = record(&packet[..length]) else {
+            let Some(response) = resolve(&packet[..length]) else {
                 continue;
             };
-            let _ = socket.send_to(&answer, from);
+            let _ = socket.send_to(&response, from);
         }
     });
     Ok(())
 }
 
-/// The answer to a question: `127.0.0.1`, for a minute.
-fn record(question: &[u8]) -> Option<Vec<u8>> {
-    let name = question.get(12..)?.iter().position(|&byte| byte == 0)?;
-    let mut answer = question.get(..12 + name + 5)?.to_vec();
-    // An answer, recursion available; one question, one record, nothing more.
-    answer[2] = 0x81;
-    answer[3] = 0x80;
-    answer[4..12].copy_from_slice(&[0, 1, 0, 1, 0, 0, 0, 0]);
-    // The name stands at byte 12; an address (A, IN), 60 s, four bytes.
-    answer.extend([0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4, 127, 0, 0, 1]);
-    Some(answer)
+/// The response to a query: `127.0.0.1`, with a TTL of a minute.
+fn resolve(query: &[u8]) -> Option<Vec<u8>> {
+    let name = query.get(12..)?.iter().position(|&byte| byte == 0)?;
+    let mut response = query.get(..12 + name + 5)?.to_vec();
+    // Flags: response, recursion available. Counts: one question and one answer.
+    response[2] = 0x81;
+    response[3] = 0x80;
+    response[4..12].copy_from_slice(&[0, 1, 0, 1, 0, 0, 0, 0]);
+    // A pointer to the name at byte 12, type A, class IN, TTL 60 s and four bytes of address.
+    response.extend([0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4, 127, 0, 0, 1]);
+    Some(response)
 }

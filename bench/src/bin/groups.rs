@@ -5,11 +5,10 @@
 #![expect(
     clippy::print_stdout,
     clippy::print_stderr,
-    reason = "a tool for people"
+    reason = "a command-line tool has to print"
 )]
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 use std::str::FromStr;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -23,34 +22,31 @@ use rebalanser::{Group, Member, Work};
 use registry::{Answer, Change, Key, Memory, Op, Registry, Reply, Revision, Watch};
 use roundsman_bench::ensemble::{Ensemble, LOOPBACK};
 use roundsman_bench::network::Network;
-use roundsman_bench::remote::beside;
+use roundsman_bench::remote::sibling;
+use roundsman_bench::timeliness::quantile;
 use tokio::runtime::{Builder, Runtime};
 
-/// Times of hand-overs in a group, on each registry.
+/// Measures handovers in a group, on each registry.
 #[derive(Debug, Parser)]
 struct Arguments {
     /// The rows to measure: memory, log, etcd or zookeeper, with three servers each. NAME@MS adds a
     /// round-trip time in milliseconds between the servers, and between members and servers
     #[arg(
         long,
-        alias = "rows",
         value_delimiter = ',',
         default_value = "memory,log,etcd,zookeeper,log@50,etcd@50"
     )]
-    registries: Vec<Row>,
-    /// The program that serves the log [default: the `rebalanser` of this build]
-    #[arg(long, value_name = "FILE")]
-    program: Option<PathBuf>,
+    rows: Vec<Row>,
     /// Measures only the row at this index, in a network namespace that the parent has created
     #[arg(long, hide = true)]
     inside: Option<usize>,
-    /// How many resources are shared
+    /// Number of resources
     #[arg(long, default_value_t = 1_000)]
     resources: usize,
-    /// How many members share them
+    /// Number of members
     #[arg(long, default_value_t = 100)]
     members: usize,
-    /// How often one joins and one leaves: the times are the median round's, the gaps those of all rounds
+    /// Number of rounds, each with one join and one leave; times are medians, and gaps cover all rounds
     #[arg(long, default_value_t = 11, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
 }
@@ -91,7 +87,7 @@ impl FromStr for Row {
 }
 
 impl Kind {
-    /// How long a member may be silent: longer than the registry's own failover.
+    /// The members' TTL, which is longer than the registry's own failover.
     const fn ttl(self) -> Duration {
         match self {
             Self::Memory | Self::Log | Self::Etcd => Duration::from_secs(10),
@@ -100,21 +96,23 @@ impl Kind {
     }
 }
 
+const HEADER: &str = "\
+| Registry | Balanced after a join | Moved (minimum) | Writes per move | Gap p50 / p99 \
+| Balanced after a leave | Gap p50 / p99 | All served after a crash (TTL) | Overlaps | One write |
+|---|---|---|---|---|---|---|---|---|---|";
+
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
     if let Some(index) = arguments.inside {
-        measure(&arguments.registries[index], &arguments)?;
+        measure(&arguments.rows[index], &arguments)?;
         return Ok(ExitCode::SUCCESS);
     }
     println!(
-        "{} resources, {} members; a newcomer is waited for {:?} before anything is planned",
-        arguments.resources, arguments.members, DEBOUNCE
-    );
-    println!(
-        "registry   | one joins: even after (worst)  stopped (fewest)  writes per move  gap p50 / p99 | one leaves: even after (worst)  gap p50 / p99 | one crashes: served after (ttl) | at once | a lone write"
+        "{} resources, {} members; the times of a join exclude a wait of {DEBOUNCE:?}\n\n{HEADER}",
+        arguments.resources, arguments.members
     );
     let mut code = ExitCode::SUCCESS;
-    for (index, row) in arguments.registries.iter().enumerate() {
+    for (index, row) in arguments.rows.iter().enumerate() {
         let measured = match row.round_trip.is_zero() {
             true => measure(row, &arguments),
             false => measure_in_namespace(index),
@@ -141,19 +139,18 @@ fn measure_in_namespace(index: usize) -> Result<()> {
 }
 
 /// Starts the servers of a row, on hosts of their own if the row has latency.
-fn start_servers(row: &Row, arguments: &Arguments) -> Result<(Option<Ensemble>, Option<Network>)> {
+fn start_servers(row: &Row) -> Result<(Option<Ensemble>, Option<Network>)> {
     let (mut hosts, mut network) = (LOOPBACK, None);
     if !row.round_trip.is_zero() {
         let network = network.insert(Network::new(3)?);
         network.set_latency(row.round_trip)?;
         hosts.copy_from_slice(&network.hosts);
     }
-    let ensemble = match (row.kind, &arguments.program) {
-        (Kind::Memory, _) => None,
-        (Kind::Log, Some(program)) => Some(Ensemble::log(program, hosts)?),
-        (Kind::Log, None) => Some(Ensemble::log(&beside("rebalanser")?, hosts)?),
-        (Kind::Etcd, _) => Some(Ensemble::etcd(hosts)?),
-        (Kind::Zookeeper, _) => Some(Ensemble::zookeeper(Duration::from_secs(2), hosts)?),
+    let ensemble = match row.kind {
+        Kind::Memory => None,
+        Kind::Log => Some(Ensemble::log(&sibling("rebalanser")?, hosts)?),
+        Kind::Etcd => Some(Ensemble::etcd(hosts)?),
+        Kind::Zookeeper => Some(Ensemble::zookeeper(Duration::from_secs(2), hosts)?),
     };
     Ok((ensemble, network))
 }
@@ -164,7 +161,7 @@ const DEBOUNCE: Duration = Duration::from_millis(200);
 fn measure(row: &Row, arguments: &Arguments) -> Result<()> {
     let runtime = Builder::new_multi_thread().enable_all().build()?;
     let (kind, label) = (row.kind, &row.label);
-    let (ensemble, _network) = start_servers(row, arguments)?;
+    let (ensemble, _network) = start_servers(row)?;
     let harness = Harness {
         kind,
         url: ensemble.as_ref().map(|ensemble| ensemble.url.clone()),
@@ -179,14 +176,14 @@ fn measure(row: &Row, arguments: &Arguments) -> Result<()> {
     let end = Instant::now() + Duration::from_secs(60);
     while let Err(error) = runtime.block_on(group.add(&names)) {
         if Instant::now() > end {
-            return Err(error).context("the registry does not answer");
+            return Err(error).context("the registry does not respond");
         }
         thread::sleep(Duration::from_millis(200));
     }
 
     let mut members = Vec::new();
-    for who in 0..arguments.members {
-        members.push(harness.join(&runtime, who)?);
+    for member in 0..arguments.members {
+        members.push(harness.join(&runtime, member)?);
     }
     harness.checker.settle(arguments.members)?;
     // Wait until heartbeats and assignments are stable.
@@ -204,36 +201,36 @@ fn measure(row: &Row, arguments: &Arguments) -> Result<()> {
         leaves.push(leaving.ends(arguments.members)?);
         thread::sleep(Duration::from_secs(1));
     }
-    let (joined, left) = (Outcome::sum(&joins), Outcome::sum(&leaves));
-    let lone = runtime.block_on(harness.unwatched_write())?;
+    let one_write = runtime.block_on(harness.unwatched_write())?;
 
     // Stopping its own runtime crashes this member without a leave message.
-    let doomed = Builder::new_multi_thread()
+    let own_runtime = Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()?;
-    let last = harness.join(&doomed, usize::MAX)?;
+    let last = harness.join(&own_runtime, usize::MAX)?;
     harness.checker.settle(arguments.members + 1)?;
     thread::sleep(Duration::from_secs(2));
 
     let crashing = harness.step();
-    doomed.shutdown_timeout(Duration::from_secs(1));
+    own_runtime.shutdown_timeout(Duration::from_secs(1));
     drop(last);
     let crashed = crashing.ends(arguments.members)?;
 
+    let moved: usize = joins.iter().map(|join| join.gaps.len()).sum();
+    let writes: u64 = joins.iter().map(|join| join.writes).sum();
     println!(
-        "{label:<10} | {:>29} {:>8} ({:>6}) {:>16.1} {:>14} | {:>30} {:>14} | {:>24} ({:>3} s) | {:>7} | {:>12.1?}",
+        "| {label} | {} | {} ({}) | {:.1} | {} | {} | {} | {:.1?} ({} s) | {} | {one_write:.1?} |",
         times(&joins, DEBOUNCE),
-        joined.gaps.len().div_ceil(joins.len()),
+        moved.div_ceil(joins.len()),
         arguments.resources / (arguments.members + 1),
-        joined.writes as f64 / joined.gaps.len().max(1) as f64,
-        joined.gap(),
+        writes as f64 / moved.max(1) as f64,
+        gaps(&joins),
         times(&leaves, Duration::ZERO),
-        left.gap(),
-        millis(crashed.took),
+        gaps(&leaves),
+        crashed.took,
         kind.ttl().as_secs(),
         harness.checker.ledger().overlaps,
-        lone,
     );
     runtime.shutdown_timeout(Duration::from_secs(2));
     Ok(())
@@ -249,7 +246,7 @@ struct Harness {
 }
 
 impl Harness {
-    /// A connection of its own.
+    /// Opens a new connection.
     fn registry(&self) -> Result<Arc<dyn Registry>> {
         Ok(match &self.url {
             Some(url) => registry::open(url)?,
@@ -263,8 +260,8 @@ impl Harness {
         Ok(Group::new(Counted { registry, writes }, "bench"))
     }
 
-    fn join(&self, runtime: &Runtime, who: usize) -> Result<Member> {
-        let _here = runtime.enter();
+    fn join(&self, runtime: &Runtime, member: usize) -> Result<Member> {
+        let _context = runtime.enter();
         let group = self.group()?;
         let mut config = group.config();
         config.wary = false;
@@ -273,7 +270,7 @@ impl Harness {
         config.debounce = DEBOUNCE;
         let checker = Arc::clone(&self.checker);
         Ok(group.join_with(config, move |work| {
-            let using = Ownership::begin(&checker, &work, who);
+            let using = Ownership::begin(&checker, &work, member);
             async move {
                 work.stopped().await;
                 drop(using);
@@ -282,7 +279,7 @@ impl Harness {
         })?)
     }
 
-    /// The median time of a write that nobody watches. A gap holds one write, so it can't be shorter.
+    /// The median time of a write without watchers. A gap contains one write, so it cannot be shorter.
     async fn unwatched_write(&self) -> Result<Duration> {
         let registry = self.registry()?;
         let mut times = Vec::new();
@@ -327,7 +324,7 @@ impl Registry for Counted {
     }
 }
 
-/// Sees every use of every resource.
+/// Records which member works on each resource.
 struct Checker {
     resources: usize,
     ledger: Mutex<Ledger>,
@@ -353,7 +350,7 @@ impl Checker {
     }
 
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().expect("nobody panics here")
+        self.ledger.lock().expect("the lock is not poisoned")
     }
 
     /// Waits until `members` use all resources, evenly.
@@ -388,23 +385,23 @@ impl Checker {
 struct Ownership {
     checker: Arc<Checker>,
     resource: String,
-    who: usize,
+    member: usize,
 }
 
 impl Ownership {
-    fn begin(checker: &Arc<Checker>, work: &Work, who: usize) -> Self {
+    fn begin(checker: &Arc<Checker>, work: &Work, member: usize) -> Self {
         let resource = work.resource().to_owned();
         let mut ledger = checker.ledger();
-        if ledger.users.insert(resource.clone(), who).is_some() {
+        if ledger.users.insert(resource.clone(), member).is_some() {
             ledger.overlaps += 1;
         }
-        *ledger.counts.entry(who).or_default() += 1;
+        *ledger.counts.entry(member).or_default() += 1;
         ledger.turns.entry(resource.clone()).or_default()[1] = Some(Instant::now());
         drop(ledger);
         Self {
             checker: Arc::clone(checker),
             resource,
-            who,
+            member,
         }
     }
 }
@@ -412,13 +409,13 @@ impl Ownership {
 impl Drop for Ownership {
     fn drop(&mut self) {
         let mut ledger = self.checker.ledger();
-        if ledger.users.get(&self.resource) == Some(&self.who) {
+        if ledger.users.get(&self.resource) == Some(&self.member) {
             ledger.users.remove(&self.resource);
         }
-        if let Some(count) = ledger.counts.get_mut(&self.who) {
+        if let Some(count) = ledger.counts.get_mut(&self.member) {
             *count -= 1;
             if *count == 0 {
-                ledger.counts.remove(&self.who);
+                ledger.counts.remove(&self.member);
             }
         }
         let turn = ledger.turns.entry(self.resource.clone()).or_default();
@@ -437,7 +434,7 @@ struct Step<'g> {
 struct Outcome {
     took: Duration,
     writes: u64,
-    /// How long each resource that changed hands was not used, shortest first.
+    /// How long each resource that was moved had no member.
     gaps: Vec<Duration>,
 }
 
@@ -448,49 +445,28 @@ impl Step<'_> {
         let writes = self.harness.writes.load(Relaxed) - self.writes;
         let ledger = self.harness.checker.ledger();
         let gap = |turn: &[Option<Instant>; 2]| Some(turn[1]?.saturating_duration_since(turn[0]?));
-        let mut gaps: Vec<Duration> = ledger.turns.values().filter_map(gap).collect();
-        gaps.sort_unstable();
+        let gaps = ledger.turns.values().filter_map(gap).collect();
         Ok(Outcome { took, writes, gaps })
     }
 }
 
-/// The median and the longest time of these rounds, without what was waited on purpose.
+/// The median and the longest time of these rounds, excluding the deliberate wait.
 fn times(rounds: &[Outcome], waited: Duration) -> String {
-    let mut all: Vec<Duration> = rounds
-        .iter()
-        .map(|round| round.took.saturating_sub(waited))
-        .collect();
-    all.sort_unstable();
-    format!("{} ({})", shown(all.get(all.len() / 2)), shown(all.last()))
+    let times = rounds.iter().map(|round| round.took.saturating_sub(waited));
+    let (median, longest) = median_and(1.0, times);
+    format!("{median:.0} ({longest:.0}) ms")
 }
 
-impl Outcome {
-    fn sum(rounds: &[Self]) -> Self {
-        let mut gaps: Vec<Duration> = rounds.iter().flat_map(|round| round.gaps.clone()).collect();
-        gaps.sort_unstable();
-        Self {
-            took: rounds.iter().map(|round| round.took).sum(),
-            writes: rounds.iter().map(|round| round.writes).sum(),
-            gaps,
-        }
-    }
-
-    fn gap(&self) -> String {
-        let at = |part: usize| {
-            self.gaps
-                .get((self.gaps.len() * part / 100).min(self.gaps.len() - 1))
-        };
-        match self.gaps.is_empty() {
-            true => "-".to_owned(),
-            false => format!("{} / {}", shown(at(50)), shown(at(99))),
-        }
-    }
+/// The median and the 99th percentile of the gaps in all these rounds.
+fn gaps(rounds: &[Outcome]) -> String {
+    let gaps = rounds.iter().flat_map(|round| &round.gaps);
+    let (median, p99) = median_and(0.99, gaps.copied());
+    format!("{median:.0} / {p99:.0} ms")
 }
 
-fn shown(gap: Option<&Duration>) -> String {
-    gap.map_or_else(String::new, |gap| millis(*gap))
-}
-
-fn millis(span: Duration) -> String {
-    format!("{:.0} ms", span.as_secs_f64() * 1_000.0)
+/// The median and the quantile `q`, in milliseconds.
+fn median_and(q: f64, spans: impl Iterator<Item = Duration>) -> (f64, f64) {
+    let mut millis: Vec<f64> = spans.map(|span| span.as_secs_f64() * 1e3).collect();
+    millis.sort_by(f64::total_cmp);
+    (quantile(&millis, 0.5), quantile(&millis, q))
 }

@@ -1,10 +1,8 @@
 //! A cheap HTTP server for measuring checkers: one epoll loop on one core.
 //!
 //! It listens on 0.0.0.0, so every 127.x.y.z is a target of its own. Each request is logged in
-//! memory with a monotonic time; datagrams at the control port change single targets
-//! ("1 127.1.0.9"), make some tenths of the first targets respond with 503 ("fail 3 1000"), write
-//! the log to a file ("dump PATH") or ask for counts ("seen").
-#![expect(clippy::print_stderr, reason = "a tool for people")]
+//! memory with a monotonic time. A datagram to the control port makes some tenths of the first
+//! targets respond with 503 ("fail 3 1000"), or moves the log to a file ("dump PATH").
 
 use std::fs;
 use std::io::{self, ErrorKind, Read, Write};
@@ -14,14 +12,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use clap::Parser;
 use mio::net::{TcpListener, TcpStream, UdpSocket};
 use mio::{Events, Interest, Poll, Token};
-use roundsman_bench::wire::{Mode, Record, address, is_in_tenths, now_ns};
+use roundsman_bench::wire::{CONTROL_PORT, Record, TARGET_PORT, address, is_in_tenths, now_ns};
 use rustls::server::NoServerSessionStorage;
 use rustls::{HandshakeKind, ServerConfig, ServerConnection};
-use socket2::{Domain, SockRef, Socket, Type};
+use socket2::{Domain, Socket, Type};
 
 const LISTENER: Token = Token(usize::MAX - 1);
 const CONTROL: Token = Token(usize::MAX - 2);
@@ -33,16 +31,10 @@ const DOWN: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 4\r\nC
 /// A cheap HTTP server; every 127.x.y.z is a target.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// Where the targets listen
-    #[arg(long, default_value_t = 18_080)]
-    port: u16,
-    /// Where datagrams change them
-    #[arg(long, default_value_t = 18_081)]
-    control: u16,
-    /// Speak TLS 1.3; the authority's certificate is written here
+    /// Use TLS 1.3, and write the authority's certificate to this file
     #[arg(long)]
     tls: Option<PathBuf>,
-    /// Every TLS handshake is a full one
+    /// Disable TLS session resumption
     #[arg(long)]
     no_resumption: bool,
 }
@@ -54,12 +46,7 @@ fn main() -> Result<()> {
         .as_deref()
         .map(|path| tls_config(path, arguments.no_resumption))
         .transpose()?;
-    let mut server = Server::new(&arguments, tls)?;
-    eprintln!(
-        "target: port {}, control {}",
-        arguments.port, arguments.control
-    );
-    server.run()
+    Server::new(tls)?.run()
 }
 
 /// A connection to one target.
@@ -67,49 +54,37 @@ struct Connection {
     stream: TcpStream,
     address: u32,
     tls: Option<Box<ServerConnection>>,
-    has_shaken: bool,
     request: Vec<u8>,
-}
-
-/// What becomes of a connection after it was served.
-#[derive(PartialEq, Eq)]
-enum Then {
-    Keep,
-    Close,
-    Reset,
 }
 
 struct Server {
     poll: Poll,
     listener: TcpListener,
     control: UdpSocket,
-    /// By descriptor.
+    /// Indexed by file descriptor.
     connections: Vec<Option<Connection>>,
-    /// By the lower three bytes of the address.
-    modes: Vec<Mode>,
+    /// This many tenths of the first `failing_among` targets respond with 503.
+    failing_tenths: u32,
+    failing_among: u32,
     log: Vec<Record>,
     tls: Option<Arc<ServerConfig>>,
-    accepts: u64,
-    requests: u64,
-    full: u64,
-    resumed: u64,
 }
 
 impl Server {
-    fn new(arguments: &Arguments, tls: Option<Arc<ServerConfig>>) -> Result<Self> {
+    fn new(tls: Option<Arc<ServerConfig>>) -> Result<Self> {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
         socket.set_reuse_address(true)?;
         socket.set_tcp_nodelay(true)?;
         socket.set_nonblocking(true)?;
-        let any = SocketAddr::from((Ipv4Addr::UNSPECIFIED, arguments.port));
+        let any = SocketAddr::from((Ipv4Addr::UNSPECIFIED, TARGET_PORT));
         socket
             .bind(&any.into())
-            .with_context(|| format!("port {}", arguments.port))?;
+            .with_context(|| format!("port {TARGET_PORT}"))?;
         socket.listen(65_535)?;
         let mut listener = TcpListener::from_std(socket.into());
-        let local = SocketAddr::from((Ipv4Addr::LOCALHOST, arguments.control));
-        let mut control = UdpSocket::bind(local)
-            .with_context(|| format!("control port {}", arguments.control))?;
+        let local = SocketAddr::from((Ipv4Addr::LOCALHOST, CONTROL_PORT));
+        let mut control =
+            UdpSocket::bind(local).with_context(|| format!("control port {CONTROL_PORT}"))?;
         let poll = Poll::new()?;
         let registry = poll.registry();
         registry.register(&mut listener, LISTENER, Interest::READABLE)?;
@@ -119,13 +94,10 @@ impl Server {
             listener,
             control,
             connections: Vec::new(),
-            modes: vec![Mode::Up; 1 << 24],
+            failing_tenths: 0,
+            failing_among: 0,
             log: Vec::with_capacity(1 << 20),
             tls,
-            accepts: 0,
-            requests: 0,
-            full: 0,
-            resumed: 0,
         })
     }
 
@@ -139,7 +111,7 @@ impl Server {
             for event in &events {
                 match event.token() {
                     LISTENER => self.accept(),
-                    CONTROL => self.command(),
+                    CONTROL => self.receive_commands(),
                     Token(at) => self.serve(at),
                 }
             }
@@ -147,18 +119,12 @@ impl Server {
     }
 
     fn accept(&mut self) {
-        // Edge-triggered: until there is nobody left, or no descriptor.
+        // The listener is edge-triggered, so accept until the queue or the descriptors run out.
         while let Ok((mut stream, _)) = self.listener.accept() {
-            self.accepts += 1;
             let Ok(SocketAddr::V4(local)) = stream.local_addr() else {
                 continue;
             };
             let address = u32::from(*local.ip());
-            if self.mode(address) == Mode::Reset {
-                self.note(address);
-                let _ = SockRef::from(&stream).set_linger(Some(Duration::ZERO));
-                continue;
-            }
             let at = usize::try_from(stream.as_raw_fd()).expect("descriptors are not negative");
             let registry = self.poll.registry();
             if registry
@@ -169,7 +135,7 @@ impl Server {
             }
             let tls = self.tls.as_ref().map(|config| {
                 let new = ServerConnection::new(Arc::clone(config));
-                Box::new(new.expect("the config was taken once"))
+                Box::new(new.expect("the config is valid"))
             });
             if self.connections.len() <= at {
                 self.connections.resize_with(at + 1, || None);
@@ -178,7 +144,6 @@ impl Server {
                 stream,
                 address,
                 tls,
-                has_shaken: false,
                 request: Vec::new(),
             });
         }
@@ -188,121 +153,82 @@ impl Server {
         let Some(mut connection) = self.connections.get_mut(at).and_then(Option::take) else {
             return;
         };
-        match self.answer(&mut connection) {
-            Then::Keep => self.connections[at] = Some(connection),
-            Then::Close => {}
-            Then::Reset => {
-                let _ = SockRef::from(&connection.stream).set_linger(Some(Duration::ZERO));
-            }
+        if self.respond(&mut connection) {
+            self.connections[at] = Some(connection);
         }
     }
 
-    /// Reads what is there and answers every complete request.
-    fn answer(&mut self, connection: &mut Connection) -> Then {
+    /// Responds to every complete request. Returns whether the connection stays open.
+    fn respond(&mut self, connection: &mut Connection) -> bool {
         let mut buffer = [0; 2_048];
         loop {
             let read = match connection.read(&mut buffer) {
-                Ok(0) => return Then::Close,
+                Ok(0) => return false,
                 Ok(read) => read,
-                Err(error) if error.kind() == ErrorKind::WouldBlock => return Then::Keep,
-                Err(_) => return Then::Close,
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return true,
+                Err(_) => return false,
             };
-            if let Some(kind) = connection.handshake() {
-                match kind {
-                    HandshakeKind::Resumed => self.resumed += 1,
-                    _ => self.full += 1,
-                }
-            }
             connection.request.extend_from_slice(&buffer[..read]);
             while let Some(end) = find(&connection.request, b"\r\n\r\n") {
                 let closes = has_close(&connection.request[..end]);
                 connection.request.drain(..end + 4);
-                let then = self.answer_one(connection, closes);
-                if then != Then::Keep {
-                    return then;
+                if !self.respond_once(connection, closes) {
+                    return false;
                 }
             }
             if connection.request.len() > 16_384 {
-                return Then::Close;
+                return false;
             }
-            // A short read on an edge: the next bytes bring the next event.
+            // A short read has emptied the socket, so further bytes cause a new event.
             if connection.tls.is_none() && read < buffer.len() {
-                return Then::Keep;
+                return true;
             }
         }
     }
 
-    fn answer_one(&mut self, connection: &mut Connection, closes: bool) -> Then {
-        self.requests += 1;
-        self.note(connection.address);
-        let (answer, then) = match self.mode(connection.address) {
-            Mode::Silent => return Then::Keep,
-            Mode::Reset => return Then::Reset,
-            Mode::Unavailable => (DOWN, Then::Close),
-            Mode::Up if closes => (CLOSED, Then::Close),
-            Mode::Up => (KEPT, Then::Keep),
-        };
-        match connection.write(answer, then == Then::Close) {
-            Ok(()) => then,
-            Err(_) => Then::Close,
-        }
-    }
-
-    fn command(&mut self) {
-        let mut buffer = [0; 1_024];
-        while let Ok((read, from)) = self.control.recv_from(&mut buffer) {
-            let text = String::from_utf8_lossy(&buffer[..read]).into_owned();
-            let answer = match text.split_once(' ') {
-                Some(("dump", path)) => self.dump(path),
-                Some(("fail", share)) => self.fail(share),
-                Some((mode, address)) => self.set(mode, address),
-                None => Some(format!(
-                    "{} {} {} {}",
-                    self.accepts, self.requests, self.full, self.resumed
-                )),
-            };
-            let answer = answer.unwrap_or_else(|| "what?".to_owned());
-            let _ = self.control.send_to(answer.as_bytes(), from);
-        }
-    }
-
-    fn dump(&mut self, path: &str) -> Option<String> {
-        let bytes: Vec<u8> = self.log.iter().flat_map(|r| r.to_bytes()).collect();
-        let count = self.log.len();
-        self.log.clear();
-        fs::write(path, bytes).ok().map(|()| count.to_string())
-    }
-
-    fn set(&mut self, mode: &str, address: &str) -> Option<String> {
-        let mode = Mode::of(mode.parse().ok()?)?;
-        let address: Ipv4Addr = address.parse().ok()?;
-        self.modes[place(u32::from(address))] = mode;
-        Some(now_ns().to_string())
-    }
-
-    fn fail(&mut self, share: &str) -> Option<String> {
-        let (tenths, count) = share.split_once(' ')?;
-        let (tenths, count) = (tenths.parse().ok()?, count.parse().ok()?);
-        for index in 0..count {
-            self.modes[place(address(index).into())] = match is_in_tenths(index, tenths) {
-                true => Mode::Unavailable,
-                false => Mode::Up,
-            };
-        }
-        Some(now_ns().to_string())
-    }
-
-    fn mode(&self, address: u32) -> Mode {
-        self.modes[place(address)]
-    }
-
-    fn note(&mut self, address: u32) {
-        let mode = self.mode(address).code();
+    fn respond_once(&mut self, connection: &mut Connection, closes: bool) -> bool {
+        let handshake = connection.tls.as_ref().and_then(|tls| tls.handshake_kind());
         self.log.push(Record {
             ns: now_ns(),
-            address,
-            mode,
+            address: connection.address,
+            is_resumed: handshake == Some(HandshakeKind::Resumed),
         });
+        let index = connection.address.wrapping_sub(address(0).into());
+        let is_failing = index < self.failing_among && is_in_tenths(index, self.failing_tenths);
+        let response = match (is_failing, closes) {
+            (true, _) => DOWN,
+            (false, true) => CLOSED,
+            (false, false) => KEPT,
+        };
+        let is_last = is_failing || closes;
+        connection.write(response, is_last).is_ok() && !is_last
+    }
+
+    fn receive_commands(&mut self) {
+        let mut buffer = [0; 1_024];
+        while let Ok((read, from)) = self.control.recv_from(&mut buffer) {
+            let response = match self.execute(&String::from_utf8_lossy(&buffer[..read])) {
+                Ok(()) => "ok".to_owned(),
+                Err(error) => error.to_string(),
+            };
+            let _ = self.control.send_to(response.as_bytes(), from);
+        }
+    }
+
+    fn execute(&mut self, command: &str) -> Result<()> {
+        match command.split_once(' ') {
+            Some(("dump", path)) => {
+                let bytes: Vec<u8> = self.log.drain(..).flat_map(Record::to_bytes).collect();
+                fs::write(path, bytes)?;
+            }
+            Some(("fail", share)) => {
+                let (tenths, count) = share.split_once(' ').context("expected two numbers")?;
+                self.failing_tenths = tenths.parse()?;
+                self.failing_among = count.parse()?;
+            }
+            _ => bail!("unknown command"),
+        }
+        Ok(())
     }
 }
 
@@ -327,19 +253,12 @@ impl Connection {
         }
     }
 
-    /// How the handshake went, once.
-    fn handshake(&mut self) -> Option<HandshakeKind> {
-        let tls = self.tls.as_ref().filter(|_| !self.has_shaken)?;
-        self.has_shaken = true;
-        tls.handshake_kind()
-    }
-
-    /// Answers fit into an empty socket buffer: a client that lets it fill is dropped.
-    fn write(&mut self, answer: &[u8], last: bool) -> io::Result<()> {
+    /// A response fits into an empty socket buffer. A client that lets it fill up is dropped.
+    fn write(&mut self, response: &[u8], last: bool) -> io::Result<()> {
         let Some(tls) = &mut self.tls else {
-            return self.stream.write_all(answer);
+            return self.stream.write_all(response);
         };
-        tls.writer().write_all(answer)?;
+        tls.writer().write_all(response)?;
         if last {
             tls.send_close_notify();
         }
@@ -348,10 +267,6 @@ impl Connection {
         }
         Ok(())
     }
-}
-
-const fn place(address: u32) -> usize {
-    (address & 0x00ff_ffff) as usize
 }
 
 fn find(text: &[u8], what: &[u8]) -> Option<usize> {

@@ -17,7 +17,7 @@ use crate::gaps::Gaps;
 use crate::log::{Event, LogSummary};
 use crate::monitor::Monitor;
 use crate::node::{Launcher, Node};
-use crate::scenario::{Scenario, TARGET_PORT};
+use crate::scenario::Scenario;
 use crate::webhook::Webhook;
 
 /// How often a wait looks at what the benchmark knows without sending requests to the nodes.
@@ -72,7 +72,7 @@ impl<'a> Cluster<'a> {
             scenario,
             monitor: Monitor::start(setup.memory_limit_kib, scenario.is_busy)?,
             nodes: Vec::new(),
-            targets: Targets::start(in_memory.path(), TARGET_PORT, &[])?,
+            targets: Targets::start(in_memory.path(), &[])?,
             gaps: Gaps::new(scenario.targets, now_ns()),
             logged: LogSummary::default(),
             deadline: Instant::now(),

@@ -60,7 +60,7 @@ mod tests {
         Record {
             ns: second * SECOND,
             address: address(index).into(),
-            mode: 0,
+            is_resumed: false,
         }
     }
 

@@ -26,7 +26,7 @@ use std::process::{ExitCode, Stdio};
 
 use anyhow::{Context, Result};
 use clap::{Parser, value_parser};
-use roundsman_bench::remote::beside;
+use roundsman_bench::remote::sibling;
 use roundsman_bench::{account, namespace};
 
 use cluster::{Cluster, Setup};
@@ -83,7 +83,7 @@ fn measure(arguments: &Arguments) -> Result<bool> {
     monitor::interrupt_at_end_of_input();
     let binary = match &arguments.binary {
         Some(path) => path.canonicalize().context("--binary")?,
-        None => beside("roundsman")?,
+        None => sibling("roundsman")?,
     };
     let setup = Setup {
         binary,

@@ -1,7 +1,7 @@
 //! One `roundsman run` process.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -11,6 +11,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, bail};
 use roundsman_bench::account::Thread;
+use roundsman_bench::remote::tail;
 
 use crate::api::Api;
 use crate::log::{self, Event};
@@ -97,9 +98,7 @@ impl Node {
             return Ok(());
         };
         let _ = self.log_reader.take().map(JoinHandle::join);
-        let log = fs::read_to_string(&self.log).unwrap_or_default();
-        let tail = &log[log.floor_char_boundary(log.len().saturating_sub(2_000))..];
-        bail!("{} ended with {status}:\n{tail}", self.name)
+        bail!("{} ended with {status}:\n{}", self.name, tail(&self.log))
     }
 
     /// Downloads `path`. Returns the CPU seconds that the node's request threads used for it.

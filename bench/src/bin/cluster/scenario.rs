@@ -4,12 +4,10 @@ use std::fmt::{self, Write};
 use std::net::SocketAddr;
 
 use clap::{Args, ValueEnum, value_parser};
-use roundsman_bench::wire::{address, is_in_tenths};
+use roundsman_bench::wire::{TARGET_PORT, address, is_in_tenths};
 
 use crate::api::TOKEN;
 
-/// The port of all targets.
-pub(crate) const TARGET_PORT: u16 = 18_080;
 /// The share of the targets that fails in an outage.
 pub(crate) const FAILING_TENTHS: u32 = 3;
 /// A target's name is this prefix and its index.
