@@ -1,7 +1,8 @@
-//! One order of proposals that a majority agrees on: Raft (Ongaro and Ousterhout 2014), as small as a lab allows.
+//! A minimal Raft (Ongaro and Ousterhout 2014), which orders proposals by majority.
 //!
-//! Nodes of a lab never restart and live for minutes, so there is no disk, and the log lies in memory whole. Pure: propose
-//! with [`Agreement::propose`], read what was agreed on with [`Agreement::agreed`]. Does not know what is proposed.
+//! Lab nodes never restart and run only for minutes, so there is no disk and no compaction. The
+//! state machine is pure: call [`Agreement::propose`], and read committed proposals from
+//! [`Agreement::next_committed`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -11,55 +12,56 @@ use serde_json::Value;
 
 use crate::message::Message;
 
-/// A leader says so often that it is there.
-const BEAT: Duration = Duration::from_millis(250);
-/// Who hears no leader for one to two of these asks to become it.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// The interval between a leader's heartbeats.
+const HEARTBEAT: Duration = Duration::from_millis(250);
+/// A node starts an election after one to two times this span without a leader.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What somebody wants to have a place in the order.
+/// A command that a node wants to add to the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Proposal<C> {
     /// The node that waits for it.
     pub by: String,
     /// That node's own number for it.
     pub number: u64,
-    /// What is to be done.
+    /// The operation for the state machine.
     pub command: C,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Entry<C> {
     term: u64,
-    /// None where a leader began: what it found is agreed on only together with something of its own.
+    /// `None` for a new leader's first entry. Earlier entries commit only with one of its own term.
     proposal: Option<Proposal<C>>,
 }
 
-/// What nodes say to each other.
+/// A message between nodes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "lowercase")]
-enum Word<C> {
-    /// To the leader: put this into the log.
+enum Rpc<C> {
+    /// Forwards a proposal to the leader.
     Propose { proposal: Proposal<C> },
-    /// Let me lead; my log ends so.
+    /// Requests a vote, with the last term and the length of the candidate's log.
     Vote { term: u64, last: u64, length: usize },
-    /// You may, or not.
+    /// The response to `Vote`.
     Voted { term: u64, granted: bool },
-    /// After so many entries, the last of that term, come these; so many are agreed on.
+    /// Replicates the entries from index `after` on, and the number of committed entries.
     Append {
         term: u64,
         after: usize,
         after_term: u64,
         entries: Vec<Entry<C>>,
-        agreed: usize,
+        #[serde(rename = "agreed")]
+        committed: usize,
     },
-    /// So many entries are here as the leader has them; or they do not fit, and only so many surely do.
+    /// The number of entries that match the leader's. If the new ones did not fit, a lower bound.
     Appended { term: u64, fits: bool, have: usize },
 }
 
 #[derive(Debug)]
 enum Role {
     Follower,
-    /// Who has voted for it.
+    /// The nodes that have voted for it.
     Candidate(BTreeSet<String>),
     Leader(BTreeMap<String, Progress>),
 }
@@ -67,15 +69,15 @@ enum Role {
 /// What a leader knows of another node's log.
 #[derive(Clone, Copy, Debug)]
 struct Progress {
-    /// So many entries are surely there.
+    /// The number of entries that are known to match.
     matched: usize,
-    /// What comes after so many is sent again with each beat.
-    again_from: usize,
-    /// So many were sent.
+    /// Each heartbeat resends the entries from this index on.
+    resend_from: usize,
+    /// The number of entries that were sent.
     sent: usize,
 }
 
-/// One node's part in the order.
+/// One node's Raft state.
 #[derive(Debug)]
 pub(crate) struct Agreement<C> {
     me: String,
@@ -86,9 +88,9 @@ pub(crate) struct Agreement<C> {
     role: Role,
     leader: Option<String>,
     log: Vec<Entry<C>>,
-    /// So many entries stay for ever.
-    agreed: usize,
-    /// So many of them were read.
+    /// The number of committed entries.
+    committed: usize,
+    /// The number of committed entries that the caller has read.
     read: usize,
     due: Time,
     /// Proposals that wait for a leader.
@@ -96,13 +98,13 @@ pub(crate) struct Agreement<C> {
     out: VecDeque<Message>,
 }
 
-/// So many proposals wait for a leader at most.
+/// The maximum number of proposals that wait for a leader.
 const HELD: usize = 1_000;
 
 impl<C: Clone + Serialize + for<'a> Deserialize<'a>> Agreement<C> {
     pub(crate) fn new(now: Time, me: &str, names: &[String], mut rng: Rng) -> Self {
         let others = names.iter().filter(|name| *name != me);
-        let due = now + patience(&mut rng);
+        let due = now + election_timeout(&mut rng);
         Self {
             me: me.to_owned(),
             others: others.cloned().collect(),
@@ -112,7 +114,7 @@ impl<C: Clone + Serialize + for<'a> Deserialize<'a>> Agreement<C> {
             role: Role::Follower,
             leader: None,
             log: Vec::new(),
-            agreed: 0,
+            committed: 0,
             read: 0,
             due,
             held: Vec::new(),
@@ -120,18 +122,18 @@ impl<C: Clone + Serialize + for<'a> Deserialize<'a>> Agreement<C> {
         }
     }
 
-    /// Wants a place for this; false if too many wait for a leader already, and then it will surely get none.
+    /// Submits a proposal. Returns false, and drops it, if too many already wait for a leader.
     pub(crate) fn propose(&mut self, proposal: Proposal<C>) -> bool {
         if self.held.len() >= HELD {
             return false;
         }
         self.held.push(proposal);
-        self.pass_on();
+        self.forward();
         true
     }
 
-    /// Gives what waits to the leader, if there is one.
-    fn pass_on(&mut self) {
+    /// Forwards the waiting proposals to the leader, if there is one.
+    fn forward(&mut self) {
         let Some(leader) = self.leader.clone() else {
             return;
         };
@@ -139,14 +141,14 @@ impl<C: Clone + Serialize + for<'a> Deserialize<'a>> Agreement<C> {
             if leader == self.me {
                 self.add(Some(proposal));
             } else {
-                self.say(&leader, &Word::Propose { proposal });
+                self.send(&leader, &Rpc::Propose { proposal });
             }
         }
     }
 
-    /// The next proposal in the order, the same on every node.
-    pub(crate) fn agreed(&mut self) -> Option<Proposal<C>> {
-        while self.read < self.agreed {
+    /// The next committed proposal. The order is the same on every node.
+    pub(crate) fn next_committed(&mut self) -> Option<Proposal<C>> {
+        while self.read < self.committed {
             self.read += 1;
             if let Some(proposal) = &self.log[self.read - 1].proposal {
                 return Some(proposal.clone());
@@ -168,44 +170,44 @@ impl<C: Clone + Serialize + for<'a> Deserialize<'a>> Agreement<C> {
             return;
         }
         if matches!(self.role, Role::Leader(_)) {
-            self.due = now + BEAT;
+            self.due = now + HEARTBEAT;
             self.append(true);
             return;
         }
-        self.due = now + patience(&mut self.rng);
+        self.due = now + election_timeout(&mut self.rng);
         self.term += 1;
         self.voted = Some(self.me.clone());
         self.leader = None;
         self.role = Role::Candidate(BTreeSet::new());
         let (term, last, length) = (self.term, self.last_term(), self.log.len());
         for other in self.others.clone() {
-            self.say(&other, &Word::Vote { term, last, length });
+            self.send(&other, &Rpc::Vote { term, last, length });
         }
         self.count_votes(now);
     }
 
-    /// Takes in another node's message; false if it is none.
+    /// Handles another node's message. Returns false if it is not a Raft message from a peer.
     pub(crate) fn received(&mut self, now: Time, message: &Message) -> bool {
         let body = Value::Object(message.body.clone());
-        let Ok(word) = serde_json::from_value(body) else {
+        let Ok(rpc) = serde_json::from_value(body) else {
             return false;
         };
         if !self.others.contains(&message.src) {
             return false;
         }
         let from = &message.src;
-        match word {
-            Word::Propose { proposal } => {
-                // Who leads no more drops it: its sender's client will not hear of it.
+        match rpc {
+            Rpc::Propose { proposal } => {
+                // A former leader drops the proposal, and the client's request times out.
                 if matches!(self.role, Role::Leader(_)) {
                     self.add(Some(proposal));
                 }
             }
-            Word::Vote { term, last, length } => {
-                self.asked_for_vote(now, from, term, (last, length))
+            Rpc::Vote { term, last, length } => {
+                self.vote_requested(now, from, term, (last, length))
             }
-            Word::Voted { term, granted } => {
-                self.heed(term);
+            Rpc::Voted { term, granted } => {
+                self.observe_term(term);
                 if let Role::Candidate(votes) = &mut self.role
                     && granted
                     && term == self.term
@@ -214,26 +216,26 @@ impl<C: Clone + Serialize + for<'a> Deserialize<'a>> Agreement<C> {
                     self.count_votes(now);
                 }
             }
-            Word::Append {
+            Rpc::Append {
                 term,
                 after,
                 after_term,
                 entries,
-                agreed,
+                committed,
             } => {
-                self.heed(term);
+                self.observe_term(term);
                 let fits = term == self.term && self.follow(now, from, after, after_term);
                 let have = if fits {
-                    self.take(after, entries, agreed)
+                    self.take(after, entries, committed)
                 } else {
-                    // What is agreed on is the same everywhere, so the leader can go on from there.
-                    self.agreed
+                    // Committed entries match on all nodes, so the leader can resume from there.
+                    self.committed
                 };
                 let term = self.term;
-                self.say(from, &Word::Appended { term, fits, have });
+                self.send(from, &Rpc::Appended { term, fits, have });
             }
-            Word::Appended { term, fits, have } => {
-                self.heed(term);
+            Rpc::Appended { term, fits, have } => {
+                self.observe_term(term);
                 if term == self.term {
                     self.appended(from, fits, have);
                 }
@@ -242,8 +244,8 @@ impl<C: Clone + Serialize + for<'a> Deserialize<'a>> Agreement<C> {
         true
     }
 
-    /// A later term ends every role of an earlier one.
-    fn heed(&mut self, term: u64) {
+    /// Steps down if `term` is newer.
+    fn observe_term(&mut self, term: u64) {
         if term > self.term {
             self.term = term;
             self.voted = None;
@@ -252,17 +254,18 @@ impl<C: Clone + Serialize + for<'a> Deserialize<'a>> Agreement<C> {
         }
     }
 
-    fn asked_for_vote(&mut self, now: Time, from: &str, term: u64, log: (u64, usize)) {
-        self.heed(term);
+    fn vote_requested(&mut self, now: Time, from: &str, term: u64, log: (u64, usize)) {
+        self.observe_term(term);
         let free = self.voted.as_deref().is_none_or(|voted| voted == from);
-        // Who lacks something that is agreed on must not lead: a majority has it, and doesn't vote.
+        // A candidate that lacks a committed entry must lose: a majority has the entry, and refuses
+        // its vote.
         let granted = term == self.term && free && log >= (self.last_term(), self.log.len());
         if granted {
             self.voted = Some(from.to_owned());
-            self.due = now + patience(&mut self.rng);
+            self.due = now + election_timeout(&mut self.rng);
         }
         let term = self.term;
-        self.say(from, &Word::Voted { term, granted });
+        self.send(from, &Rpc::Voted { term, granted });
     }
 
     fn count_votes(&mut self, now: Time) {
@@ -275,18 +278,18 @@ impl<C: Clone + Serialize + for<'a> Deserialize<'a>> Agreement<C> {
         let length = self.log.len();
         let progress = Progress {
             matched: 0,
-            again_from: length,
+            resend_from: length,
             sent: length,
         };
         let others = self.others.iter().map(|other| (other.clone(), progress));
         self.role = Role::Leader(others.collect());
         self.leader = Some(self.me.clone());
-        self.due = now + BEAT;
+        self.due = now + HEARTBEAT;
         self.add(None);
-        self.pass_on();
+        self.forward();
     }
 
-    /// Whether so many others and this node are more than half.
+    /// Whether this node and `others` other nodes form a majority.
     const fn is_majority(&self, others: usize) -> bool {
         (others + 1) * 2 > self.others.len() + 1
     }
@@ -295,18 +298,18 @@ impl<C: Clone + Serialize + for<'a> Deserialize<'a>> Agreement<C> {
         self.log.last().map_or(0, |entry| entry.term)
     }
 
-    /// Accepts a leader, and says whether its entries fit behind the own ones.
+    /// Accepts a leader, and returns whether its entries continue the local log.
     fn follow(&mut self, now: Time, leader: &str, after: usize, after_term: u64) -> bool {
         self.role = Role::Follower;
         self.leader = Some(leader.to_owned());
-        self.pass_on();
-        self.due = now + patience(&mut self.rng);
+        self.forward();
+        self.due = now + election_timeout(&mut self.rng);
         let before = after.checked_sub(1).map(|at| self.log.get(at));
         before.is_none_or(|entry| entry.is_some_and(|entry| entry.term == after_term))
     }
 
-    /// Puts a leader's entries behind the first `after`; how many are then as the leader has them.
-    fn take(&mut self, after: usize, entries: Vec<Entry<C>>, agreed: usize) -> usize {
+    /// Stores a leader's entries from index `after` on. Returns the number of matching entries.
+    fn take(&mut self, after: usize, entries: Vec<Entry<C>>, committed: usize) -> usize {
         let have = after + entries.len();
         for (at, entry) in (after..).zip(entries) {
             if self.log.get(at).is_some_and(|own| own.term == entry.term) {
@@ -315,42 +318,42 @@ impl<C: Clone + Serialize + for<'a> Deserialize<'a>> Agreement<C> {
             self.log.truncate(at);
             self.log.push(entry);
         }
-        self.agreed = self.agreed.max(agreed.min(have));
+        self.committed = self.committed.max(committed.min(have));
         have
     }
 
-    /// The leader's log grows.
+    /// Appends an entry to the leader's log.
     fn add(&mut self, proposal: Option<Proposal<C>>) {
         let term = self.term;
         self.log.push(Entry { term, proposal });
         self.append(false);
-        self.agree();
+        self.commit();
     }
 
-    /// Sends the others what is new, or `again` what they have not confirmed.
+    /// Sends the followers the new entries, or with `again` all unacknowledged ones.
     fn append(&mut self, again: bool) {
         let Role::Leader(progress) = &mut self.role else {
             return;
         };
-        let mut words = Vec::new();
+        let mut rpcs = Vec::new();
         for (other, progress) in progress {
             let after = if again {
-                progress.again_from
+                progress.resend_from
             } else {
                 progress.sent
             };
             progress.sent = self.log.len();
-            let word = Word::Append {
+            let rpc = Rpc::Append {
                 term: self.term,
                 after,
                 after_term: after.checked_sub(1).map_or(0, |at| self.log[at].term),
                 entries: self.log[after..].to_vec(),
-                agreed: self.agreed,
+                committed: self.committed,
             };
-            words.push((other.clone(), word));
+            rpcs.push((other.clone(), rpc));
         }
-        for (other, word) in words {
-            self.say(&other, &word);
+        for (other, rpc) in rpcs {
+            self.send(&other, &rpc);
         }
     }
 
@@ -363,39 +366,39 @@ impl<C: Clone + Serialize + for<'a> Deserialize<'a>> Agreement<C> {
         };
         if fits {
             progress.matched = progress.matched.max(have);
-            progress.again_from = progress.matched;
-            self.agree();
+            progress.resend_from = progress.matched;
+            self.commit();
         } else {
-            progress.again_from = have.max(progress.matched);
-            // The next beat sends it; what is proposed until then would not fit either.
+            progress.resend_from = have.max(progress.matched);
+            // The next heartbeat resends them. Entries proposed until then would not fit either.
         }
     }
 
-    /// What a majority has, up to an entry of this term, is agreed on.
-    fn agree(&mut self) {
+    /// Commits up to the last entry of this term that a majority has.
+    fn commit(&mut self) {
         let Role::Leader(progress) = &self.role else {
             return;
         };
         let has = |length: usize| progress.values().filter(|p| p.matched >= length).count();
-        let mut lengths = (self.agreed + 1..=self.log.len()).rev();
-        let agreed = lengths.find(|&length| {
+        let mut lengths = (self.committed + 1..=self.log.len()).rev();
+        let committed = lengths.find(|&length| {
             self.log[length - 1].term == self.term && self.is_majority(has(length))
         });
-        if let Some(agreed) = agreed {
-            self.agreed = agreed;
-            // The others answer their clients as soon as they know.
+        if let Some(committed) = committed {
+            self.committed = committed;
+            // Followers can respond to their clients only once they know of the commit.
             self.append(false);
         }
     }
 
-    fn say(&mut self, to: &str, word: &Word<C>) {
-        let body = serde_json::to_value(word).expect("its keys are texts");
+    fn send(&mut self, to: &str, rpc: &Rpc<C>) {
+        let body = serde_json::to_value(rpc).expect("its keys are texts");
         self.out.push_back(Message::new(&self.me, to, body));
     }
 }
 
-fn patience(rng: &mut Rng) -> Duration {
-    PATIENCE + Duration::from_micros(rng.below(1_000_000))
+fn election_timeout(rng: &mut Rng) -> Duration {
+    ELECTION_TIMEOUT + Duration::from_micros(rng.below(1_000_000))
 }
 
 #[cfg(test)]
@@ -415,10 +418,10 @@ mod tests {
         (0..count).map(node).collect()
     }
 
-    /// Messages are lost, late and out of order; everybody proposes. What each node reads is a beginning of what
-    /// the others do.
+    /// All nodes propose while messages are lost, delayed and reordered. Each node's committed
+    /// sequence must be a prefix of the longest.
     ///
-    /// Broken once: with a majority of one, and with votes for shorter logs, two nodes read different things.
+    /// The test fails with a majority of one, and with votes for shorter logs.
     #[test]
     fn all_nodes_read_the_same_proposals_in_the_same_order() {
         assert_same_order(0..20);
@@ -434,7 +437,7 @@ mod tests {
         for seed in seeds {
             let mut rng = Rng::new(seed);
             let mut nodes = nodes(3 + 2 * (seed as usize % 2), seed);
-            let mut under_way: Vec<(Time, Message)> = Vec::new();
+            let mut in_transit: Vec<(Time, Message)> = Vec::new();
             let mut read = vec![Vec::new(); nodes.len()];
             for step in 0..20_000_u64 {
                 let now = Time(step * 2_000);
@@ -453,16 +456,16 @@ mod tests {
                     while let Some(message) = node.poll() {
                         let cut = message.src == alone || message.dest == alone;
                         if !cut && !rng.chance(5) {
-                            under_way
+                            in_transit
                                 .push((now + Duration::from_micros(rng.below(60_000)), message));
                         }
                     }
-                    while let Some(proposal) = node.agreed() {
+                    while let Some(proposal) = node.next_committed() {
                         read[at].push(proposal);
                     }
                 }
-                let (come, left) = under_way.into_iter().partition(|(at, _)| *at <= now);
-                under_way = left;
+                let (come, left) = in_transit.into_iter().partition(|(at, _)| *at <= now);
+                in_transit = left;
                 for (_, message) in come {
                     let at: usize = message.dest[1..].parse().expect("a number");
                     assert!(nodes[at].received(now, &message));
@@ -480,7 +483,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_majority_nothing_is_agreed_on() {
+    fn without_a_majority_nothing_is_committed() {
         let mut nodes = nodes(3, 1);
         for step in 0..10_000 {
             nodes[0].tick(Time(step * 2_000));
@@ -493,6 +496,6 @@ mod tests {
             command: 1,
         };
         assert!(nodes[0].propose(proposal));
-        assert_eq!(nodes[0].agreed(), None);
+        assert_eq!(nodes[0].next_committed(), None);
     }
 }

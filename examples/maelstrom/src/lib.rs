@@ -1,11 +1,11 @@
 //! The first labs of the class on distributed systems, over our own cores.
 //!
-//! Two halves. The [`Node`] speaks Maelstrom's protocol (JSON lines; the protocol document of
-//! jepsen-io/maelstrom), keeps its sets and counters in the `store` core, and its registers and lists in the state that
-//! rebalanser's log keeps. The [`Lab`] is a harness of
-//! ours that routes the lines, delays and cuts, plays the clients and applies the checkers' rules.
-//! Both are state machines that are told the time, so the same pair runs in [`world`] (virtual time)
-//! and in [`processes`] (real ones). Start reading at [`Node::handle`] and [`Lab::handle`].
+//! A [`Node`] implements Maelstrom's protocol of JSON lines (see jepsen-io/maelstrom). It keeps
+//! sets and counters in the `store` crate, and registers and lists in the state machine of
+//! rebalanser's log. A [`Lab`] is our harness, which routes the lines, injects delays and
+//! partitions, runs the clients and checks the history. Both are pure state machines, so they run
+//! in virtual time in [`world`], and in real time in [`processes`]. Start reading at
+//! [`Node::handle`] and [`Lab::handle`].
 
 mod agreement;
 mod check;

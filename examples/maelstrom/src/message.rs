@@ -1,4 +1,4 @@
-//! One line of Maelstrom's protocol: who, to whom, and a body with a type.
+//! One line of Maelstrom's protocol: a sender, a receiver and a typed body.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -24,7 +24,7 @@ impl Message {
     /// A message whose body is this object.
     ///
     /// # Panics
-    /// When `body` is no object: a mistake of the caller, never of a peer.
+    /// If `body` is not an object. That is a bug of the caller, and no peer can cause it.
     #[must_use]
     pub fn new(src: &str, dest: &str, body: Value) -> Self {
         let Value::Object(body) = body else {
@@ -37,7 +37,7 @@ impl Message {
         }
     }
 
-    /// What the body calls itself; empty if it does not.
+    /// The body's `type`, or an empty string.
     #[must_use]
     pub fn kind(&self) -> &str {
         self.text("type").unwrap_or_default()
@@ -62,7 +62,7 @@ impl Message {
         }
     }
 
-    /// The answer that it can't be.
+    /// An error response to this message.
     pub(crate) fn refuse(&self, (code, text): Refusal) -> Self {
         self.answer(object(
             json!({"type": "error", "code": code.0, "text": text}),
@@ -96,9 +96,10 @@ pub(crate) fn object(value: Value) -> Body {
     body
 }
 
-/// What an `error` body says went wrong.
+/// The code of an `error` body.
 ///
-/// 0 and 13 and everything from 1000 leave open whether the operation happened; the others say it did not.
+/// With 0, 13 and codes from 1000 on, the outcome is unknown. With all others, the operation
+/// definitely failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Code(pub i64);
 
@@ -109,7 +110,7 @@ impl Code {
     pub const NODE_NOT_FOUND: Self = Self(1);
     /// This node does not know the type.
     pub const NOT_SUPPORTED: Self = Self(10);
-    /// Not now: the node has not been told its name yet.
+    /// The node cannot serve the request yet, for example before `init`.
     pub const TEMPORARILY_UNAVAILABLE: Self = Self(11);
     /// The request lacks a field, or one has the wrong type.
     pub const MALFORMED_REQUEST: Self = Self(12);
@@ -117,7 +118,7 @@ impl Code {
     pub const CRASH: Self = Self(13);
     /// Given up; it did not happen.
     pub const ABORT: Self = Self(14);
-    /// Nothing stands at the key.
+    /// The key does not exist.
     pub const KEY_DOES_NOT_EXIST: Self = Self(20);
     /// A condition of the operation does not hold.
     pub const PRECONDITION_FAILED: Self = Self(22);
@@ -134,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_goes_back_and_names_its_question() {
+    fn a_response_goes_to_the_sender_and_names_its_request() {
         let question = Message::new("c1", "n1", json!({"type": "read", "msg_id": 7}));
         let Value::Object(body) = json!({"type": "read_ok"}) else {
             unreachable!("written as an object")

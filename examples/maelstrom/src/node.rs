@@ -1,9 +1,8 @@
 //! One node of a lab: Maelstrom's requests in, answers and gossip out.
 //!
-//! Pure: told the time and the messages, as the cores are. Drive it with [`Node::handle`], then
-//! [`Node::poll`] until `None`, and come back at [`Node::deadline`]. Knows the protocol; how sets and
-//! counters reach the other nodes is [`crate::replica`]'s, which gives it to the `store` core, and how nodes agree on
-//! registers and transactions [`crate::ordered`]'s.
+//! The node is pure. Call [`Node::handle`], then [`Node::poll`] until `None`, and tick at
+//! [`Node::deadline`]. This module implements the protocol. [`crate::replica`] replicates sets and
+//! counters, and [`crate::ordered`] registers and transactions.
 
 use std::collections::VecDeque;
 
@@ -16,7 +15,7 @@ use crate::ordered::Ordered;
 use crate::replica::Replica;
 use crate::tuning::Tuning;
 
-/// What a node is told before it starts; the rest comes with `init`.
+/// The settings of a node. The rest arrives with `init`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setup {
     /// What `add` and `read` mean. The other requests are answered in every lab.
@@ -33,7 +32,7 @@ pub enum Input {
     /// The deadline has come.
     Tick,
     /// A message came.
-    Said(Message),
+    Received(Message),
 }
 
 /// One node.
@@ -52,7 +51,7 @@ struct Named {
     copy: Copy,
 }
 
-/// What a node holds of what all share.
+/// A node's copy of the shared data.
 #[derive(Debug)]
 enum Copy {
     /// It takes writes, and the others learn of them.
@@ -91,7 +90,7 @@ impl Copy {
     }
 }
 
-/// Ids that nobody else gives out: a random origin, as a store's writer has, and a count.
+/// Generates unique ids from a random origin, like a store's, and a counter.
 #[derive(Debug)]
 struct Ids(Version);
 
@@ -114,7 +113,7 @@ impl Node {
         }
     }
 
-    /// Takes in what happened; never fails, never waits.
+    /// Handles an input. It never fails or blocks.
     pub fn handle(&mut self, now: Time, input: Input) {
         match input {
             Input::Tick => {
@@ -122,7 +121,7 @@ impl Node {
                     named.copy.tick(now);
                 }
             }
-            Input::Said(message) => self.said(now, &message),
+            Input::Received(message) => self.on_message(now, &message),
         }
         if let Some(named) = &mut self.named {
             named.copy.drain(now, &mut self.out);
@@ -146,7 +145,7 @@ impl Node {
         self.ignored
     }
 
-    fn said(&mut self, now: Time, message: &Message) {
+    fn on_message(&mut self, now: Time, message: &Message) {
         if message.kind() == "store" || self.is_of_another(message) {
             let taken = self
                 .named
@@ -159,7 +158,7 @@ impl Node {
             self.ignored += 1;
             return;
         }
-        match self.asked(now, message) {
+        match self.on_request(now, message) {
             Ok(Some(body)) => self.out.push_back(message.answer(body)),
             // The answer comes when the others agree.
             Ok(None) => {}
@@ -167,12 +166,12 @@ impl Node {
         }
     }
 
-    /// Whether another node says this, of what all agree on; clients are called `c1` and so on.
+    /// Whether this is a Raft message from another node. Clients are named `c1` and so on.
     fn is_of_another(&self, message: &Message) -> bool {
         self.setup.workload.is_ordered() && message.src.starts_with('n')
     }
 
-    fn asked(&mut self, now: Time, message: &Message) -> Result<Option<Body>, Refusal> {
+    fn on_request(&mut self, now: Time, message: &Message) -> Result<Option<Body>, Refusal> {
         if message.kind() == "init" {
             return self.init(now, message).map(Some);
         }
@@ -189,7 +188,7 @@ impl Node {
                 let id = named.ids.next();
                 return Ok(Some(object(json!({"type": "generate_ok", "id": id}))));
             }
-            (Copy::Common(ordered), _) => return ordered.ask(now, message).map(|()| None),
+            (Copy::Common(ordered), _) => return ordered.submit(now, message).map(|()| None),
             (Copy::Own(replica), _) => replica,
         };
         let workload = self.setup.workload;

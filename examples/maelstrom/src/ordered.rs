@@ -1,8 +1,9 @@
-//! Keys that everybody reads alike: a register for `lin-kv`, a list for `txn-list-append`.
+//! Linearizable keys: registers for `lin-kv`, and lists for `txn-list-append`.
 //!
-//! What a client asks becomes one or two operations on the state that rebalanser's own log keeps ([`registry::State`]). Every
-//! node carries them out in the order of [`crate::agreement`], and the node that was asked answers once it has. Who must know
-//! what stands there before it can write reads first, and writes only if that still stands.
+//! A request becomes one or two operations on the state machine of rebalanser's log
+//! ([`registry::State`]). Every node applies them in the order of [`crate::agreement`], and the
+//! node that received the request then responds. A conditional write first reads, and then writes
+//! only if the values are unchanged.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,16 +15,16 @@ use serde_json::{Value, json};
 use crate::agreement::{Agreement, Proposal};
 use crate::message::{Body, Code, Message, Refusal, field, object};
 
-/// Whoever has waited so long has given up, as Maelstrom's clients do after half of it.
-const FORGOTTEN: Duration = Duration::from_secs(10);
+/// A request is dropped after this time. Maelstrom's clients give up after half of it.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// An operation as nodes tell it to each other.
+/// An operation in the replicated log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Command {
-    /// What stands at keys that begin so.
+    /// Reads the keys with this prefix.
     Read(String),
-    /// These values, if what was seen still stands: 0 for nothing.
+    /// Writes `put` if the revisions in `seen` are unchanged. Revision 0 means absent.
     Write {
         seen: BTreeMap<String, u64>,
         put: BTreeMap<String, String>,
@@ -53,12 +54,12 @@ impl Command {
     }
 }
 
-/// A client that waits.
+/// A request that waits for a commit.
 #[derive(Debug)]
-struct Asked {
+struct Pending {
     message: Message,
     since: Time,
-    /// What it is told once the write has passed.
+    /// The response to send once the write has committed.
     answer: Option<Body>,
 }
 
@@ -68,15 +69,15 @@ pub(crate) struct Ordered {
     me: String,
     agreement: Agreement<Command>,
     state: State,
-    asked: BTreeMap<u64, Asked>,
+    pending: BTreeMap<u64, Pending>,
     count: u64,
     answers: VecDeque<Message>,
 }
 
-/// What follows from what stands there.
+/// The step that follows a read.
 enum Next {
     Answer(Body),
-    /// Then the answer.
+    /// A write, and the response after it.
     Write(Command, Body),
 }
 
@@ -86,7 +87,7 @@ impl Ordered {
             me: me.to_owned(),
             agreement: Agreement::new(now, me, names, rng),
             state: State::new(),
-            asked: BTreeMap::new(),
+            pending: BTreeMap::new(),
             count: 0,
             answers: VecDeque::new(),
         }
@@ -97,18 +98,18 @@ impl Ordered {
     }
 
     pub(crate) fn tick(&mut self, now: Time) {
-        self.asked
-            .retain(|_, asked| now.since(asked.since) < FORGOTTEN);
+        self.pending
+            .retain(|_, pending| now.since(pending.since) < REQUEST_TIMEOUT);
         self.agreement.tick(now);
     }
 
-    /// Takes in another node's message; false if it is none.
+    /// Handles another node's message. Returns false if it is not a Raft message from a peer.
     pub(crate) fn received(&mut self, now: Time, message: &Message) -> bool {
         self.agreement.received(now, message)
     }
 
-    /// A client asks; it is answered when its place in the order is known.
-    pub(crate) fn ask(&mut self, now: Time, message: &Message) -> Result<(), Refusal> {
+    /// Submits a client's request. The response follows when it has committed.
+    pub(crate) fn submit(&mut self, now: Time, message: &Message) -> Result<(), Refusal> {
         let first = match message.kind() {
             "read" | "cas" => Command::Read(key(field(message, "key")?)),
             "write" => Command::Write {
@@ -131,16 +132,16 @@ impl Ordered {
             }
         };
         let written = matches!(first, Command::Write { .. });
-        let asked = Asked {
+        let pending = Pending {
             message: message.clone(),
             since: now,
             answer: written.then(|| object(json!({"type": "write_ok"}))),
         };
-        self.propose(first, asked).map_err(|_| no_leader())
+        self.propose(first, pending).map_err(|_| no_leader())
     }
 
-    /// Gives the client back if it can't be.
-    fn propose(&mut self, command: Command, asked: Asked) -> Result<(), Asked> {
+    /// Returns the request if the proposal is rejected.
+    fn propose(&mut self, command: Command, pending: Pending) -> Result<(), Pending> {
         self.count += 1;
         let (by, number) = (self.me.clone(), self.count);
         let proposal = Proposal {
@@ -149,52 +150,52 @@ impl Ordered {
             command,
         };
         if !self.agreement.propose(proposal) {
-            return Err(asked);
+            return Err(pending);
         }
-        self.asked.insert(number, asked);
+        self.pending.insert(number, pending);
         Ok(())
     }
 
-    /// Carries out what is agreed on; what is to be sent goes to `out`.
+    /// Applies the committed operations, and adds the outgoing messages to `out`.
     pub(crate) fn drain(&mut self, out: &mut VecDeque<Message>) {
-        while let Some(proposal) = self.agreement.agreed() {
+        while let Some(proposal) = self.agreement.next_committed() {
             let (reply, _) = self.state.apply(&proposal.command.op());
             if proposal.by == self.me
-                && let Some(asked) = self.asked.remove(&proposal.number)
+                && let Some(pending) = self.pending.remove(&proposal.number)
             {
-                self.go_on(asked, &reply);
+                self.resume(pending, &reply);
             }
         }
         out.append(&mut self.answers);
         out.extend(std::iter::from_fn(|| self.agreement.poll()));
     }
 
-    fn go_on(&mut self, mut asked: Asked, reply: &Reply) {
+    fn resume(&mut self, mut pending: Pending, reply: &Reply) {
         let next = match reply {
-            Reply::Written(_) => Ok(Next::Answer(asked.answer.take().unwrap_or_default())),
-            Reply::Entries { entries, .. } => next(&asked.message, entries),
-            // Somebody else was faster: from the beginning, with what stands there now.
+            Reply::Written(_) => Ok(Next::Answer(pending.answer.take().unwrap_or_default())),
+            Reply::Entries { entries, .. } => next(&pending.message, entries),
+            // A concurrent write came first, so retry from the read.
             Reply::Refused { .. } => {
-                let again = match asked.message.kind() {
-                    "cas" => field(&asked.message, "key").map_or_else(|_| String::new(), key),
+                let again = match pending.message.kind() {
+                    "cas" => field(&pending.message, "key").map_or_else(|_| String::new(), key),
                     _ => String::new(),
                 };
-                return self.propose_or_refuse(Command::Read(again), asked);
+                return self.propose_or_refuse(Command::Read(again), pending);
             }
         };
         match next {
-            Ok(Next::Answer(body)) => self.answers.push_back(asked.message.answer(body)),
+            Ok(Next::Answer(body)) => self.answers.push_back(pending.message.answer(body)),
             Ok(Next::Write(command, body)) => {
-                asked.answer = Some(body);
-                self.propose_or_refuse(command, asked);
+                pending.answer = Some(body);
+                self.propose_or_refuse(command, pending);
             }
-            Err(refusal) => self.refuse(&asked.message, refusal),
+            Err(refusal) => self.refuse(&pending.message, refusal),
         }
     }
 
-    fn propose_or_refuse(&mut self, command: Command, asked: Asked) {
-        if let Err(asked) = self.propose(command, asked) {
-            self.refuse(&asked.message, no_leader());
+    fn propose_or_refuse(&mut self, command: Command, pending: Pending) {
+        if let Err(pending) = self.propose(command, pending) {
+            self.refuse(&pending.message, no_leader());
         }
     }
 
@@ -208,7 +209,7 @@ fn no_leader() -> Refusal {
     (Code::TEMPORARILY_UNAVAILABLE, text)
 }
 
-/// No key is the beginning of another.
+/// The slash ensures that no key is a prefix of another.
 fn key(name: &Value) -> String {
     format!("{name}/")
 }
@@ -217,14 +218,14 @@ fn stored(entry: &Entry) -> Value {
     serde_json::from_slice(&entry.value).unwrap_or_default()
 }
 
-/// What a client that has asked for something is told, or what is written for it, given what stands there.
+/// Decides the response or the write for a request, given the entries that it read.
 fn next(message: &Message, entries: &[Entry]) -> Result<Next, Refusal> {
     if message.kind() == "txn" {
         return transact(message, entries);
     }
     let name = field(message, "key")?;
     let Some(entry) = entries.first() else {
-        let text = format!("nothing stands at {name}");
+        let text = format!("key {name} does not exist");
         return Err((Code::KEY_DOES_NOT_EXIST, text));
     };
     let value = stored(entry);
@@ -245,7 +246,7 @@ fn next(message: &Message, entries: &[Entry]) -> Result<Next, Refusal> {
     Ok(Next::Write(write, object(json!({"type": "cas_ok"}))))
 }
 
-/// Whether it appends, the key, and what.
+/// Whether the step appends, its key and its value.
 type Step<'a> = (bool, &'a Value, &'a Value);
 
 fn steps(message: &Message) -> Result<Vec<Step<'_>>, Refusal> {
@@ -266,7 +267,7 @@ fn steps(message: &Message) -> Result<Vec<Step<'_>>, Refusal> {
     steps.ok_or((Code::MALFORMED_REQUEST, text))
 }
 
-/// All steps at once, on lists as they stand together.
+/// Evaluates all steps on one snapshot of the lists.
 fn transact(message: &Message, entries: &[Entry]) -> Result<Next, Refusal> {
     let mut lists: BTreeMap<String, (u64, Value)> = entries
         .iter()
@@ -276,7 +277,7 @@ fn transact(message: &Message, entries: &[Entry]) -> Result<Next, Refusal> {
     for (appends, name, value) in steps(message)? {
         let key = key(name);
         let (revision, list) = lists.entry(key.clone()).or_default();
-        // What is only read must stand still as well, or two that each read what the other writes both pass.
+        // Keys that are only read must be unchanged too, or write skew is possible.
         seen.insert(key.clone(), *revision);
         if !appends {
             done.push(json!(["r", name, list]));

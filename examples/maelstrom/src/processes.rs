@@ -14,7 +14,7 @@ use crate::lab::{History, Input, Lab, Output};
 use crate::message::Message;
 use crate::serve::read_messages;
 
-/// Messages that may wait for one process; beyond them they are lost, which is noted as a misdeed.
+/// Messages that may wait for one process; beyond them they are lost, which is noted as a violation.
 const QUEUE: usize = 10_000;
 
 /// What to start for each node.
@@ -56,7 +56,7 @@ impl Drop for Running {
 /// # Panics
 /// When a thread can't be started.
 pub fn run(mut lab: Lab, program: &Program) -> Result<History, StartError> {
-    let (sender, heard) = sync_channel(QUEUE);
+    let (sender, receiver) = sync_channel(QUEUE);
     let start = |i| start(program, i, &sender);
     let nodes: Vec<Running> = (0..lab.plan().nodes).map(start).collect::<Result<_, _>>()?;
     drop(sender);
@@ -66,7 +66,7 @@ pub fn run(mut lab: Lab, program: &Program) -> Result<History, StartError> {
         let wait = lab
             .deadline()
             .map_or(Duration::ZERO, |at| at.since(clock()));
-        let input = match heard.recv_timeout(wait) {
+        let input = match receiver.recv_timeout(wait) {
             Ok(input) => input,
             Err(RecvTimeoutError::Timeout) => Input::Tick,
             // Every node has ended, and was noted; the lab goes on to its end.
@@ -96,13 +96,13 @@ fn start(program: &Program, i: usize, to: &SyncSender<Input>) -> Result<Running,
             path: program.path.clone(),
             source,
         })?;
-    let mut stdin = child.stdin.take().expect("asked for above");
-    let stdout = child.stdout.take().expect("asked for above");
+    let mut stdin = child.stdin.take().expect("piped above");
+    let stdout = child.stdout.take().expect("piped above");
     let (sender, receiver): (_, Receiver<Message>) = sync_channel(QUEUE);
     thread::spawn(move || {
         for message in receiver {
             if stdin.write_all(&message.line()).is_err() {
-                return; // It has ended; its reader says so.
+                return; // The process has exited, and its reader reports that.
             }
         }
     });
@@ -111,15 +111,15 @@ fn start(program: &Program, i: usize, to: &SyncSender<Input>) -> Result<Running,
     Ok(Running { child, to: sender })
 }
 
-/// Gives on what a process says, until it says no more.
+/// Forwards a process's output until it ends.
 fn listen(i: usize, stdout: impl std::io::BufRead, to: &SyncSender<Input>) {
     read_messages(stdout, |read| {
         let input = match read {
-            Ok(message) => Input::Said(i, message),
+            Ok(message) => Input::Received(i, message),
             Err(text) => Input::Failed(i, format!("wrote {text}")),
         };
         to.send(input).is_ok()
     });
-    // Nobody listens any more if the lab is over: then a node may end.
+    // After the lab has ended, the receiver is gone and a node may exit.
     let _ = to.send(Input::Failed(i, "ended".to_owned()));
 }

@@ -1,8 +1,8 @@
 //! Sets and counters as keys of the `store` core, and its messages as JSON bodies.
 //!
-//! An element of the set is a key with an empty value; a node's part of the counter is a key that only
-//! that node writes, whose value is its sum so far. The disk is a promise at once kept: these nodes lose all
-//! when they end, as Maelstrom's do not. Does not know the protocol's requests.
+//! An element of the set is a key with an empty value. A node's part of the counter is a key that
+//! only that node writes, whose value is its sum so far. Disk writes are acknowledged at once and
+//! discarded, because lab nodes never restart.
 
 mod streams;
 
@@ -84,11 +84,11 @@ impl Replica {
     }
 
     pub(crate) fn deadline(&self) -> Option<Time> {
-        let patience = self.streams.deadline();
-        self.store.deadline().into_iter().chain(patience).min()
+        let gap_timeout = self.streams.deadline();
+        self.store.deadline().into_iter().chain(gap_timeout).min()
     }
 
-    /// Takes in another node's message; false if it is none.
+    /// Handles another node's message. Returns false if it is not a store message from a peer.
     pub(crate) fn received(&mut self, now: Time, message: &Message) -> bool {
         let Some(place) = self.names.iter().position(|name| *name == message.src) else {
             return false;
@@ -125,7 +125,7 @@ impl Replica {
         }
     }
 
-    /// Does what the store wants done; what is to be sent goes to `out`.
+    /// Handles the store's outputs, and adds the outgoing messages to `out`.
     pub(crate) fn drain(&mut self, now: Time, out: &mut VecDeque<Message>) {
         while let Some(output) = self.store.poll() {
             match output {
@@ -181,7 +181,7 @@ impl Replica {
         }
     }
 
-    /// Adds to this node's part of the counter, or says why it can't.
+    /// Adds to this node's part of the counter, or returns why it cannot.
     pub(crate) fn count(&mut self, now: Time, delta: i64) -> Result<(), String> {
         let mut key = vec![COUNTER];
         key.extend(self.me.as_bytes());

@@ -43,7 +43,7 @@ pub fn report(plan: &Plan, figures: &Figures, checks: &[Check]) -> String {
     }
     for check in checks {
         let mark = if check.passed { "ok  " } else { "FAIL" };
-        row(check.name, format!("{mark} {}", check.said));
+        row(check.name, format!("{mark} {}", check.details));
     }
     text
 }

@@ -13,7 +13,7 @@ use crate::node::{Input, Node, Setup};
 /// Messages that wait between the reader and the node; when full, the pipe fills, then the sender waits.
 const QUEUE: usize = 1_024;
 
-/// Runs one node until its input ends. What is said besides answers goes to standard error.
+/// Runs one node until its input ends. Diagnostics go to standard error.
 ///
 /// # Errors
 /// When standard output can't be written.
@@ -50,7 +50,7 @@ fn run(mut node: Node, lines: &Receiver<Message>, out: &mut impl Write) -> std::
             None => lines.recv().map_err(|_| RecvTimeoutError::Disconnected),
         };
         match next {
-            Ok(message) => node.handle(clock(), Input::Said(message)),
+            Ok(message) => node.handle(clock(), Input::Received(message)),
             Err(RecvTimeoutError::Timeout) => node.handle(clock(), Input::Tick),
             Err(RecvTimeoutError::Disconnected) => return Ok(()),
         }
@@ -61,8 +61,8 @@ fn run(mut node: Node, lines: &Receiver<Message>, out: &mut impl Write) -> std::
     }
 }
 
-/// Reads lines of bounded length and gives them on, or says what is wrong with one, until the end, a line
-/// too long, or `give` wants no more.
+/// Passes each parsed line or its error to `give`. Stops at the end of the input, at an overlong
+/// line, or when `give` returns false.
 pub(crate) fn read_messages(
     mut lines: impl BufRead,
     mut give: impl FnMut(Result<Message, String>) -> bool,
@@ -118,7 +118,7 @@ mod tests {
         let mut complaints = Vec::new();
         read_messages(input.as_bytes(), |read| {
             match read {
-                Ok(message) => sender.send(message).expect("somebody listens"),
+                Ok(message) => sender.send(message).expect("the receiver exists"),
                 Err(text) => complaints.push(text),
             }
             true
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn garbage_is_complained_about_and_skipped() {
+    fn an_invalid_line_is_reported_and_skipped() {
         let (out, complaints) = served("{]\n{\"src\":1}\n");
         assert_eq!(out, "");
         assert_eq!(complaints.len(), 2, "{complaints:?}");
@@ -157,15 +157,15 @@ mod tests {
     #[test]
     fn a_line_without_end_is_given_up_and_not_kept() {
         let endless = std::io::repeat(b'x');
-        let mut said = Vec::new();
+        let mut lines = Vec::new();
         read_messages(BufReader::new(endless), |read| {
-            said.push(read);
+            lines.push(read);
             true
         });
-        let said = said.pop().unwrap().unwrap_err();
+        let error = lines.pop().unwrap().unwrap_err();
         assert!(
-            said.contains("a line of more than 16777216 bytes"),
-            "{said}"
+            error.contains("a line of more than 16777216 bytes"),
+            "{error}"
         );
     }
 

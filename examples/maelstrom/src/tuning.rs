@@ -5,12 +5,12 @@ use std::fmt;
 use base::Duration;
 use clap::ValueEnum;
 
-/// How the store spreads news.
+/// How the store spreads changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Tuning {
     /// Fewest messages: each round a few random peers; a change needs somewhat less than a second to be everywhere.
     Lean,
-    /// Least delay: always the same neighbours, chosen so that two steps reach everybody.
+    /// Least delay: fixed neighbours, chosen so that two hops reach every node.
     #[default]
     Quick,
 }
@@ -32,7 +32,7 @@ impl Tuning {
         }
     }
 
-    /// How long news waits for company.
+    /// How long changes are batched.
     pub(crate) const fn round(self) -> Duration {
         match self {
             Self::Lean => Duration::from_millis(200),
@@ -40,7 +40,7 @@ impl Tuning {
         }
     }
 
-    /// How many of so many peers get news in one round.
+    /// How many of the peers receive changes in one round.
     pub(crate) fn fan_out(self, peers: usize) -> usize {
         match self {
             Self::Lean => 3,
@@ -48,7 +48,7 @@ impl Tuning {
         }
     }
 
-    /// How often a node sends one piece of news; quick: once to each neighbour.
+    /// How often a node sends one change. With `Quick`, once to each neighbour.
     pub(crate) fn transmissions(self, peers: usize) -> usize {
         match self {
             Self::Lean => 12,
@@ -57,7 +57,7 @@ impl Tuning {
     }
 }
 
-/// The smallest number whose square is not below `nodes`; 2 steps then reach everybody.
+/// The smallest number whose square is at least `nodes`, so that two hops reach every node.
 pub(crate) fn degree(nodes: usize) -> usize {
     (1..=nodes).find(|d| d * d >= nodes).unwrap_or(1)
 }
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_steps_from_anybody_reach_everybody() {
+    fn two_hops_from_any_node_reach_every_node() {
         for nodes in 1..=150 {
             for place in 0..nodes {
                 let mut reached = BTreeSet::from([place]);
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_its_own_peer_or_a_peer_twice() {
+    fn peers_are_distinct_and_exclude_the_node_itself() {
         for nodes in 1..=30 {
             for place in 0..nodes {
                 for tuning in [Tuning::Lean, Tuning::Quick] {

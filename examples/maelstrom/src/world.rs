@@ -1,4 +1,4 @@
-//! A lab in virtual time: seconds pass as fast as the nodes can think.
+//! Runs a lab in virtual time.
 
 use base::Time;
 
@@ -7,9 +7,9 @@ use crate::message::Message;
 use crate::node::{Input, Node, Setup};
 use crate::tuning::Tuning;
 
-/// Whatever can stand in the world as a node: ours, or one that errs on purpose.
+/// A node in the simulation: ours, or one with a planted defect.
 pub trait Participant {
-    /// Takes in what happened.
+    /// Handles an input.
     fn handle(&mut self, now: Time, input: Input);
     /// What it wants to send; drained until `None`.
     fn poll(&mut self) -> Option<Message>;
@@ -46,7 +46,7 @@ pub fn nodes(lab: &Lab, tuning: Tuning) -> Vec<Node> {
 /// Runs a lab to its end; the same lab and the same nodes give the same history.
 ///
 /// # Panics
-/// When a million steps pass without time passing: somebody's deadline never moves.
+/// If a million steps take no time, which means that a deadline does not advance.
 #[must_use]
 pub fn run<P: Participant>(mut lab: Lab, mut nodes: Vec<P>) -> History {
     let mut now = Time::ZERO;
@@ -56,7 +56,7 @@ pub fn run<P: Participant>(mut lab: Lab, mut nodes: Vec<P>) -> History {
         let next = lab.deadline().into_iter().chain(wakes).min();
         let next = next.expect("an unfinished lab has a deadline").max(now);
         stuck = if next == now { stuck + 1 } else { 0 };
-        assert!(stuck < 1_000_000, "time stands still at {now} s");
+        assert!(stuck < 1_000_000, "time does not advance at {now} s");
         now = next;
         for (i, node) in nodes.iter_mut().enumerate() {
             if node.deadline().is_some_and(|at| at <= now) {
@@ -66,7 +66,7 @@ pub fn run<P: Participant>(mut lab: Lab, mut nodes: Vec<P>) -> History {
         }
         lab.handle(now, lab::Input::Tick);
         while let Some(lab::Output::Deliver(i, message)) = lab.poll() {
-            nodes[i].handle(now, Input::Said(message));
+            nodes[i].handle(now, Input::Received(message));
             listen(&mut lab, now, i, &mut nodes[i]);
         }
     }
@@ -75,6 +75,6 @@ pub fn run<P: Participant>(mut lab: Lab, mut nodes: Vec<P>) -> History {
 
 fn listen<P: Participant>(lab: &mut Lab, now: Time, i: usize, node: &mut P) {
     while let Some(message) = node.poll() {
-        lab.handle(now, lab::Input::Said(i, message));
+        lab.handle(now, lab::Input::Received(i, message));
     }
 }

@@ -1,8 +1,8 @@
-//! Nodes that err on purpose are caught by the rule they break, and by no other.
+//! Each planted defect violates its own rule, and no other.
 //!
-//! The node here is not ours: the simplest that can work, written for these tests. Every 300 ms it
-//! sends all it has to everybody. Where all must agree, node 0 decides, and the others ask it. So the harness is proven
-//! without the cores.
+//! The nodes here are minimal, so that the harness is tested independently of our crates. Every 300
+//! ms, a node sends its whole state to all others. In the ordered labs, node 0 decides and the
+//! others forward requests to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,11 +25,11 @@ enum Defect {
     Drops,
     /// Drops one element after ten seconds, everywhere it can.
     Forgets,
-    /// Shows an element that nobody inserted.
+    /// Shows an element that was never inserted.
     Invents,
     /// Shows an element twice.
     Repeats,
-    /// Never tells the others.
+    /// Never replicates.
     Keeps,
     /// Reads one too many.
     OffByOne,
@@ -37,21 +37,21 @@ enum Defect {
     CountsTwice,
     /// Does not answer every tenth request.
     Silent,
-    /// Says it can't, and does it all the same.
+    /// Refuses an operation, but applies it.
     Lies,
     /// Sends in the name of another.
     Impersonates,
     /// Answers twice.
     Stutters,
-    /// Writes to somebody who does not exist.
+    /// Sends to a node that does not exist.
     Strays,
-    /// Answers reads from its own copy, without asking who decides.
+    /// Serves reads from its own copy, without forwarding them.
     OwnCopy,
-    /// Swaps whatever stands there.
+    /// Swaps without comparing.
     SwapsBlindly,
     /// Carries out the first step of a transaction at once and the others a little later.
     TwoSteps,
-    /// Gives a transaction's reads what stood there a while ago.
+    /// Serves a transaction's reads from an old snapshot.
     OldSnapshot,
 }
 
@@ -105,7 +105,7 @@ impl Flooder {
         }
     }
 
-    fn said(&mut self, now: Time, message: &Message) {
+    fn on_message(&mut self, now: Time, message: &Message) {
         let body = &message.body;
         if message.kind() == "flood" {
             let elements = body["elements"].as_array().expect("of our own make");
@@ -142,7 +142,7 @@ impl Flooder {
             "add" if self.workload.is_counter() => self.count(&body["delta"]),
             "add" => self.insert(&body["element"], "add_ok"),
             "read" => self.read(now),
-            other => panic!("the lab asked for {other}"),
+            other => panic!("unexpected request {other}"),
         };
         let Value::Object(answer) = answer else {
             unreachable!("each is an object")
@@ -209,7 +209,7 @@ impl Participant for Flooder {
         match input {
             Input::Tick if self.next.is_some_and(|at| at <= now) => self.flood(now),
             Input::Tick => {}
-            Input::Said(message) => self.said(now, &message),
+            Input::Received(message) => self.on_message(now, &message),
         }
     }
 
@@ -222,22 +222,22 @@ impl Participant for Flooder {
     }
 }
 
-/// Registers and lists that node 0 keeps; the others pass on what they are asked, and have a copy that is never quite new.
+/// Registers and lists that node 0 keeps. The others forward requests, and have a stale copy.
 #[derive(Debug)]
-struct Asker {
+struct Forwarder {
     defect: Defect,
     me: String,
     others: Vec<String>,
-    /// What stands at each key; a register is a list of one.
+    /// The value of each key. A register is a list of one element.
     lists: BTreeMap<u64, Vec<u64>>,
     old: BTreeMap<u64, Vec<u64>>,
-    /// The rest of a transaction, with what it was told so far.
+    /// Unfinished transactions, with their results so far.
     halves: Vec<(Time, Message, Vec<Value>)>,
     next: Option<Time>,
     out: Vec<Message>,
 }
 
-impl Asker {
+impl Forwarder {
     const fn new(defect: Defect) -> Self {
         Self {
             defect,
@@ -251,7 +251,7 @@ impl Asker {
         }
     }
 
-    fn said(&mut self, now: Time, message: &Message) {
+    fn on_message(&mut self, now: Time, message: &Message) {
         let body = &message.body;
         match message.kind() {
             "init" => {
@@ -266,21 +266,21 @@ impl Asker {
                 self.lists =
                     serde_json::from_value(body["lists"].clone()).expect("of our own make");
             }
-            // Node 0 has decided: what it said goes to the client.
-            "told" => self.out.push(Message::new(
+            // Relay the response of node 0 to the client.
+            "relayed" => self.out.push(Message::new(
                 &self.me,
                 message.text("client").expect("a name"),
                 body["answer"].clone(),
             )),
-            "asked" => {
-                let asked: Message =
+            "forwarded" => {
+                let request: Message =
                     serde_json::from_value(body["request"].clone()).expect("of our own make");
-                self.decide(now, asked);
+                self.decide(now, request);
             }
             "read" if self.defect == Defect::OwnCopy => self.decide(now, message.clone()),
             _ if self.me == "n0" => self.decide(now, message.clone()),
             _ => {
-                let body = json!({"type": "asked", "request": message});
+                let body = json!({"type": "forwarded", "request": message});
                 self.out.push(Message::new(&self.me, "n0", body));
             }
         }
@@ -294,8 +294,8 @@ impl Asker {
         if answer.src == self.me {
             return self.out.push(answer);
         }
-        // Another node was asked.
-        let body = json!({"type": "told", "client": answer.dest, "answer": answer.body});
+        // Another node forwarded the request.
+        let body = json!({"type": "relayed", "client": answer.dest, "answer": answer.body});
         self.out.push(Message::new(&self.me, &answer.src, body));
     }
 
@@ -343,10 +343,10 @@ impl Asker {
     }
 }
 
-impl Participant for Asker {
+impl Participant for Forwarder {
     fn handle(&mut self, now: Time, input: Input) {
         match input {
-            Input::Said(message) => self.said(now, &message),
+            Input::Received(message) => self.on_message(now, &message),
             Input::Tick => {
                 let due = self.halves.extract_if(.., |(at, ..)| *at <= now);
                 for (_, message, done) in due.collect::<Vec<_>>() {
@@ -391,7 +391,7 @@ fn checks(workload: Workload, defect: Defect, seed: u64) -> Vec<Check> {
     };
     let lab = Lab::new(plan.clone()).expect("a good plan");
     if workload.is_ordered() {
-        let nodes = (0..plan.nodes).map(|_| Asker::new(defect));
+        let nodes = (0..plan.nodes).map(|_| Forwarder::new(defect));
         return check(&plan, &run(lab, nodes.collect()));
     }
     let nodes = (0..plan.nodes).map(|_| Flooder::new(workload, defect));
@@ -414,7 +414,7 @@ fn seeds() -> u64 {
 }
 
 #[test]
-fn a_simple_honest_node_passes_every_lab_under_latency_and_cuts() {
+fn a_simple_honest_node_passes_every_lab_under_latency_and_partitions() {
     for seed in 0..seeds().min(5) {
         for workload in Workload::ALL {
             let broken = broken(workload, Defect::None, seed);

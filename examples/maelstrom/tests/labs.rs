@@ -1,7 +1,6 @@
 //! The labs in virtual time over many seeds: 100 ms between nodes, cuts, lost messages.
 //!
-//! `ROUNDSMAN_SEEDS` sets how many seeds each promise takes. What was broken once to see it fail is
-//! said at each test.
+//! `ROUNDSMAN_SEEDS` sets the number of seeds.
 
 use base::Duration;
 use maelstrom::{
@@ -23,7 +22,9 @@ fn run(plan: &Plan, tuning: Tuning) -> (Figures, Vec<Check>) {
 
 fn failed(checks: &[Check]) -> Vec<String> {
     let failed = checks.iter().filter(|c| !c.passed);
-    failed.map(|c| format!("{}: {}", c.name, c.said)).collect()
+    failed
+        .map(|c| format!("{}: {}", c.name, c.details))
+        .collect()
 }
 
 fn slow(mean_ms: u64, shape: Shape) -> Latency {
@@ -33,8 +34,8 @@ fn slow(mean_ms: u64, shape: Shape) -> Latency {
     }
 }
 
-/// Broken once: without its pulls the store lost what was written during a cut; a leader that answered reads from its own
-/// copy gave old values after a cut.
+/// The test fails if the store does not pull after a partition, or if a leader serves reads from
+/// its own copy.
 #[test]
 fn all_labs_pass_under_latency_and_partitions() {
     let mut cuts = 0;
@@ -88,7 +89,7 @@ fn sets_and_counters_pass_when_messages_overtake_each_other_and_one_in_ten_is_lo
 
 /// Steps of a minute: the one cut comes in the first seconds or never, and lasts until the end of the work.
 #[test]
-fn a_cut_that_lasts_is_forgotten_ten_seconds_after_its_end() {
+fn nodes_converge_within_ten_seconds_after_a_long_partition() {
     let mut cuts = 0;
     // At least four seeds: in three there may be no cut.
     for seed in 0..seeds(4).max(4) {

@@ -28,7 +28,7 @@ const NAMES: [&str; 8] = [
 
 /// All at the same time: they mostly wait.
 #[test]
-fn all_labs_pass_over_real_processes_with_latency_and_cuts() {
+fn all_labs_pass_over_real_processes_with_latency_and_partitions() {
     let running = NAMES.map(|name| {
         let lab = Command::new(env!("CARGO_BIN_EXE_labs"))
             .args([
@@ -58,7 +58,7 @@ fn all_labs_pass_over_real_processes_with_latency_and_cuts() {
 }
 
 #[test]
-fn one_command_plays_them_all() {
+fn one_command_runs_all_labs() {
     let output = labs(&["all", "--virtual", "--nodes=3", "--partition"]);
     assert!(output.status.success(), "{}", text(&output));
     for name in NAMES {
@@ -79,13 +79,13 @@ fn the_binary_for_maelstrom_is_a_node_as_the_harness_starts_it() {
 }
 
 #[test]
-fn a_failed_check_ends_with_one_and_a_mistake_with_two() {
+fn a_failed_check_exits_with_one_and_a_usage_error_with_two() {
     let bar = ["broadcast", "--virtual", "--max-msgs-per-op=0"];
     let output = labs(&bar);
     assert_eq!(output.status.code(), Some(1), "{}", text(&output));
     assert!(text(&output).contains("FAIL"), "{}", text(&output));
-    for mistake in [&["echo", "--nodes=0"][..], &["echo", "--bin=/nowhere"]] {
-        let output = labs(mistake);
+    for arguments in [&["echo", "--nodes=0"][..], &["echo", "--bin=/nowhere"]] {
+        let output = labs(arguments);
         assert_eq!(output.status.code(), Some(2), "{}", text(&output));
     }
 }

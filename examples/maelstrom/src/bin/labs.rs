@@ -1,6 +1,7 @@
 //! Our harness: `labs broadcast --nodes 25 --rate 100 --latency 100`.
 //!
-//! Starts the nodes, carries their messages, plays the clients, checks. Ends with 1 when a check fails.
+//! Starts the nodes, routes their messages, runs the clients and checks the history. The exit
+//! status is 1 if a check fails.
 #![expect(
     clippy::print_stdout,
     clippy::print_stderr,
@@ -43,7 +44,7 @@ enum Command {
     GCounter(Options),
     /// A counter that goes both ways
     PnCounter(Options),
-    /// Registers that everybody reads alike
+    /// Linearizable registers
     LinKv(Options),
     /// Transactions that append to lists and read them
     TxnListAppend(Options),
@@ -78,10 +79,10 @@ struct Options {
     /// How many of a hundred messages between nodes are lost
     #[arg(long, default_value_t = 0)]
     loss: u64,
-    /// Cut and heal the network in turns
+    /// Partition and heal the network in turns
     #[arg(long)]
     partition: bool,
-    /// Seconds between a cut and its healing, on average
+    /// Mean number of seconds between a partition and its healing
     #[arg(long, default_value_t = 10.0)]
     partition_interval: f64,
     /// Seconds between the last operation and the final reads
@@ -93,7 +94,8 @@ struct Options {
     /// Read every node this often, in milliseconds, to see when elements become visible; not counted as operations
     #[arg(long)]
     watch: Option<u64>,
-    /// The share of operations that must be answered; all of them, but where a minority can't
+    /// The share of operations that must get a response [default: 1, or 0.1 if the lab needs a
+    /// majority]
     #[arg(long)]
     availability: Option<f64>,
     /// Fail unless fewer messages between nodes are sent for each operation
@@ -105,7 +107,7 @@ struct Options {
     /// Fail unless the maximum stable latency is below this, in milliseconds
     #[arg(long)]
     max_latency: Option<u64>,
-    /// Where delays, cuts and operations come from
+    /// Random seed
     #[arg(long, default_value_t = 0)]
     seed: u64,
     /// Run in virtual time, without processes: at once, and the same every time

@@ -1,4 +1,4 @@
-//! Counters: each final read is a sum that can have come about.
+//! Checks that each final read of a counter is a possible sum.
 
 use std::collections::BTreeSet;
 
@@ -95,9 +95,9 @@ mod tests {
     fn a_counter_that_is_off_by_one_is_named() {
         let read = |value: i64| history(vec![add(3), add(-1), final_read(0, json!(value))]);
         assert!(check(&plan(), &read(2)).is_ok());
-        let said = check(&plan(), &read(3)).unwrap_err();
-        assert!(said.contains("n0 read 3"), "{said}");
-        assert!(said.contains("may be: 2"), "{said}");
+        let error = check(&plan(), &read(3)).unwrap_err();
+        assert!(error.contains("n0 read 3"), "{error}");
+        assert!(error.contains("may be: 2"), "{error}");
     }
 
     #[test]
@@ -119,7 +119,7 @@ mod tests {
     fn a_fraction_or_a_missing_final_read_is_no_sum() {
         let fraction = vec![add(1), final_read(0, json!(1.0))];
         assert!(check(&plan(), &history(fraction)).is_err());
-        let said = check(&plan(), &history(vec![add(1)])).unwrap_err();
-        assert_eq!(said, "0 of 1 nodes answered the final read");
+        let error = check(&plan(), &history(vec![add(1)])).unwrap_err();
+        assert_eq!(error, "0 of 1 nodes answered the final read");
     }
 }

@@ -1,4 +1,4 @@
-//! What a lab measured: messages for each operation, and how long news takes to be everywhere.
+//! The measurements of a lab: messages per operation, and propagation latency.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,9 +15,9 @@ pub struct Figures {
     pub operations: usize,
     /// Those that change something, such as broadcasts, adds and transactions that append.
     pub writes: usize,
-    /// Refused: they surely did not happen.
+    /// Operations that definitely failed.
     pub refused: usize,
-    /// Open: nobody knows.
+    /// Operations with an unknown outcome.
     pub open: usize,
     /// Messages between nodes, from the first `init` to the last read, those lost included.
     pub servers: Traffic,
@@ -33,20 +33,20 @@ pub struct Figures {
     /// Stable latency as the observer saw it: from the acknowledgement to the last read of any node
     /// that missed the element, plus the observer's interval, which makes it an upper bound.
     pub visible: Option<Quantiles>,
-    /// How often the network was cut.
+    /// The number of partitions.
     pub cuts: u64,
 }
 
-/// Some of a list of durations, in order: each is the smallest that so many are not above.
+/// Quantiles of durations, by the nearest-rank method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quantiles {
-    /// Half.
+    /// The median.
     pub p50: Duration,
-    /// 95 of a hundred.
+    /// The 95th percentile.
     pub p95: Duration,
-    /// 99 of a hundred.
+    /// The 99th percentile.
     pub p99: Duration,
-    /// All.
+    /// The maximum.
     pub max: Duration,
 }
 
@@ -164,8 +164,8 @@ impl Bars {
         };
         let messages = self.messages_per_operation.map(|bar| {
             let got = figures.messages_per_operation;
-            let said = format!("{got:.2}, wanted below {bar}");
-            let result = if got < bar { Ok(said) } else { Err(said) };
+            let details = format!("{got:.2}, wanted below {bar}");
+            let result = if got < bar { Ok(details) } else { Err(details) };
             Check::new("messages per operation", result)
         });
         let median = self.median.map(|bar| {
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bar_is_kept_only_below_it_and_prefers_what_the_observer_saw() {
+    fn a_limit_is_exclusive_and_prefers_the_observers_latency() {
         let mut seen = figures(&Plan::new(Workload::GSet), &history(vec![insert(1, 1)]));
         seen.visible = Quantiles::of(vec![Duration::from_millis(400)]);
         let bars = Bars {

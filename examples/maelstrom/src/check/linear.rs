@@ -1,4 +1,4 @@
-//! `lin-kv`: each register's operations have an order that explains every answer and keeps to real time.
+//! Checks `lin-kv`: the operations on each register must be linearizable.
 //!
 //! `stateright` looks for the order, one register at a time: a set of registers is linearizable if each of them is.
 
@@ -11,59 +11,59 @@ use crate::Code;
 use crate::check::some;
 use crate::lab::{History, Operation, Outcome, Request};
 
-/// One register; nothing stands there at first.
+/// One register, which is initially absent.
 #[derive(Clone, Debug, Default)]
 struct Register(Option<u64>);
 
-/// What one can do to it, and be told of it.
+/// An operation on a register.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Deed {
+enum Call {
     Get,
     Set(u64),
     Swap(u64, u64),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Told {
+enum Response {
     Value(Option<u64>),
     Done,
-    /// It holds something else than the swap expects.
+    /// The value differs from the one that the swap expects.
     Differs,
-    /// Nothing stands there.
+    /// The register is absent.
     Missing,
 }
 
 impl SequentialSpec for Register {
-    type Op = Deed;
-    type Ret = Told;
+    type Op = Call;
+    type Ret = Response;
 
-    fn invoke(&mut self, deed: &Deed) -> Told {
-        match (deed, self.0) {
-            (Deed::Set(value), _) => {
+    fn invoke(&mut self, call: &Call) -> Response {
+        match (call, self.0) {
+            (Call::Set(value), _) => {
                 self.0 = Some(*value);
-                Told::Done
+                Response::Done
             }
-            (_, None) => Told::Missing,
-            (Deed::Get, value) => Told::Value(value),
-            (Deed::Swap(from, to), Some(value)) if value == *from => {
+            (_, None) => Response::Missing,
+            (Call::Get, value) => Response::Value(value),
+            (Call::Swap(from, to), Some(value)) if value == *from => {
                 self.0 = Some(*to);
-                Told::Done
+                Response::Done
             }
-            (Deed::Swap(..), _) => Told::Differs,
+            (Call::Swap(..), _) => Response::Differs,
         }
     }
 }
 
-/// One client after the other at one node: who gets no answer is replaced.
+/// A node, and the number of its client. A client that gets no response is replaced.
 type Client = (usize, usize);
 
 /// One operation on one register.
 struct Use<'a> {
     operation: &'a Operation,
     client: Client,
-    deed: Deed,
-    /// None if nobody knows whether it happened.
-    told: Option<Told>,
+    call: Call,
+    /// `None` if the outcome is unknown.
+    response: Option<Response>,
 }
 
 /// Every register is linearizable.
@@ -72,29 +72,29 @@ pub(crate) fn check(history: &History) -> Result<String, String> {
     let mut clients: BTreeMap<usize, (usize, Time)> = BTreeMap::new();
     for operation in &history.operations {
         let (client, last) = clients.entry(operation.node).or_default();
-        // Of two things at one moment nobody knows which was first, not even if the same client asks.
+        // Events with equal times have no known order, even if they belong to one client.
         *client += usize::from(operation.invoked == *last);
         *last = operation.completed;
-        let (key, deed) = match operation.request {
-            Request::Get(key) => (key, Deed::Get),
-            Request::Set(key, value) => (key, Deed::Set(value)),
-            Request::Swap(key, from, to) => (key, Deed::Swap(from, to)),
+        let (key, call) = match operation.request {
+            Request::Get(key) => (key, Call::Get),
+            Request::Set(key, value) => (key, Call::Set(value)),
+            Request::Swap(key, from, to) => (key, Call::Swap(from, to)),
             _ => continue,
         };
-        let told = match &operation.outcome {
-            Outcome::Done(value) if deed == Deed::Get => Some(Told::Value(value.as_u64())),
-            Outcome::Done(_) => Some(Told::Done),
-            Outcome::Refused(Code::KEY_DOES_NOT_EXIST, _) => Some(Told::Missing),
-            Outcome::Refused(Code::PRECONDITION_FAILED, _) => Some(Told::Differs),
-            // It surely did not happen.
+        let response = match &operation.outcome {
+            Outcome::Done(value) if call == Call::Get => Some(Response::Value(value.as_u64())),
+            Outcome::Done(_) => Some(Response::Done),
+            Outcome::Refused(Code::KEY_DOES_NOT_EXIST, _) => Some(Response::Missing),
+            Outcome::Refused(Code::PRECONDITION_FAILED, _) => Some(Response::Differs),
+            // The operation definitely failed.
             Outcome::Refused(..) => continue,
             Outcome::Open(_) => None,
         };
         registers.entry(key).or_default().push(Use {
             operation,
             client: (operation.node, *client),
-            deed,
-            told,
+            call,
+            response,
         });
         *client += usize::from(matches!(operation.outcome, Outcome::Open(_)));
     }
@@ -119,47 +119,49 @@ fn first_wonder(uses: &[Use<'_>]) -> Option<String> {
     if is_linearizable(uses, usize::MAX) {
         return None;
     }
-    let mut answers: Vec<&Use<'_>> = uses.iter().filter(|each| each.told.is_some()).collect();
+    let mut answers: Vec<&Use<'_>> = uses.iter().filter(|each| each.response.is_some()).collect();
     answers.sort_by_key(|each| each.operation.completed);
     let enough = (1..=answers.len()).find(|answers| !is_linearizable(uses, *answers))?;
     let Use {
-        operation, told, ..
+        operation,
+        response,
+        ..
     } = answers[enough - 1];
-    let told = told.as_ref()?;
+    let response = response.as_ref()?;
     Some(format!(
-        "no order explains what n{} said at {} s: {:?} gave {told:?}",
+        "no order explains the response of n{} at {} s: {:?} gave {response:?}",
         operation.node, operation.completed, operation.request
     ))
 }
 
-/// Whether there is an order of all that was asked by the time of the last of so many answers.
+/// Whether the history is linearizable up to the response with the number `answers`.
 fn is_linearizable(uses: &[Use<'_>], answers: usize) -> bool {
-    // What is asked at the moment of an answer is taken for asked before it: that forbids less.
+    // An invocation at the time of a response counts as earlier, which permits more orders.
     let mut events: Vec<(Time, bool, usize)> = Vec::new();
     for (at, each) in uses.iter().enumerate() {
-        // A read of which nobody was told changes nothing.
-        if each.told.is_none() && each.deed == Deed::Get {
+        // A read without a response has no effect.
+        if each.response.is_none() && each.call == Call::Get {
             continue;
         }
         events.push((each.operation.invoked, false, at));
-        if each.told.is_some() {
+        if each.response.is_some() {
             events.push((each.operation.completed, true, at));
         }
     }
     events.sort_unstable();
     let mut tester = LinearizabilityTester::new(Register::default());
-    let mut told = 0;
+    let mut responses = 0;
     for (_, is_answer, at) in events {
         let each = &uses[at];
-        let taken = match &each.told {
+        let taken = match &each.response {
             Some(answer) if is_answer => {
-                told += 1;
+                responses += 1;
                 tester.on_return(each.client, answer.clone())
             }
-            _ => tester.on_invoke(each.client, each.deed.clone()),
+            _ => tester.on_invoke(each.client, each.call.clone()),
         };
-        taken.expect("a client asks one thing at a time");
-        if told == answers {
+        taken.expect("a client has one operation at a time");
+        if responses == answers {
             break;
         }
     }
@@ -173,7 +175,7 @@ mod tests {
     use super::*;
     use crate::check::made::history;
 
-    /// Asked and answered at these times, each at another node.
+    /// An operation with these invocation and response times, each on a different node.
     fn timed(all: Vec<(u64, u64, Request, Outcome)>) -> History {
         let operation = |(node, (invoked, completed, request, outcome))| Operation {
             node,
@@ -208,9 +210,9 @@ mod tests {
             check(&reads(5, 25)).is_ok(),
             "at the same time as the write"
         );
-        let said = check(&reads(5, 40)).unwrap_err();
-        assert!(said.contains("register 1: no order explains"), "{said}");
-        assert!(said.contains("Get(1) gave Value(Some(5))"), "{said}");
+        let error = check(&reads(5, 40)).unwrap_err();
+        assert!(error.contains("register 1: no order explains"), "{error}");
+        assert!(error.contains("Get(1) gave Value(Some(5))"), "{error}");
     }
 
     #[test]
@@ -248,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_that_says_what_stands_there_must_be_true_as_well() {
+    fn a_refusal_that_reveals_the_value_must_be_linearizable_too() {
         let after = |code| {
             timed(vec![
                 (0, 10, Request::Set(1, 0), done()),

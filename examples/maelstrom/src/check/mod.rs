@@ -12,22 +12,26 @@ pub use figures::{Bars, Figures, Quantiles, figures};
 use crate::Code;
 use crate::lab::{History, Operation, Outcome, Plan, Workload};
 
-/// One rule, and what became of it.
+/// The result of one rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Check {
     /// The rule's name.
     pub name: &'static str,
     /// Whether it holds.
     pub passed: bool,
-    /// What was counted, or who broke it.
-    pub said: String,
+    /// What was counted, or the violation.
+    pub details: String,
 }
 
 impl Check {
     pub(crate) fn new(name: &'static str, result: Result<String, String>) -> Self {
         let passed = result.is_ok();
-        let (Ok(said) | Err(said)) = result;
-        Self { name, passed, said }
+        let (Ok(details) | Err(details)) = result;
+        Self {
+            name,
+            passed,
+            details,
+        }
     }
 }
 
@@ -52,34 +56,34 @@ pub fn check(plan: &Plan, history: &History) -> Vec<Check> {
 }
 
 fn protocol(history: &History) -> Result<String, String> {
-    match history.misdeeds.as_slice() {
+    match history.violations.as_slice() {
         [] => Ok("every message had a sender and a receiver".to_owned()),
         [first, ..] => Err(format!(
-            "{first} ({} misdeeds kept)",
-            history.misdeeds.len()
+            "{first} ({} violations kept)",
+            history.violations.len()
         )),
     }
 }
 
 fn availability(plan: &Plan, history: &History) -> Result<String, String> {
     let all = history.operations.len();
-    // That nothing stands there, or something else, is an answer as well.
-    let says = |o: &Operation| match o.outcome {
+    // For a register, a missing key or a failed comparison is a valid response too.
+    let is_served = |o: &Operation| match o.outcome {
         Outcome::Refused(Code::KEY_DOES_NOT_EXIST | Code::PRECONDITION_FAILED, _) => {
             plan.workload == Workload::LinKv
         }
         _ => o.answer().is_some(),
     };
-    let done = history.operations.iter().filter(|o| says(o)).count();
+    let done = history.operations.iter().filter(|o| is_served(o)).count();
     if all == 0 {
         return Err("no operation was started".to_owned());
     }
     let share = ratio(done, all);
-    let said = format!("{done} of {all} operations answered");
+    let details = format!("{done} of {all} operations answered");
     if share >= plan.availability {
-        return Ok(said);
+        return Ok(details);
     }
-    let first = history.operations.iter().find(|o| !says(o));
+    let first = history.operations.iter().find(|o| !is_served(o));
     let why = first.map_or_else(String::new, |o| {
         let why = match &o.outcome {
             Outcome::Refused(code, text) => format!("error {}: {text}", code.0),
@@ -89,7 +93,7 @@ fn availability(plan: &Plan, history: &History) -> Result<String, String> {
         format!("; first at {} s, n{}: {why}", o.invoked, o.node)
     });
     let least = plan.availability;
-    Err(format!("{said}, wanted a share of {least}{why}"))
+    Err(format!("{details}, wanted a share of {least}{why}"))
 }
 
 /// The share of `part` in `whole`.
@@ -164,9 +168,9 @@ mod tests {
             done(Request::Generate, Value::Null),
             operation(Request::Generate, open),
         ];
-        let said = availability(&plan(), &history(all.clone())).unwrap_err();
-        assert!(said.contains("1 of 2"), "{said}");
-        assert!(said.contains("no answer"), "{said}");
+        let details = availability(&plan(), &history(all.clone())).unwrap_err();
+        assert!(details.contains("1 of 2"), "{details}");
+        assert!(details.contains("no answer"), "{details}");
         let half = Plan {
             availability: 0.5,
             ..plan()
@@ -178,8 +182,8 @@ mod tests {
     fn a_refused_operation_is_not_available_either() {
         let refused = Outcome::Refused(Code(11), "not now".to_owned());
         let all = vec![operation(Request::Generate, refused)];
-        let said = availability(&plan(), &history(all)).unwrap_err();
-        assert!(said.contains("error 11: not now"), "{said}");
+        let details = availability(&plan(), &history(all)).unwrap_err();
+        assert!(details.contains("error 11: not now"), "{details}");
     }
 
     #[test]

@@ -10,11 +10,11 @@ pub(crate) fn echo(history: &History) -> Result<String, String> {
     let mut wrong = Vec::new();
     let mut right = 0;
     for operation in &history.operations {
-        if let (Request::Echo(asked), Some(told)) = (&operation.request, operation.answer()) {
-            if asked == told {
+        if let (Request::Echo(sent), Some(returned)) = (&operation.request, operation.answer()) {
+            if sent == returned {
                 right += 1;
             } else {
-                wrong.push(format!("{asked} came back as {told}"));
+                wrong.push(format!("{sent} came back as {returned}"));
             }
         }
     }
@@ -53,9 +53,9 @@ mod tests {
 
     #[test]
     fn an_echo_that_differs_is_named() {
-        let said = |told: Value| history(vec![done(Request::Echo(json!("hi")), told)]);
-        assert!(echo(&said(json!("hi"))).is_ok());
-        let wrong = echo(&said(json!("ho"))).unwrap_err();
+        let echoed = |returned: Value| history(vec![done(Request::Echo(json!("hi")), returned)]);
+        assert!(echo(&echoed(json!("hi"))).is_ok());
+        let wrong = echo(&echoed(json!("ho"))).unwrap_err();
         assert!(wrong.contains("\"hi\" came back as \"ho\""), "{wrong}");
     }
 
@@ -67,8 +67,8 @@ mod tests {
                 history(all.collect())
             };
             assert!(unique_ids(&given(vec![id.clone(), json!("other")])).is_ok());
-            let said = unique_ids(&given(vec![id.clone(), id.clone()])).unwrap_err();
-            assert!(said.contains(&format!("{id} 2 times")), "{said}");
+            let error = unique_ids(&given(vec![id.clone(), id.clone()])).unwrap_err();
+            assert!(error.contains(&format!("{id} 2 times")), "{error}");
         }
     }
 

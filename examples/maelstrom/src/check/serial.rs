@@ -1,8 +1,8 @@
-//! `txn-list-append`: the transactions have an order, one after the other, that explains every answer and keeps to real time.
+//! Checks `txn-list-append`: the transactions must be strictly serializable.
 //!
-//! The way of Elle (Kingsbury and Alvaro 2020): lists that only grow show in which order their elements came, so what was
-//! read says which transaction must have been before which. A circle of such reasons is a contradiction. It costs no search,
-//! whatever the number of transactions.
+//! The method is Elle's (Kingsbury and Alvaro 2020). Append-only lists reveal the order of their
+//! appends, so reads reveal dependencies between transactions. A cycle of dependencies is a
+//! violation. No search is needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,21 +64,21 @@ pub(crate) fn check(history: &History) -> Result<String, String> {
         }
     }
     reasons.add_time(&transactions);
-    match reasons.circle() {
+    match reasons.cycle() {
         None => Ok(format!(
             "{} transactions on {} lists have an order",
             transactions.len(),
             orders.len()
         )),
-        Some(circle) => {
-            let told = circle.iter().map(|(from, why)| {
+        Some(cycle) => {
+            let reasons = cycle.iter().map(|(from, why)| {
                 let Operation { node, invoked, .. } = transactions[*from].operation;
                 format!("n{node}'s of {invoked} s {why}")
             });
-            let told: Vec<String> = told.collect();
+            let reasons: Vec<String> = reasons.collect();
             Err(format!(
                 "each of these came before the next, and the last before the first: {}",
-                told.join("; ")
+                reasons.join("; ")
             ))
         }
     }
@@ -95,7 +95,7 @@ impl std::fmt::Display for Why {
     }
 }
 
-/// All transactions that were not refused, with what they were told, which must fit what they asked.
+/// All transactions that were not refused. Each response must match its request.
 fn read(history: &History) -> Result<Vec<Transaction<'_>>, String> {
     let mut transactions = Vec::new();
     for operation in &history.operations {
@@ -126,16 +126,16 @@ fn reads(steps: &[Step], answer: &Value) -> Result<Vec<(u64, Vec<u64>)>, String>
         return wrong("an answer has other steps than its transaction");
     }
     for (at, step) in steps.iter().enumerate() {
-        let told = &answer[at];
+        let result = &answer[at];
         let (key, list) = match step {
             Step::Append(key, value) => {
-                if *told != json!(["append", key, value]) {
+                if *result != json!(["append", key, value]) {
                     return wrong("an answer has other steps than its transaction");
                 }
                 own.entry(*key).or_default().push(*value);
                 continue;
             }
-            Step::Read(key) => (*key, &told[2]),
+            Step::Read(key) => (*key, &result[2]),
         };
         let list: Option<Vec<u64>> = match list {
             Value::Null => Some(Vec::new()),
@@ -143,7 +143,7 @@ fn reads(steps: &[Step], answer: &Value) -> Result<Vec<(u64, Vec<u64>)>, String>
                 .as_array()
                 .and_then(|list| list.iter().map(Value::as_u64).collect()),
         };
-        let Some(list) = list.filter(|_| told[0] == "r" && told[1] == key) else {
+        let Some(list) = list.filter(|_| result[0] == "r" && result[1] == key) else {
             return wrong("an answer has other steps than its transaction");
         };
         let mine = own.get(&key).map_or(&[][..], |mine| mine);
@@ -160,7 +160,7 @@ fn reads(steps: &[Step], answer: &Value) -> Result<Vec<(u64, Vec<u64>)>, String>
     Ok(reads.into_iter().collect())
 }
 
-/// Who appended what; no value comes twice.
+/// The transaction that appended each value. Values are unique.
 fn authors(transactions: &[Transaction<'_>]) -> BTreeMap<(u64, u64), usize> {
     let mut authors = BTreeMap::new();
     for (at, transaction) in transactions.iter().enumerate() {
@@ -173,7 +173,8 @@ fn authors(transactions: &[Transaction<'_>]) -> BTreeMap<(u64, u64), usize> {
     authors
 }
 
-/// The longest state of each list that was read. All others must be beginnings of it, made of what was appended.
+/// The longest observed state of each list. All others must be prefixes of it, and contain only
+/// appended values.
 fn orders(transactions: &[Transaction<'_>]) -> Result<BTreeMap<u64, Vec<u64>>, String> {
     let authors = authors(transactions);
     let mut orders: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
@@ -193,7 +194,9 @@ fn orders(transactions: &[Transaction<'_>]) -> Result<BTreeMap<u64, Vec<u64>>, S
         let mut seen = BTreeSet::new();
         for element in order {
             if !authors.contains_key(&(*key, *element)) {
-                wrong.push(format!("list {key} has {element}, which nobody appended"));
+                wrong.push(format!(
+                    "list {key} has {element}, which was never appended"
+                ));
             }
             if !seen.insert(element) {
                 wrong.push(format!("list {key} has {element} twice"));
@@ -206,7 +209,8 @@ fn orders(transactions: &[Transaction<'_>]) -> Result<BTreeMap<u64, Vec<u64>>, S
     Err(some(&wrong))
 }
 
-/// Which must come before which. Beside the transactions there are moments, so that time costs no edge for each pair.
+/// The dependency graph. It also has vertices for points in time, so that real-time order needs no
+/// edge for each pair of transactions.
 struct Reasons {
     transactions: usize,
     after: Vec<Vec<(usize, Why)>>,
@@ -227,7 +231,7 @@ impl Reasons {
         }
     }
 
-    /// Who was answered came before all that were asked later.
+    /// A completed transaction precedes all that were invoked later.
     fn add_time(&mut self, transactions: &[Transaction<'_>]) {
         let answered = transactions.iter().enumerate();
         let mut ends: Vec<(Time, usize)> = answered
@@ -251,16 +255,16 @@ impl Reasons {
         }
     }
 
-    /// A circle, if there is one: its transactions, and why each comes before the next.
-    fn circle(&self) -> Option<Vec<(usize, Why)>> {
-        // Left for good, or on the way at this place.
+    /// A cycle, if there is one: its transactions, and why each precedes the next.
+    fn cycle(&self) -> Option<Vec<(usize, Why)>> {
+        // Whether a vertex is finished, or else its position on the current path.
         let mut left = vec![false; self.after.len()];
         let mut place: Vec<Option<usize>> = vec![None; self.after.len()];
         for start in 0..self.after.len() {
             if left[start] {
                 continue;
             }
-            // Where the way leads, and which reason is tried next.
+            // The current path, with the next edge to try at each vertex.
             let mut way = vec![(start, 0)];
             place[start] = Some(0);
             while let Some((at, next)) = way.last_mut() {
@@ -272,9 +276,9 @@ impl Reasons {
                 };
                 *next += 1;
                 if let Some(begin) = place[*to] {
-                    let circle = way[begin..].iter();
-                    let circle = circle.map(|(at, next)| (*at, self.after[*at][next - 1].1));
-                    return Some(circle.filter(|(at, _)| *at < self.transactions).collect());
+                    let cycle = way[begin..].iter();
+                    let cycle = cycle.map(|(at, next)| (*at, self.after[*at][next - 1].1));
+                    return Some(cycle.filter(|(at, _)| *at < self.transactions).collect());
                 }
                 if !left[*to] {
                     place[*to] = Some(way.len());
@@ -294,17 +298,17 @@ mod tests {
 
     use Step::{Append, Read};
 
-    /// A transaction from then to then; reads are told these lists.
+    /// A transaction with these times, whose reads return these lists.
     fn done(invoked: u64, completed: u64, steps: &[Step], lists: &[&[u64]]) -> Operation {
         let mut lists = lists.iter();
-        let told = steps.iter().map(|step| match step {
+        let result = steps.iter().map(|step| match step {
             Read(key) => match lists.next().expect("a list for each read") {
                 [] => json!(["r", key, null]),
                 list => json!(["r", key, list]),
             },
-            Append(..) => step.asked(),
+            Append(..) => step.to_json(),
         });
-        let outcome = Outcome::Done(told.collect());
+        let outcome = Outcome::Done(result.collect());
         operation(invoked, completed, steps, outcome)
     }
 
@@ -319,7 +323,7 @@ mod tests {
         }
     }
 
-    fn said(operations: Vec<Operation>) -> String {
+    fn violation(operations: Vec<Operation>) -> String {
         check(&history(operations)).unwrap_err()
     }
 
@@ -336,62 +340,65 @@ mod tests {
             done(0, 90, &[Read(2), Read(1)], &[&[], &[]]),
             done(100, 110, &[Read(1), Read(2)], &[&[10, 11], &[20]]),
         ];
-        let said = check(&history(all)).unwrap();
-        assert_eq!(said, "4 transactions on 2 lists have an order");
+        let details = check(&history(all)).unwrap();
+        assert_eq!(details, "4 transactions on 2 lists have an order");
     }
 
     #[test]
-    fn half_a_transaction_that_is_seen_is_a_circle() {
-        let said = said(vec![
+    fn half_a_transaction_that_is_seen_is_a_cycle() {
+        let details = violation(vec![
             done(0, 90, &[Append(1, 10), Append(2, 20)], &[]),
             done(0, 90, &[Read(1), Read(2)], &[&[10], &[]]),
         ]);
-        assert!(said.contains("did not see in 2"), "{said}");
-        assert!(said.contains("appended to 1 what was read by"), "{said}");
+        assert!(details.contains("did not see in 2"), "{details}");
+        assert!(
+            details.contains("appended to 1 what was read by"),
+            "{details}"
+        );
     }
 
     #[test]
-    fn a_state_between_two_appends_of_one_transaction_is_a_circle() {
-        let said = said(vec![
+    fn a_state_between_two_appends_of_one_transaction_is_a_cycle() {
+        let details = violation(vec![
             done(0, 90, &[Append(1, 10), Append(1, 11)], &[]),
             done(0, 90, &[Read(1)], &[&[10]]),
             done(0, 90, &[Read(1)], &[&[10, 11]]),
         ]);
-        assert!(said.contains("did not see in 1"), "{said}");
+        assert!(details.contains("did not see in 1"), "{details}");
     }
 
     #[test]
-    fn two_that_each_miss_what_the_other_appends_are_a_circle() {
-        let said = said(vec![
+    fn two_that_each_miss_what_the_other_appends_are_a_cycle() {
+        let details = violation(vec![
             done(0, 90, &[Read(1), Append(2, 20)], &[&[]]),
             done(0, 90, &[Read(2), Append(1, 10)], &[&[]]),
             done(100, 110, &[Read(1), Read(2)], &[&[10], &[20]]),
         ]);
-        assert_eq!(said.matches("did not see").count(), 2, "{said}");
+        assert_eq!(details.matches("did not see").count(), 2, "{details}");
     }
 
     #[test]
-    fn an_acknowledged_append_that_a_later_read_misses_is_a_circle_in_time() {
+    fn an_acknowledged_append_that_a_later_read_misses_is_a_cycle_in_time() {
         let reads = |invoked| {
             vec![
                 done(0, 10, &[Append(1, 10)], &[]),
                 done(invoked, 30, &[Read(1)], &[&[]]),
             ]
         };
-        let said = said(reads(20));
-        assert!(said.contains("was over before"), "{said}");
+        let details = violation(reads(20));
+        assert!(details.contains("was over before"), "{details}");
         assert!(check(&history(reads(5))).is_ok(), "at the same time");
     }
 
     #[test]
     fn an_append_that_is_lost_under_another_is_found() {
         // Both read the empty list, and the second write replaced the first.
-        let said = said(vec![
+        let details = violation(vec![
             done(0, 90, &[Read(1), Append(1, 10)], &[&[]]),
             done(0, 90, &[Read(1), Append(1, 11)], &[&[]]),
             done(100, 110, &[Read(1)], &[&[11]]),
         ]);
-        assert!(said.contains("came before"), "{said}");
+        assert!(details.contains("came before"), "{details}");
     }
 
     #[test]
@@ -407,15 +414,15 @@ mod tests {
             (vec![appends(), reads(&[10, 10])], "has 10 twice"),
             (
                 vec![appends(), reads(&[12])],
-                "has 12, which nobody appended",
+                "has 12, which was never appended",
             ),
             (
                 vec![operation(0, 90, &[Append(1, 13)], refused), reads(&[13])],
-                "has 13, which nobody appended",
+                "has 13, which was never appended",
             ),
         ] {
-            let said = said(all);
-            assert!(said.contains(why), "{said}");
+            let details = violation(all);
+            assert!(details.contains(why), "{details}");
         }
     }
 
@@ -423,12 +430,12 @@ mod tests {
     fn a_transaction_must_see_its_own_appends_and_one_state_of_each_list() {
         let others = done(0, 90, &[Append(1, 10)], &[]);
         let blind = done(0, 90, &[Append(1, 11), Read(1)], &[&[10]]);
-        let said_of = |one: Operation| said(vec![others.clone(), one]);
-        assert!(said_of(blind).contains("did not read what it had appended"));
+        let violation_of = |one: Operation| violation(vec![others.clone(), one]);
+        assert!(violation_of(blind).contains("did not read what it had appended"));
         let two = done(0, 90, &[Read(1), Read(1)], &[&[], &[10]]);
-        assert!(said_of(two).contains("read two states of one list"));
+        assert!(violation_of(two).contains("read two states of one list"));
         let short = operation(0, 90, &[Read(1)], Outcome::Done(json!([])));
-        assert!(said_of(short).contains("other steps"));
+        assert!(violation_of(short).contains("other steps"));
     }
 
     #[test]

@@ -58,7 +58,7 @@ impl<'a> Set<'a> {
         set
     }
 
-    /// Whatever was acknowledged, or seen by anybody, is in every final read.
+    /// Every acknowledged or observed element is in every final read.
     fn lost(&self, plan: &Plan) -> Result<String, String> {
         let finals: Vec<_> = self.reads.iter().filter(|(o, _)| o.is_final).collect();
         if finals.len() != plan.nodes {
@@ -86,7 +86,7 @@ impl<'a> Set<'a> {
         ))
     }
 
-    /// Nothing is read that nobody asked to insert.
+    /// No read contains an element that was never inserted.
     fn invented(&self) -> Result<String, String> {
         let mut invented = self.strange.clone();
         for (operation, list) in &self.reads {
@@ -152,7 +152,7 @@ mod tests {
         };
         let checks = checks(&plan, &history(operations));
         let failed = checks.into_iter().filter(|c| !c.passed);
-        failed.map(|c| (c.name, c.said)).collect()
+        failed.map(|c| (c.name, c.details)).collect()
     }
 
     fn insert(element: u64) -> Operation {
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn elements_that_nobody_inserted_are_invented_whatever_they_are() {
+    fn an_element_of_any_type_that_was_never_inserted_is_reported() {
         for strange in [json!([9]), json!(["x"]), json!([-1]), json!(17)] {
             let all = vec![
                 done(Request::Read, strange.clone()),

@@ -11,7 +11,7 @@ use crate::lab::nemesis::index;
 use crate::lab::plan::{Plan, Workload, unit};
 use crate::message::{Code, Message};
 
-/// Who asks.
+/// The sender of a request.
 #[derive(Debug)]
 pub(crate) struct Clients {
     workload: Workload,
@@ -46,7 +46,7 @@ struct Waits {
 #[derive(Debug, Default)]
 struct Watcher {
     next: Time,
-    /// Which read is out, since when.
+    /// The pending read, and its start time.
     out: Option<(u64, Time)>,
 }
 
@@ -82,11 +82,11 @@ impl Clients {
         }
     }
 
-    /// When somebody wants something; `working` if operations are started, `watching` if the observer reads.
+    /// The next deadline. `working` enables operations, and `watching` the observer's reads.
     pub(crate) fn next(&self, working: bool, watching: bool) -> Option<Time> {
         let free = working && self.workers.iter().any(|w| w.waits.is_none());
         let operation = self.next_operation.filter(|_| free);
-        let patience = self
+        let timeout = self
             .workers
             .iter()
             .filter_map(|w| Some(w.waits.as_ref()?.until));
@@ -96,11 +96,11 @@ impl Clients {
             .filter(|w| w.out.is_none())
             .map(|w| w.next);
         let watch = watch.filter(|_| watching && self.watch_every.is_some());
-        patience.chain(operation).chain(watch).min()
+        timeout.chain(operation).chain(watch).min()
     }
 
     /// The next operation that is due, if a client is free for it.
-    pub(crate) fn ask(
+    pub(crate) fn next_request(
         &mut self,
         now: Time,
         rng: &mut Rng,
@@ -111,7 +111,8 @@ impl Clients {
             .filter(|i| self.workers[*i].waits.is_none())
             .collect();
         let node = *free.get(index(rng, free.len()))?;
-        // As Maelstrom does: evenly from nothing to twice the spacing. A second behind is given up.
+        // As in Maelstrom, the pause is uniform between zero and twice the mean. A backlog of more
+        // than a second is dropped.
         let gap = self.spacing.mul_f64(2.0 * unit(rng));
         self.next_operation = Some((due + gap).max(now - Duration::from_secs(1)));
         let request = self.draw(rng);
@@ -142,7 +143,7 @@ impl Clients {
         }
     }
 
-    /// The last question to a node.
+    /// The final read of a node.
     pub(crate) fn final_read(&mut self, now: Time, node: usize, history: &mut History) -> Message {
         self.invoke(now, node, Request::Read, true, history)
     }
@@ -172,7 +173,7 @@ impl Clients {
                 json!({"type": "cas", "key": key, "from": from, "to": to})
             }
             Request::Transact(steps) => {
-                let steps: Vec<Value> = steps.iter().map(Step::asked).collect();
+                let steps: Vec<Value> = steps.iter().map(Step::to_json).collect();
                 json!({"type": "txn", "txn": steps})
             }
         };
@@ -195,8 +196,8 @@ impl Clients {
         message
     }
 
-    /// A node told a client, or the observer, something.
-    pub(crate) fn told(
+    /// Handles a node's response to a client or to the observer.
+    pub(crate) fn on_response(
         &mut self,
         now: Time,
         node: usize,
@@ -212,8 +213,11 @@ impl Clients {
             return; // Too late: that client has given up.
         }
         let Some(waits) = worker.waits.take_if(|waits| Some(waits.id) == id) else {
-            let text = format!("n{node} answered what {} had not asked", message.dest);
-            return history.misdeed(text);
+            let text = format!(
+                "n{node} responded to a request that {} did not send",
+                message.dest
+            );
+            return history.violation(text);
         };
         let operation = &mut history.operations[waits.operation];
         operation.completed = now;
@@ -223,8 +227,8 @@ impl Clients {
         }
     }
 
-    /// Whoever waited too long asks no more under this name.
-    pub(crate) fn lose_patience(&mut self, now: Time, history: &mut History) {
+    /// Times out overdue operations, and replaces their clients.
+    pub(crate) fn time_out(&mut self, now: Time, history: &mut History) {
         for worker in &mut self.workers {
             if let Some(waits) = worker.waits.take_if(|waits| waits.until <= now) {
                 history.operations[waits.operation].completed = now;
@@ -234,14 +238,14 @@ impl Clients {
         }
     }
 
-    /// Nobody waits any longer.
+    /// Times out all pending operations.
     pub(crate) fn give_up(&mut self, now: Time, history: &mut History) {
         for worker in &mut self.workers {
             if let Some(waits) = &mut worker.waits {
                 waits.until = now;
             }
         }
-        self.lose_patience(now, history);
+        self.time_out(now, history);
     }
 
     pub(crate) fn are_idle(&self) -> bool {
@@ -354,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_that_says_it_did_not_happen_is_no_open_question() {
+    fn a_definite_error_is_not_an_unknown_outcome() {
         let error = |code| {
             Message::new(
                 "n0",

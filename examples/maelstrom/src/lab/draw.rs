@@ -1,13 +1,14 @@
-//! What clients ask of registers and lists. Each has its time: checking grows quickly with the operations on one key.
+//! Generates operations on registers and lists. Keys are replaced regularly, because the time for
+//! checking grows quickly with the operations on one key.
 
 use base::Rng;
 use serde_json::{Value, json};
 
 use crate::lab::history::{Request, Step};
 
-/// How many keys are asked for at a time.
+/// The number of keys in use at a time.
 const AT_ONCE: usize = 3;
-/// After so many operations, or appends, another takes a key's place.
+/// A key is replaced after this many operations, or appends.
 const USES: u32 = 24;
 /// Registers hold values below this, so that a swap now and then finds what it expects.
 const VALUES: u64 = 4;
@@ -32,7 +33,7 @@ impl Keys {
         self.now[at].0
     }
 
-    /// Something for one register.
+    /// Generates an operation on one register.
     pub(crate) fn register(&mut self, rng: &mut Rng) -> Request {
         let key = self.draw(rng);
         match rng.below(4) {
@@ -57,8 +58,8 @@ impl Keys {
 }
 
 impl Step {
-    /// As a client writes it.
-    pub(crate) fn asked(&self) -> Value {
+    /// The step as it appears in a request.
+    pub(crate) fn to_json(&self) -> Value {
         match self {
             Self::Read(key) => json!(["r", key, null]),
             Self::Append(key, value) => json!(["append", key, value]),

@@ -1,4 +1,4 @@
-//! What the clients asked, when, and what they were told.
+//! The clients' requests, with their times and responses.
 
 use std::collections::BTreeMap;
 
@@ -8,33 +8,33 @@ use serde_json::Value;
 use crate::lab::network::Traffic;
 use crate::message::Code;
 
-/// What a client asks for.
+/// A client's request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Request {
-    /// Say this back.
+    /// Echo this value.
     Echo(Value),
-    /// An id, please.
+    /// Generate an id.
     Generate,
     /// Add this element to the set (`broadcast` or `add`).
     Insert(u64),
     /// Add this to the counter.
     Count(i64),
-    /// What do you have?
+    /// Read the set or the counter.
     Read,
-    /// What stands in this register?
+    /// Read this register.
     Get(u64),
-    /// Let this register hold this.
+    /// Write this value to this register.
     Set(u64, u64),
-    /// Let this register hold the second value if it holds the first.
+    /// Compare this register with the first value, and set it to the second.
     Swap(u64, u64, u64),
-    /// All of this at once.
+    /// Run these steps atomically.
     Transact(Vec<Step>),
 }
 
 /// One step of a transaction on lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// What is in this list?
+    /// Read this list.
     Read(u64),
     /// Put this at the end of this list.
     Append(u64, u64),
@@ -43,26 +43,26 @@ pub enum Step {
 /// How an operation ended.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
-    /// Answered; what was said (null if the answer says nothing).
+    /// Succeeded, with the response's value (null if it has none).
     Done(Value),
-    /// Refused: it surely did not happen.
+    /// Definitely failed.
     Refused(Code, String),
-    /// Nobody knows whether it happened.
+    /// The outcome is unknown.
     Open(String),
 }
 
 /// One operation of a client.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Operation {
-    /// Which node was asked.
+    /// The node that received the request.
     pub node: usize,
-    /// For what.
+    /// The request.
     pub request: Request,
     /// Whether it is one of the reads after the recovery.
     pub is_final: bool,
-    /// When it was asked.
+    /// The time of the request.
     pub invoked: Time,
-    /// When the answer, or the end of the client's patience, came.
+    /// The time of the response or of the timeout.
     pub completed: Time,
     /// How it ended; open while it runs.
     pub outcome: Outcome,
@@ -82,25 +82,25 @@ impl Operation {
 /// All that a lab has seen.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// In the order in which they were asked.
+    /// The operations, in the order of their requests.
     pub operations: Vec<Operation>,
-    /// What nodes did that no node may do, besides wrong answers; at most 20 are kept.
-    pub misdeeds: Vec<String>,
+    /// Protocol violations other than wrong responses. At most 20 are kept.
+    pub violations: Vec<String>,
     /// What the observer saw.
     pub watched: Watched,
     /// Messages between nodes.
     pub servers: Traffic,
     /// Messages between clients and nodes.
     pub clients: Traffic,
-    /// How often the network was cut.
+    /// The number of partitions.
     pub cuts: u64,
 }
 
 impl History {
-    /// Notes a misdeed, if there is room.
-    pub(crate) fn misdeed(&mut self, text: String) {
-        if self.misdeeds.len() < 20 {
-            self.misdeeds.push(text);
+    /// Records a protocol violation, unless the limit is reached.
+    pub(crate) fn violation(&mut self, text: String) {
+        if self.violations.len() < 20 {
+            self.violations.push(text);
         }
     }
 }

@@ -1,9 +1,10 @@
 //! The harness: clients, network, faults and history as one state machine.
 //!
-//! It stands where Maelstrom stands: every message of a node goes through it. Pure like the nodes, so that
-//! the same lab runs in virtual time and over real processes. Drive it with [`Lab::handle`], deliver what
-//! [`Lab::poll`] gives, come back at [`Lab::deadline`] until [`Lab::is_finished`].
-//! Phases as in Maelstrom: `init`, `topology`, operations, healing, a pause, one final read of each node.
+//! It replaces Maelstrom, so every message of a node passes through it. It is pure like the nodes,
+//! so the same lab runs in virtual time and with real processes. Call [`Lab::handle`], deliver the
+//! output of [`Lab::poll`], and tick at [`Lab::deadline`] until [`Lab::is_finished`]. The phases
+//! are Maelstrom's: `init`, `topology`, operations, healing, a pause and one final read of each
+//! node.
 
 mod clients;
 mod draw;
@@ -31,9 +32,9 @@ use crate::message::Message;
 pub enum Input {
     /// The deadline has come.
     Tick,
-    /// This node said this.
-    Said(usize, Message),
-    /// This node did what no node may, such as end before the lab does.
+    /// This node sent this message.
+    Received(usize, Message),
+    /// This node violated the protocol, for example by exiting early.
     Failed(usize, String),
 }
 
@@ -48,9 +49,9 @@ pub enum Output {
 enum Phase {
     /// Nothing was sent yet.
     New,
-    /// Every node was told its name, until it answers or the time is over.
+    /// Waits for the responses to `init`, until the timeout.
     Init(Time),
-    /// Every node was told its neighbours; broadcast only.
+    /// Waits for the responses to `topology`. Only for broadcast.
     Topology(Time),
     /// Operations are started until then.
     Work(Time),
@@ -68,7 +69,7 @@ pub struct Lab {
     rng: Rng,
     names: Vec<String>,
     phase: Phase,
-    /// Who has still to answer `init` or `topology`.
+    /// The nodes that have not responded to `init` or `topology` yet.
     awaited: Vec<bool>,
     network: Network,
     nemesis: Nemesis,
@@ -98,12 +99,12 @@ impl Lab {
         })
     }
 
-    /// Takes in what happened.
+    /// Handles an input.
     pub fn handle(&mut self, now: Time, input: Input) {
         match input {
             Input::Tick => {}
-            Input::Said(node, message) => self.said(now, node, message),
-            Input::Failed(node, why) => self.history.misdeed(format!("n{node} {why}")),
+            Input::Received(node, message) => self.on_message(now, node, message),
+            Input::Failed(node, why) => self.history.violation(format!("n{node} {why}")),
         }
         loop {
             self.advance(now);
@@ -162,12 +163,12 @@ impl Lab {
     }
 
     /// A node's message enters the network, if it may.
-    fn said(&mut self, now: Time, node: usize, message: Message) {
+    fn on_message(&mut self, now: Time, node: usize, message: Message) {
         let is_own = self.names.get(node) == Some(&message.src);
         if !is_own {
             let Message { src, dest, .. } = &message;
             let text = format!("n{node} sent a message as {src:?} to {dest:?}");
-            return self.history.misdeed(text);
+            return self.history.violation(text);
         }
         let between = if self.names.contains(&message.dest) {
             Between::Servers
@@ -177,10 +178,10 @@ impl Lab {
             Between::Client
         } else {
             let text = format!(
-                "n{node} sent a message to {:?}, who is nobody",
+                "n{node} sent a message to {:?}, which does not exist",
                 message.dest
             );
-            return self.history.misdeed(text);
+            return self.history.violation(text);
         };
         self.network.send(now, message, between, &mut self.rng);
     }
@@ -191,11 +192,12 @@ impl Lab {
             return;
         }
         let from = self.names.iter().position(|name| *name == message.src);
-        let from = from.expect("only nodes write to clients, and `said` knows them");
+        let from = from.expect("only nodes write to clients, and `on_message` knows them");
         if message.dest == "c0" {
             self.set_up(from, &message);
         } else {
-            self.clients.told(now, from, &message, &mut self.history);
+            self.clients
+                .on_response(now, from, &message, &mut self.history);
         }
     }
 
@@ -213,7 +215,7 @@ impl Lab {
         } else {
             let body = serde_json::to_string(&message.body).unwrap_or_default();
             let text = format!("n{node} did not answer {expected} but {body}");
-            self.history.misdeed(text);
+            self.history.violation(text);
         }
     }
 
@@ -221,7 +223,7 @@ impl Lab {
     fn advance(&mut self, now: Time) {
         match self.phase {
             Phase::New => {
-                self.ask_all(now, |names, i| {
+                self.request_all(now, |names, i| {
                     json!({"type": "init", "msg_id": 1, "node_id": names[i], "node_ids": names})
                 });
                 self.phase = Phase::Init(now + self.plan.timeout * 2);
@@ -275,13 +277,13 @@ impl Lab {
         let what = if is_init { "init" } else { "topology" };
         for node in &silent {
             self.history
-                .misdeed(format!("n{node} did not answer {what}"));
+                .violation(format!("n{node} did not answer {what}"));
         }
         if !silent.is_empty() {
             self.phase = Phase::Finished;
         } else if is_init && self.plan.workload == Workload::Broadcast {
             let topology = grid(&self.names);
-            self.ask_all(
+            self.request_all(
                 now,
                 |_, _| json!({"type": "topology", "msg_id": 2, "topology": topology}),
             );
@@ -293,7 +295,7 @@ impl Lab {
         }
     }
 
-    fn ask_all(&mut self, now: Time, body: impl Fn(&[String], usize) -> serde_json::Value) {
+    fn request_all(&mut self, now: Time, body: impl Fn(&[String], usize) -> serde_json::Value) {
         self.awaited = vec![true; self.names.len()];
         for i in 0..self.names.len() {
             let message = Message::new("c0", &self.names[i], body(&self.names, i));
@@ -302,7 +304,7 @@ impl Lab {
         }
     }
 
-    /// What the clients and the nemesis do of themselves.
+    /// Starts the operations and faults that are due.
     fn work(&mut self, now: Time) {
         if matches!(self.phase, Phase::Work(_)) {
             let is_whole = self.network.is_whole();
@@ -310,12 +312,15 @@ impl Lab {
                 self.history.cuts += u64::from(!cut.is_empty());
                 self.network.set_cut(cut);
             }
-            while let Some(message) = self.clients.ask(now, &mut self.rng, &mut self.history) {
+            while let Some(message) =
+                self.clients
+                    .next_request(now, &mut self.rng, &mut self.history)
+            {
                 self.network
                     .send(now, message, Between::Client, &mut self.rng);
             }
         }
-        self.clients.lose_patience(now, &mut self.history);
+        self.clients.time_out(now, &mut self.history);
         while let Some(message) = self.clients.watch(now, self.is_watching()) {
             self.network
                 .send(now, message, Between::Observer, &mut self.rng);

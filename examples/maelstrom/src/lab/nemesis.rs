@@ -1,4 +1,4 @@
-//! Who cuts the network: in turns a cut of a random kind, and a healing.
+//! Injects faults: alternately a partition of a random kind, and its healing.
 
 use std::collections::BTreeSet;
 
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_parts_somebody_and_nobody_from_itself() {
+    fn every_partition_separates_some_nodes_and_none_from_itself() {
         for seed in 0..200 {
             for n in 2..6 {
                 let cut = cut(&names(n), &mut Rng::new(seed));

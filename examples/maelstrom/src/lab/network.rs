@@ -1,4 +1,4 @@
-//! Messages under way: delays, losses, cuts, and how many there were.
+//! Messages in transit, with delays, losses, partitions and counters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,9 +15,9 @@ pub(crate) struct Network {
     under_way: BTreeMap<(Time, u64), Message>,
     sent: u64,
     cut: BTreeSet<(String, String)>,
-    /// What the nodes said to each other.
+    /// The traffic between nodes.
     pub(crate) servers: Traffic,
-    /// What clients and nodes said to each other; the observer's reads are not among it.
+    /// The traffic between clients and nodes, without the observer's reads.
     pub(crate) clients: Traffic,
 }
 
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_wait_for_each_other_and_clients_do_not() {
+    fn only_messages_between_nodes_are_delayed() {
         let (mut network, mut rng) = (slow(), Rng::new(1));
         network.send(Time(0), hello("n1", "n2"), Between::Servers, &mut rng);
         network.send(Time(0), hello("c1", "n2"), Between::Client, &mut rng);
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_loses_also_what_is_under_way_but_only_in_its_direction() {
+    fn a_partition_drops_messages_in_transit_in_its_direction_only() {
         let (mut network, mut rng) = (slow(), Rng::new(1));
         network.send(Time(0), hello("n1", "n2"), Between::Servers, &mut rng);
         network.send(Time(0), hello("n2", "n1"), Between::Servers, &mut rng);

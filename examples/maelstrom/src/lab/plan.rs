@@ -6,7 +6,7 @@ use base::{Duration, Rng};
 use clap::ValueEnum;
 use thiserror::Error;
 
-/// What the clients ask for, by Maelstrom's names.
+/// The workloads, by Maelstrom's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Workload {
     /// The same text comes back.
@@ -21,7 +21,7 @@ pub enum Workload {
     GCounter,
     /// A counter that goes both ways.
     PnCounter,
-    /// Registers that everybody reads alike.
+    /// Linearizable registers.
     LinKv,
     /// Transactions that append to lists and read them.
     TxnListAppend,
@@ -52,8 +52,8 @@ impl Workload {
         matches!(self, Self::LinKv | Self::TxnListAppend)
     }
 
-    /// The share of operations that must be answered if nobody says another: a minority may answer nothing, but that
-    /// nobody ever answers is no way to be right.
+    /// The default share of operations that must get a response. A minority need not respond, but a
+    /// cluster that never responds must not pass.
     #[must_use]
     pub const fn availability(self) -> f64 {
         if self.is_ordered() { 0.1 } else { 1.0 }
@@ -122,7 +122,7 @@ pub(crate) fn unit(rng: &mut Rng) -> f64 {
 /// A whole lab. Start from [`Plan::new`] and change what you need.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
-    /// What the clients ask for.
+    /// The workload.
     pub workload: Workload,
     /// How many nodes, `n0` and up; 1 to 1,000. Each has one client. Default 5.
     pub nodes: usize,
@@ -145,7 +145,7 @@ pub struct Plan {
     pub watch_every: Option<Duration>,
     /// The share of operations that must be answered in time and without an error. Default [`Workload::availability`].
     pub availability: f64,
-    /// Where delays, cuts and operations come from.
+    /// The random seed.
     pub seed: u64,
 }
 
@@ -239,8 +239,8 @@ mod tests {
             nodes: 0,
             ..Plan::new(Workload::Echo)
         };
-        let said = no_nodes.checked().unwrap_err().to_string();
-        assert_eq!(said, "nodes is 0; it must be 1 to 1000");
+        let error = no_nodes.checked().unwrap_err().to_string();
+        assert_eq!(error, "nodes is 0; it must be 1 to 1000");
         let no_rate = Plan {
             rate: f64::NAN,
             ..Plan::new(Workload::Echo)

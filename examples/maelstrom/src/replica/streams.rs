@@ -1,14 +1,14 @@
-//! The order that a stream has and Maelstrom's network has not: numbers, and patience for what overtook.
+//! Provides ordered streams on Maelstrom's network, which reorders messages.
 //!
-//! The store is promised that a stream brings its messages in order or not at all. What comes too early is
-//! held; what is missing for too long is given up, as when a connection breaks.
+//! The store requires that a stream delivers messages in order or not at all. Early messages are
+//! buffered. A message that is missing for too long is skipped, as if a connection had broken.
 
 use std::collections::BTreeMap;
 
 use base::{Duration, NodeId, Time};
 
 /// A missing message is waited for this long.
-const PATIENCE: Duration = Duration::from_secs(1);
+const GAP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Messages of one peer that are held at most; one more, and the missing one is given up.
 const HELD_MAX: usize = 64;
 
@@ -66,7 +66,7 @@ impl Streams {
             *from = fresh();
         }
         if place.number >= from.next {
-            let until = now + PATIENCE;
+            let until = now + GAP_TIMEOUT;
             from.held.entry(place.number).or_insert((until, bytes));
         }
         if from.held.len() > HELD_MAX {
@@ -86,7 +86,7 @@ impl Streams {
         })
     }
 
-    /// When patience ends.
+    /// When the wait for a missing message ends.
     pub(crate) fn deadline(&self) -> Option<Time> {
         let held = self.from.values().flat_map(|from| from.held.values());
         held.map(|(until, _)| *until).min()
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn what_overtook_is_held_until_the_rest_is_there() {
+    fn an_early_message_is_buffered_until_its_predecessors_arrive() {
         let mut streams = Streams::default();
         take(&mut streams, 0, 9, 3);
         take(&mut streams, 0, 9, 2);
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_given_up_after_a_second_and_never_delivered_late() {
+    fn a_missing_message_is_skipped_after_a_second_and_never_delivered_late() {
         let mut streams = Streams::default();
         take(&mut streams, 0, 9, 2);
         assert_eq!(streams.deadline(), Some(Time(1_000_000)));
