@@ -35,7 +35,7 @@ pub(crate) fn web() -> Definition {
     }
 }
 
-/// What a node has written down of a target's counters while it goes down and up again and again.
+/// The status records that a node writes while a target repeatedly goes down and up.
 pub(crate) fn statuses() -> Vec<Piece> {
     let mut node = Node::new(Config::default()).expect("the default is valid");
     let mut now = Time(1_000_000);
@@ -84,7 +84,7 @@ pub(crate) fn statuses() -> Vec<Piece> {
             }
         }
         inputs.push(Input::Tick);
-        // A node that is woken late skips its beats.
+        // A node that is woken late skips its scheduled checks.
         now = node.deadline().expect("a target is due").max(now);
     }
     pieces.dedup();
@@ -109,19 +109,19 @@ pub(crate) fn store(id: u64) -> store::Store {
     store
 }
 
-/// What two stores say to each other until they are equal, and some deletes later.
+/// The messages between two stores that write, delete and synchronize.
 pub(crate) fn store_messages() -> Vec<Piece> {
-    talk().0
+    synchronize().0
 }
 
-/// What they write down meanwhile: key and content behind each other.
+/// The records that those stores write, each as its key followed by its content.
 pub(crate) fn store_records() -> Vec<Piece> {
-    talk().1
+    synchronize().1
 }
 
-fn talk() -> (Vec<Piece>, Vec<Piece>) {
+fn synchronize() -> (Vec<Piece>, Vec<Piece>) {
     let mut stores = [store(1), store(2)];
-    let (mut said, mut written) = (Vec::new(), Vec::new());
+    let (mut sent, mut written) = (Vec::new(), Vec::new());
     for round in 0..40_u64 {
         let now = Time(round * 500_000 + 2);
         for at in 0..2 {
@@ -137,7 +137,7 @@ fn talk() -> (Vec<Piece>, Vec<Piece>) {
                 while let Some(output) = stores[at].poll() {
                     match output {
                         store::Output::Send(_, way, bytes) => {
-                            said.push(bytes.clone());
+                            sent.push(bytes.clone());
                             let from = NodeId(at as u64 + 1);
                             inputs.push((1 - at, store::Input::Received(from, way, bytes)));
                         }
@@ -155,12 +155,12 @@ fn talk() -> (Vec<Piece>, Vec<Piece>) {
             }
         }
     }
-    said.truncate(80);
+    sent.truncate(80);
     written.truncate(80);
-    (said, written)
+    (sent, written)
 }
 
-/// Where a node of the corpus is.
+/// The address of a node in the corpus.
 pub(crate) fn address(id: u8) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, id], 7718))
 }
@@ -184,10 +184,10 @@ pub(crate) fn member(id: u8) -> membership::Membership {
     membership::Membership::new(config).expect("the preset is valid")
 }
 
-/// What three members say to each other in their first seconds.
+/// The packets between three members in their first seconds.
 pub(crate) fn membership_packets() -> Vec<Piece> {
     let mut members = [member(1), member(2), member(3)];
-    let mut said = Vec::new();
+    let mut sent = Vec::new();
     for round in 0..60_u64 {
         let now = Time(round * 100_000 + 1);
         for at in 0..3 {
@@ -200,7 +200,7 @@ pub(crate) fn membership_packets() -> Vec<Piece> {
                 members[at].handle(now, input);
                 while let Some(output) = members[at].poll() {
                     if let membership::Output::Send(to, way, bytes) = output {
-                        said.push(bytes.clone());
+                        sent.push(bytes.clone());
                         let lost = round > 40 && way == Way::Datagram;
                         let peer = (1..=3_u8).position(|id| address(id) == to);
                         let from = address(u8::try_from(at + 1).expect("three"));
@@ -213,8 +213,8 @@ pub(crate) fn membership_packets() -> Vec<Piece> {
             }
         }
     }
-    said.truncate(120);
-    said
+    sent.truncate(120);
+    sent
 }
 
 /// Every kind of datagram and frame, opened.
@@ -244,7 +244,7 @@ pub(crate) fn cluster_contents() -> Vec<Piece> {
     ]
 }
 
-/// The same as it goes over the wire between nodes without a key.
+/// The same contents as nodes without a key send them.
 pub(crate) fn cluster_sealed() -> Vec<Piece> {
     let seal = Seal::new("fuzz", Keyring::plain());
     let closed = |content: Piece| {

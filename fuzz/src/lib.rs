@@ -1,9 +1,8 @@
-//! Every decoder under hostile bytes: valid encodings, broken in all the ways that bytes break.
+//! Fuzz targets for every decoder, with valid encodings to mutate.
 //!
-//! A target takes bytes and must come back without a panic; what it decodes it must also be able
-//! to encode to the same meaning. [`TARGETS`] lists them all. The landing tests run each over
-//! inputs made by [`mutate`] for some seconds; `cargo xtask fuzz` runs them under libFuzzer, which
-//! sees which branches an input reached. Does not know sockets.
+//! A target must not panic on any bytes, and a decoded value must survive re-encoding. [`TARGETS`]
+//! lists them all. The tests run each for some seconds on inputs from [`mutate`], and `cargo xtask
+//! fuzz` runs them under libFuzzer, which is guided by coverage.
 
 mod corpus;
 mod meeting;

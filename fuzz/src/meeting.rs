@@ -1,7 +1,7 @@
-//! Two whole nodes that have met, check targets and ask each other: what they say is a corpus, and
-//! what one of them was given makes it again.
+//! Simulates a cluster of two whole nodes that check targets and query each other. Their packets
+//! are a corpus, and replaying the first node's inputs restores that node.
 //!
-//! They meet in the simulated world, on links of a millisecond that lose nothing.
+//! The links have a delay of a millisecond and no loss.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -17,46 +17,46 @@ use world::{Effect, Link, World};
 use crate::corpus::{self, Piece};
 
 const MS: Duration = Duration::from_millis(1);
-/// Until when the first node's inputs are kept, and until when the two go on talking.
+/// The first node's inputs are kept until `MET`, and the simulation runs until `END`.
 const MET: Time = Time(4_000_000);
 const END: Time = Time(14_000_000);
-/// Inputs after which a node is made anew; under libFuzzer each has one of its own, so that what
-/// breaks can be broken again by itself.
+/// The node is restored after this many inputs. Under libFuzzer, each input gets a fresh node, so
+/// that a failure can be reproduced from that input alone.
 const USES: u32 = if cfg!(feature = "libfuzzer") { 1 } else { 256 };
 
 struct Meeting {
-    /// What the first node was given until it had met the second.
-    given: Vec<(Time, Input)>,
-    /// What was said to it until the end.
-    said: Vec<Piece>,
+    /// The first node's inputs until it had met the second.
+    inputs: Vec<(Time, Input)>,
+    /// The packets that it received until the end.
+    packets: Vec<Piece>,
 }
 
-static MEETING: LazyLock<Meeting> = LazyLock::new(Meeting::held);
+static MEETING: LazyLock<Meeting> = LazyLock::new(Meeting::record);
 
 thread_local! {
     static NODE: RefCell<Option<(Node, Time, u32)>> = const { RefCell::new(None) };
 }
 
-/// What the second node said to the first.
+/// The packets from the second node to the first.
 pub(crate) fn packets() -> Vec<Piece> {
-    MEETING.said.clone()
+    MEETING.packets.clone()
 }
 
-/// Gives `bytes` to a node that has met another; how many outputs and bytes came of it.
-pub(crate) fn give(bytes: Vec<u8>, way: Way) -> (usize, usize) {
+/// Delivers `bytes` to the first node. Returns the number of outputs and of bytes sent.
+pub(crate) fn deliver(bytes: Vec<u8>, way: Way) -> (usize, usize) {
     NODE.with_borrow_mut(|place| {
-        let (mut node, mut now, uses) = place.take().unwrap_or_else(|| (again(), MET, 0));
+        let (mut node, mut now, uses) = place.take().unwrap_or_else(|| (restore(), MET, 0));
         now += MS;
         let received = Input::Received(corpus::address(2), way, bytes);
-        let mut came = (0, 0);
+        let mut totals = (0, 0);
         for input in [received, Input::Tick] {
             let mut inputs = vec![input];
             while let Some(input) = inputs.pop() {
                 node.handle(now, input);
                 while let Some(output) = node.poll() {
-                    came.0 += 1;
+                    totals.0 += 1;
                     match output {
-                        Output::Send(_, _, bytes) => came.1 += bytes.len(),
+                        Output::Send(_, _, bytes) => totals.1 += bytes.len(),
                         Output::RecentResultsWanted(query, _) => {
                             inputs.push(Input::RecentResults(query, Box::default()));
                         }
@@ -69,14 +69,14 @@ pub(crate) fn give(bytes: Vec<u8>, way: Way) -> (usize, usize) {
         if uses + 1 < USES {
             *place = Some((node, now, uses + 1));
         }
-        came
+        totals
     })
 }
 
 /// The first node as it was when it had met the second.
-fn again() -> Node {
+fn restore() -> Node {
     let mut node = node(1);
-    for (at, input) in &MEETING.given {
+    for (at, input) in &MEETING.inputs {
         node.handle(*at, input.clone());
         while node.poll().is_some() {}
     }
@@ -106,10 +106,10 @@ fn node(id: u8) -> Node {
     Node::new(config).expect("the config is valid")
 }
 
-/// A node, and all that it was given.
+/// A node that records its inputs.
 struct Recorded {
     node: Node,
-    given: Vec<(Time, Input)>,
+    inputs: Vec<(Time, Input)>,
 }
 
 impl world::Node for Recorded {
@@ -121,7 +121,7 @@ impl world::Node for Recorded {
     }
 
     fn call(&mut self, now: Time, input: Input) {
-        self.given.push((now, input.clone()));
+        self.inputs.push((now, input.clone()));
         self.node.handle(now, input);
     }
 
@@ -140,15 +140,16 @@ impl world::Node for Recorded {
     fn poll(&mut self) -> Option<Effect<Output>> {
         Some(match self.node.poll()? {
             Output::Send(to, way, bytes) => Effect::Send(to, way, bytes),
-            // Nobody restarts, so the disk need not keep anything.
+            // No node restarts, so the disk need not keep anything.
             Output::Persist { batch, .. } => Effect::Persist(batch.0, Vec::new()),
             other => Effect::Report(other),
         })
     }
 }
 
-/// What an agent answers to an output. Targets fail for three seconds in eight, so that there are votes.
-fn answer(now: Time, output: &Output) -> Option<Input> {
+/// An agent's response to an output. Targets fail for three seconds in eight, so that there are
+/// votes.
+fn respond(now: Time, output: &Output) -> Option<Input> {
     let fails = now.0 % 8_000_000 > 5_000_000;
     match output {
         Output::Probe(check) => Some(Input::Probed(Probed {
@@ -174,7 +175,7 @@ fn answer(now: Time, output: &Output) -> Option<Input> {
 }
 
 impl Meeting {
-    fn held() -> Self {
+    fn record() -> Self {
         let mut world = World::scripted(1, Link::distant(1));
         let file: Vec<Arc<Definition>> = (0..6).map(target).collect();
         let [first, _] = [1, 2].map(|id| {
@@ -182,7 +183,7 @@ impl Meeting {
             world.call_at(Time::ZERO, host, Input::Restored(Vec::new()));
             world.call_at(Time::ZERO, host, Input::WallClock(Wall(1_700_000_000_000)));
             world.call_at(Time::ZERO, host, Input::Load(file.clone().into()));
-            // Both ask for every target: one of the two questions goes to the other.
+            // Both nodes query every target, so one of the two queries goes to the other node.
             for (nth, at) in (MET.0..END.0).step_by(500_000).enumerate() {
                 let name = format!("t{}", nth % 6).into();
                 world.call_at(Time(at), host, Input::StatsRequest(Request(at), name));
@@ -191,7 +192,7 @@ impl Meeting {
                 host,
                 Recorded {
                     node: node(id),
-                    given: Vec::new(),
+                    inputs: Vec::new(),
                 },
             );
             host
@@ -200,21 +201,21 @@ impl Meeting {
             for input in step
                 .observed
                 .iter()
-                .filter_map(|output| answer(step.at, output))
+                .filter_map(|output| respond(step.at, output))
             {
-                world.call_at(step.at + MS, step.host.expect("a node said it"), input);
+                world.call_at(step.at + MS, step.host.expect("a node emitted it"), input);
             }
         }
-        let mut given = world.kill(first).expect("it runs").given;
-        let packets = given.iter().filter_map(|(_, input)| match input {
+        let mut inputs = world.kill(first).expect("it runs").inputs;
+        let packets = inputs.iter().filter_map(|(_, input)| match input {
             Input::Received(_, _, bytes) => Some(bytes.clone()),
             _ => None,
         });
-        let mut said: Vec<Piece> = packets.collect();
-        said.sort();
-        said.dedup();
-        given.retain(|(at, _)| *at < MET);
-        Self { given, said }
+        let mut packets: Vec<Piece> = packets.collect();
+        packets.sort();
+        packets.dedup();
+        inputs.retain(|(at, _)| *at < MET);
+        Self { inputs, packets }
     }
 }
 

@@ -1,8 +1,8 @@
-//! How bytes break on their way, and how somebody would break them on purpose.
+//! Mutates bytes, as corruption or an attacker would.
 
 use base::Rng;
 
-/// Numbers that lengths and counts go wrong at.
+/// Boundary values for lengths and counts.
 const EDGES: [u64; 9] = [
     0,
     1,
@@ -15,8 +15,8 @@ const EDGES: [u64; 9] = [
     u64::MAX,
 ];
 
-/// `bytes` after one to four breaks: bits flipped, bytes replaced, taken out, doubled, cut off,
-/// a number put in that no length should have, or a piece of `other` put in.
+/// Returns `bytes` after one to four mutations: a bit flip, a replaced, deleted or duplicated
+/// range, a truncation, a boundary value, or a splice from `other`.
 #[must_use]
 pub fn mutate(rng: &mut Rng, bytes: &[u8], other: &[u8]) -> Vec<u8> {
     let mut out = bytes.to_vec();

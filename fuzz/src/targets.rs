@@ -139,7 +139,7 @@ fn status(bytes: &[u8]) {
     while node.poll().is_some() {}
 }
 
-/// The bytes with a checksum that is right, which somebody hostile would see to.
+/// The bytes with a valid checksum, which an attacker could compute too.
 fn resealed(bytes: &[u8]) -> Vec<u8> {
     let mut bytes = bytes.to_vec();
     if let Some((head, content)) = bytes.split_at_mut_checked(5) {
@@ -149,7 +149,7 @@ fn resealed(bytes: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// What a peer says: decoded, told again, and taken in by a store that has something to lose.
+/// A store message: decoded, re-encoded, and handled by a store that holds an entry.
 fn store_message(bytes: &[u8]) {
     let bytes = &resealed(bytes);
     if let Ok(message) = store::Message::decode(bytes) {
@@ -178,7 +178,7 @@ fn store_record(bytes: &[u8]) {
     }
 }
 
-/// What a member says.
+/// A membership packet: decoded, re-encoded and handled.
 fn membership_packet(bytes: &[u8]) {
     let bytes = &resealed(bytes);
     if let Ok(packet) = membership::decode(bytes) {
@@ -195,17 +195,17 @@ fn membership_packet(bytes: &[u8]) {
     assert!(node.members().count() >= 1);
 }
 
-/// What one packet may make a node say, in outputs and in bytes: a whole exchange of its small
-/// store, and no more.
+/// The limits on the outputs and bytes that one packet may cause: a full exchange of the node's
+/// small store.
 const OUTPUTS_MAX: usize = 1_000;
 const BYTES_MAX: usize = 1 << 20;
 
-/// What another node says, all rooms together, to a node that has met it.
+/// A packet with the sections of all protocols, from a known peer.
 fn health_packet(bytes: &[u8]) {
     for way in [Way::Datagram, Way::Stream] {
-        let (outputs, said) = meeting::give(resealed_within(bytes), way);
+        let (outputs, sent) = meeting::deliver(resealed_within(bytes), way);
         assert!(outputs <= OUTPUTS_MAX, "{outputs} outputs");
-        assert!(said <= BYTES_MAX, "{said} bytes");
+        assert!(sent <= BYTES_MAX, "{sent} bytes");
     }
 }
 
@@ -224,13 +224,13 @@ fn resealed_within(bytes: &[u8]) -> Vec<u8> {
             _ => w.field_bytes(tag, content),
         }
     }
-    // What is no section stays at the end as it was.
+    // Trailing bytes that are not a section stay unchanged.
     let left = reader.left();
     w.raw(&sections[sections.len() - left..]);
     w.finish()
 }
 
-/// What is under a seal: a datagram's content or a frame's.
+/// The decrypted content of a datagram or a frame.
 fn cluster_content(bytes: &[u8]) {
     if let Ok(packet) = Packet::decode(bytes) {
         let mut again = Vec::new();
@@ -248,8 +248,8 @@ fn cluster_content(bytes: &[u8]) {
     }
 }
 
-/// A datagram, or a frame with its length, as it comes from the socket: to a node with keys, which
-/// nobody can seal for, and to one without.
+/// A datagram, or a frame with its length, as read from the socket. A node with a key must reject
+/// it, and a node without one may accept it.
 fn cluster_sealed(bytes: &[u8]) {
     let key = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f";
     let keyed = Seal::new("fuzz", Keyring::parse(key).expect("a key"));
@@ -264,7 +264,7 @@ fn cluster_sealed(bytes: &[u8]) {
         assert!(len <= 256);
         let _ = keyed.open(b"s", &mut rest[..len.min(rest.len())].to_vec());
     }
-    // What somebody hostile would see to: a checksum that is right.
+    // An attacker could compute a valid checksum.
     let mut sealed = Vec::new();
     plain.close(b"d", &mut sealed, |out| out.extend_from_slice(bytes));
     let content = plain.open(b"d", &mut sealed).expect("just closed");

@@ -1,4 +1,4 @@
-//! Every decoder over broken bytes, for some seconds; `cargo xtask fuzz` goes on for minutes.
+//! Runs every decoder on mutated inputs for some seconds. `cargo xtask fuzz` runs for minutes.
 
 use base::Rng;
 use fuzz::{TARGETS, Target, mutate};
@@ -6,7 +6,7 @@ use fuzz::{TARGETS, Target, mutate};
 /// Inputs per target.
 const INPUTS: u64 = 10_000;
 
-fn storm(target: &Target) {
+fn run_mutations(target: &Target) {
     let corpus = (target.corpus)();
     assert!(
         !corpus.is_empty(),
@@ -39,13 +39,13 @@ fn no_decoder_panics_whatever_the_bytes_are() {
     std::thread::scope(|scope| {
         let half = TARGETS.len().div_ceil(2);
         for targets in TARGETS.chunks(half) {
-            scope.spawn(move || targets.iter().for_each(storm));
+            scope.spawn(move || targets.iter().for_each(run_mutations));
         }
     });
 }
 
 #[test]
-fn what_the_corpus_holds_is_taken_by_its_target() {
+fn no_target_panics_on_its_corpus_or_on_empty_input() {
     for target in TARGETS {
         (target.corpus)()
             .iter()

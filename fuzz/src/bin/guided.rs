@@ -1,4 +1,4 @@
-//! One target under libFuzzer; which one is said by `ROUNDSMAN_FUZZ_TARGET`.
+//! Runs the target that `ROUNDSMAN_FUZZ_TARGET` names under libFuzzer.
 //!
 //! Built and run by `cargo xtask fuzz`.
 #![no_main]
