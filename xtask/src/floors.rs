@@ -30,7 +30,7 @@ const CONFIG: &str = "roundsman-config";
 const IMPORT: &str = "roundsman-import";
 
 /// Each workspace package, with the workspace packages that it may import.
-const ARROWS: [(&str, &[&str]); 31] = [
+const ALLOWED: [(&str, &[&str]); 31] = [
     (TESTKIT, &[]),
     (BASE, &[]),
     (WORLD, &[BASE]),
@@ -192,27 +192,27 @@ pub(crate) fn run() -> Result<()> {
         .no_deps()
         .exec()
         .context("cargo metadata")?;
-    let mut faults: Vec<String> = imports(&metadata)
+    let mut errors: Vec<String> = imports(&metadata)
         .iter()
-        .filter_map(Import::fault)
+        .filter_map(Import::error)
         .collect();
     for package in &metadata.packages {
-        if arrows_of(&package.name).is_none() {
-            faults.push(format!(
-                "{} stands on no floor; add it to xtask/src/floors.rs",
+        if allowed_imports(&package.name).is_none() {
+            errors.push(format!(
+                "{} has no layer; add it to xtask/src/floors.rs",
                 package.name
             ));
         }
     }
-    faults.extend(differing(&root(), &PURE_FOLDERS));
-    if faults.is_empty() {
+    errors.extend(differing(&root(), &PURE_FOLDERS));
+    if errors.is_empty() {
         println!(
-            "floors: {} crates, every arrow goes down",
+            "floors: {} crates, all imports are allowed",
             metadata.packages.len()
         );
         return Ok(());
     }
-    bail!("{}", faults.join("\n  "))
+    bail!("{}", errors.join("\n  "))
 }
 
 /// One dependency of one of our packages.
@@ -224,7 +224,7 @@ struct Import {
 }
 
 impl Import {
-    fn fault(&self) -> Option<String> {
+    fn error(&self) -> Option<String> {
         let Self { from, to, .. } = self;
         let kind = match self.kind {
             DependencyKind::Normal => "imports",
@@ -233,7 +233,7 @@ impl Import {
             _ => "imports somehow",
         };
         if self.ours {
-            let allowed = arrows_of(from).unwrap_or_default();
+            let allowed = allowed_imports(from).unwrap_or_default();
             let is_test_support = self.kind == DependencyKind::Development
                 && (to == TESTKIT || to == WORLD && allowed.contains(&"roundsman-base"));
             return (!allowed.contains(&to.as_str()) && !is_test_support).then(|| {
@@ -248,15 +248,15 @@ impl Import {
         let pure = CORES.contains(&from.as_str()) && self.kind != DependencyKind::Development;
         (pure && !CORES_MAY_USE.contains(&to.as_str())).then(|| {
             format!(
-                "{from} {kind} {to}; a core may use {}",
+                "{from} {kind} {to}; a pure crate may use {}",
                 CORES_MAY_USE.join(", ")
             )
         })
     }
 }
 
-fn arrows_of(package: &str) -> Option<&'static [&'static str]> {
-    ARROWS
+fn allowed_imports(package: &str) -> Option<&'static [&'static str]> {
+    ALLOWED
         .iter()
         .find(|(name, _)| *name == package)
         .map(|(_, allowed)| *allowed)
@@ -284,12 +284,12 @@ fn differing(root: &Path, folders: &[&str]) -> Vec<String> {
     let Some((first, rest)) = folders.split_first() else {
         return Vec::new();
     };
-    let Ok(model) = read(first) else {
+    let Ok(expected) = read(first) else {
         return vec![format!("{first}/clippy.toml is missing")];
     };
     rest.iter()
         .filter_map(|folder| match read(folder) {
-            Ok(text) if text == model => None,
+            Ok(text) if text == expected => None,
             Ok(_) => Some(format!(
                 "{folder}/clippy.toml differs from {first}/clippy.toml"
             )),
@@ -306,32 +306,32 @@ mod tests {
         Import {
             from: from.to_owned(),
             to: to.to_owned(),
-            ours: arrows_of(to).is_some(),
+            ours: allowed_imports(to).is_some(),
             kind,
         }
     }
 
     #[test]
-    fn an_arrow_upwards_is_a_fault_also_in_tests() {
+    fn an_import_from_a_higher_layer_is_an_error_also_in_tests() {
         for kind in [DependencyKind::Normal, DependencyKind::Development] {
-            let fault = import("roundsman-health", "roundsman-agent", kind).fault();
-            let said = fault.expect("health must not know the agent");
-            assert!(said.contains("it may import roundsman-model"), "{said}");
+            let error = import("roundsman-health", "roundsman-agent", kind).error();
+            let error = error.expect("health must not know the agent");
+            assert!(error.contains("it may import roundsman-model"), "{error}");
         }
     }
 
     #[test]
-    fn arrows_of_the_design_are_fine() {
-        for (from, allowed) in ARROWS {
+    fn listed_imports_are_allowed() {
+        for (from, allowed) in ALLOWED {
             for to in allowed {
-                assert_eq!(import(from, to, DependencyKind::Normal).fault(), None);
+                assert_eq!(import(from, to, DependencyKind::Normal).error(), None);
             }
         }
     }
 
     #[test]
-    fn a_core_uses_thiserror_and_nothing_else_but_its_tests_may() {
-        let with = |to, kind| import(BASE, to, kind).fault();
+    fn a_pure_crate_may_use_only_thiserror_except_in_tests() {
+        let with = |to, kind| import(BASE, to, kind).error();
         assert_eq!(with("thiserror", DependencyKind::Normal), None);
         assert_eq!(with("proptest", DependencyKind::Development), None);
         assert!(with("tokio", DependencyKind::Normal).is_some());
@@ -339,8 +339,8 @@ mod tests {
     }
 
     #[test]
-    fn a_core_without_its_own_clippy_list_is_named() {
-        let faults = differing(&root(), &["crates/base", "xtask"]);
-        assert_eq!(faults, ["xtask/clippy.toml is missing"]);
+    fn a_missing_clippy_config_is_reported() {
+        let errors = differing(&root(), &["crates/base", "xtask"]);
+        assert_eq!(errors, ["xtask/clippy.toml is missing"]);
     }
 }

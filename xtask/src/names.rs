@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_stands_in_backticks_and_ends_like_a_file_is_a_file() {
+    fn paths_in_backticks_with_a_known_extension_are_file_names() {
         // Written without backticks, because this file is checked too.
         let text = "see 'a/b.rs', 'c d.rs' and 'x.md'\nnot 'fn main()', e.rs, 'b/NAME.rs'";
         let text = &text.replace('\'', "`");

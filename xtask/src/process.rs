@@ -75,9 +75,9 @@ pub(crate) fn run_and_read(command: &mut Command) -> Result<(bool, Vec<String>)>
         .with_context(|| format!("cannot start {}", line(command)))?;
     let stdout = child.stdout.take().expect("piped above");
     let stderr = child.stderr.take().expect("piped above");
-    let beside = thread::spawn(move || echo(stderr));
+    let stderr_lines = thread::spawn(move || echo(stderr));
     let mut lines = echo(stdout);
-    lines.extend(beside.join().expect("echo does not panic"));
+    lines.extend(stderr_lines.join().expect("echo does not panic"));
     Ok((child.wait()?.success(), lines))
 }
 

@@ -250,7 +250,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_done_side_by_side_comes_back_in_order() {
+    fn parallel_results_keep_their_order() {
         let all: Vec<u64> = (0..100).collect();
         let actual = side_by_side(&all, 3, |n| n * n);
         assert_eq!(actual, all.iter().map(|n| n * n).collect::<Vec<_>>());

@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_broke_is_never_right() {
+    fn a_run_with_an_error_never_passes() {
         let holding = Configuration::read("Swim_x", "\\* must hold\n").unwrap();
         assert!(holding.evaluate(&run(true, None, false)).is_expected);
         assert!(!holding.evaluate(&run(false, None, false)).is_expected);
@@ -262,18 +262,18 @@ mod tests {
     }
 
     #[test]
-    fn a_configuration_that_does_not_say_what_must_come_out_is_refused() {
+    fn a_configuration_without_an_expected_result_is_rejected() {
         assert!(Configuration::read("Swim_x", "SPECIFICATION Spec\n").is_err());
         assert!(Configuration::read("Swim_x", "\\* must be nice\n").is_err());
     }
 
     #[test]
-    fn the_spec_is_what_stands_before_the_first_underscore() {
+    fn the_spec_name_ends_at_the_first_underscore() {
         assert_eq!(failing("Converges").spec(), "Swim");
     }
 
     #[test]
-    fn rows_of_checks_that_were_not_made_stay_if_their_checks_are_there() {
+    fn rows_of_skipped_checks_are_kept_while_their_configurations_exist() {
         let row = failing("Converges").evaluate(&run(false, None, true));
         let table = format!("\n{HEAD}\n| Old | hold | holds | 1 | 1 | 1 |\n| Swim_a | hold |\n");
         let merged = merged(&table, &[row], |name| name != "Old");

@@ -202,28 +202,28 @@ fn membership(nodes: &[&str], lines: &[(usize, &str)]) -> Result<Module> {
 
 // --- store ------------------------------------------------------------------------------------
 
-/// Converts `n1.0` to TLA+, and also returns its life number.
+/// Converts `n1.0` to TLA+, and also returns its boot number.
 fn origin(nodes: &[&str], word: &str) -> Result<(String, u64)> {
-    let (node, life) = word
+    let (node, boot) = word
         .split_once('.')
-        .with_context(|| format!("{word} is not NODE.LIFE"))?;
+        .with_context(|| format!("{word} is not NODE.BOOT"))?;
     ensure!(nodes.contains(&node), "unknown node {node}");
-    let life: u64 = life.parse().with_context(|| word.to_owned())?;
-    Ok((format!("<<\"{node}\", {life}>>"), life))
+    let boot: u64 = boot.parse().with_context(|| word.to_owned())?;
+    Ok((format!("<<\"{node}\", {boot}>>"), boot))
 }
 
 /// The constants that a store trace needs.
 #[derive(Debug, Default)]
 struct Extent<'a> {
-    lives: u64,
+    boots: u64,
     /// The highest number of each origin: there are no more writes than all of them together.
     sequences: BTreeMap<String, u64>,
     keys: BTreeSet<&'a str>,
 }
 
 impl Extent<'_> {
-    fn reach(&mut self, origin: &str, life: u64, seq: u64) {
-        self.lives = self.lives.max(life);
+    fn reach(&mut self, origin: &str, boot: u64, seq: u64) {
+        self.boots = self.boots.max(boot);
         let held = self.sequences.entry(origin.to_owned()).or_default();
         *held = seq.max(*held);
     }
@@ -256,7 +256,7 @@ fn store(nodes: &[&str], lines: &[(usize, &str)]) -> Result<Module> {
          Sends = \"disk\"\n    Inherit = TRUE\n",
         quoted(nodes),
         quoted(&keys),
-        extent.lives,
+        extent.boots,
         writes.max(1),
         nodes.len() - 1,
     );
@@ -272,7 +272,7 @@ fn store(nodes: &[&str], lines: &[(usize, &str)]) -> Result<Module> {
 fn store_step<'a>(nodes: &[&str], line: &'a str, extent: &mut Extent<'a>) -> Result<String> {
     let (node, action, words) = head(nodes, &STORE, line)?;
     let mut shown = Shown::default();
-    let (mut field, mut asks) = ("", "");
+    let (mut field, mut requested) = ("", "");
     for word in words {
         if ["asks", "vector", "live", "floor", "closed", "own"].contains(&word) {
             field = word;
@@ -282,7 +282,7 @@ fn store_step<'a>(nodes: &[&str], line: &'a str, extent: &mut Extent<'a>) -> Res
             "asks" => {
                 ensure!(is_name(word), "keys must contain only letters and digits");
                 extent.keys.insert(word);
-                asks = word;
+                requested = word;
             }
             "vector" => {
                 let (named, seq) = numbered(nodes, word, extent)?;
@@ -299,15 +299,15 @@ fn store_step<'a>(nodes: &[&str], line: &'a str, extent: &mut Extent<'a>) -> Res
             }
             "live" => shown.live.push(entry(nodes, word, extent)?),
             "own" => {
-                let (named, life) = origin(nodes, word)?;
-                extent.reach(&named, life, 0);
+                let (named, boot) = origin(nodes, word)?;
+                extent.reach(&named, boot, 0);
                 shown.own = Some(named);
             }
             _ => bail!("unexpected token {word}"),
         }
     }
     Ok(format!(
-        "[node |-> \"{node}\", action |-> \"{action}\", asks |-> \"{asks}\", vector |-> {}, \
+        "[node |-> \"{node}\", action |-> \"{action}\", asks |-> \"{requested}\", vector |-> {}, \
          live |-> {{{}}}, floor |-> {}, closed |-> {}, own |-> {}]",
         function(&shown.vector),
         shown.live.join(", "),
@@ -322,9 +322,9 @@ fn numbered(nodes: &[&str], word: &str, extent: &mut Extent<'_>) -> Result<(Stri
     let (named, seq) = word
         .split_once(':')
         .with_context(|| format!("{word} is not ORIGIN:NUMBER"))?;
-    let (named, life) = origin(nodes, named)?;
+    let (named, boot) = origin(nodes, named)?;
     let seq = seq.parse().with_context(|| word.to_owned())?;
-    extent.reach(&named, life, seq);
+    extent.reach(&named, boot, seq);
     Ok((named, seq))
 }
 
@@ -334,7 +334,7 @@ fn entry<'a>(nodes: &[&str], word: &'a str, extent: &mut Extent<'a>) -> Result<S
     let (key, dot) = word.split_once('=').with_context(shape)?;
     let (named, seq) = dot.split_once('#').with_context(shape)?;
     ensure!(is_name(key), "keys must contain only letters and digits");
-    let (named, life) = origin(nodes, named)?;
+    let (named, boot) = origin(nodes, named)?;
     let (seq, carries) = seq
         .strip_suffix('*')
         .map_or((seq, false), |seq| (seq, true));
@@ -342,7 +342,7 @@ fn entry<'a>(nodes: &[&str], word: &'a str, extent: &mut Extent<'a>) -> Result<S
         .strip_suffix('!')
         .map_or((seq, false), |seq| (seq, true));
     let seq: u64 = seq.parse().with_context(shape)?;
-    extent.reach(&named, life, seq);
+    extent.reach(&named, boot, seq);
     extent.keys.insert(key);
     let word = |is: bool| if is { "TRUE" } else { "FALSE" };
     Ok(format!(
@@ -399,8 +399,8 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named_with_their_line() {
-        for (text, mistake) in [
+    fn a_syntax_error_is_reported_with_its_line() {
+        for (text, expected) in [
             ("trace x\nnodes n1\n", "the first line must be"),
             ("trace store\nn1 Put\n", "the second line must be"),
             (
@@ -421,7 +421,7 @@ mod tests {
             ),
         ] {
             let error = format!("{:#}", module(text).unwrap_err());
-            assert!(error.contains(mistake), "{error}");
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

@@ -94,7 +94,7 @@ mod tests {
         );
         let lines = [
             line("ann", 1_000, "work starts", first),
-            line("faults", 2_000, "fault", r#","what":"ann stands still""#),
+            line("faults", 2_000, "fault", r#","what":"ann stalls""#),
             line("ben", 6_000, "work starts", second),
             line(
                 "ann",

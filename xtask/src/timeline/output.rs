@@ -129,7 +129,7 @@ mod tests {
     fn the_first_wrong_step_is_an_extra_or_a_missing_line() {
         let baseline = [
             line("n1", 1, "a", ""),
-            line("n1", 2, "asks", ""),
+            line("n1", 2, "reads", ""),
             line("n2", 3, "b", ""),
         ];
         let extra = [
@@ -144,7 +144,7 @@ mod tests {
         );
         assert_eq!(
             first_divergence(&missing, &baseline),
-            "first wrong step: 00:00:00.002 n1 missing: asks"
+            "first wrong step: 00:00:00.002 n1 missing: reads"
         );
         assert_eq!(
             first_divergence(&baseline, &baseline),

@@ -246,7 +246,7 @@ impl Checker {
         let at = |other: &Run| {
             let (host, other_host) = (run.host.0, other.host.0);
             format!(
-                "{name} by n{host} under {} beside n{other_host} under {}",
+                "{name} by n{host} under {} while it runs on n{other_host} under {}",
                 run.token, other.token
             )
         };
@@ -258,8 +258,8 @@ impl Checker {
             ));
         }
         let only_tokens = matches!(self.kind, Kind::LongPauses | Kind::Restored);
-        let beside = self.works.get(name).and_then(|runs| runs.first());
-        if let Some(other) = beside.filter(|_| !only_tokens) {
+        let running = self.works.get(name).and_then(|runs| runs.first());
+        if let Some(other) = running.filter(|_| !only_tokens) {
             return Some(violation(Invariant::NoOverlap, at(other)));
         }
         if !planned {

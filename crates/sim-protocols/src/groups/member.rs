@@ -28,7 +28,7 @@ pub(super) enum Call {
     BackUp,
     /// The registry is restored from the backup, or wiped if the flag is set.
     Restore(bool),
-    /// The member is asked to leave.
+    /// The member receives a request to leave.
     Leave,
 }
 

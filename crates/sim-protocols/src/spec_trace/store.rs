@@ -130,7 +130,7 @@ impl Recorder {
             self.origins.entry(origin).or_insert((host, boot));
         }
         let row = self.row(host, boot, node.store());
-        let (action, asks) = match &step.what {
+        let (action, key) = match &step.what {
             Happened::Booted if boot == 0 => return,
             Happened::Booted if self.rolled_back == Some(host) => ("Rollback", None),
             Happened::Booted => ("Crash", None),
@@ -141,11 +141,11 @@ impl Recorder {
             Happened::Persisted(_) => ("Persisted", None),
             _ => ("Tick", None),
         };
-        let asks = asks.map(|key| format!(" asks {}", String::from_utf8_lossy(key)));
+        let request = key.map(|key| format!(" asks {}", String::from_utf8_lossy(key)));
         let has_changed = self.rows.get(&host) != Some(&row);
-        if has_changed || asks.is_some() {
-            let (name, asks) = (name(host), asks.unwrap_or_default());
-            writeln!(self.trace, "{name} {action}{asks}{row}")
+        if has_changed || request.is_some() {
+            let (name, request) = (name(host), request.unwrap_or_default());
+            writeln!(self.trace, "{name} {action}{request}{row}")
                 .expect("writing to a string cannot fail");
         }
         self.rows.insert(host, row);
