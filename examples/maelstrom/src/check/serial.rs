@@ -306,7 +306,7 @@ mod tests {
                 [] => json!(["r", key, null]),
                 list => json!(["r", key, list]),
             },
-            Append(..) => step.to_json(),
+            Append(..) => step.encode(),
         });
         let outcome = Outcome::Done(result.collect());
         operation(invoked, completed, steps, outcome)

@@ -173,7 +173,7 @@ impl Clients {
                 json!({"type": "cas", "key": key, "from": from, "to": to})
             }
             Request::Transact(steps) => {
-                let steps: Vec<Value> = steps.iter().map(Step::to_json).collect();
+                let steps: Vec<Value> = steps.iter().map(Step::encode).collect();
                 json!({"type": "txn", "txn": steps})
             }
         };

@@ -59,7 +59,7 @@ impl Keys {
 
 impl Step {
     /// The step as it appears in a request.
-    pub(crate) fn to_json(&self) -> Value {
+    pub(crate) fn encode(&self) -> Value {
         match self {
             Self::Read(key) => json!(["r", key, null]),
             Self::Append(key, value) => json!(["append", key, value]),
