@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 use ::store::Defect;
 use base::{Duration, Origin, Rng, Time};
 
-use crate::store::{Call, Core, Detector, Instrumentation, Replica};
+use crate::store::{Call, Detector, Instrumentation, Replica, View};
 use world::{DiskAfter, Fault, Happened, Host, Link, Plan, Step, World};
 
 /// How many nodes there are.
@@ -130,7 +130,7 @@ impl Recorder {
             self.origins.entry(origin).or_insert((host, boot));
         }
         let row = self.row(host, boot, node.store());
-        let (action, asks) = match &step.what {
+        let (action, key) = match &step.what {
             Happened::Booted if boot == 0 => return,
             Happened::Booted if self.rolled_back == Some(host) => ("Rollback", None),
             Happened::Booted => ("Crash", None),
@@ -141,11 +141,11 @@ impl Recorder {
             Happened::Persisted(_) => ("Persisted", None),
             _ => ("Tick", None),
         };
-        let asks = asks.map(|key| format!(" asks {}", String::from_utf8_lossy(key)));
+        let request = key.map(|key| format!(" asks {}", String::from_utf8_lossy(key)));
         let has_changed = self.rows.get(&host) != Some(&row);
-        if has_changed || asks.is_some() {
-            let (name, asks) = (name(host), asks.unwrap_or_default());
-            writeln!(self.trace, "{name} {action}{asks}{row}")
+        if has_changed || request.is_some() {
+            let (name, request) = (name(host), request.unwrap_or_default());
+            writeln!(self.trace, "{name} {action}{request}{row}")
                 .expect("writing to a string cannot fail");
         }
         self.rows.insert(host, row);
@@ -153,7 +153,7 @@ impl Recorder {
 
     /// Formats a node's visible state.
     fn row(&self, host: Host, boot: u64, store: &::store::Store) -> String {
-        let view = store.view();
+        let view = View::of(store);
         let mut row = String::new();
         let mut field = |name: &str, values: Vec<String>| {
             if !values.is_empty() {
