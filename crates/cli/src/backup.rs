@@ -3,16 +3,42 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use agent::storage::backup::{FORMAT, InvalidBackup};
 use agent::storage::disk::{self, RestoreError};
+use clap::Args;
 
-use crate::arguments::Restore;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::out;
 use crate::table::thousands;
+
+/// Arguments of `backup`.
+#[derive(Debug, Args)]
+pub(crate) struct Backup {
+    /// Output file, or `-` for standard output
+    pub(crate) file: PathBuf,
+
+    /// Back up the data directory of a stopped node instead of using the API
+    #[arg(long, value_name = "DIR")]
+    pub(crate) data_dir: Option<PathBuf>,
+}
+
+/// Arguments of `restore`.
+#[derive(Debug, Args)]
+pub(crate) struct Restore {
+    /// Backup file created by `roundsman backup`
+    file: PathBuf,
+
+    /// Data directory of the node
+    #[arg(long, value_name = "DIR", default_value = agent::DATA_DIR)]
+    data_dir: PathBuf,
+
+    /// Restore even if a store file exists. The existing file is renamed and kept
+    #[arg(long)]
+    force: bool,
+}
 
 /// Backs up a running node through its API.
 pub(crate) fn online(node: &Client, file: &Path) -> Result<(), Failure> {

@@ -6,16 +6,38 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use base::Wall;
+use clap::Args;
 use health::{CheckResult, Definition, Locations, Outcome, Phase};
 use net::guard::Trust;
 use probes::Probe;
 use probes::{Shared, prepare, probe_once};
 use serde_json::{Value, json};
 
-use crate::arguments::Check;
 use crate::failure::Failure;
 use crate::out;
 use crate::table::{millis, pad, plain, span};
+
+#[derive(Debug, Args)]
+pub(crate) struct Check {
+    #[arg(value_name = "URL | CONFIG NAME", required = true, num_args = 1.., help = check_input_help())]
+    what: Vec<String>,
+
+    /// Timeout for a URL check. Targets from a config file use their configured timeout
+    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = humantime::parse_duration)]
+    timeout: Duration,
+
+    /// Print JSON: one result for a URL, or {"items": […]} for targets from a config file
+    #[arg(long)]
+    json: bool,
+}
+
+/// Built at run time so that it lists the schemes of every registered probe kind.
+fn check_input_help() -> String {
+    format!(
+        "A URL, or a config file followed by the names of the targets to check. The URL must start with {}",
+        Probe::schemes()
+    )
+}
 
 /// Runs each check once. The exit status is 0 if all passed.
 pub(crate) fn check(check: &Check) -> Result<ExitCode, Failure> {
@@ -119,12 +141,15 @@ fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Vec<String> 
         .collect()
 }
 
+/// The runtime for probes that the CLI runs itself.
+pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_all().build();
+    runtime.map_err(|error| Failure::Other(format!("cannot start the async runtime: {error}")))
+}
+
 fn probe_all(targets: &[Arc<Definition>]) -> Result<Vec<Checked>, Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::Other(format!("cannot start the async runtime: {error}")))?;
-    runtime.block_on(async {
+    runtime()?.block_on(async {
         let shared = Shared::new();
         // Allowing `exec` probes grants nothing: the user could run the program directly.
         shared.allow_programs(true);

@@ -2,12 +2,13 @@
 
 mod probe;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use api::{Change, ConfigDiff, ConfigFile, DiffRequest};
+use clap::Args;
 use serde_json::{Value, json};
 
-use crate::arguments::Diff;
 use crate::client::{Client, RequestError, error_line};
 use crate::failure::Failure;
 use crate::out;
@@ -18,6 +19,22 @@ const DIFFERENT: u8 = 3;
 const CHECK_FAILS: u8 = 4;
 /// The maximum width of a value in text output.
 const VALUE_MAX: usize = 200;
+
+/// Arguments of `diff`.
+#[derive(Debug, Args)]
+pub(crate) struct Diff {
+    /// Path of the new config file or directory
+    config: PathBuf,
+
+    /// Run the new and changed checks once from this machine, without alerts, and compare the
+    /// results with the current states
+    #[arg(long)]
+    probe: bool,
+
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
 
 pub(crate) fn diff(node: &Client, options: &Diff) -> Result<ExitCode, Failure> {
     let files = config::read(&options.config).map_err(Failure::Config)?;

@@ -5,9 +5,9 @@ use std::thread;
 use std::time::Duration;
 
 use api::{EventTransition, Transition};
+use clap::Args;
 use serde_json::{Value, json};
 
-use crate::arguments::Events;
 use crate::client::{Client, Lines, RequestError};
 use crate::failure::Failure;
 use crate::out;
@@ -16,6 +16,17 @@ use crate::table::{plain, prefixed, text};
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 /// Maximum line length in bytes.
 const LINE_MAX: u64 = 1 << 20;
+
+#[derive(Debug, Args)]
+pub(crate) struct Events {
+    /// Keep running and print new events as they occur
+    #[arg(long)]
+    follow: bool,
+
+    /// Print one JSON object per line
+    #[arg(long)]
+    json: bool,
+}
 
 /// Prints past events and, with `--follow`, new ones.
 pub(crate) fn events(mut node: Client, events: &Events) -> Result<(), Failure> {

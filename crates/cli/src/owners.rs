@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::{self, BufRead, IsTerminal};
 
+use clap::Args;
 use health::owners::{Member, WEIGHT_MAX, order};
 use serde::Serialize;
 
-use crate::arguments::Owners;
 use crate::failure::Failure;
 use crate::out;
 use crate::table::{cut, plain, rows};
@@ -19,6 +19,28 @@ use crate::table::{cut, plain, rows};
 const LINE_MAX: usize = 64 << 10;
 /// Number of targets buffered before output is written.
 const BATCH_SIZE: usize = 1_000;
+
+/// Arguments of `owners`.
+#[derive(Debug, Args)]
+pub(crate) struct Owners {
+    /// Comma-separated list of nodes, each as `NAME[=WEIGHT][@ZONE]`
+    #[arg(long, value_name = "MEMBERS")]
+    members: String,
+    /// For targets with `from: [ZONES]`: consider only the nodes of these comma-separated zones
+    #[arg(long, value_name = "ZONES", value_delimiter = ',')]
+    from: Vec<String>,
+    /// For targets with `from: { each: ... }`: print the owners of the check from this zone
+    #[arg(long, value_name = "ZONE", conflicts_with = "from")]
+    each: Option<String>,
+    /// Target names [default: read from standard input, one per line]
+    targets: Vec<String>,
+    /// Print a JSON array of objects with the fields `target` and `owners`
+    #[arg(long)]
+    json: bool,
+    /// Print only the number of targets that each node would own
+    #[arg(long, conflicts_with = "json")]
+    summary: bool,
+}
 
 /// Prints the owners of every target, or the number of targets per member.
 pub(crate) fn owners(owners: &Owners) -> Result<(), Failure> {

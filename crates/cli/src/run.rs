@@ -1,15 +1,73 @@
 //! Subcommands that read a config file: `run`, `validate` and `import`.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use agent::telemetry::log::Log;
 use agent::{EarlySignals, RunError, RunOptions};
+use clap::builder::TypedValueParser;
+use clap::{Args, ValueEnum};
 use config::PartialConfig;
 use import::Source;
+use transport::Address;
 
-use crate::arguments::{Origin, Run};
 use crate::failure::Failure;
 use crate::out;
+
+#[derive(Debug, Args)]
+pub(crate) struct Run {
+    /// Path of the config file. Without one, the node checks only itself
+    config: Option<PathBuf>,
+
+    /// Reload the config when it or a secret, certificate or key file that it refers to changes
+    #[arg(long, requires = "config")]
+    auto_reload: bool,
+
+    /// Directory that stores target states and the targets created through the API
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+
+    /// Listen address of the HTTP API and web UI; overrides the config file
+    #[arg(long, value_name = "ADDR")]
+    listen: Option<SocketAddr>,
+
+    /// Listen address for cluster traffic; overrides the config file
+    #[arg(long, value_name = "ADDR", value_parser = Address::parse_listen)]
+    cluster_listen: Option<Address>,
+
+    /// Address at which other nodes reach this node; overrides the config file
+    #[arg(long, value_name = "HOST[:PORT]", value_parser = Address::parse_advertised)]
+    cluster_advertise: Option<Address>,
+
+    /// Comma-separated addresses of nodes to join; overrides the config file
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+    join: Vec<Address>,
+
+    /// Name of this node; overrides the config file
+    #[arg(long, value_name = "NAME")]
+    node: Option<String>,
+
+    /// Highest wire protocol version to use, to allow a rollback to an older release
+    #[arg(long, value_name = "N", hide = true, value_parser = wire_version())]
+    wire_version: Option<u8>,
+}
+
+fn wire_version() -> impl TypedValueParser<Value = u8> {
+    clap::value_parser!(u8).range(i64::from(health::WIRE_OLDEST)..=i64::from(health::WIRE))
+}
+
+/// The tool whose configuration is imported.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum Origin {
+    /// Gatus YAML config
+    Gatus,
+    /// Uptime Kuma database (kuma.db), data directory or JSON backup
+    Kuma,
+    /// blackbox_exporter module file
+    Blackbox,
+    /// Prometheus scrape configs
+    Prometheus,
+}
 
 pub(crate) fn run(run: &Run, signals: EarlySignals, log: Option<Log>) -> Result<(), Failure> {
     let options = RunOptions {

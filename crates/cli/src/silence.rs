@@ -4,12 +4,82 @@ use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use api::{Acknowledgement, Alerts, Matcher, PostedSilence, SilenceId};
+use clap::{Args, Subcommand};
 
-use crate::arguments::{Ack, AlertCommand, Silence, SilenceCommand};
+use crate::arguments::pair;
 use crate::client::{Client, segment};
 use crate::failure::Failure;
 use crate::out;
 use crate::table::{plain, prefixed};
+
+/// Arguments of `silence`.
+#[derive(Debug, Args)]
+pub(crate) struct Silence {
+    #[command(subcommand)]
+    command: Option<SilenceCommand>,
+
+    /// Targets to silence [default: all targets that match --label]
+    target: Vec<String>,
+
+    /// Silence only targets with this label (can be repeated)
+    #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
+    label: Vec<(String, String)>,
+
+    /// Duration of the silence, such as 30m or 2h
+    #[arg(long = "for", value_name = "DURATION", value_parser = span)]
+    span: Option<Duration>,
+
+    /// Start time, such as 2026-12-24T22:00:00Z [default: now]
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_rfc3339_weak)]
+    from: Option<SystemTime>,
+
+    /// Reason for the silence
+    #[arg(long, value_name = "TEXT")]
+    why: Option<String>,
+
+    /// Author of the silence, shown after the name of a named token [default: $USER]
+    #[arg(long, value_name = "NAME")]
+    by: Option<String>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum SilenceCommand {
+    /// List active and upcoming silences and maintenance windows
+    List {
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// End a silence
+    End {
+        /// ID of the silence, as shown by `silence list`
+        id: String,
+    },
+}
+
+/// Arguments of `ack`.
+#[derive(Debug, Args)]
+pub(crate) struct Ack {
+    /// Name of the target
+    target: String,
+
+    /// Comment to attach to the acknowledgement
+    #[arg(long, value_name = "TEXT")]
+    why: Option<String>,
+
+    /// Author of the acknowledgement, shown after the name of a named token [default: $USER]
+    #[arg(long, value_name = "NAME")]
+    by: Option<String>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum AlertCommand {
+    /// Send a test notification to a sink
+    Test {
+        /// Name of the sink in the config file
+        sink: String,
+    },
+}
 
 /// Creates, lists or ends silences.
 pub(crate) fn silence(node: &Client, silence: &Silence) -> Result<(), Failure> {

@@ -2,13 +2,15 @@
 
 use std::process::ExitCode;
 
+use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use health::State;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::arguments::Status;
+use crate::arguments::label;
 use crate::client::{Client, query};
 use crate::failure::Failure;
 use crate::out;
@@ -16,6 +18,34 @@ use crate::table::{ago, cut, from_zone, millis, pad, plain, span, thousands};
 
 /// Number of targets per request.
 const PAGE: &str = "1000";
+
+#[derive(Debug, Args)]
+pub(crate) struct Status {
+    /// List only targets in these states (comma-separated)
+    #[arg(long, value_delimiter = ',', value_parser = states())]
+    state: Vec<State>,
+
+    /// List only targets with this label (can be repeated)
+    #[arg(long, value_name = "KEY=VALUE", value_parser = label)]
+    label: Vec<String>,
+
+    /// List only targets in this group
+    #[arg(long)]
+    group: Option<String>,
+
+    /// Print a JSON object with the fields `version`, `coverage` and `items`
+    #[arg(long)]
+    json: bool,
+
+    /// Exit with status 3 if a listed target is in one of these states (comma-separated)
+    #[arg(long, value_name = "STATE", value_delimiter = ',', value_parser = states())]
+    fail_on: Vec<State>,
+}
+
+fn states() -> impl TypedValueParser<Value = State> {
+    PossibleValuesParser::new(State::ALL.map(State::name))
+        .map(|name| State::from_name(&name).expect("the parser accepts only state names"))
+}
 
 /// One page of targets, or all pages as one document.
 #[derive(Debug, Deserialize, Serialize)]

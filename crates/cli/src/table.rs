@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn milliseconds_have_three_figures() {
+    fn milliseconds_have_three_digits() {
         let shown = [0.4, 9.99, 12.34, 850.0, 999.9, 3_210.0].map(millis);
         assert_eq!(
             shown,

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use agent::storage::history::format_percent;
 use api::UptimeList;
+use clap::Args;
 use serde_json::{Value, json};
 
-use crate::arguments::Uptime;
+use crate::arguments::label;
 use crate::client::{Client, query, segment};
 use crate::failure::Failure;
 use crate::out;
@@ -14,6 +15,29 @@ use crate::table::{from_zone, millis, plain, rows, span};
 
 /// Number of targets per request.
 const PAGE: &str = "400";
+
+/// Arguments of `uptime`.
+#[derive(Debug, Args)]
+pub(crate) struct Uptime {
+    /// Target names [default: all targets]
+    targets: Vec<String>,
+
+    /// Length of the reporting period, which ends now (5m to 365d)
+    #[arg(long, value_name = "DURATION", default_value = "30d")]
+    over: String,
+
+    /// Show only targets in this group
+    #[arg(long, conflicts_with = "targets")]
+    group: Option<String>,
+
+    /// Show only targets with this label (can be repeated)
+    #[arg(long, value_name = "KEY=VALUE", value_parser = label, conflicts_with = "targets")]
+    label: Vec<String>,
+
+    /// Print a JSON object with the field `items`
+    #[arg(long)]
+    json: bool,
+}
 
 pub(crate) fn uptime(node: &Client, arguments: &Uptime) -> Result<(), Failure> {
     let items = match arguments.targets.is_empty() {

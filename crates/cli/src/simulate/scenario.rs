@@ -7,8 +7,8 @@ use health::{Defect, Rule};
 use sim::forecast::{Kill, Partition, Simulation};
 use world::Host;
 
+use super::Simulate;
 use super::spans::given;
-use crate::arguments::Simulate;
 use crate::table::{plain, thousands};
 
 const SPAN_MAX: Duration = Duration::from_hours(24);

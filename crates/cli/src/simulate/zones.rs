@@ -11,11 +11,11 @@ use sim::scenario::DownIf;
 use sim::{Alert, Notification, State};
 use world::Host;
 
+use super::Simulate;
 use super::invariants::title;
 use super::report::{counted, wrap};
 use super::scenario::{ends_after, hosts, time, within};
 use super::spans::{given, moment};
-use crate::arguments::Simulate;
 use crate::table::plain;
 
 const RTT: Duration = Duration::from_millis(100);
