@@ -8,6 +8,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use base::Duration;
 use config::Token;
+use serde::de::DeserializeOwned;
 
 use super::access::{Caller, author};
 use super::{AppState, Problem, Query};
@@ -65,6 +66,12 @@ impl<S: Sync> FromRequestParts<S> for NoQuery {
 
 pub(super) async fn read_body(body: Body) -> Result<String, Problem> {
     read_limited(body, BODY_MAX).await
+}
+
+/// Reads a JSON body. `what` names it in the error.
+pub(super) async fn read_json<T: DeserializeOwned>(body: Body, what: &str) -> Result<T, Problem> {
+    serde_json::from_str(&read_body(body).await?)
+        .map_err(|why| Problem::bad_request(format!("invalid {what}: {why}")))
 }
 
 pub(crate) async fn read_limited(body: Body, limit: usize) -> Result<String, Problem> {

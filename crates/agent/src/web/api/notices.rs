@@ -14,7 +14,7 @@ use health::Answer;
 use health::notice::{Change, Notice, OPEN_MAX, Progress, UPDATES_MAX, Update};
 
 use super::access::Caller;
-use super::extract::read_body;
+use super::extract::read_json;
 use super::published::public_name;
 use super::silences::fresh_id;
 use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, strings, time};
@@ -240,8 +240,7 @@ async fn submit(
     by: &str,
     body: Body,
 ) -> Result<Response, Problem> {
-    let draft: NoticeDraft = serde_json::from_str(&read_body(body).await?)
-        .map_err(|why| Problem::bad_request(format!("invalid notice: {why}")))?;
+    let draft: NoticeDraft = read_json(body, "notice").await?;
     let notice = id.map(|id| find(handle, id)).transpose()?;
     let update = validate(&draft, handle, notice.as_ref(), by)
         .map_err(|errors| Problem::refused(errors.into_iter().map(|(_, e)| e).collect()))?;

@@ -12,7 +12,7 @@ use base::{Duration, Version, Wall};
 use config_reader::text::rfc3339;
 use health::{Answer, Pause, Pauses, Row, Selector, View};
 
-use super::extract::read_body;
+use super::extract::read_json;
 use super::{App, Authorized, JsonResult, NoQuery, Problem, labels, strings, time, token};
 use crate::handle::{NodeHandle, NodeRequest};
 
@@ -21,11 +21,6 @@ const TEXT_MAX: usize = 4 << 10;
 const LISTED_MAX: usize = 100;
 /// How long a response waits for the owners to write the new states.
 const STATE_WAIT: Duration = Duration::from_secs(1);
-
-async fn read(body: Body) -> Result<PauseRequest, Problem> {
-    serde_json::from_str(&read_body(body).await?)
-        .map_err(|why| Problem::bad_request(format!("invalid request: {why}")))
-}
 
 fn selectors(request: &PauseRequest) -> Result<Vec<Selector>, Problem> {
     let labels = request.labels.iter();
@@ -66,7 +61,7 @@ pub(super) async fn post(
     _: NoQuery,
     body: Body,
 ) -> JsonResult<PauseResult> {
-    let posted = read(body).await?;
+    let posted: PauseRequest = read_json(body, "request").await?;
     let duration = posted.duration.as_deref().map(duration).transpose()?;
     let by = &caller.author(&app.handle, posted.by.as_deref().unwrap_or_default());
     let comment = posted.comment.as_deref().unwrap_or_default();
@@ -81,7 +76,7 @@ pub(super) async fn end(
     _: NoQuery,
     body: Body,
 ) -> JsonResult<PauseResult> {
-    let posted = read(body).await?;
+    let posted: PauseRequest = read_json(body, "request").await?;
     if posted.duration.is_some() || posted.by.is_some() || posted.comment.is_some() {
         return Err(Problem::bad_request(
             "only 'targets' and 'labels' apply to resuming",

@@ -12,7 +12,7 @@ use config_reader::text::parse_rfc3339;
 use health::alerting::{Kind, Matcher, Patterns, Quieting, Silence};
 use notify::patterns::{self, PATTERNS_MAX};
 
-use super::extract::read_body;
+use super::extract::read_json;
 use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, Query, time};
 use crate::handle::{NodeHandle, NodeRequest};
 
@@ -137,9 +137,7 @@ pub(super) async fn put(
     _: NoQuery,
     body: Body,
 ) -> JsonResult<SilenceId> {
-    let body = read_body(body).await?;
-    let mut posted: PostedSilence = serde_json::from_str(&body)
-        .map_err(|why| Problem::bad_request(format!("invalid silence: {why}")))?;
+    let mut posted: PostedSilence = read_json(body, "silence").await?;
     posted.created_by = token.author(&app.handle, &posted.created_by);
     // Compiling patterns and matching every target takes too long for a request thread.
     let handle = Arc::clone(&app.handle);

@@ -217,22 +217,16 @@ pub(super) fn node(handle: &NodeHandle, overview: &Overview, out: &mut Writer) {
 fn checks(meters: &Meters, out: &mut Writer) {
     let name = "roundsman_checks_total";
     let help = "Checks by result. Skipped checks were not run.";
-    out.family(name, "counter", help);
     let results = [
-        ("passed", &meters.passed),
-        ("failed", &meters.failed),
-        ("inconclusive", &meters.inconclusive),
-        ("skipped", &meters.skipped),
+        ("passed", meters.passed.get()),
+        ("failed", meters.failed.get()),
+        ("inconclusive", meters.inconclusive.get()),
+        ("skipped", meters.skipped.get()),
     ];
-    for (result, meter) in results {
-        out.sample(name, &[("result", result)], meter.get());
-    }
+    out.labelled(name, "counter", help, "result", results);
     let name = "roundsman_check_lag_seconds";
-    out.family(
-        name,
-        "histogram",
-        "Delay between the scheduled and the actual start of checks.",
-    );
+    let help = "Delay between the scheduled and the actual start of checks.";
+    out.family(name, "histogram", help);
     // Observations may arrive during the read, and no bucket may exceed the count.
     let buckets: Vec<(f64, u64)> = meters.lag.cumulative().collect();
     let count = meters.lag.count().max(buckets.last().map_or(0, |b| b.1));
@@ -244,19 +238,15 @@ fn checks(meters: &Meters, out: &mut Writer) {
     out.sample("roundsman_check_lag_seconds_sum", &[], meters.lag.sum());
     out.sample("roundsman_check_lag_seconds_count", &[], count);
     let name = "roundsman_transitions_total";
-    out.family(name, "counter", "State changes, by new state.");
-    for state in State::ALL {
-        let meter = meters.transitions_to(state);
-        out.sample(name, &[("to", state.name())], meter.get());
-    }
+    let help = "State changes, by new state.";
+    let counts = State::ALL.map(|state| (state.name(), meters.transitions_to(state).get()));
+    out.labelled(name, "counter", help, "to", counts);
 }
 
 fn targets(handle: &NodeHandle, overview: &Overview, out: &mut Writer) {
     let name = "roundsman_targets";
-    out.family(name, "gauge", "Targets by state.");
-    for state in State::ALL {
-        out.sample(name, &[("state", state.name())], overview.counts.of(state));
-    }
+    let counts = State::ALL.map(|state| (state.name(), overview.counts.of(state)));
+    out.labelled(name, "gauge", "Targets by state.", "state", counts);
     let name = "roundsman_targets_unconfirmed";
     let help = "Failing targets whose state is unknown because too few members respond to \
              confirm the outage.";
@@ -288,11 +278,8 @@ fn joining(handle: &NodeHandle, out: &mut Writer) {
         u64::from(!joining.is_alone),
     );
     let name = "roundsman_join_failure";
-    out.family(
-        name,
-        "gauge",
-        "1 for each join address that does not lead to a member.",
-    );
+    let help = "1 for each join address that does not lead to a member.";
+    out.family(name, "gauge", help);
     for failure in &joining.failures {
         let labels = [
             ("address", &*failure.address()),
@@ -356,10 +343,8 @@ fn cluster(meters: &Meters, view: &View, out: &mut Writer) {
     dropped(name, help, &Reason::OF_STREAMS, Way::Stream);
     let name = "roundsman_cluster_ignored_total";
     let help = "Messages from other members that this node ignored, by reason.";
-    out.family(name, "counter", help);
-    for (reason, meter) in IGNORED.into_iter().zip(&meters.ignored) {
-        out.sample(name, &[("reason", reason)], meter.get());
-    }
+    let counts = meters.ignored.iter().map(|meter| meter.get());
+    out.labelled(name, "counter", help, "reason", IGNORED.iter().zip(counts));
 }
 
 fn links(handle: &NodeHandle, view: &View, out: &mut Writer) {
@@ -382,16 +367,11 @@ fn links(handle: &NodeHandle, view: &View, out: &mut Writer) {
         );
     }
     let name = "roundsman_link_rtt_seconds";
-    out.family(
-        name,
-        "gauge",
-        "Round-trip time from this node to each live member.",
-    );
-    for (&peer, link) in &links {
-        if let Some(rtt) = link.rtt {
-            out.sample(name, &[("peer", peer)], rtt.as_secs_f64());
-        }
-    }
+    let help = "Round-trip time from this node to each live member.";
+    let times = links
+        .iter()
+        .filter_map(|(peer, link)| Some((peer, link.rtt?.as_secs_f64())));
+    out.labelled(name, "gauge", help, "peer", times);
 }
 
 fn queues(meters: &Meters, out: &mut Writer) {
@@ -405,7 +385,6 @@ fn queues(meters: &Meters, out: &mut Writer) {
     out.single(name, "gauge", help, meters.store_unreadable.get());
     let name = "roundsman_queue_depth";
     let help = "Items in each internal queue; bytes for the streams between nodes.";
-    out.family(name, "gauge", help);
     let queues = [
         ("driver", &meters.queue_driver),
         ("waiting", &meters.queue_waiting),
@@ -414,9 +393,8 @@ fn queues(meters: &Meters, out: &mut Writer) {
         ("streams_in_bytes", &meters.queue_streams_in),
         ("streams_out_bytes", &meters.queue_streams_out),
     ];
-    for (queue, meter) in queues {
-        out.sample(name, &[("queue", queue)], meter.get());
-    }
+    let depths = queues.map(|(queue, meter)| (queue, meter.get()));
+    out.labelled(name, "gauge", help, "queue", depths);
     let name = "roundsman_api_connections_refused_total";
     let help = "API connections refused because the connection limit was reached.";
     out.single(name, "counter", help, meters.api_refused.get());
@@ -432,19 +410,19 @@ fn alerts(handle: &NodeHandle, out: &mut Writer) {
             out.sample(name, &[("sink", &sink), ("result", result)], count);
         }
     }
+    let sinks = &handle.board.load().sinks;
     let name = "roundsman_alert_sink_failing";
-    out.family(name, "gauge", "1 while no node can reach the sink.");
-    for sink in &handle.board.load().sinks {
-        let is_failing = u8::from(sink.failure.is_some());
-        out.sample(name, &[("sink", &sink.name)], is_failing);
-    }
+    let help = "1 while no node can reach the sink.";
+    let failing = sinks
+        .iter()
+        .map(|it| (&it.name, u8::from(it.failure.is_some())));
+    out.labelled(name, "gauge", help, "sink", failing);
     let name = "roundsman_alert_sink_rejecting";
     let help = "1 while the sink rejects a pending notification.";
-    out.family(name, "gauge", help);
-    for sink in &handle.board.load().sinks {
-        let is_rejecting = u8::from(sink.rejected.is_some());
-        out.sample(name, &[("sink", &sink.name)], is_rejecting);
-    }
+    let rejecting = sinks
+        .iter()
+        .map(|it| (&it.name, u8::from(it.rejected.is_some())));
+    out.labelled(name, "gauge", help, "sink", rejecting);
 }
 
 fn config_items(handle: &NodeHandle, out: &mut Writer) {
@@ -465,22 +443,18 @@ fn lists(meters: &Meters, out: &mut Writer) {
     let name = "roundsman_discovery_successful";
     let help = "Whether the last read of the discovery source succeeded. Exported by the node \
              that polls it.";
-    out.family(name, "gauge", help);
-    for (list, listed) in &lists {
-        out.sample(name, &[("list", list)], u8::from(listed.is_readable));
-    }
+    let values = lists
+        .iter()
+        .map(|(list, listed)| (list, u8::from(listed.is_readable)));
+    out.labelled(name, "gauge", help, "list", values);
     let name = "roundsman_discovery_targets";
     let help = "Targets in the last successful read of the discovery source.";
-    out.family(name, "gauge", help);
-    for (list, listed) in &lists {
-        out.sample(name, &[("list", list)], listed.targets);
-    }
+    let values = lists.iter().map(|(list, listed)| (list, listed.targets));
+    out.labelled(name, "gauge", help, "list", values);
     let name = "roundsman_discovery_invalid_targets";
     let help = "Invalid targets and annotations in the discovery source.";
-    out.family(name, "gauge", help);
-    for (list, listed) in &lists {
-        out.sample(name, &[("list", list)], listed.invalid);
-    }
+    let values = lists.iter().map(|(list, listed)| (list, listed.invalid));
+    out.labelled(name, "gauge", help, "list", values);
 }
 
 fn history(handle: &NodeHandle, out: &mut Writer) {

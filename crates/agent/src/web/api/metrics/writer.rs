@@ -45,6 +45,21 @@ impl Writer {
         self.sample(name, &[], value);
     }
 
+    /// A family with one sample for each value of one label.
+    pub(super) fn labelled(
+        &mut self,
+        name: &str,
+        kind: &str,
+        help: &str,
+        label: &str,
+        samples: impl IntoIterator<Item = (impl AsRef<str>, impl Display)>,
+    ) {
+        self.family(name, kind, help);
+        for (text, value) in samples {
+            self.sample(name, &[(label, text.as_ref())], value);
+        }
+    }
+
     pub(super) fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
         self.0.push_str(name);
         for (at, (label, text)) in labels.iter().enumerate() {

@@ -148,8 +148,7 @@ pub(super) fn live_nodes(handle: &NodeHandle, overview: &Overview, out: &mut Wri
         zones.entry(zone.clone()).or_default();
     }
     let name = "roundsman_zone_live_nodes";
-    out.family(name, "gauge", "Alive or suspect members, by zone.");
-    for (zone, count) in zones.iter().filter(|(zone, _)| !zone.is_empty()) {
-        out.sample(name, &[("zone", zone)], count);
-    }
+    let help = "Alive or suspect members, by zone.";
+    zones.remove("");
+    out.labelled(name, "gauge", help, "zone", zones);
 }
