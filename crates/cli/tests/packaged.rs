@@ -1,7 +1,10 @@
 //! Checks the packaged files against the program.
 
+mod support;
+
 use std::path::PathBuf;
-use std::process::Command;
+
+use support::process::roundsman;
 
 fn packaging(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
@@ -9,31 +12,26 @@ fn packaging(name: &str) -> PathBuf {
         .join(name)
 }
 
-fn roundsman(arguments: &[&str]) -> std::process::Output {
-    let mut command = Command::new(testkit::roundsman!());
-    command.args(arguments).output().expect("it runs")
-}
-
 /// The unmodified default config must start a node.
 #[test]
 fn the_configs_of_package_and_container_work_as_they_are() {
-    let place = tempfile::tempdir().expect("a folder");
-    let token = place.path().join("token");
+    let directory = tempfile::tempdir().expect("a folder");
+    let token = directory.path().join("token");
     std::fs::write(&token, "secret\n").expect("a token");
     for name in ["roundsman.yaml", "container/roundsman.yaml"] {
         let text = std::fs::read_to_string(packaging(name)).expect("a config");
         let token = token.to_str().expect("text");
         let text = text.replace("/etc/roundsman/token", token);
-        let config = place.path().join("roundsman.yaml");
+        let config = directory.path().join("roundsman.yaml");
         std::fs::write(&config, text).expect("a config");
         let valid = roundsman(&["validate", config.to_str().expect("text")]);
-        assert!(valid.status.success(), "{name}: {valid:?}");
+        assert!(valid.code == 0, "{name}: {valid:?}");
     }
 }
 
 /// Fails if a packaged file uses an argument that the program no longer accepts.
 #[test]
-fn what_unit_and_container_run_is_what_the_program_understands() {
+fn the_commands_of_unit_and_container_have_valid_arguments() {
     let unit = std::fs::read_to_string(packaging("roundsman.service")).expect("the unit");
     let runs = unit
         .lines()
@@ -41,9 +39,11 @@ fn what_unit_and_container_run_is_what_the_program_understands() {
     let mut runs: Vec<Vec<String>> = runs
         .map(|(_, rest)| rest.split(' ').map(str::to_owned).collect())
         .collect();
-    let recipe = packaging("container/Containerfile");
-    let recipe = std::fs::read_to_string(recipe).expect("the recipe");
-    let last = recipe.lines().find_map(|line| line.strip_prefix("CMD "));
+    let containerfile = packaging("container/Containerfile");
+    let containerfile = std::fs::read_to_string(containerfile).expect("the recipe");
+    let last = containerfile
+        .lines()
+        .find_map(|line| line.strip_prefix("CMD "));
     runs.push(serde_json::from_str(last.expect("a command")).expect("a list"));
     assert_eq!(
         runs.len(),
@@ -53,7 +53,7 @@ fn what_unit_and_container_run_is_what_the_program_understands() {
     for mut arguments in runs {
         arguments.push("--help".to_owned());
         let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-        let understood = roundsman(&arguments);
-        assert!(understood.status.success(), "{arguments:?}: {understood:?}");
+        let exit = roundsman(&arguments);
+        assert!(exit.code == 0, "{arguments:?}: {exit:?}");
     }
 }

@@ -130,9 +130,9 @@ fn runs_in_foreground(line: &str) -> bool {
 }
 
 /// A directory that resembles a checkout, in which scripts run with a private network.
-struct Stage(TempDir);
+struct Sandbox(TempDir);
 
-impl Stage {
+impl Sandbox {
     /// Returns `None` if namespaces are unavailable.
     fn new() -> Option<Self> {
         let folder = tempfile::tempdir().expect("a directory");
@@ -146,9 +146,9 @@ impl Stage {
         fs::write(at("bin/cargo"), CARGO).expect("a script");
         let executable = fs::Permissions::from_mode(0o755);
         fs::set_permissions(at("bin/cargo"), executable).expect("a script");
-        let stage = Self(folder);
-        if stage.run("command -v curl").status.success() {
-            return Some(stage);
+        let sandbox = Self(folder);
+        if sandbox.run("command -v curl").status.success() {
+            return Some(sandbox);
         }
         testkit::skip("needs curl, and root, unshare and ip to create a network namespace");
         None
@@ -215,20 +215,22 @@ fn variables_of(config: &str) -> BTreeSet<&str> {
 
 #[test]
 fn documented_configs_are_valid() {
-    let Some(stage) = Stage::new() else { return };
+    let Some(sandbox) = Sandbox::new() else {
+        return;
+    };
     // The configs refer to files in /etc, so the test mounts a private copy.
     let mut script = "set -e\ncp -a /etc etc\nmount --bind etc /etc\n".to_owned();
     let example =
         rcgen::generate_simple_self_signed(["example".to_owned()]).expect("a certificate");
     let pem = example.cert.pem() + &example.signing_key.serialize_pem();
-    stage.write("example.pem", &pem);
+    sandbox.write("example.pem", &pem);
     let mut count = 0;
     for (page, text) in pages() {
         let configs = blocks(&page, &text);
         for block in configs.iter().filter(|block| block.language == "yaml") {
             count += 1;
             let file = format!("{}.yaml", block.at);
-            stage.write(&file, &block.text);
+            sandbox.write(&file, &block.text);
             for (path, content) in files_of(&block.text) {
                 let is_pem = Path::new(path)
                     .extension()
@@ -243,14 +245,16 @@ fn documented_configs_are_valid() {
         }
     }
     assert!(count > 0);
-    assert_success(&stage.run(&script));
+    assert_success(&sandbox.run(&script));
 }
 
 /// Runs each page's blocks in order, each in its own shell. Nodes keep running until the end of the
 /// page, as if they were in another terminal.
 #[test]
 fn documented_command_blocks_succeed() {
-    let Some(stage) = Stage::new() else { return };
+    let Some(sandbox) = Sandbox::new() else {
+        return;
+    };
     let mut count = 0;
     for (page, text) in pages() {
         let mut script = "set -e\n".to_owned();
@@ -263,21 +267,23 @@ fn documented_command_blocks_succeed() {
             // Background jobs must still be running: a failure to start may appear only in their
             // log.
             let still = "for started in $(jobs -p); do kill -0 $started; done\n";
-            stage.write(&file, &format!("{}{still}", block.text));
+            sandbox.write(&file, &format!("{}{still}", block.text));
             let _ = writeln!(script, "echo {file} >&2");
             let _ = match block.text.lines().any(runs_in_foreground) {
                 true => writeln!(script, "bash -eu {file} &\n{WAIT_FOR_NODE}"),
                 false => writeln!(script, "bash -eu {file}"),
             };
         }
-        assert_success(&stage.run(&script));
+        assert_success(&sandbox.run(&script));
     }
     assert!(count > 0);
 }
 
 #[test]
 fn documented_output_matches() {
-    let Some(stage) = Stage::new() else { return };
+    let Some(sandbox) = Sandbox::new() else {
+        return;
+    };
     let mut count = 0;
     for (page, text) in pages() {
         let all = blocks(&page, &text);
@@ -288,7 +294,7 @@ fn documented_output_matches() {
             {
                 count += 1;
                 let (command, shown) = session.split_once('\n').unwrap_or((session, ""));
-                let output = stage.run(command);
+                let output = sandbox.run(command);
                 assert_success(&output);
                 let out = String::from_utf8_lossy(&output.stdout);
                 assert_eq!(out.trim_end(), shown.trim_end(), "{}: {command}", block.at);
@@ -301,7 +307,9 @@ fn documented_output_matches() {
 /// Runs each inline command against a node, and fails on usage errors.
 #[test]
 fn inline_commands_have_valid_arguments() {
-    let Some(stage) = Stage::new() else { return };
+    let Some(sandbox) = Sandbox::new() else {
+        return;
+    };
     let pages = pages();
     let readme = pages.iter().find(|(name, _)| name == "README.md");
     let (page, text) = readme.expect("it is there");
@@ -310,7 +318,7 @@ fn inline_commands_have_valid_arguments() {
         .iter()
         .find(|block| block.text.starts_with("# roundsman.yaml"));
     let config = &config.expect("README shows one").text;
-    stage.write(
+    sandbox.write(
         "roundsman.yaml",
         &format!("api: {{ token: t0k }}\n{config}"),
     );
@@ -321,7 +329,7 @@ fn inline_commands_have_valid_arguments() {
     // The input of the `import` example.
     let gatus =
         "endpoints: [{ name: a, url: 'http://a.example', conditions: ['[STATUS] == 200'] }]";
-    stage.write("config.yaml", gatus);
+    sandbox.write("config.yaml", gatus);
     let mut seen = BTreeSet::new();
     for (command, at) in pages.iter().flat_map(|(page, text)| mentions(page, text)) {
         if !seen.insert(command.clone()) {
@@ -347,7 +355,7 @@ fn inline_commands_have_valid_arguments() {
         );
     }
     assert!(!seen.is_empty());
-    let output = stage.run(&script);
+    let output = sandbox.run(&script);
     assert_eq!(String::from_utf8_lossy(&output.stdout), "");
 }
 

@@ -1,115 +1,116 @@
 //! Runs five nodes with the same config and compares their responses.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use tempfile::TempDir;
+use tempfile::NamedTempFile;
 
-use crate::ground::{Ground, NODES};
-use crate::node::{Node, TOKEN};
-use crate::targets::{Mood, Targets};
+use crate::network::{NODES, Network};
+use crate::support::client::{Client, TOKEN};
+use crate::support::node::Node;
+use crate::support::process::key_file;
+use crate::support::targets::{Mode, Targets};
 
 /// How often each target is checked.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
 /// The time to detect a dead node, plus its successor's grace period.
 pub(crate) const DETECTION: Duration = Duration::from_secs(8);
 /// The same bound for bad links, where slow members are given more time.
-pub(crate) const ROUGH_DETECTION: Duration = Duration::from_secs(25);
+pub(crate) const LOSSY_DETECTION: Duration = Duration::from_secs(25);
 /// The deadline for all nodes to agree after the last fault.
-pub(crate) const EQUAL: Duration = Duration::from_secs(5);
+pub(crate) const AGREEMENT: Duration = Duration::from_secs(5);
 /// Of every hundred targets, three return errors, two never respond and one drops connections.
-const ILL: [(usize, Mood); 6] = [
-    (3, Mood::Ill),
-    (31, Mood::Ill),
-    (62, Mood::Ill),
-    (14, Mood::Silent),
-    (77, Mood::Silent),
-    (50, Mood::Reset),
+const FAILING: [(usize, Mode); 6] = [
+    (3, Mode::Status503),
+    (31, Mode::Status503),
+    (62, Mode::Status503),
+    (14, Mode::Silent),
+    (77, Mode::Silent),
+    (50, Mode::Reset),
 ];
 
 /// Five nodes, their targets and their network.
 pub(crate) struct Fleet {
-    pub(crate) ground: Ground,
+    pub(crate) network: Network,
     pub(crate) targets: Targets,
     pub(crate) nodes: Vec<Node>,
     /// The program with which nodes are started.
     pub(crate) program: String,
-    directory: Option<TempDir>,
+    /// The number of targets in the config file.
+    pub(crate) count: usize,
+    _key: NamedTempFile,
 }
 
 /// Whether this target always fails.
-pub(crate) fn is_ill(nth: usize) -> bool {
-    ILL.iter().any(|(of, _)| *of == nth % 100)
+pub(crate) fn always_fails(nth: usize) -> bool {
+    FAILING.iter().any(|(of, _)| *of == nth % 100)
 }
 
 impl Fleet {
     /// Starts five nodes with `more` arguments of `run`, and waits until all agree on `count`
     /// targets; as many again can be made through the API.
-    pub(crate) fn start(ground: Ground, count: usize, more: &[&str]) -> Self {
-        Self::start_with(testkit::roundsman!(), "", ground, count, more)
+    pub(crate) fn start(network: Network, count: usize, more: &[&str]) -> Self {
+        Self::start_with(testkit::roundsman!(), "", network, count, more)
     }
 
     /// The same with another program, and with `extra` sections in the config.
     pub(crate) fn start_with(
         program: &str,
         extra: &str,
-        ground: Ground,
+        network: Network,
         count: usize,
         more: &[&str],
     ) -> Self {
-        let targets = Targets::start(ground.targets, count * 2);
+        let targets = Targets::start_at(network.targets);
         for nth in 0..count {
-            if let Some((_, mood)) = ILL.iter().find(|(of, _)| *of == nth % 100) {
-                targets.set(nth, *mood);
+            if let Some((_, mode)) = FAILING.iter().find(|(of, _)| *of == nth % 100) {
+                targets.set(nth, *mode);
             }
         }
-        let directory = tempfile::tempdir().expect("a directory");
-        let path = directory.path().to_owned();
-        keygen(&path);
+        let key = key_file();
         let nodes = (0..NODES).map(|nth| {
-            let config = config(&ground, &targets, nth, count, &path) + extra;
-            Node::new(nth, ground.address(nth, 7717), &path, &config)
+            let config = config(&network, &targets, nth, count, key.path()) + extra;
+            node(nth, network.address(nth, 7717), &config)
         });
         let mut fleet = Self {
             nodes: nodes.collect(),
             program: program.to_owned(),
-            ground,
+            network,
             targets,
-            directory: Some(directory),
+            count,
+            _key: key,
         };
         (0..NODES).for_each(|nth| fleet.start_one(nth, more));
         fleet.nodes.iter().for_each(Node::wait_ready);
         let from = Instant::now();
-        fleet.wait_equal(from);
+        fleet.wait_agreement(from);
         fleet
     }
 
     pub(crate) fn start_one(&mut self, nth: usize, more: &[&str]) {
-        let command = self.ground.command(nth, &self.program);
-        self.nodes[nth].start(command, more);
+        let command = self.network.command(nth, &self.program);
+        self.nodes[nth].spawn_program(command, more);
     }
 
     /// Waits until all running nodes agree on every target, see each other alive and report nothing
     /// as stale. Returns the times from `from` until they agreed and until all of this held. No
     /// targets may be created meanwhile.
-    pub(crate) fn wait_equal(&self, from: Instant) -> (Duration, Duration) {
+    pub(crate) fn wait_agreement(&self, from: Instant) -> (Duration, Duration) {
         let running: Vec<&Node> = self.nodes.iter().filter(|node| node.is_running()).collect();
-        let first = *running.first().expect("somebody runs");
+        let first = *running.first().expect("a node runs");
         let mut took = from.elapsed();
         let mut equal = None;
-        first.wait("all answer alike", || {
+        first.wait("all nodes agree", || {
             took = from.elapsed();
-            let all: Vec<Option<Said>> = std::thread::scope(|scope| {
-                let asked: Vec<_> = running
-                    .iter()
-                    .map(|node| scope.spawn(move || said(node)))
-                    .collect();
-                asked
+            let all: Vec<Option<Snapshot>> = std::thread::scope(|scope| {
+                let spawn = |node| scope.spawn(move || snapshot(node));
+                let threads: Vec<_> = running.iter().copied().map(spawn).collect();
+                threads
                     .into_iter()
-                    .map(|t| t.join().expect("it asks"))
+                    .map(|it| it.join().expect("no panic"))
                     .collect()
             });
             let mut differ = difference(&running, &all);
@@ -122,22 +123,11 @@ impl Fleet {
             if let Some(how) = &differ
                 && from.elapsed() > Duration::from_secs(75)
             {
-                panic!("not alike after 75 s: {how}");
+                panic!("no agreement after 75 s: {how}");
             }
             differ.is_none()
         });
-        (equal.expect("they say the same"), took)
-    }
-
-    /// The members that a node sees alive.
-    pub(crate) fn seen_by(&self, nth: usize) -> Vec<String> {
-        let members = self.nodes[nth].door.get("/v1/members");
-        let items = members.map(|(_, m)| m["items"].as_array().cloned().unwrap_or_default());
-        let alive = items.unwrap_or_default().into_iter();
-        alive
-            .filter(|m| m["state"] == "alive")
-            .filter_map(|m| Some(m["name"].as_str()?.to_owned()))
-            .collect()
+        (equal.expect("they agree"), took)
     }
 
     /// The distinct state changes in all nodes' logs: target, number, from and to.
@@ -161,30 +151,16 @@ impl Fleet {
     }
 }
 
-impl Drop for Fleet {
-    fn drop(&mut self) {
-        if std::thread::panicking()
-            && let Some(directory) = self.directory.take()
-        {
-            let kept = directory.keep();
-            crate::report::show(&format!(
-                "the nodes' directories are kept: {}",
-                kept.display()
-            ));
-        }
-    }
+/// A node that does not run yet. Its client gives up soon, because the node may be stalled.
+pub(crate) fn node(nth: usize, api: SocketAddr, config: &str) -> Node {
+    let node = Node::new(Client::new(&format!("n{nth}"), api, Duration::from_secs(4)));
+    node.replace_config(config);
+    node
 }
 
-pub(crate) fn keygen(directory: &Path) {
-    let binary = testkit::roundsman!();
-    let key = Command::new(binary).arg("keygen").output();
-    let key = key.expect("the binary runs").stdout;
-    std::fs::write(directory.join("key"), key).expect("a key file");
-}
-
-fn config(ground: &Ground, targets: &Targets, nth: usize, count: usize, path: &Path) -> String {
+fn config(network: &Network, targets: &Targets, nth: usize, count: usize, key: &Path) -> String {
     let join: Vec<String> = (0..NODES)
-        .map(|other| format!("\"{}\"", ground.address(other, 7718)))
+        .map(|other| format!("\"{}\"", network.address(other, 7718)))
         .collect();
     let mut text = format!(
         "node: {{ name: n{nth} }}\n\
@@ -192,16 +168,16 @@ fn config(ground: &Ground, targets: &Targets, nth: usize, count: usize, path: &P
          cluster: {{ listen: \"{}\", join: [{}], key_file: \"{}\", label: fleet }}\n\
          defaults: {{ interval: {}ms, timeout: 500ms }}\n\
          targets:\n",
-        ground.address(nth, 7717),
-        ground.allowed,
-        ground.address(nth, 7718),
+        network.address(nth, 7717),
+        network.allowed,
+        network.address(nth, 7718),
         join.join(", "),
-        path.join("key").display(),
+        key.display(),
         INTERVAL.as_millis(),
     );
     for target in 0..count {
         text += &format!(
-            "  - {{ name: t{target}, http: {{ url: \"{}\", headers: {{ X-By: \"${{FLEET_NODE}}\" }} }} }}\n",
+            "  - {{ name: t{target}, http: {{ url: \"{}\", headers: {{ X-By: \"${{NODE_NAME}}\" }} }} }}\n",
             targets.url(target)
         );
     }
@@ -210,22 +186,19 @@ fn config(ground: &Ground, targets: &Targets, nth: usize, count: usize, path: &P
 
 /// A node's status of each target, and the members that it sees alive.
 #[derive(PartialEq, Eq)]
-struct Said {
+struct Snapshot {
     targets: BTreeMap<String, [Value; 4]>,
-    alive: BTreeSet<String>,
+    alive: Vec<String>,
     uncertain: usize,
 }
 
-fn said(node: &Node) -> Option<Said> {
-    let items = node.door.targets("")?;
-    let (_, members) = node.door.get("/v1/members")?;
-    let alive = members["items"].as_array()?.iter();
-    let alive = alive
-        .filter(|m| m["state"] == "alive")
-        .filter_map(|m| Some(m["name"].as_str()?.to_owned()));
+fn snapshot(node: &Node) -> Option<Snapshot> {
+    let items = node.try_targets("")?;
+    // A node always sees itself, so an empty list means that it did not respond.
+    let alive = Some(node.members_in("alive")).filter(|it| !it.is_empty())?;
     let is_uncertain = |t: &&Value| t["stale"] == true || t["state"] == "unknown";
-    Some(Said {
-        alive: alive.collect(),
+    Some(Snapshot {
+        alive,
         uncertain: items.iter().filter(is_uncertain).count(),
         targets: items
             .iter()
@@ -239,36 +212,36 @@ fn said(node: &Node) -> Option<Said> {
 }
 
 /// Reports anything that has not settled yet.
-fn unsettled(nodes: &[&Node], all: &[Option<Said>]) -> Option<String> {
-    let said = nodes.iter().zip(all.iter().flatten());
-    let unsettled = |(node, said): (&&Node, &Said)| {
-        let name = &node.door.name;
-        if said.alive.len() != nodes.len() {
-            return Some(format!("{name} sees {:?}", said.alive));
+fn unsettled(nodes: &[&Node], all: &[Option<Snapshot>]) -> Option<String> {
+    let snapshots = nodes.iter().zip(all.iter().flatten());
+    let unsettled = |(node, snapshot): (&&Node, &Snapshot)| {
+        let name = &node.name;
+        if snapshot.alive.len() != nodes.len() {
+            return Some(format!("{name} sees {:?}", snapshot.alive));
         }
-        let stale = said.uncertain;
+        let stale = snapshot.uncertain;
         (stale > 0).then(|| format!("{name} is uncertain of {stale} targets"))
     };
-    said.into_iter().find_map(unsettled)
+    snapshots.into_iter().find_map(unsettled)
 }
 
 /// The first thing in which they differ.
-fn difference(nodes: &[&Node], all: &[Option<Said>]) -> Option<String> {
+fn difference(nodes: &[&Node], all: &[Option<Snapshot>]) -> Option<String> {
     let first = all[0].as_ref();
-    for (node, said) in nodes.iter().zip(all) {
-        let name = &node.door.name;
-        let (Some(said), Some(first)) = (said, first) else {
-            return Some(format!("{name} does not answer"));
+    for (node, snapshot) in nodes.iter().zip(all) {
+        let name = &node.name;
+        let (Some(snapshot), Some(first)) = (snapshot, first) else {
+            return Some(format!("{name} does not respond"));
         };
-        if said.targets != first.targets {
-            let other = said
+        if snapshot.targets != first.targets {
+            let other = snapshot
                 .targets
                 .iter()
                 .find(|(k, v)| first.targets.get(*k) != Some(v));
             let missing = first
                 .targets
                 .keys()
-                .find(|k| !said.targets.contains_key(*k));
+                .find(|k| !snapshot.targets.contains_key(*k));
             return Some(format!(
                 "{name}: {other:?}, lacks {missing:?}; n0: {:?}",
                 other.and_then(|(k, _)| first.targets.get(k))

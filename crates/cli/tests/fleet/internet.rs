@@ -13,13 +13,17 @@ use std::time::{Duration, Instant};
 use base::Rng;
 use socket2::{Domain, Protocol, Socket, Type};
 
-use crate::ground::Net;
+use crate::network::Namespace;
 
 pub(crate) const ROUND_TRIP: Duration = Duration::from_millis(150);
 /// The loss in each direction.
 pub(crate) const LOSS_PERCENT: u64 = 2;
 /// The first of the addresses that every site reaches.
 pub(crate) const PUBLIC: Ipv4Addr = Ipv4Addr::new(10, 78, 0, 1);
+
+pub(crate) fn public_address(nth: usize) -> Ipv4Addr {
+    Ipv4Addr::from_bits(PUBLIC.to_bits() + u32::try_from(nth).expect("few targets"))
+}
 
 const TCP: u8 = 6;
 const UDP: u8 = 17;
@@ -104,18 +108,18 @@ impl Router {
 }
 
 pub(crate) struct Internet {
-    sites: [Net; 3],
+    sites: [Namespace; 3],
     /// Has the addresses from [`PUBLIC`] on.
-    pub(crate) servers: Net,
+    pub(crate) servers: Namespace,
     router: Arc<Mutex<Router>>,
-    _transit: [Net; 2],
+    _transit: [Namespace; 2],
 }
 
 impl Internet {
     /// `None` if network namespaces are not permitted, or ip, nft, unshare or nsenter are missing.
     pub(crate) fn new() -> Option<Self> {
-        let (core, nat, servers) = (Net::new()?, Net::new()?, Net::new()?);
-        let sites = [Net::new()?, Net::new()?, Net::new()?];
+        let (core, nat, servers) = (Namespace::new()?, Namespace::new()?, Namespace::new()?);
+        let sites = [Namespace::new()?, Namespace::new()?, Namespace::new()?];
         let [eu, us, office] = &sites;
         let uplinks = [(eu, 0), (us, 1), (&nat, 2), (&servers, 3)];
         for (net, nth) in uplinks {
@@ -143,7 +147,7 @@ impl Internet {
         })
     }
 
-    pub(crate) const fn site(&self, site: Site) -> &Net {
+    pub(crate) const fn site(&self, site: Site) -> &Namespace {
         &self.sites[site as usize]
     }
 
@@ -166,12 +170,12 @@ impl Internet {
     }
 }
 
-fn ip(net: &Net, script: &str) -> Option<()> {
+fn ip(net: &Namespace, script: &str) -> Option<()> {
     net.run("ip -batch -", &format!("{script}\n")).then_some(())
 }
 
 /// Connects `net`, as `subnet`.2, to its gateway `subnet`.1.
-fn connect(gateway: &Net, port: &str, net: &Net, subnet: &str) -> Option<()> {
+fn connect(gateway: &Namespace, port: &str, net: &Namespace, subnet: &str) -> Option<()> {
     let outer = format!(
         "link add {port} type veth peer name cable netns {}\n\
          addr add {subnet}.1/24 dev {port}\nlink set {port} up",

@@ -2,25 +2,25 @@
 //!
 //! These tests are short. `cargo xtask bench fleet` runs their long form and prints each
 //! requirement with its measurement. The bounds are product guarantees rather than speed
-//! measurements, and are extended by the machine's own stalls (`machine.rs`). Start reading at
-//! `course.rs`; the faults are in `loopback.rs`, `cuts.rs` and `versions.rs`. `sites.rs` spreads
-//! the nodes over three sites, and `upgrade.rs` starts from the programs of earlier releases.
+//! measurements, and are extended by the machine's own stalls (`stalls.rs`). Start reading at
+//! `scenario.rs`; the faults are in `loopback.rs`, `partitions.rs` and `versions.rs`. `sites.rs`
+//! spreads the nodes over three sites, and `upgrade.rs` starts from the programs of earlier releases.
 
-mod course;
-mod cuts;
+mod chaos;
 mod fleet;
-mod ground;
+mod gaps;
 mod internet;
 mod loopback;
-mod machine;
-mod node;
+mod monitor;
+mod network;
+mod partitions;
 mod report;
+mod scenario;
 mod sites;
-mod storm;
-mod targets;
+mod stalls;
+#[path = "../support/mod.rs"]
+mod support;
 mod upgrade;
 mod uplink;
 mod versions;
-mod watch;
-mod webhook;
 mod writer;

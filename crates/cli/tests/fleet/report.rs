@@ -7,7 +7,7 @@ use std::time::Duration;
 #[derive(Default)]
 pub(crate) struct Report {
     text: String,
-    broken: Vec<String>,
+    violations: Vec<String>,
 }
 
 impl Report {
@@ -19,23 +19,23 @@ impl Report {
 
     /// One requirement.
     pub(crate) fn line(&mut self, what: &str, required: &str, measured: &str, holds: bool) {
-        let verdict = if holds { "holds" } else { "BROKEN" };
+        let verdict = if holds { "holds" } else { "VIOLATED" };
         let line = format!("  {what:<44} {required:>24} {measured:>28}  {verdict}");
         show(&line);
         let _ = writeln!(self.text, "{line}");
         if !holds {
-            self.broken.push(line);
+            self.violations.push(line);
         }
     }
 
     /// Requires a duration to be at most `most`, plus the time that the machine stalled.
-    pub(crate) fn span(&mut self, what: &str, most: Duration, took: Duration, still: Duration) {
+    pub(crate) fn span(&mut self, what: &str, most: Duration, took: Duration, stall: Duration) {
         let required = format!("at most {:.2} s", most.as_secs_f64());
         let mut measured = format!("{:.2} s", took.as_secs_f64());
         if took > most {
-            let _ = write!(measured, " (machine {:.2} s)", still.as_secs_f64());
+            let _ = write!(measured, " (machine {:.2} s)", stall.as_secs_f64());
         }
-        self.line(what, &required, &measured, took <= most + still);
+        self.line(what, &required, &measured, took <= most + stall);
     }
 
     /// Something that must not happen at all.
@@ -53,15 +53,15 @@ impl Report {
         let _ = writeln!(self.text, "{line}");
     }
 
-    /// Fails if anything was broken.
+    /// Fails if any requirement was violated.
     pub(crate) fn end(self) {
-        assert!(self.broken.is_empty(), "\n{}", self.text);
+        assert!(self.violations.is_empty(), "\n{}", self.text);
     }
 }
 
-/// To standard error, past the test's own capture only if that is off.
+/// Prints to standard error, which the test runner captures unless that is turned off.
 pub(crate) fn show(line: &str) {
-    #[expect(clippy::print_stderr, reason = "captured unless a person asks for it")]
+    #[expect(clippy::print_stderr, reason = "the test runner captures it")]
     {
         eprintln!("{line}");
     }

@@ -3,18 +3,20 @@
 //! Every step lists the alerts that it must cause, and any other alert fails the test.
 //! `ROUNDSMAN_QUIET_SECONDS` shortens the initial period without faults, which is ten minutes.
 
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::fleet::keygen;
-use crate::internet::{Internet, LOSS_PERCENT, PUBLIC, ROUND_TRIP, Site};
-use crate::node::Node;
+use crate::fleet::node;
+use crate::internet::{Internet, LOSS_PERCENT, PUBLIC, ROUND_TRIP, Site, public_address};
 use crate::report::Report;
-use crate::targets::{Mood, Targets};
-use crate::webhook::Inbox;
+use crate::support::client::list;
+use crate::support::node::Node;
+use crate::support::process::key_file;
+use crate::support::targets::{Mode, Targets};
+use crate::support::webhook::Webhook;
 
 /// The site of each node. Every site is a minority.
 const NODES: [Site; 5] = [Site::Eu, Site::Eu, Site::Us, Site::Office, Site::Office];
@@ -26,6 +28,11 @@ const EACH: [(&str, &str); 3] = [
 ];
 /// The number of public targets. Those after [`EACH`] have no `from`.
 const PUBLIC_TARGETS: usize = 15;
+/// The steps of an outage: how the target responds, and the state and text of its alert.
+const OUTAGE: [(Mode, &str, &str); 2] = [
+    (Mode::Status503, "down", "down"),
+    (Mode::Up, "up", "up again"),
+];
 /// Only a failing test waits this long.
 const TIMEOUT: Duration = Duration::from_secs(90);
 /// Longer than any delay of an alert: the grace period for nodes (20 s) and grouping (15 s).
@@ -36,7 +43,7 @@ struct Cluster {
     internet: Internet,
     public: Targets,
     printers: [Targets; 3],
-    inbox: Inbox,
+    webhook: Webhook,
     report: Report,
     started: Instant,
 }
@@ -49,9 +56,8 @@ fn three_sites_on_bad_links_send_exactly_the_expected_alerts() {
     };
     let quiet = std::env::var("ROUNDSMAN_QUIET_SECONDS");
     let quiet = quiet.map_or(600, |text| text.parse().expect("a number of seconds"));
-    // A failure keeps the nodes' logs.
-    let directory = tempfile::tempdir().expect("a directory").keep();
-    let mut cluster = Cluster::start(internet, &directory);
+    let key = key_file();
+    let mut cluster = Cluster::start(internet, key.path());
     cluster.links();
     cluster.quiet_period(Duration::from_secs(quiet));
     cluster.private_outage();
@@ -59,28 +65,27 @@ fn three_sites_on_bad_links_send_exactly_the_expected_alerts() {
     cluster.disconnect(Site::Office);
     cluster.disconnect(Site::Us);
     cluster.end();
-    std::fs::remove_dir_all(directory).expect("the nodes have exited");
 }
 
 impl Cluster {
-    fn start(internet: Internet, directory: &Path) -> Self {
-        let (inbox, servers) = (Inbox::default(), &internet.servers);
-        let public = servers.enter(|| Targets::start(PUBLIC, PUBLIC_TARGETS));
+    fn start(internet: Internet, key: &Path) -> Self {
+        let (webhook, servers) = (Webhook::default(), &internet.servers);
+        let public = servers.enter(|| Targets::start_at(PUBLIC));
         let printer = |site: Site| {
             internet
                 .site(site)
-                .enter(|| Targets::start(site.printer(), 1))
+                .enter(|| Targets::start_at(site.printer()))
         };
         let printers = Site::ALL.map(printer);
-        let hook = servers.enter(|| inbox.listen(public_address(PUBLIC_TARGETS)));
-        let mut alerts = format!("alerts:\n- {{ name: public, webhook: '{hook}' }}\n");
+        let hook = servers.enter(|| webhook.listen(public_address(PUBLIC_TARGETS)));
+        let mut alerts = format!("alerts:\n- {{ name: public, webhook: 'http://{hook}/' }}\n");
         let mut targets = "defaults: { interval: 4s, timeout: 3s }\ntargets:\n".to_owned();
         for site in Site::ALL {
             let (zone, url) = (site.zone(), printers[site as usize].url(0));
             targets += &format!("- {{ name: printer-{zone}, http: '{url}', from: [{zone}] }}\n");
-            let hook = internet.site(site).enter(|| inbox.listen(site.sink()));
+            let hook = internet.site(site).enter(|| webhook.listen(site.sink()));
             alerts += &format!(
-                "- {{ name: {zone}, webhook: '{hook}', match: {{ target: printer-{zone} }} }}\n"
+                "- {{ name: {zone}, webhook: 'http://{hook}/', match: {{ target: printer-{zone} }} }}\n"
             );
         }
         for nth in 0..PUBLIC_TARGETS {
@@ -92,8 +97,7 @@ impl Cluster {
                 None => format!("- {{ name: web{nth}, http: '{url}' }}\n"),
             };
         }
-        keygen(directory);
-        let (key, hub) = (directory.join("key"), Site::Eu.host());
+        let hub = Site::Eu.host();
         let nodes = NODES.into_iter().zip(0_u16..).map(|(site, nth)| {
             let api = SocketAddr::from(([127, 0, 0, 1], 7700 + nth));
             let config = format!(
@@ -104,8 +108,8 @@ impl Cluster {
                 site.host(),
                 key.display(),
             );
-            let mut node = Node::new(nth.into(), api, directory, &config);
-            node.start(internet.site(site).command(testkit::roundsman!()), &[]);
+            let mut node = node(nth.into(), api, &config);
+            node.spawn_program(internet.site(site).command(testkit::roundsman!()), &[]);
             node
         });
         let mut cluster = Self {
@@ -113,11 +117,11 @@ impl Cluster {
             internet,
             public,
             printers,
-            inbox,
+            webhook,
             report: Report::default(),
             started: Instant::now(),
         };
-        cluster.part(&format!("start in {}", directory.display()));
+        cluster.part("start");
         cluster.wait_until_all_is_up();
         cluster
     }
@@ -130,7 +134,7 @@ impl Cluster {
                 let peer = cluster
                     .nodes
                     .iter()
-                    .position(|it| member["name"] == it.door.name);
+                    .position(|it| member["name"] == it.name);
                 let (link, peer) = (&member["link"], peer.expect("a known node"));
                 let rtt = Duration::from_secs_f64(link["rtt_ms"].as_f64().unwrap_or(0.0) / 1e3);
                 match NODES[peer] == NODES[nth] {
@@ -180,11 +184,11 @@ impl Cluster {
     /// Two nodes vote in the office, one decides alone in `us`, and all sites vote on `web3`.
     fn private_outage(&mut self) {
         self.part("private and public outages");
-        for (mood, state, text) in [(Mood::Ill, "down", "down"), (Mood::Well, "up", "up again")] {
-            self.public.set(3, mood);
+        for (mode, state, text) in OUTAGE {
+            self.public.set(3, mode);
             let mut expected = vec![format!("public {state}: web3 is {text}")];
             for site in [Site::Office, Site::Us] {
-                self.printers[site as usize].set(0, mood);
+                self.printers[site as usize].set(0, mode);
                 let zone = site.zone();
                 let alert = |sink| format!("{sink} {state}: printer-{zone} is {text}");
                 expected.extend(["public", zone].map(alert));
@@ -239,8 +243,8 @@ impl Cluster {
             (is_masked == (NODES[nth] == site)).then(|| target.to_string())
         });
         let downtime = self.downtime(inside, &printer);
-        for (mood, state, text) in [(Mood::Ill, "down", "down"), (Mood::Well, "up", "up again")] {
-            self.printers[site as usize].set(0, mood);
+        for (mode, state, text) in OUTAGE {
+            self.printers[site as usize].set(0, mode);
             let alert = format!("{zone} {state}: {printer} is {text}");
             self.expect(&[alert], Duration::from_secs(5));
         }
@@ -325,7 +329,7 @@ impl Cluster {
         let start = Instant::now();
         let mut end = start + if missing.is_empty() { linger } else { TIMEOUT };
         loop {
-            for alert in self.inbox.take() {
+            for alert in self.webhook.take() {
                 self.report
                     .note(&format!("after {:.1?}: {alert}", start.elapsed()));
                 let Some(at) = missing.iter().position(|it| alert.starts_with(it)) else {
@@ -406,19 +410,12 @@ impl Cluster {
     }
 
     fn items(&self, nth: usize, path: &str) -> Vec<Value> {
-        self.get(nth, path)["items"]
-            .as_array()
-            .cloned()
-            .unwrap_or_default()
+        list(&self.get(nth, path)["items"])
     }
 
     fn get(&self, nth: usize, path: &str) -> Value {
-        let door = &self.nodes[nth].door;
-        let response = self.internet.site(NODES[nth]).enter(|| door.get(path));
-        response.map(|(_, body)| body).unwrap_or_default()
+        let site = self.internet.site(NODES[nth]);
+        let client = &self.nodes[nth].client;
+        site.enter(|| client.get_or_null(path))
     }
-}
-
-fn public_address(nth: usize) -> Ipv4Addr {
-    Ipv4Addr::from_bits(PUBLIC.to_bits() + u32::try_from(nth).expect("few targets"))
 }

@@ -1,27 +1,23 @@
 //! A single node behind NAT, whose uplink fails and whose targets fail.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use crate::internet::{Internet, PUBLIC, Site};
-use crate::node::Node;
-use crate::targets::Targets;
-use crate::webhook::Inbox;
+use crate::fleet::node;
+use crate::internet::{Internet, PUBLIC, Site, public_address};
+use crate::support::targets::Targets;
+use crate::support::webhook::Webhook;
 
 const TARGETS: usize = 12;
 /// Only a failing test waits this long.
 const TIMEOUT: Duration = Duration::from_secs(150);
 
-fn public_address(nth: usize) -> Ipv4Addr {
-    Ipv4Addr::from_bits(PUBLIC.to_bits() + u32::try_from(nth).expect("few targets"))
-}
-
 /// Waits for one alert about each target, and returns all that have arrived.
-fn alerts_about_all(inbox: &Inbox) -> Vec<String> {
+fn alerts_about_all(webhook: &Webhook) -> Vec<String> {
     let (start, mut alerts) = (Instant::now(), Vec::new());
     while alerts.len() < TARGETS && start.elapsed() < TIMEOUT {
         std::thread::sleep(Duration::from_millis(200));
-        alerts.extend(inbox.take());
+        alerts.extend(webhook.take());
     }
     assert_eq!(alerts.len(), TARGETS, "{alerts:#?}");
     alerts
@@ -32,10 +28,10 @@ fn a_lost_uplink_is_no_outage_but_the_loss_of_all_targets_is() {
     let Some(internet) = Internet::new() else {
         return testkit::skip("needs network namespaces, ip and nft");
     };
-    let (site, remote, local) = (Site::Office, Inbox::default(), Inbox::default());
+    let (site, remote, local) = (Site::Office, Webhook::default(), Webhook::default());
     let office = internet.site(site);
-    let targets = internet.servers.enter(|| Targets::start(PUBLIC, TARGETS));
-    let router = office.enter(|| Targets::start(site.printer(), 1));
+    let targets = internet.servers.enter(|| Targets::start_at(PUBLIC));
+    let router = office.enter(|| Targets::start_at(site.printer()));
     let hook = internet
         .servers
         .enter(|| remote.listen(public_address(TARGETS)));
@@ -43,7 +39,7 @@ fn a_lost_uplink_is_no_outage_but_the_loss_of_all_targets_is() {
     let api = SocketAddr::from(([127, 0, 0, 1], 7700));
     let mut config = format!(
         "node: {{ name: n0, uplink: '{}' }}\napi: {{ listen: '{api}' }}\n\
-         alerts:\n- {{ name: remote, webhook: '{hook}', timeout: 2s }}\n- {{ name: local, webhook: '{mail}' }}\n\
+         alerts:\n- {{ name: remote, webhook: 'http://{hook}/', timeout: 2s }}\n- {{ name: local, webhook: 'http://{mail}/' }}\n\
          defaults: {{ interval: 2s, timeout: 2s }}\ntargets:\n- {{ name: router, http: '{}' }}\n",
         public_address(TARGETS + 1),
         router.url(0),
@@ -51,10 +47,9 @@ fn a_lost_uplink_is_no_outage_but_the_loss_of_all_targets_is() {
     for nth in 0..TARGETS {
         config += &format!("- {{ name: web{nth}, http: '{}' }}\n", targets.url(nth));
     }
-    let directory = tempfile::tempdir().expect("a directory");
-    let mut node = Node::new(0, api, directory.path(), &config);
-    node.start(office.command(testkit::roundsman!()), &[]);
-    let get = |path: &str| office.enter(|| node.door.get(path)).unwrap_or_default().1;
+    let mut node = node(0, api, &config);
+    node.spawn_program(office.command(testkit::roundsman!()), &[]);
+    let get = |path: &str| office.enter(|| node.get_or_null(path));
     node.wait("all targets are up", || {
         let up = get("/v1/targets?state=up");
         up["items"].as_array().is_some_and(|it| it.len() > TARGETS)

@@ -5,162 +5,156 @@
 //! a request got no response.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use base::Rng;
 
+use crate::chaos::below;
 use crate::fleet::Fleet;
-use crate::node::Door;
+use crate::support::client::Client;
 
 /// How often something is written.
 const EVERY: Duration = Duration::from_millis(250);
 
 /// The outcome of the writes to one name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum Outcome {
     /// Its creation got no response, or an error with an unknown outcome.
-    Asked,
+    MaybeCreated,
     /// Its creation was acknowledged.
-    Made,
+    Created,
     /// Its deletion got no response.
-    Doubtful,
+    MaybeDeleted,
     /// Its deletion was acknowledged.
     Deleted,
 }
 
 /// The background writer.
 pub(crate) struct Writer {
-    fates: Arc<Mutex<BTreeMap<String, Fate>>>,
     is_over: Arc<AtomicBool>,
-    rests: Arc<AtomicBool>,
-    thread: JoinHandle<()>,
+    is_paused: Arc<AtomicBool>,
+    thread: JoinHandle<Written>,
 }
 
 /// The record of all writes, for verification after the faults.
+#[derive(Default)]
 pub(crate) struct Written {
-    fates: BTreeMap<String, Fate>,
+    outcomes: BTreeMap<String, Outcome>,
 }
 
 impl Writer {
-    pub(crate) fn over(fleet: &Fleet, seed: u64) -> Self {
-        let fates = Arc::new(Mutex::new(BTreeMap::new()));
+    pub(crate) fn start(fleet: &Fleet, seed: u64) -> Self {
         let is_over = Arc::new(AtomicBool::new(false));
-        let rests = Arc::new(AtomicBool::new(false));
-        let doors: Vec<Door> = fleet.nodes.iter().map(|node| node.door.clone()).collect();
-        let count = fleet.targets.count();
-        let urls: Vec<String> = (count / 2..count).map(|n| fleet.targets.url(n)).collect();
-        let (log, over) = (Arc::clone(&fates), Arc::clone(&is_over));
-        let pause = Arc::clone(&rests);
+        let is_paused = Arc::new(AtomicBool::new(false));
+        let clients: Vec<Client> = fleet.nodes.iter().map(|node| node.client.clone()).collect();
+
+        let urls: Vec<String> = (fleet.count..fleet.count * 2)
+            .map(|n| fleet.targets.url(n))
+            .collect();
+        let (over, pause) = (Arc::clone(&is_over), Arc::clone(&is_paused));
         let thread = std::thread::spawn(move || {
-            let mut rng = Rng::new(seed);
+            let (mut rng, mut written) = (Rng::new(seed), Written::default());
             for nth in 0.. {
                 std::thread::sleep(EVERY);
                 if over.load(Relaxed) {
-                    return;
+                    break;
                 }
-                let open: Vec<&Door> = doors.iter().filter(|d| d.is_open.load(Relaxed)).collect();
+                let open: Vec<&Client> = clients
+                    .iter()
+                    .filter(|d| d.is_ready.load(Relaxed))
+                    .collect();
                 if open.is_empty() || pause.load(Relaxed) {
                     continue;
                 }
-                let door = open[below(&mut rng, open.len())];
-                write(&mut rng, door, nth, &urls, || {
-                    log.lock().expect("nobody panics with it")
-                });
+                let client = open[below(&mut rng, open.len())];
+                write(&mut rng, client, nth, &urls, &mut written.outcomes);
             }
+            written
         });
         Self {
-            fates,
             is_over,
-            rests,
+            is_paused,
             thread,
         }
     }
 
     /// Pauses or resumes writing.
-    pub(crate) fn rest(&self, rests: bool) {
-        self.rests.store(rests, Relaxed);
+    pub(crate) fn set_paused(&self, is_paused: bool) {
+        self.is_paused.store(is_paused, Relaxed);
     }
 
-    /// Ends it.
+    /// Stops writing.
     pub(crate) fn end(self) -> Written {
         self.is_over.store(true, Relaxed);
-        self.thread.join().expect("it only writes");
-        let fates = self.fates.lock().expect("nobody panics with it").clone();
-        Written { fates }
+        self.thread.join().expect("no panic")
     }
 }
 
-fn below(rng: &mut Rng, n: usize) -> usize {
-    usize::try_from(rng.below(n as u64)).expect("an index")
-}
-
-fn write<'a>(
+fn write(
     rng: &mut Rng,
-    door: &Door,
+    client: &Client,
     nth: usize,
     urls: &[String],
-    log: impl Fn() -> MutexGuard<'a, BTreeMap<String, Fate>>,
+    log: &mut BTreeMap<String, Outcome>,
 ) {
-    let made: Vec<String> = log()
+    let created: Vec<String> = log
         .iter()
-        .filter(|(_, fate)| **fate == Fate::Made)
+        .filter(|(_, outcome)| **outcome == Outcome::Created)
         .map(|(name, _)| name.clone())
         .collect();
-    if !made.is_empty() && rng.chance(40) {
-        let name = &made[below(rng, made.len())];
-        log().insert(name.clone(), Fate::Doubtful);
-        match door.delete(name) {
-            Some(204) => log().insert(name.clone(), Fate::Deleted),
+    if !created.is_empty() && rng.chance(40) {
+        let name = &created[below(rng, created.len())];
+        let outcome = match client.delete(name) {
+            Some(204) => Outcome::Deleted,
             // The node does not know the target yet, so nothing was deleted.
-            Some(404) => log().insert(name.clone(), Fate::Made),
-            _ => None,
+            Some(404) => Outcome::Created,
+            _ => Outcome::MaybeDeleted,
         };
+        log.insert(name.clone(), outcome);
         return;
     }
     let name = format!("made-{nth}");
     let url = &urls[nth % urls.len()];
-    log().insert(name.clone(), Fate::Asked);
+
     let body =
         format!("{{\"http\":\"{url}\",\"interval\":\"1s\",\"labels\":{{\"nth\":\"{nth}\"}}}}");
-    if let Some((201, _)) = door.put(&name, &body) {
-        log().insert(name, Fate::Made);
-    }
+    let outcome = match client.try_put(&name, &body) {
+        Some(response) if response.status == 201 => Outcome::Created,
+        _ => Outcome::MaybeCreated,
+    };
+    log.insert(name, outcome);
 }
 
 impl Written {
     /// The numbers of acknowledged creations and deletions.
     pub(crate) fn acknowledged(&self) -> (usize, usize) {
-        let count = |of: &[Fate]| self.fates.values().filter(|f| of.contains(f)).count();
-        let made = count(&[Fate::Made, Fate::Doubtful, Fate::Deleted]);
-        (made, count(&[Fate::Deleted]))
+        let count = |of: &[Outcome]| self.outcomes.values().filter(|f| of.contains(f)).count();
+        let created = count(&[Outcome::Created, Outcome::MaybeDeleted, Outcome::Deleted]);
+        (created, count(&[Outcome::Deleted]))
     }
 
     /// A node's inconsistencies: created targets that are missing, and deleted ones that remain.
-    pub(crate) fn against(&self, door: &Door) -> Vec<String> {
-        let list = door.targets("").expect("it is calm, so it answers");
-        let labels: BTreeMap<&str, &str> = list
-            .iter()
-            .filter_map(|t| {
-                Some((
-                    t["name"].as_str()?,
-                    t["labels"]["nth"].as_str().unwrap_or(""),
-                ))
-            })
-            .collect();
+    pub(crate) fn against(&self, client: &Client) -> Vec<String> {
+        let list = client.targets();
+
         let mut wrong = Vec::new();
-        for (name, fate) in &self.fates {
-            let label = labels.get(name.as_str());
-            let is_whole = label.is_some_and(|nth| *name == format!("made-{nth}"));
-            let is_right = match fate {
-                Fate::Asked | Fate::Doubtful => label.is_none() || is_whole,
-                Fate::Made => is_whole,
-                Fate::Deleted => label.is_none(),
+        for (name, outcome) in &self.outcomes {
+            let target = list.iter().find(|it| it["name"] == **name);
+            let label = target.map(|it| it["labels"]["nth"].as_str().unwrap_or(""));
+            let is_complete = label.is_some_and(|nth| *name == format!("made-{nth}"));
+            let is_right = match outcome {
+                Outcome::MaybeCreated | Outcome::MaybeDeleted => label.is_none() || is_complete,
+                Outcome::Created => is_complete,
+                Outcome::Deleted => label.is_none(),
             };
             if !is_right {
-                wrong.push(format!("{}: {name}, {fate:?}, is {label:?}", door.name));
+                wrong.push(format!(
+                    "{}: {name}, {outcome:?}, is {label:?}",
+                    client.name
+                ));
             }
         }
         wrong

@@ -3,8 +3,10 @@
 use std::process::Command;
 
 use serde_json::json;
+use testkit::free_address;
 
-use crate::support::{Node, free_address};
+use crate::support::node::Node;
+use crate::support::process::run;
 
 /// Three containers `n1` to `n3` at 10.0.N.2, routed through the script's own network. Names come
 /// from /etc/hosts, and all processes end with the script.
@@ -49,23 +51,14 @@ fn in_containers(script: &str) {
         return;
     }
     let directory = tempfile::tempdir().expect("a directory");
-    let output = Command::new("unshare")
+    let compose = concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/compose");
+    run(Command::new("unshare")
         .args(["--mount", "--pid", "--fork", "--kill-child", "sh", "-ec"])
         .arg([CONTAINERS, script].concat())
         .env("BIN", testkit::roundsman!())
-        .env(
-            "COMPOSE",
-            concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/compose"),
-        )
-        .current_dir(&directory)
-        .output()
-        .expect("unshare starts");
-    let printed = [output.stdout, output.stderr].concat();
-    assert!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&printed)
-    );
+        .env("COMPOSE", compose)
+        .current_dir(&directory))
+    .success();
 }
 
 #[test]
@@ -151,15 +144,12 @@ fn start(name: &str, listen: &str, label: &str, join: &[&str]) -> Node {
 fn a_node_that_cannot_join_reports_each_address_and_its_cause() {
     let [own, foreign, closed] = [(); 3].map(|()| free_address().to_string());
     let other = start("other", &foreign, "theirs", &[&foreign]);
-    other.wait("a list of only the node itself is no failure", || {
-        let metrics = other.try_get("/metrics").unwrap_or_default().1;
-        metrics.contains("\nroundsman_cluster_joined 1\n")
-    });
+    // A list of only the node itself is no failure.
+    other.wait_shows("/metrics", "\nroundsman_cluster_joined 1\n");
 
     let node = start("node", &own, "ours", &[&own, &foreign, &closed]);
     let causes = || {
-        let (_, text) = node.try_get("/v1/members")?;
-        let members: serde_json::Value = serde_json::from_str(&text).ok()?;
+        let members = node.get_or_null("/v1/members");
         let failures = members["join_failures"].as_array()?.iter();
         let failures: Vec<_> = failures.map(|it| [&it["address"], &it["cause"]]).collect();
         Some(json!([members["joined"], failures]))
@@ -169,15 +159,15 @@ fn a_node_that_cannot_join_reports_each_address_and_its_cause() {
         causes() == Some(expected.clone())
     });
     let refused = format!("{closed}: connection refused");
-    let printed = String::from_utf8(node.ask(&["members"]).stdout).expect("text");
-    let page = node.try_get("/").expect("the page").1;
+    let printed = node.cli(&["members"]).out;
+    let page = node.text("/");
     for text in [printed, page] {
         assert!(
             text.contains("has not joined") && text.contains(&refused),
             "{text}"
         );
     }
-    let metrics = node.try_get("/metrics").expect("metrics").1;
+    let metrics = node.text("/metrics");
     let series = format!("roundsman_join_failure{{address=\"{closed}\",cause=\"refused\"}} 1");
     assert!(metrics.contains(&series) && metrics.contains("\nroundsman_cluster_joined 0\n"));
 
@@ -192,11 +182,9 @@ fn a_node_that_cannot_join_reports_each_address_and_its_cause() {
 fn a_failed_join_and_its_recovery_are_logged() {
     let [own, closed] = [(); 2].map(|()| free_address().to_string());
     let node = start("node", &own, "ours", &[&closed]);
-    node.wait("the warning", || node.log().contains("join_failed"));
-    assert!(
-        node.log()
-            .contains(&format!("{closed}: connection refused"))
-    );
+    node.wait_log("join_failed");
+    let log = node.log();
+    assert!(log.contains(&format!("{closed}: connection refused")));
     let _late = start("late", &closed, "ours", &[]);
-    node.wait("the recovery", || node.log().contains("join_recovered"));
+    node.wait_log("join_recovered");
 }

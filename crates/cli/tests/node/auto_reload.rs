@@ -2,16 +2,15 @@
 
 use std::fs;
 
-use crate::support::Node;
+use crate::support::node::Node;
 
 const SUCCESSFUL: &str = "roundsman_config_last_reload_successful";
 
 #[test]
 fn a_failed_reload_keeps_the_config_and_is_retried_when_a_missing_secret_appears() {
     let mut node = Node::prepare(&[], &["--auto-reload"], "targets: []\n");
-    node.spawn();
-    node.wait_ready();
-    let secret = node.directory.path().join("secret");
+    node.boot();
+    let secret = node.path("secret");
     node.write_config(&format!(
         "cluster: {{ label: new }}\n\
          targets: [{{ name: job, paused: true, http: {{ url: 'http://127.0.0.1:1/', \
@@ -33,12 +32,9 @@ fn a_truncated_file_removes_no_target_until_an_explicit_reload() {
     let first = "targets:\n- { name: a, tcp: '127.0.0.1:1', paused: true }\n";
     let both = format!("{first}- {{ name: b, tcp: '127.0.0.1:1', paused: true }}\n");
     let mut node = Node::prepare(&[], &["--auto-reload"], &both);
-    node.spawn();
-    node.wait_ready();
+    node.boot();
     node.write_config(first);
-    node.wait("the truncation is reported", || {
-        node.log().contains("last entry ('b' in targets)")
-    });
+    node.wait_log("last entry ('b' in targets)");
     assert_eq!((node.metric(SUCCESSFUL), node.count("paused")), (0.0, 2));
     assert_eq!(node.post("/-/reload"), Some(202));
     node.wait("the target is removed", || node.count("paused") == 1);

@@ -4,66 +4,124 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use serde_json::Value;
+use tempfile::NamedTempFile;
+use testkit::free_address;
 
-use crate::server::{Mode, Targets};
-use crate::support::{Node, free_address};
+use crate::support::client::{column, list};
+use crate::support::node::{IN_OWN_DIRECTORY, Node};
+use crate::support::process::key_file;
+use crate::support::targets::{Mode, Targets};
+
+const EVENTS: &str = "/v1/events?follow=false";
 
 /// Nodes of one cluster with their cluster addresses.
-pub(crate) struct Fleet {
+pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
     pub(crate) addresses: Vec<SocketAddr>,
 }
 
-impl Fleet {
+impl Cluster {
     pub(crate) fn start(count: usize, config: &str) -> Self {
+        Self::start_under(&[], &[], count, config)
+    }
+
+    /// Starts the nodes `n0`, `n1` and so on, and waits until they are ready.
+    pub(crate) fn start_under(
+        wrapper: &[&str],
+        flags: &[&str],
+        count: usize,
+        config: &str,
+    ) -> Self {
         let addresses: Vec<SocketAddr> = (0..count).map(|_| free_address()).collect();
-        let nodes = (0..count).map(|at| start(at, &addresses, config)).collect();
-        let fleet = Self { nodes, addresses };
-        fleet.nodes.iter().for_each(Node::wait_ready);
-        fleet
+        let spawn = |at: usize| {
+            let name = format!("n{at}");
+            let mut node = member(wrapper, flags, &name, addresses[at], &addresses, config);
+            node.spawn();
+            node
+        };
+        let nodes: Vec<Node> = (0..count).map(spawn).collect();
+        nodes.iter().for_each(Node::wait_ready);
+        Self { nodes, addresses }
+    }
+
+    /// Also waits until the nodes agree.
+    pub(crate) fn converged(count: usize, config: &str) -> Self {
+        let cluster = Self::start(count, config);
+        cluster.wait_agreement();
+        cluster
     }
 
     /// All nodes agree on every target, and no status is stale.
     pub(crate) fn agrees(&self) -> bool {
-        let said: Vec<Option<Vec<Value>>> = self.nodes.iter().map(said).collect();
-        said.iter().all(|s| s.is_some() && *s == said[0])
-    }
-
-    pub(crate) fn wait_until(&self, what: &str, is_so: impl Fn(&Self) -> bool) {
-        self.nodes[0].wait(what, || is_so(self));
+        let all: Vec<_> = self.nodes.iter().map(statuses).collect();
+        all.iter().all(|it| it.is_some() && *it == all[0])
     }
 
     pub(crate) fn alive(&self) -> bool {
-        let count = |node: &Node| {
-            let members = node.get("/v1/members");
-            let items = members["items"].as_array().cloned().unwrap_or_default();
-            items.iter().filter(|m| m["state"] == "alive").count()
-        };
-        self.nodes
-            .iter()
-            .all(|node| count(node) == self.nodes.len())
+        let sees_all = |node: &Node| node.members_in("alive").len() == self.nodes.len();
+        self.nodes.iter().all(sees_all)
     }
+
+    pub(crate) fn wait_until(&self, what: &str, condition: impl Fn(&Self) -> bool) {
+        self.nodes[0].wait(what, || condition(self));
+    }
+
+    /// Waits until `condition` holds on all nodes at once.
+    pub(crate) fn wait_all(&self, what: &str, condition: impl Fn(&Node) -> bool) {
+        self.nodes[0].wait(what, || self.nodes.iter().all(&condition));
+    }
+
+    pub(crate) fn wait_agreement(&self) {
+        self.wait_until("all nodes agree", Self::agrees);
+    }
+
+    pub(crate) fn wait_state(&self, name: &str, state: &str) {
+        self.wait_all(&format!("{name} is {state}"), |node| {
+            node.state(name) == state
+        });
+    }
+}
+
+/// A member that does not run yet.
+pub(crate) fn member(
+    wrapper: &[&str],
+    flags: &[&str],
+    name: &str,
+    listen: SocketAddr,
+    join: &[SocketAddr],
+    config: &str,
+) -> Node {
+    let listen = listen.to_string();
+    let join = Vec::from_iter(join.iter().map(ToString::to_string)).join(",");
+    let own = ["--node", name, "--cluster-listen", &listen, "--join", &join];
+    Node::prepare(wrapper, &[&own, flags].concat(), config)
+}
+
+/// The nodes `a` and `b` without targets, each in its own directory with these files.
+pub(crate) fn pair(files: &[(&str, &str)]) -> [Node; 2] {
+    let [a, b] = [free_address(), free_address()];
+    let nodes = [("a", a, b), ("b", b, a)].map(|(name, own, peer)| {
+        let mut node = member(IN_OWN_DIRECTORY, &[], name, own, &[peer], "targets: []");
+        for (name, text) in files {
+            node.write(name, text);
+        }
+        node.spawn();
+        node
+    });
+    nodes.iter().for_each(Node::wait_ready);
+    nodes
 }
 
 fn start(at: usize, addresses: &[SocketAddr], config: &str) -> Node {
     let name = format!("n{at}");
-    let listen = addresses[at].to_string();
-    let join: Vec<String> = addresses.iter().map(ToString::to_string).collect();
-    let more = [
-        "--node",
-        &name,
-        "--cluster-listen",
-        &listen,
-        "--join",
-        &join.join(","),
-    ];
-    Node::start_with(&more, config)
+    let mut node = member(&[], &[], &name, addresses[at], addresses, config);
+    node.spawn();
+    node
 }
 
 /// A node's fresh statuses: name, state, transition and owner.
-pub(crate) fn said(node: &Node) -> Option<Vec<Value>> {
-    let list = node.get("/v1/targets?limit=1000");
-    let items = list["items"].as_array()?;
+pub(crate) fn statuses(node: &Node) -> Option<Vec<Value>> {
+    let items = node.targets();
     let is_fresh = items
         .iter()
         .all(|t| t["stale"] == false && t["state"] != "unknown");
@@ -74,8 +132,8 @@ pub(crate) fn said(node: &Node) -> Option<Vec<Value>> {
     is_fresh.then(|| items.iter().map(short).collect())
 }
 
-pub(crate) fn config(targets: &Targets, count: u32) -> String {
-    let target = |i: u32| {
+pub(crate) fn config(targets: &Targets, count: usize) -> String {
+    let target = |i: usize| {
         let url = targets.url(i);
         format!(
             "  - {{ name: t{i}, interval: 500ms, timeout: 400ms, confirm: 2, http: \"{url}\" }}\n"
@@ -85,8 +143,7 @@ pub(crate) fn config(targets: &Targets, count: u32) -> String {
 }
 
 fn downs(node: &Node) -> usize {
-    let (_, text) = node.try_get("/v1/events?follow=false").expect("events");
-    text.matches("\"to\":\"down\"").count()
+    node.text(EVENTS).matches("\"to\":\"down\"").count()
 }
 
 #[test]
@@ -95,25 +152,22 @@ fn nodes_with_unreachable_addresses_are_full_members_and_show_their_links() {
     let (hub, config) = (free_address(), config(&targets, 9));
     let hidden = |name: &str| {
         let [listen, advertise] = [(); 2].map(|()| free_address().to_string());
-        let cluster = format!("cluster: {{ advertise: \"{advertise}\", join: [\"{hub}\"] }}\n");
+        let section = format!("cluster: {{ advertise: \"{advertise}\", join: [\"{hub}\"] }}\n");
         Node::start_with(
             &["--node", name, "--cluster-listen", &listen],
-            &(cluster + &config),
+            &(section + &config),
         )
     };
-    let fleet = Fleet {
+    let cluster = Cluster {
         nodes: vec![start(0, &[hub], &config), hidden("n1"), hidden("n2")],
         addresses: vec![hub],
     };
-    fleet.nodes.iter().for_each(Node::wait_ready);
-    let node = &fleet.nodes[1];
-    fleet.wait_until("the links are shown", |fleet| {
+    cluster.nodes.iter().for_each(Node::wait_ready);
+    let node = &cluster.nodes[1];
+    cluster.wait_until("the links are shown", |cluster| {
         let members = node.get("/v1/members");
         let [direct, relayed] = [0, 2].map(|at| &members["items"][at]["link"]);
-        let has = |path, text| {
-            node.try_get(path)
-                .is_some_and(|(_, body)| body.contains(text))
-        };
+        let has = |path, text| node.shows(path, text);
         (direct["transport"] == "tcp" && direct["rtt_ms"].is_number() && relayed["via"] == "n0")
             && has(
                 "/metrics",
@@ -123,8 +177,8 @@ fn nodes_with_unreachable_addresses_are_full_members_and_show_their_links() {
             && has("/", "relay via n0")
             && (members["items"][2]["version"].as_str())
                 .is_some_and(|it| it.contains(env!("CARGO_PKG_VERSION")))
-            && fleet.alive()
-            && fleet.agrees()
+            && cluster.alive()
+            && cluster.agrees()
     });
 }
 
@@ -132,191 +186,151 @@ fn nodes_with_unreachable_addresses_are_full_members_and_show_their_links() {
 fn three_nodes_share_the_targets_and_a_kill_of_one_is_no_alarm() {
     let targets = Targets::start();
     let config = config(&targets, 30);
-    let mut fleet = Fleet::start(3, &config);
+    let mut cluster = Cluster::start(3, &config);
     // The nodes can agree on every target before the last one has taken its share.
-    fleet.wait_until("each node owns a share, and all agree", |fleet| {
-        let members = fleet.nodes[0].get("/v1/members");
-        let items = members["items"].as_array().expect("members").iter();
+    cluster.wait_until("each node owns a share, and all agree", |cluster| {
+        let items = cluster.nodes[0].members().into_iter();
         let owned: Vec<u64> = items.filter_map(|m| m["owned"].as_u64()).collect();
         let is_shared = owned.len() == 3 && owned.iter().all(|n| *n > 2);
-        is_shared && owned.iter().sum::<u64>() == 30 && fleet.agrees()
+        is_shared && owned.iter().sum::<u64>() == 30 && cluster.agrees()
     });
 
     targets.set(7, Mode::Status503);
-    let down = |node: &Node| node.get("/v1/targets/t7")["state"] == "down";
-    fleet.wait_until("t7 is down on all", |fleet| fleet.nodes.iter().all(down));
-    let votes = fleet.nodes[1].get("/v1/targets/t7")["votes"].clone();
+    cluster.wait_state("t7", "down");
+    let votes = cluster.nodes[1].get("/v1/targets/t7")["votes"].clone();
     assert_eq!(votes.as_array().map(Vec::len), Some(3), "{votes}");
 
-    let mut dead = fleet.nodes.pop().expect("three");
+    let mut dead = cluster.nodes.pop().expect("three");
     dead.kill();
-    fleet.wait_until("the others have it all", |fleet| {
-        let list = fleet.nodes[1].get("/v1/targets?limit=1000");
-        let items = list["items"].as_array().cloned().unwrap_or_default();
-        items
-            .iter()
-            .all(|t| t["owner"] != "n2" && t["stale"] == false)
+    cluster.wait_until("the others have it all", |cluster| {
+        let is_taken_over = |t: &Value| t["owner"] != "n2" && t["stale"] == false;
+        cluster.nodes[1].targets().iter().all(is_taken_over)
     });
-    fleet.wait_until("both answer alike", |fleet| fleet.agrees());
-    for node in &fleet.nodes {
+    cluster.wait_agreement();
+    for node in &cluster.nodes {
         assert_eq!(downs(node), 1, "only t7 was ever down");
     }
-    dead.spawn();
-    dead.wait_ready();
-    fleet.nodes.push(dead);
-    fleet.wait_until("all three are alive", Fleet::alive);
-    fleet.wait_until("all answer alike again", |fleet| fleet.agrees());
-    assert_eq!(fleet.nodes[2].get("/v1/targets/t7")["state"], "down");
-    assert_eq!(fleet.addresses.len(), 3);
+    dead.boot();
+    cluster.nodes.push(dead);
+    cluster.wait_until("all three are alive", Cluster::alive);
+    cluster.wait_agreement();
+    assert_eq!(cluster.nodes[2].get("/v1/targets/t7")["state"], "down");
 }
 
 #[test]
-fn what_is_written_on_one_node_is_read_on_another_and_all_kills_lose_nothing() {
+fn a_write_is_readable_on_every_node_and_survives_killing_all() {
     let targets = Targets::start();
-    let mut fleet = Fleet::start(3, &config(&targets, 3));
+    let mut cluster = Cluster::start(3, &config(&targets, 3));
     let body = format!("{{\"http\":\"{}\",\"interval\":\"500ms\"}}", targets.url(9));
     // A target of this machine is denied to the API; the definition itself is what counts here.
-    let (status, answer) = fleet.nodes[0].put("made", &body).expect("an answer");
-    assert_eq!(status, 201, "{answer}");
-    let version = answer["version"].as_str().expect("a version").to_owned();
-    for node in &fleet.nodes {
+    let version = cluster.nodes[0].create("made", &body);
+    for node in &cluster.nodes {
         let read = node.get(&format!("/v1/targets/made?min_version={version}"));
         assert_eq!(read["source"], "api");
     }
-    let never = format!("{}9999", version);
-    let late = fleet.nodes[1].try_get(&format!("/v1/targets/made?min_version={never}&within=50ms"));
-    assert_eq!(late.map(|(status, _)| status), Some(504));
+    let never = format!("/v1/targets/made?min_version={version}9999&within=50ms");
+    assert_eq!(cluster.nodes[1].status(&never), Some(504));
 
-    fleet.nodes.iter_mut().for_each(Node::kill);
-    fleet.nodes.iter_mut().for_each(Node::spawn);
-    fleet.nodes.iter().for_each(Node::wait_ready);
-    for node in &fleet.nodes {
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    cluster.nodes.iter_mut().for_each(Node::spawn);
+    cluster.nodes.iter().for_each(Node::wait_ready);
+    for node in &cluster.nodes {
         let read = node.get(&format!("/v1/targets/made?min_version={version}"));
         assert_eq!(read["name"], "made");
     }
-    assert_eq!(fleet.nodes[2].delete("made"), Some(204));
-    let gone = |node: &Node| {
-        node.try_get("/v1/targets/made")
-            .is_some_and(|(s, _)| s == 404)
-    };
-    fleet.wait_until("it is gone on all", |fleet| fleet.nodes.iter().all(gone));
+    assert_eq!(cluster.nodes[2].delete("made"), Some(204));
+    cluster.wait_all("it is gone", |node| {
+        node.status("/v1/targets/made") == Some(404)
+    });
 }
 
 #[test]
-fn a_node_that_is_asked_to_end_hands_over_first_and_one_that_drains_stays() {
+fn a_stopped_node_hands_over_first_and_a_drained_node_keeps_running() {
     let targets = Targets::start();
-    let mut fleet = Fleet::start(3, &config(&targets, 12));
-    fleet.wait_until("all answer alike", |fleet| fleet.agrees());
-    let drain = fleet.nodes[1].ask(&["drain"]);
-    assert_eq!(drain.status.code(), Some(0), "{drain:?}");
-    let owns_none = |node: &Node, name: &str| {
-        let members = node.get("/v1/members");
-        let items = members["items"].as_array().cloned().unwrap_or_default();
-        items.iter().any(|m| m["name"] == name && m["owned"] == 0)
-    };
-    fleet.wait_until("n1 owns nothing", |fleet| owns_none(&fleet.nodes[0], "n1"));
-    let mut leaver = fleet.nodes.pop().expect("three");
-    leaver.signal("TERM");
-    assert_eq!(leaver.wait_end(), Some(0), "{}", leaver.log());
+    let mut cluster = Cluster::converged(3, &config(&targets, 12));
+    cluster.nodes[1].cli(&["drain"]).success();
+    let is_drained = |member: &Value| member["name"] == "n1" && member["owned"] == 0;
+    cluster.wait_until("n1 owns nothing", |cluster| {
+        cluster.nodes[0].members().iter().any(is_drained)
+    });
+    cluster.nodes.pop().expect("three").stop();
     // n0 acknowledges the leave before it publishes its next view.
-    fleet.wait_until("n0 shows that n2 has left", |fleet| {
-        let members = fleet.nodes[0].get("/v1/members");
-        let items = members["items"].as_array().expect("members");
+    cluster.wait_until("n0 shows that n2 has left", |cluster| {
+        let items = cluster.nodes[0].members();
         let n2 = items.iter().find(|m| m["name"] == "n2").expect("n2");
         assert!(n2["state"] == "alive" || n2["state"] == "left", "{n2}");
         n2["state"] == "left"
     });
-    fleet.wait_until("n0 has it all", |fleet| {
-        fleet.nodes[0].metric("roundsman_owned_targets") == 12.0
+    cluster.wait_until("n0 has it all", |cluster| {
+        cluster.nodes[0].metric("roundsman_owned_targets") == 12.0
     });
-    for node in &fleet.nodes {
+    for node in &cluster.nodes {
         assert_eq!(downs(node), 0);
     }
-    assert_eq!(
-        fleet.nodes[0].ask(&["forget", "nobody"]).status.code(),
-        Some(1)
-    );
+    assert_eq!(cluster.nodes[0].cli(&["forget", "nobody"]).code, 1);
 }
 
 #[test]
-fn a_second_live_node_under_one_name_ends_with_both_addresses() {
-    let fleet = Fleet::start(2, "targets: []\n");
+fn a_node_with_a_duplicate_name_exits_and_reports_both_addresses() {
+    let cluster = Cluster::start(2, "targets: []\n");
     let listen = free_address().to_string();
-    let join = fleet.addresses[0].to_string();
+    let join = cluster.addresses[0].to_string();
     let more = ["--node", "n1", "--cluster-listen", &listen, "--join", &join];
     let mut twin = Node::start_with(&more, "targets: []\n");
-    assert_eq!(twin.wait_end(), Some(1), "{}", twin.log());
+    twin.expect_exit(1);
     let log = twin.log();
-    for part in ["'n1' is taken", &fleet.addresses[1].to_string(), &listen] {
+    for part in ["'n1' is taken", &cluster.addresses[1].to_string(), &listen] {
         assert!(log.contains(part), "{part}: {log}");
     }
 }
 
 #[test]
-fn nodes_with_another_key_or_label_are_not_heard() {
-    let key = |node: &str| {
-        let keygen = std::process::Command::new(testkit::roundsman!())
-            .arg("keygen")
-            .output()
-            .expect("it runs");
-        let path = std::env::temp_dir().join(format!("{node}-{}", std::process::id()));
-        std::fs::write(&path, keygen.stdout).expect("a file");
-        path
-    };
-    let (ours, theirs) = (key("ours"), key("theirs"));
+fn nodes_with_another_key_or_label_are_rejected() {
+    let (ours, theirs) = (key_file(), key_file());
     let addresses: Vec<SocketAddr> = (0..4).map(|_| free_address()).collect();
-    let with = |at: usize, key: &std::path::Path, label: &str| {
-        let config = format!(
-            "cluster: {{ key_file: \"{}\", label: {label} }}\ntargets: []\n",
-            key.display()
-        );
-        start(at, &addresses, &config)
+    let with = |at: usize, key: &NamedTempFile, label: &str| {
+        let section = format!("cluster: {{ key_file: {:?}, label: {label} }}", key.path());
+        start(at, &addresses, &(section + "\ntargets: []\n"))
     };
-    let friends = [with(0, &ours, "a"), with(1, &ours, "a")];
-    let strangers = [with(2, &theirs, "a"), with(3, &ours, "b")];
-    friends.iter().chain(&strangers).for_each(Node::wait_ready);
-    let known = |node: &Node| {
-        let members = node.get("/v1/members");
-        members["items"].as_array().map_or(0, Vec::len)
-    };
-    friends[0].wait("friends find each other", || known(&friends[0]) == 2);
-    friends[0].wait("strangers are counted", || {
+    let peers = [with(0, &ours, "a"), with(1, &ours, "a")];
+    let foreign = [with(2, &theirs, "a"), with(3, &ours, "b")];
+    peers.iter().chain(&foreign).for_each(Node::wait_ready);
+    let known = |node: &Node| node.members().len();
+    peers[0].wait("peers find each other", || known(&peers[0]) == 2);
+    peers[0].wait("foreign nodes are counted", || {
         let dropped = |reason| {
-            friends[0].metric(&format!(
+            peers[0].metric(&format!(
                 "roundsman_streams_dropped_total{{reason=\"{reason}\"}}"
             ))
         };
         // Two random keys may have the same short id.
         dropped("key") + dropped("seal") > 0.0 && dropped("label") > 0.0
     });
-    assert_eq!(known(&friends[1]), 2);
-    assert!(strangers.iter().all(|node| known(node) == 1));
-    let _ = (std::fs::remove_file(ours), std::fs::remove_file(theirs));
+    assert_eq!(known(&peers[1]), 2);
+    assert!(foreign.iter().all(|node| known(node) == 1));
 }
 
 /// The number of outcomes that two lists share, compared by time and result.
 fn shared(one: &Value, other: &Value) -> usize {
-    let all = |list: &Value| list.as_array().cloned().unwrap_or_default();
-    let theirs = all(other);
-    all(one).iter().filter(|o| theirs.contains(o)).count()
+    let theirs = list(other);
+    list(one).iter().filter(|o| theirs.contains(o)).count()
 }
 
 #[test]
-fn every_node_tells_the_history_and_the_story_of_every_target_as_its_owner_does() {
+fn every_node_returns_the_owners_history_and_explanation_of_a_target() {
     let targets = Targets::start();
-    let mut fleet = Fleet::start(3, &config(&targets, 9));
-    fleet.wait_until("all answer alike", |fleet| fleet.agrees());
+    let mut cluster = Cluster::converged(3, &config(&targets, 9));
     targets.set(4, Mode::Status503);
-    let down = |node: &Node| node.get("/v1/targets/t4")["state"] == "down";
-    fleet.wait_until("t4 is down on all", |fleet| fleet.nodes.iter().all(down));
+    cluster.wait_state("t4", "down");
     for i in 0..9 {
         let of = |what: &str| format!("/v1/targets/t{i}/{what}");
-        fleet.wait_until("the owner has five outcomes", |fleet| {
-            !fleet.nodes[0].get(&of("history"))["outcomes"][4].is_null()
+        cluster.wait_until("the owner has five outcomes", |cluster| {
+            !cluster.nodes[0].get(&of("history"))["outcomes"][4].is_null()
         });
-        let owner = fleet.nodes[0].get(&of("explain"))["owner"].clone();
-        let ask = |what: &str| fleet.nodes.iter().map(|n| n.get(&of(what))).collect();
-        let (histories, all_details): (Vec<Value>, Vec<Value>) = (ask("history"), ask("explain"));
+        let owner = cluster.nodes[0].get(&of("explain"))["owner"].clone();
+        let on_each = |what: &str| cluster.nodes.iter().map(|n| n.get(&of(what))).collect();
+        let (histories, all_details): (Vec<Value>, Vec<Value>) =
+            (on_each("history"), on_each("explain"));
         for (history, details) in histories.iter().zip(&all_details) {
             assert_eq!(history["partial"], false, "{history}");
             assert_eq!(details["partial"], false, "{details}");
@@ -327,42 +341,41 @@ fn every_node_tells_the_history_and_the_story_of_every_target_as_its_owner_does(
             );
             assert_eq!(history["transitions"], histories[0]["transitions"]);
             let (mine, first) = (&history["outcomes"], &histories[0]["outcomes"]);
-            let told = mine.as_array().expect("outcomes").len();
-            assert!(told > 4 && shared(mine, first) + 3 > told, "{mine} {first}");
+            let count = mine.as_array().expect("outcomes").len();
+            assert!(
+                count > 4 && shared(mine, first) + 3 > count,
+                "{mine} {first}"
+            );
         }
     }
-    let details = fleet.nodes[1].get("/v1/targets/t4/explain");
+    let details = cluster.nodes[1].get("/v1/targets/t4/explain");
     assert_eq!(
         details["votes"].as_array().map(Vec::len),
         Some(3),
         "{details}"
     );
     assert_eq!(details["last"]["http_status"], 503, "{details}");
-    let told = fleet.nodes[2].ask(&["explain", "t4"]);
-    let told = String::from_utf8_lossy(&told.stdout).into_owned();
+    let printed = cluster.nodes[2].cli(&["explain", "t4"]).out;
     for part in ["status 503", "votes", "recent checks", "checked by"] {
-        assert!(told.contains(part), "{part}: {told}");
+        assert!(printed.contains(part), "{part}: {printed}");
     }
 
     let owner = details["owner"].as_str().expect("an owner").to_owned();
     let at: usize = owner[1..].parse().expect("n and a number");
-    let mut dead = fleet.nodes.remove(at);
+    let mut dead = cluster.nodes.remove(at);
     dead.kill();
-    let history = fleet.nodes[0].get("/v1/targets/t4/history");
+    let history = cluster.nodes[0].get("/v1/targets/t4/history");
     assert_eq!(history["partial"], true, "{history}");
     let missing = history["missing"].as_str().expect("why");
     assert!(missing.contains(&owner), "{missing}");
     assert_eq!(history["outcomes"], Value::Array(Vec::new()));
     assert!(!history["transitions"].as_array().expect("known").is_empty());
-    fleet.wait_until("the successor tells it", |fleet| {
-        let tells = |node: &Node| {
-            let history = node.get("/v1/targets/t4/history");
-            let outcomes = history["outcomes"].as_array().map_or(0, Vec::len);
-            history["partial"] == false && history["by"] != *owner && outcomes > 0
-        };
-        fleet.nodes.iter().all(tells)
+    cluster.wait_all("the successor has the history", |node| {
+        let history = node.get("/v1/targets/t4/history");
+        let outcomes = history["outcomes"].as_array().map_or(0, Vec::len);
+        history["partial"] == false && history["by"] != *owner && outcomes > 0
     });
-    for node in &fleet.nodes {
+    for node in &cluster.nodes {
         let accused = node.get("/v1/targets/t4/explain")["accused"].clone();
         let accused = accused.as_array().expect("accusations");
         assert!(accused.iter().any(|a| a["member"] == *owner), "{accused:?}");
@@ -372,10 +385,7 @@ fn every_node_tells_the_history_and_the_story_of_every_target_as_its_owner_does(
 /// The changes that a node's stream holds, by target: their numbers and states, in their order.
 fn changes(node: &Node, after: Option<&str>) -> (bool, BTreeMap<String, Vec<String>>) {
     let after = after.map_or_else(String::new, |id| format!("&after={id}"));
-    let (status, text) = node
-        .try_get(&format!("/v1/events?follow=false{after}"))
-        .expect("events");
-    assert_eq!(status, 200, "{text}");
+    let text = node.text(&format!("{EVENTS}{after}"));
     let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for line in text.lines().filter_map(|line| line.strip_prefix("data: ")) {
         let event: Value = serde_json::from_str(line).expect("JSON");
@@ -388,32 +398,25 @@ fn changes(node: &Node, after: Option<&str>) -> (bool, BTreeMap<String, Vec<Stri
 }
 
 #[test]
-fn every_node_streams_every_change_and_a_place_on_another_node_is_a_gap() {
+fn every_node_streams_every_change_and_reports_a_gap_for_another_nodes_event_id() {
     let targets = Targets::start();
-    let mut fleet = Fleet::start(3, &config(&targets, 8));
-    fleet.wait_until("all answer alike", |fleet| fleet.agrees());
-    for round in 0..2 {
+    let mut cluster = Cluster::converged(3, &config(&targets, 8));
+    for _ in 0..2 {
         for (mode, state) in [(Mode::Status503, "down"), (Mode::Up, "up")] {
             (0..4).for_each(|i| targets.set(i, mode));
-            fleet.wait_until(&format!("round {round}: four are {state}"), |fleet| {
-                let is_so = |i: u32| {
-                    let says = |node: &Node| node.state(&format!("t{i}")) == state;
-                    fleet.nodes.iter().all(says)
-                };
-                (0..4).all(is_so)
-            });
+            (0..4).for_each(|i| cluster.wait_state(&format!("t{i}"), state));
         }
     }
     // If the machine stalls for seconds, a target really fails. That change counts too.
-    let all_stream = |fleet: &Fleet| {
-        let (_, first) = changes(&fleet.nodes[0], None);
-        let others = &fleet.nodes[1..];
+    let all_stream = |cluster: &Cluster| {
+        let (_, first) = changes(&cluster.nodes[0], None);
+        let others = &cluster.nodes[1..];
         others
             .iter()
             .all(|node| changes(node, None) == (false, first.clone()))
     };
-    fleet.wait_until("every node streams the same", all_stream);
-    let (_, first) = changes(&fleet.nodes[0], None);
+    cluster.wait_until("every node streams the same", all_stream);
+    let (_, first) = changes(&cluster.nodes[0], None);
     assert_eq!(first.len(), 8, "{first:?}");
     for (target, changes) in &first {
         let in_turn = |at: usize| format!("{} \"{}\"", at + 1, ["up", "down"][at % 2]);
@@ -423,41 +426,34 @@ fn every_node_streams_every_change_and_a_place_on_another_node_is_a_gap() {
     for flipped in ["t0", "t1", "t2", "t3"] {
         assert!(first[flipped].len() >= 5, "{first:?}");
     }
-    fleet.wait_until("the command says as many", |fleet| {
-        let (_, first) = changes(&fleet.nodes[0], None);
+    cluster.wait_until("the command prints as many", |cluster| {
+        let (_, first) = changes(&cluster.nodes[0], None);
         let count: usize = first.values().map(Vec::len).sum();
-        fleet.nodes.iter().all(|node| {
-            let told = node.ask(&["events", "--json"]);
-            String::from_utf8_lossy(&told.stdout).lines().count() == count
-        })
+        let printed = |node: &Node| node.cli(&["events", "--json"]).out.lines().count();
+        cluster.nodes.iter().all(|node| printed(node) == count)
     });
     // The last id of one node is resumed there without a gap, and with one elsewhere.
-    fleet.wait_until("a place is resumed where it was given", |fleet| {
-        let (_, text) = fleet.nodes[0]
-            .try_get("/v1/events?follow=false")
-            .expect("events");
+    cluster.wait_until("a stream is resumed on its own node", |cluster| {
+        let text = cluster.nodes[0].text(EVENTS);
         let mut ids = text.lines().filter_map(|line| line.strip_prefix("id: "));
         let id = ids.next_back().expect("an id").to_owned();
-        let (_, first) = changes(&fleet.nodes[0], None);
-        let others = &fleet.nodes[1..];
-        changes(&fleet.nodes[0], Some(&id)) == (false, BTreeMap::new())
+        let (_, first) = changes(&cluster.nodes[0], None);
+        let others = &cluster.nodes[1..];
+        changes(&cluster.nodes[0], Some(&id)) == (false, BTreeMap::new())
             && others
                 .iter()
                 .all(|other| changes(other, Some(&id)) == (true, first.clone()))
     });
     // Stream positions survive a restart, so a client does not receive old events again.
-    let (_, text) = fleet.nodes[0]
-        .try_get("/v1/events?follow=false")
-        .expect("events");
+    let text = cluster.nodes[0].text(EVENTS);
     let ids: Vec<&str> = text
         .lines()
         .filter_map(|l| l.strip_prefix("id: "))
         .collect();
-    let place = ids[ids.len() - 3];
-    fleet.nodes[0].kill();
-    fleet.nodes[0].spawn();
-    fleet.nodes[0].wait_ready();
-    let (is_gap, later) = changes(&fleet.nodes[0], Some(place));
+    let position = ids[ids.len() - 3];
+    cluster.nodes[0].kill();
+    cluster.nodes[0].boot();
+    let (is_gap, later) = changes(&cluster.nodes[0], Some(position));
     let count = later.values().map(Vec::len).sum::<usize>();
     assert!(!is_gap && (2..8).contains(&count), "{later:?}");
 }
@@ -466,41 +462,25 @@ fn every_node_streams_every_change_and_a_place_on_another_node_is_a_gap() {
 #[test]
 fn a_forgotten_node_is_gone_everywhere_and_may_come_back() {
     let targets = Targets::start();
-    let mut fleet = Fleet::start(3, &config(&targets, 9));
-    fleet.wait_until("all answer alike", |fleet| fleet.agrees());
+    let mut cluster = Cluster::converged(3, &config(&targets, 9));
     let body = format!("{{\"http\":\"{}\",\"interval\":\"500ms\"}}", targets.url(9));
-    let (status, _) = fleet.nodes[2].put("made", &body).expect("an answer");
-    assert_eq!(status, 201);
-    let mut lost = fleet.nodes.pop().expect("three");
+    cluster.nodes[2].create("made", &body);
+    let mut lost = cluster.nodes.pop().expect("three");
     lost.kill();
-    let names = |node: &Node| {
-        let members = node.get("/v1/members");
-        let items = members["items"].as_array().cloned().unwrap_or_default();
-        let names = items.iter().filter_map(|m| m["name"].as_str());
-        names.map(str::to_owned).collect::<Vec<_>>()
-    };
-    let is_forgotten = || fleet.nodes[0].ask(&["forget", "n2"]).status.code() == Some(0);
-    fleet.nodes[0].wait("n2 is dead and may be forgotten", is_forgotten);
-    fleet.wait_until("nobody remembers n2", |fleet| {
-        fleet.nodes.iter().all(|node| names(node) == ["n0", "n1"])
-    });
-    for node in &fleet.nodes {
+    let names = |node: &Node| column(&node.members(), "name");
+    let is_forgotten = || cluster.nodes[0].cli(&["forget", "n2"]).code == 0;
+    cluster.nodes[0].wait("n2 is dead and may be forgotten", is_forgotten);
+    cluster.wait_all("all have forgotten n2", |node| names(node) == ["n0", "n1"]);
+    for node in &cluster.nodes {
         assert_eq!(node.get("/v1/targets/made")["source"], "api");
     }
-    lost.spawn();
-    lost.wait_ready();
-    fleet.nodes.push(lost);
-    fleet.wait_until("all three are alive", Fleet::alive);
-    fleet.wait_until("all answer alike again", |fleet| fleet.agrees());
-    let (status, _) = fleet.nodes[2].put("again", &body).expect("an answer");
-    assert_eq!(status, 201);
-    fleet.wait_until("its new write is everywhere", |fleet| {
-        let reads = |node: &Node| node.get("/v1/targets/again")["source"] == "api";
-        fleet.nodes.iter().all(|node| {
-            node.try_get("/v1/targets/again")
-                .is_some_and(|(s, _)| s == 200)
-                && reads(node)
-        })
+    lost.boot();
+    cluster.nodes.push(lost);
+    cluster.wait_until("all three are alive", Cluster::alive);
+    cluster.wait_agreement();
+    cluster.nodes[2].create("again", &body);
+    cluster.wait_all("its new write is everywhere", |node| {
+        node.get_or_null("/v1/targets/again")["source"] == "api"
     });
 }
 
@@ -509,31 +489,22 @@ fn a_probe_that_an_older_member_cannot_decode_is_rejected_or_reported() {
     const PLAIN: &str = "targets: [{ name: a, tcp: '127.0.0.1:1' }]";
     const NEWER: &str = "targets: [{ name: w, websocket: 'ws://127.0.0.1:1/' }]";
     let addresses = [free_address(), free_address()];
-    let (own, seed) = (addresses[1].to_string(), addresses[0].to_string());
-    let flags = ["--node", "old", "--wire-version", "3"];
-    let flags = [&flags[..], &["--cluster-listen", &own, "--join", &seed]].concat();
+    let flags = ["--wire-version", "3"];
+    let mut old = member(&[], &flags, "old", addresses[1], &addresses[..1], "");
 
     // The target exists before the older node joins.
     let new = start(0, &addresses[..1], NEWER);
     new.wait_ready();
-    let _old = Node::start_with(&flags, "");
-    new.wait("the older member is reported", || {
-        new.log().contains("member_too_old")
-    });
+    old.spawn();
+    new.wait_log("member_too_old");
 
-    let (status, problem) = new
-        .put("x", r#"{"websocket":"ws://127.0.0.1:1/"}"#)
-        .unwrap();
+    let problem = new.put("x", r#"{"websocket":"ws://127.0.0.1:1/"}"#);
     assert!(
-        status >= 400 && problem.to_string().contains("node 'old'"),
-        "{problem}"
+        problem.status >= 400 && problem.text.contains("node 'old'"),
+        "{problem:?}"
     );
-    assert_eq!(new.put("y", r#"{"tcp":"127.0.0.1:1"}"#).unwrap().0, 201);
-    let refused = new.ask(&["reload"]);
-    assert!(
-        String::from_utf8_lossy(&refused.stderr).contains("node 'old'"),
-        "{refused:?}"
-    );
+    new.create("y", r#"{"tcp":"127.0.0.1:1"}"#);
+    new.cli(&["reload"]).assert_error(1, "node 'old'");
     new.write_config(PLAIN);
-    assert!(new.ask(&["reload"]).status.success());
+    new.cli(&["reload"]).success();
 }

@@ -3,57 +3,47 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::server::{Mode, Targets};
-use crate::support::Node;
+use crate::support::node::{IN_OWN_DIRECTORY, Node};
+use crate::support::targets::{Mode, Targets};
 
-const N: u32 = 20;
+const N: usize = 20;
+const TARGET: &str = r#"{"tcp": "127.0.0.1:9", "interval": "1h"}"#;
 
 fn config(targets: &Targets) -> String {
-    let list: String = (0..N)
-        .map(|i| format!("  - {{ name: t{i}, http: \"{}\" }}\n", targets.url(i)))
-        .collect();
-    format!("defaults: {{ interval: 100ms, timeout: 100ms, fall: 1, rise: 1 }}\ntargets:\n{list}")
+    targets.config(N, "interval: 100ms, timeout: 100ms, fall: 1, rise: 1")
 }
 
 /// The number and time of a target's last transition, as reported by the API.
-type Said = BTreeMap<String, (u64, String)>;
+type Transitions = BTreeMap<String, (u64, String)>;
 
-fn hear(node: &Node) -> Option<Said> {
-    let (_, text) = node.try_get("/v1/targets?limit=1000")?;
-    let page: serde_json::Value = serde_json::from_str(&text).ok()?;
-    let said = page["items"].as_array()?.iter().map(|target| {
+fn transitions_of(node: &Node) -> Option<Transitions> {
+    let known = node.try_targets("")?.into_iter().map(|target| {
         let text = |key: &str| target[key].as_str().unwrap_or_default().to_owned();
         (
             text("name"),
             (target["transition"].as_u64().unwrap_or(0), text("since")),
         )
     });
-    Some(said.collect())
+    Some(known.collect())
 }
 
 #[test]
-fn a_hundred_kills_lose_nothing_that_was_answered() {
+fn a_hundred_kills_lose_no_acknowledged_write() {
     let targets = Targets::start();
     let mut node = Node::start(&config(&targets));
-    let (mut said, mut made): (Said, Vec<String>) = (Said::new(), Vec::new());
+    let (mut known, mut made): (Transitions, Vec<String>) = (Transitions::new(), Vec::new());
     // A fixed sequence of odd moments between 20 and 180 ms.
     let mut moment = 7_u64;
     for round in 0..100 {
         moment = (moment * 73 + 41) % 160;
-        (0..N).for_each(|i| {
-            targets.set(
-                i,
-                if (round + i) % 3 == 0 {
-                    Mode::Status503
-                } else {
-                    Mode::Up
-                },
-            )
-        });
+        for i in 0..N {
+            let is_down = (round + i) % 3 == 0;
+            targets.set(i, if is_down { Mode::Status503 } else { Mode::Up });
+        }
         let name = format!("made-{round}");
         if node
-            .put(&name, "{\"tcp\": \"127.0.0.1:9\", \"interval\": \"1h\"}")
-            .is_some_and(|(status, _)| status == 201)
+            .try_put(&name, TARGET)
+            .is_some_and(|it| it.status == 201)
         {
             made.push(name);
         }
@@ -64,12 +54,11 @@ fn a_hundred_kills_lose_nothing_that_was_answered() {
             }
         }
         std::thread::sleep(Duration::from_millis(20 + moment));
-        said = hear(&node).unwrap_or(said);
+        known = transitions_of(&node).unwrap_or(known);
         node.kill();
-        node.spawn();
-        node.wait_ready();
-        let again = hear(&node).expect("it answers");
-        for (name, (number, since)) in &said {
+        node.boot();
+        let again = transitions_of(&node).expect("it responds");
+        for (name, (number, since)) in &known {
             let Some((number_now, since_now)) = again.get(name) else {
                 assert!(!made.contains(name), "round {round}: {name} is lost");
                 continue;
@@ -88,16 +77,12 @@ fn a_hundred_kills_lose_nothing_that_was_answered() {
                 "round {round}: {name} was made and is lost"
             );
         }
-        said = again;
+        known = again;
     }
     for i in 0..N {
         let history = node.get(&format!("/v1/targets/t{i}/history"));
-        let numbers: Vec<u64> = history["transitions"]
-            .as_array()
-            .expect("a list")
-            .iter()
-            .filter_map(|t| t["number"].as_u64())
-            .collect();
+        let transitions = history["transitions"].as_array().expect("a list").iter();
+        let numbers: Vec<u64> = transitions.filter_map(|t| t["number"].as_u64()).collect();
         assert!(
             numbers.windows(2).all(|pair| pair[1] == pair[0] + 1),
             "t{i}: {numbers:?}"
@@ -108,18 +93,12 @@ fn a_hundred_kills_lose_nothing_that_was_answered() {
 #[test]
 fn a_damaged_store_file_is_named_and_not_replaced() {
     let mut node = Node::start("");
-    node.signal("TERM");
-    assert_eq!(node.wait_end(), Some(0));
+    node.stop();
     let store = node.data().join("store.redb");
     std::fs::write(&store, b"scribbled over").expect("written");
     node.spawn();
-    assert_eq!(node.wait_end(), Some(1));
-    assert!(
-        node.log()
-            .contains("store.redb is damaged or not a store file"),
-        "{}",
-        node.log()
-    );
+    node.expect_exit(1);
+    node.wait_log("store.redb is damaged or not a store file");
     assert_eq!(
         std::fs::read(&store).expect("still there"),
         b"scribbled over"
@@ -132,46 +111,28 @@ fn a_missing_store_file_is_reported_in_a_used_data_directory_only() {
     node.kill();
     assert!(!node.log().contains("the store file is"));
     std::fs::remove_file(node.data().join("store.redb")).expect("removed");
-    node.spawn();
-    node.wait_ready();
-    node.wait("the loss is logged", || {
-        node.log().contains("the store file is missing")
-    });
+    node.boot();
+    node.wait_log("the store file is missing");
 }
 
 #[test]
-fn a_disk_that_fails_hides_nothing_and_is_used_again_when_it_works() {
+fn a_full_disk_hides_no_outage_and_is_used_again_when_it_has_space() {
     let targets = Targets::start();
-    let config = config(&targets);
-    // A file size limit acts as a full disk; its signal would end the process.
-    let prefix = ["sh", "-c", "trap '' XFSZ; exec \"$@\"", "sh"];
-    let mut node = Node::start_under(&prefix, &config);
-    node.wait("all up", || node.count("up") == u64::from(N));
-    let limit = |bytes: &str| {
-        let pid = node.pid().to_string();
-        let limit = format!("--fsize={bytes}");
-        let done = std::process::Command::new("prlimit")
-            .args(["--pid", &pid, &limit])
-            .status();
-        assert!(done.expect("prlimit runs").success());
-    };
-    limit("1:unlimited");
+    let mut node = Node::start_under(IN_OWN_DIRECTORY, &config(&targets));
+    node.wait("all up", || node.count("up") == N);
+    node.limit_file_size("1");
     targets.set(0, Mode::Status503);
-    node.wait("the outage is shown", || node.state("t0") == "down");
-    let body = "{\"tcp\": \"127.0.0.1:9\", \"interval\": \"1h\"}";
-    assert_eq!(
-        node.put("refused", body).map(|(status, _)| status),
-        Some(503)
-    );
+    node.wait_state("t0", "down");
+
+    assert_eq!(node.put("refused", TARGET).status, 503);
     assert!(node.metric("roundsman_store_failing") > 0.0);
-    limit("unlimited:unlimited");
+    node.limit_file_size("unlimited");
     node.wait("the disk works again", || {
         node.metric("roundsman_store_failing") == 0.0
     });
-    assert_eq!(node.put("taken", body).map(|(status, _)| status), Some(201));
+    node.create("taken", TARGET);
     node.kill();
-    node.spawn();
-    node.wait_ready();
+    node.boot();
     assert_eq!(node.get("/v1/targets/taken")["name"], "taken");
     assert!(node.get("/v1/targets/t0")["transition"].as_u64() >= Some(2));
 }

@@ -3,24 +3,25 @@
 use std::net::TcpListener;
 
 use serde_json::{Value, json};
+use testkit::free_address;
 
-use crate::sections::pair;
-use crate::support::{Node, TOKEN, free_address};
+use crate::cluster::pair;
+use crate::support::client::TOKEN;
+use crate::support::node::Node;
 
 /// The exit status and output of `diff` for a file with `config` and the node's own sections.
 fn diff(node: &Node, config: &str, flags: &[&str]) -> (i32, String) {
-    let own = std::fs::read_to_string(node.config()).expect("a config");
+    let own = node.read_config();
     let api = own.lines().next().expect("the api section");
     let name = match config.contains("node:") {
         true => "",
         false => "node: { name: test }",
     };
-    let path = node.directory.path().join("new.yaml");
-    std::fs::write(&path, format!("{api}\n{name}\n{config}")).expect("a file");
-    let output = node.ask(&[&["diff", path.to_str().expect("UTF-8")], flags].concat());
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let path = node.write("new.yaml", format!("{api}\n{name}\n{config}"));
+    let exit = node.cli(&[&["diff", &path], flags].concat());
+    let text = exit.text();
     assert!(!text.contains("hunter") && !text.contains(TOKEN), "{text}");
-    (output.status.code().expect("an exit status"), text)
+    (exit.code, text)
 }
 
 const RUNNING: &str = "\
@@ -36,9 +37,9 @@ targets:
 fn diff_lists_changes_and_refusals_without_the_nodes_environment() {
     let node = Node::start_under(&["env", "TEAM=shop", "SECRET=hunter0"], RUNNING);
     for name in ["api", "taken"] {
-        assert_eq!(node.put(name, r#"{"push": "1h"}"#).unwrap().0, 201);
+        node.create(name, r#"{"push": "1h"}"#);
     }
-    assert!(node.ask(&["pause", "kept"]).status.success());
+    node.cli(&["pause", "kept"]).success();
     let same = (0, "no differences; targets: 4 unchanged\n".to_owned());
     node.wait("the sinks apply", || {
         node.get("/v1/config")["items"] != json!([])
@@ -143,17 +144,14 @@ fn probe_compares_local_results_with_the_current_states() {
 
 #[test]
 fn every_node_compares_with_the_config_of_the_cluster() {
-    let [a, b] = pair();
+    let [a, b] = pair(&[]);
     let config = "targets: [{ name: job, push: 1h }]\nstatus_page: { title: Shop }\n\
         alerts: [{ name: chat, slack: 'http://127.0.0.1:9/hunter1', match: { team: none } }]";
     a.write_config(config);
-    assert!(a.ask(&["reload"]).status.success());
+    a.cli(&["reload"]).success();
     for node in [&a, &b] {
         node.wait("the config is in effect", || {
-            let has_target = node
-                .try_get("/v1/targets/job")
-                .is_some_and(|it| it.0 == 200);
-            has_target && diff(node, config, &[]).0 == 0
+            node.status("/v1/targets/job") == Some(200) && diff(node, config, &[]).0 == 0
         });
     }
     let (_, text) = diff(&b, &config.replace("Shop", "Store"), &[]);

@@ -1,22 +1,14 @@
 //! A real Prometheus scrapes a node in place of blackbox_exporter.
 
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use serde_json::Value;
+use testkit::free_address;
 
-use crate::server::{Mode, Targets};
-use crate::support::{Node, free_address};
-
-/// Ended when dropped.
-struct Prometheus(Child);
-
-impl Drop for Prometheus {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
+use crate::support::node::Node;
+use crate::support::process::Process;
+use crate::support::targets::{Mode, Targets};
 
 /// Debian's package has it beside `promtool`.
 fn program() -> Option<PathBuf> {
@@ -43,7 +35,7 @@ fn prometheus_changes_nothing_but_the_port() {
         modules.display()
     ));
     let (good, bad) = (targets.url(0), targets.url(1));
-    let tcp = format!("{}:{}", Targets::address(0), targets.port);
+    let tcp = targets.address(0).to_string();
     // The usual scrape config, with the node's address in place of the exporter's.
     let config = format!(
         "global: {{ scrape_interval: 1s, scrape_timeout: 1s }}\nscrape_configs:\n\
@@ -58,23 +50,19 @@ fn prometheus_changes_nothing_but_the_port() {
     let file = folder.path().join("prometheus.yml");
     std::fs::write(&file, config).expect("a file");
     let listen = free_address();
-    let prometheus = Command::new(program)
-        .arg(format!("--config.file={}", file.display()))
-        .arg(format!(
-            "--storage.tsdb.path={}",
-            folder.path().join("data").display()
-        ))
-        .arg(format!("--web.listen-address={listen}"))
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn();
-    let _prometheus = Prometheus(prometheus.expect("it starts"));
+    let storage = folder.path().join("data");
+    let _prometheus = Process::start(
+        Command::new(program)
+            .arg(format!("--config.file={}", file.display()))
+            .arg(format!("--storage.tsdb.path={}", storage.display()))
+            .arg(format!("--web.listen-address={listen}")),
+    );
     let value = |instance: &str| -> Option<String> {
         let url = format!("http://{listen}/api/v1/query");
         let query = format!("probe_success{{instance=\"{instance}\"}}");
-        let mut answer = ureq::get(url).query("query", query).call().ok()?;
-        let answer: Value = answer.body_mut().read_json().ok()?;
-        let value = answer.pointer("/data/result/0/value/1")?.as_str()?;
+        let mut response = ureq::get(url).query("query", query).call().ok()?;
+        let response: Value = response.body_mut().read_json().ok()?;
+        let value = response.pointer("/data/result/0/value/1")?.as_str()?;
         Some(value.to_owned())
     };
     node.wait("all three are scraped", || {

@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use base::Way;
 use sim_protocols::strangers;
+use testkit::free_address;
 use transport::traffic::Traffic;
 use transport::{Keyring, Settings, Transport};
 
 use crate::cluster::config;
-use crate::server::Targets;
-use crate::support::{Node, free_address};
+use crate::support::node::Node;
+use crate::support::process::key_file;
+use crate::support::targets::Targets;
 
 /// How many join in one flood: far more than a node remembers.
 const FLOOD: u64 = 12_000;
@@ -44,11 +46,10 @@ fn resident_kib(node: &Node) -> u64 {
 }
 
 #[test]
-fn a_flood_of_joins_with_the_key_fills_a_bounded_room_and_stops_no_check() {
+fn a_flood_of_joins_with_the_key_uses_bounded_memory_and_stops_no_check() {
     let targets = Targets::start();
-    let key = tempfile::NamedTempFile::new().expect("a file");
-    let text = transport::fresh_key().expose().to_owned();
-    std::fs::write(key.path(), &text).expect("a key");
+    let key = key_file();
+    let text = std::fs::read_to_string(&key).expect("a key");
     let cluster = format!("cluster: {{ key_file: \"{}\" }}\n", key.path().display());
     let address = free_address();
     let node = Node::start_with(
@@ -74,8 +75,7 @@ fn a_flood_of_joins_with_the_key_fills_a_bounded_room_and_stops_no_check() {
         node.wait("most of the flood is turned away", || {
             refused() > before + 1_000.0
         });
-        let members = node.get("/v1/members");
-        let items = members["items"].as_array().expect("members");
+        let items = node.members();
         let dead = items.iter().filter(|item| item["state"] == "dead").count();
         let living = items.len() - dead;
         assert!(living <= MEMBERS_MAX + 1, "{living} living members");

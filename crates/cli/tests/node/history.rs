@@ -4,58 +4,57 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::cluster::{Fleet, config};
-use crate::server::{Mode, Targets};
-use crate::support::Node;
+use crate::cluster::{Cluster, config};
+use crate::support::node::Node;
+use crate::support::targets::{Mode, Targets};
 
-fn uptime(node: &Node, name: &str) -> Value {
+pub(crate) fn uptime(node: &Node, name: &str) -> Value {
     node.get(&format!("/v1/targets/{name}/uptime?over=24h"))
 }
 
-fn millis(document: &Value, key: &str) -> i64 {
+pub(crate) fn millis(node: &Node, name: &str, key: &str) -> i64 {
+    number(&uptime(node, name), key)
+}
+
+fn number(document: &Value, key: &str) -> i64 {
     document[key].as_i64().expect("a number")
 }
 
 #[test]
-fn downtime_is_what_the_events_say_and_outlives_a_restart() {
+fn downtime_matches_the_transitions_and_survives_a_restart() {
     let targets = Targets::start();
     let mut node = Node::start(&config(&targets, 1).replace("confirm: 2", "confirm: 0"));
-    node.wait("it is up", || node.state("t0") == "up");
+    node.wait_state("t0", "up");
     targets.set(0, Mode::Status503);
-    node.wait("it is down", || node.state("t0") == "down");
+    node.wait_state("t0", "down");
     std::thread::sleep(Duration::from_secs(2));
     targets.set(0, Mode::Up);
-    node.wait("it is up again", || node.state("t0") == "up");
+    node.wait_state("t0", "up");
     let history = node.get("/v1/targets/t0/history");
-    let at = |number: usize| {
-        let at = history["transitions"][number]["at"].as_str();
+    let at = |nth: usize| {
+        let at = history["transitions"][nth]["at"].as_str();
         humantime::parse_rfc3339(at.expect("a moment")).expect("a moment")
     };
     let outage = at(2).duration_since(at(1)).expect("later");
     let outage = i64::try_from(outage.as_millis()).expect("seconds");
-    node.wait("the memory has it", || {
-        millis(&uptime(&node, "t0"), "down_ms") > 0
-    });
+    node.wait("the history has it", || millis(&node, "t0", "down_ms") > 0);
     std::thread::sleep(Duration::from_millis(1_200));
     let before = uptime(&node, "t0");
     assert!(
-        (millis(&before, "down_ms") - outage).abs() <= 2,
+        (number(&before, "down_ms") - outage).abs() <= 2,
         "{before}, {outage} ms"
     );
     assert!(before["uptime_percent"].as_f64().expect("a number") < 100.0);
 
-    node.signal("TERM");
-    assert_eq!(node.wait_end(), Some(0));
-    node.spawn();
-    node.wait_ready();
+    node.stop();
+    node.boot();
     node.wait("it goes on", || {
-        millis(&uptime(&node, "t0"), "up_ms") > millis(&before, "up_ms")
+        millis(&node, "t0", "up_ms") > number(&before, "up_ms")
     });
     let after = uptime(&node, "t0");
     // Hours keep tenths of a second.
-    assert!((millis(&after, "down_ms") - outage).abs() <= 100, "{after}");
-    let table = node.ask(&["uptime", "--over", "24h"]);
-    let table = String::from_utf8(table.stdout).expect("text");
+    assert!((number(&after, "down_ms") - outage).abs() <= 100, "{after}");
+    let table = node.cli(&["uptime", "--over", "24h"]).out;
     assert!(
         table.starts_with("TARGET") && table.contains("t0"),
         "{table}"
@@ -63,52 +62,49 @@ fn downtime_is_what_the_events_say_and_outlives_a_restart() {
 }
 
 #[test]
-fn every_node_tells_uptime_and_a_handover_loses_next_to_nothing() {
+fn every_node_reports_uptime_and_a_handover_loses_almost_none() {
     let targets = Targets::start();
-    let mut fleet = Fleet::start(3, &config(&targets, 6));
-    fleet.wait_until("all answer alike", |fleet| fleet.agrees());
+    let mut cluster = Cluster::converged(3, &config(&targets, 6));
     std::thread::sleep(Duration::from_secs(4));
     let name = |at: usize| format!("t{at}");
-    let told = |fleet: &Fleet, node: usize| {
-        let all = (0..6).map(|at| millis(&uptime(&fleet.nodes[node], &name(at)), "up_ms"));
+    let uptimes = |cluster: &Cluster, node: usize| {
+        let all = (0..6).map(|at| millis(&cluster.nodes[node], &name(at), "up_ms"));
         all.collect::<Vec<i64>>()
     };
-    let before = told(&fleet, 0);
+    let before = uptimes(&cluster, 0);
     assert!(before.iter().all(|up| *up > 2_000), "{before:?}");
-    let other = told(&fleet, 1);
+    let other = uptimes(&cluster, 1);
     // Two processes agree on a moment to within some milliseconds.
     let is_later = other.iter().zip(&before).all(|(a, b)| a + 10 >= *b);
     assert!(is_later, "{before:?}, then on another node {other:?}");
 
-    let mut gone = fleet.nodes.pop().expect("three");
-    gone.signal("TERM");
-    assert_eq!(gone.wait_end(), Some(0));
+    cluster.nodes.pop().expect("three").stop();
     for node in [0, 1] {
-        let after = told(&fleet, node);
+        let after = uptimes(&cluster, node);
         // The last check of the node that left, plus one interval until its successor's first.
-        let lost = after
+        let is_kept = after
             .iter()
             .zip(&before)
             .all(|(after, before)| after + 1_500 >= *before);
-        assert!(lost, "n{node}: {before:?}, then {after:?}");
+        assert!(is_kept, "n{node}: {before:?}, then {after:?}");
     }
 }
 
 /// Has `t0` fail and recover, and returns the recorded downtime.
 fn outage(targets: &Targets, node: &Node) -> i64 {
-    node.wait("it is up", || node.state("t0") == "up");
+    node.wait_state("t0", "up");
     targets.set(0, Mode::Status503);
     node.wait("the outage is recorded", || {
-        millis(&uptime(node, "t0"), "down_ms") > 500
+        millis(node, "t0", "down_ms") > 500
     });
     targets.set(0, Mode::Up);
-    node.wait("it is up again", || node.state("t0") == "up");
+    node.wait_state("t0", "up");
     // Until the history has the recovery too, the downtime still grows.
-    let up = millis(&uptime(node, "t0"), "up_ms");
+    let up = millis(node, "t0", "up_ms");
     node.wait("the recovery is recorded", || {
-        millis(&uptime(node, "t0"), "up_ms") > up
+        millis(node, "t0", "up_ms") > up
     });
-    millis(&uptime(node, "t0"), "down_ms")
+    millis(node, "t0", "down_ms")
 }
 
 /// The outage must come from the history: one that is taken from the status is partial.
@@ -119,7 +115,7 @@ fn assert_kept(node: &Node, down: i64) {
         after["silent"][0].is_null()
     });
     assert!(
-        (millis(&after, "down_ms") - down).abs() <= 100 && after["partial"] == false,
+        (number(&after, "down_ms") - down).abs() <= 100 && after["partial"] == false,
         "{down} ms, then {after}"
     );
 }
@@ -129,28 +125,16 @@ fn an_outage_survives_a_kill_and_both_kinds_of_backup_and_damage_is_reported() {
     let targets = Targets::start();
     let mut node = Node::start(&config(&targets, 1).replace("confirm: 2", "confirm: 0"));
     let down = outage(&targets, &node);
-    let path = |name: &str| node.directory.path().join(name).display().to_string();
-    let (live, stopped, data) = (
-        path("live"),
-        path("stopped"),
-        node.data().display().to_string(),
-    );
-    assert!(node.ask(&["backup", &live]).status.success());
+    let [live, stopped, data] = ["live", "stopped", "data"].map(|name| node.path(name));
+    node.cli(&["backup", &live]).success();
     node.kill();
-    assert!(
-        node.ask(&["backup", &stopped, "--data-dir", &data])
-            .status
-            .success()
-    );
+    node.cli(&["backup", &stopped, "--data-dir", &data])
+        .success();
     for backup in [live, stopped] {
         std::fs::remove_dir_all(&data).expect("it exists");
-        assert!(
-            node.ask(&["restore", &backup, "--data-dir", &data])
-                .status
-                .success()
-        );
-        node.spawn();
-        node.wait_ready();
+        node.cli(&["restore", &backup, "--data-dir", &data])
+            .success();
+        node.boot();
         assert_kept(&node, down);
         assert_eq!(node.metric("roundsman_history_damaged_blocks_total"), 0.0);
         node.kill();
@@ -161,20 +145,17 @@ fn an_outage_survives_a_kill_and_both_kinds_of_backup_and_damage_is_reported() {
         .open(node.data().join("history"));
     file.and_then(|file| file.set_len(4_096))
         .expect("truncated");
-    node.spawn();
-    node.wait_ready();
+    node.boot();
     assert!(node.metric("roundsman_history_damaged_blocks_total") > 0.0);
-    node.wait("the damage is logged", || {
-        node.log().contains("history file is damaged")
-    });
+    node.wait_log("history file is damaged");
     let list = node.get("/v1/uptime");
     assert!(
-        list["partial"] == true && millis(&list["items"][0], "down_ms") > 0,
+        list["partial"] == true && number(&list["items"][0], "down_ms") > 0,
         "{list}"
     );
-    let pages = ["/", "/targets/t0", "/v1/targets/t0/badge.svg?show=uptime"]
-        .map(|path| node.try_get(path).expect("a response").1);
-    let table = String::from_utf8(node.ask(&["uptime"]).stdout).expect("text");
+    let pages =
+        ["/", "/targets/t0", "/v1/targets/t0/badge.svg?show=uptime"].map(|path| node.text(path));
+    let table = node.cli(&["uptime"]).out;
     for text in pages.into_iter().chain([table]) {
         assert!(
             text.contains("% (partial)") && !text.contains("100 %"),
@@ -186,19 +167,16 @@ fn an_outage_survives_a_kill_and_both_kinds_of_backup_and_damage_is_reported() {
 #[test]
 fn replacing_every_disk_in_turn_keeps_the_period_in_progress() {
     let targets = Targets::start();
-    let mut fleet = Fleet::start(2, &config(&targets, 2));
-    fleet.wait_until("all answer alike", |fleet| fleet.agrees());
-    let down = outage(&targets, &fleet.nodes[0]);
+    let mut cluster = Cluster::converged(2, &config(&targets, 2));
+    let down = outage(&targets, &cluster.nodes[0]);
     for at in 0..2 {
-        let node = &mut fleet.nodes[at];
-        node.signal("TERM");
-        assert_eq!(node.wait_end(), Some(0));
+        let node = &mut cluster.nodes[at];
+        node.stop();
         std::fs::remove_dir_all(node.data()).expect("it exists");
-        node.spawn();
-        node.wait_ready();
-        fleet.wait_until("both are members", Fleet::alive);
+        node.boot();
+        cluster.wait_until("both are members", Cluster::alive);
     }
-    assert_kept(&fleet.nodes[1], down);
+    assert_kept(&cluster.nodes[1], down);
 }
 
 /// uptime-kuma #1384 and #5590: reboots in a maintenance window lowered the uptime.
@@ -210,34 +188,33 @@ fn an_outage_in_a_maintenance_window_costs_no_uptime() {
         "maintenance:\n  - { name: always, cron: \"* * * * *\", for: 2h, match: { target: t0 } }\n";
     let config = config(&targets, 2).replace("confirm: 2", "confirm: 0") + window;
     let node = Node::start(&config);
-    node.wait("one is down", || node.state("t0") == "down");
-    node.wait("the other is remembered", || {
-        millis(&uptime(&node, "t1"), "up_ms") > 2_000
+    node.wait_state("t0", "down");
+    node.wait("the other has uptime", || {
+        millis(&node, "t1", "up_ms") > 2_000
     });
     let kept = uptime(&node, "t0");
-    assert_eq!(millis(&kept, "down_ms"), 0, "{kept}");
+    assert_eq!(number(&kept, "down_ms"), 0, "{kept}");
     assert!(kept["uptime_percent"].is_null(), "{kept}");
 }
 
 #[test]
 fn a_backup_of_one_node_has_the_history_of_targets_that_only_its_peers_hold() {
     let targets = Targets::start();
-    let fleet = Fleet::start(2, &config(&targets, 1));
-    fleet.wait_until("all agree", |fleet| fleet.agrees());
+    let cluster = Cluster::converged(2, &config(&targets, 1));
     // A drained node is a replica of nothing.
-    let node = &fleet.nodes[0];
-    assert!(node.ask(&["drain"]).status.success());
-    let down = outage(&targets, &fleet.nodes[1]);
-    let backup = node.directory.path().join("backup").display().to_string();
-    assert!(node.ask(&["backup", &backup]).status.success());
+    let node = &cluster.nodes[0];
+    node.cli(&["drain"]).success();
+    let down = outage(&targets, &cluster.nodes[1]);
+    let backup = node.path("backup");
+    node.cli(&["backup", &backup]).success();
 
     let mut restored = Node::start(&config(&targets, 1));
     restored.kill();
-    let data = restored.data().display().to_string();
-    let output = restored.ask(&["restore", &backup, "--data-dir", &data, "--force"]);
-    assert!(output.status.success(), "{output:?}");
-    restored.spawn();
-    restored.wait_ready();
+    let data = restored.path("data");
+    restored
+        .cli(&["restore", &backup, "--data-dir", &data, "--force"])
+        .success();
+    restored.boot();
     assert_kept(&restored, down);
 }
 
@@ -250,18 +227,15 @@ fn a_restart_makes_the_uptime_partial_only_if_it_outlasts_a_result() {
         "targets: [{{ name: t0, interval: 1500ms, timeout: 1s, http: '{url}' }}]"
     ));
     for (seconds, is_partial) in [(0, false), (10, true)] {
-        let before = millis(&uptime(&node, "t0"), "up_ms");
+        let before = millis(&node, "t0", "up_ms");
         node.wait("it is recorded", || {
-            millis(&uptime(&node, "t0"), "up_ms") > before + 2_000
+            millis(&node, "t0", "up_ms") > before + 2_000
         });
         node.kill();
         std::thread::sleep(Duration::from_secs(seconds));
-        node.spawn();
-        node.wait_ready();
-        let before = millis(&uptime(&node, "t0"), "up_ms");
-        node.wait("it is checked", || {
-            millis(&uptime(&node, "t0"), "up_ms") > before
-        });
+        node.boot();
+        let before = millis(&node, "t0", "up_ms");
+        node.wait("it is checked", || millis(&node, "t0", "up_ms") > before);
         assert_eq!(uptime(&node, "t0")["partial"], is_partial, "{seconds} s");
     }
 }

@@ -1,14 +1,13 @@
 //! Annotated Kubernetes objects become restricted targets, which survive an API server outage.
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
 
-use crate::cluster::Fleet;
-use crate::server::Targets;
-use crate::support::Node;
+use crate::cluster::Cluster;
+use crate::support::http::{Server, empty, json};
+use crate::support::node::Node;
+use crate::support::targets::{FIRST, Targets};
 
 /// A mock that lists ingresses. Every watch ends at once, with status 410 if they have changed.
 #[derive(Clone, Default)]
@@ -20,34 +19,23 @@ struct ApiServer {
 impl ApiServer {
     /// Starts the server and returns the settings of a source that reads it.
     fn start(&self) -> String {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let address = listener.local_addr().expect("bound");
         let server = self.clone();
-        std::thread::spawn(move || {
-            for mut stream in listener.incoming().flatten() {
-                let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-                let head: String = lines.take_while(|line| !line.is_empty()).collect();
-                let (status, body) = server.response(&head);
-                let length = body.len();
-                let head = format!("HTTP/1.1 {status} X\r\ncontent-length: {length}\r\n\r\n");
-                let _ = stream.write_all((head + &body).as_bytes());
-            }
-        });
+        let address = Server::start(move |request| server.respond(&request.line)).address;
         format!("interval: 1s, kubernetes_sd: {{ role: ingress, api_server: 'http://{address}' }}")
     }
 
-    fn response(&self, head: &str) -> (u16, String) {
+    fn respond(&self, line: &str) -> String {
         let (version, items) = self.state.lock().expect("no panic").clone();
         if items.is_none() {
-            (503, String::new())
-        } else if head.contains(&format!("resourceVersion={version}&")) {
-            (200, String::new())
-        } else if head.contains("watch=true") {
-            (410, String::new())
+            empty(503)
+        } else if line.contains(&format!("resourceVersion={version}&")) {
+            empty(200)
+        } else if line.contains("watch=true") {
+            empty(410)
         } else {
             let metadata = json!({ "resourceVersion": version.to_string() });
             let list = json!({ "kind": "IngressList", "metadata": metadata, "items": items });
-            (200, list.to_string())
+            json(list)
         }
     }
 
@@ -57,7 +45,7 @@ impl ApiServer {
             let annotations = json!({ "roundsman/check": annotation });
             json!({
                 "metadata": { "name": name, "namespace": "n", "annotations": annotations },
-                "spec": { "rules": [{ "host": Targets::address(0) }] }
+                "spec": { "rules": [{ "host": FIRST }] }
             })
         };
         let mut state = self.state.lock().expect("no panic");
@@ -70,9 +58,8 @@ impl ApiServer {
 
 /// The names of the objects that have a target.
 fn objects(node: &Node) -> String {
-    let list = node.get("/v1/targets");
-    let names = list["items"].as_array().into_iter().flatten();
-    names
+    node.targets()
+        .iter()
         .filter_map(|it| it["name"].as_str()?.split('/').nth(2))
         .collect()
 }
@@ -96,10 +83,7 @@ fn an_annotated_target_has_the_address_rules_of_the_api_and_outlasts_a_bad_edit(
     });
     assert_eq!(objects(&node), "abab");
     assert_eq!(node.metric("roundsman_discovery_invalid_targets{"), 1.0);
-    node.wait("the error is logged", || {
-        node.log()
-            .contains("annotation of n/a: unknown key 'colour'")
-    });
+    node.wait_log("annotation of n/a: unknown key 'colour'");
 }
 
 #[test]
@@ -107,23 +91,21 @@ fn an_outage_removes_no_target_across_a_takeover_and_a_restart() {
     let (targets, server) = (Targets::start(), ApiServer::default());
     let valid = &*format!("port: {}", targets.port);
     server.set(Some(&[("a", valid), ("b", valid)]));
-    let mut fleet = Fleet::start(2, &format!("discover: [{{ name: k, {} }}]", server.start()));
-    let all_have = |fleet: &Fleet, names| fleet.nodes.iter().all(|it| objects(it) == names);
-    let all_fail = |fleet: &Fleet| {
-        fleet.nodes.iter().all(|node| {
-            let metrics = node.try_get("/metrics").unwrap_or_default().1;
-            metrics.contains("roundsman_discovery_successful{list=\"k\"} 0")
+    let mut cluster = Cluster::start(2, &format!("discover: [{{ name: k, {} }}]", server.start()));
+    let all_have = |cluster: &Cluster, names| cluster.nodes.iter().all(|it| objects(it) == names);
+    let all_fail = |cluster: &Cluster| {
+        cluster.nodes.iter().all(|node| {
+            node.shows("/metrics", "roundsman_discovery_successful{list=\"k\"} 0")
                 && node.log().contains("unexpected HTTP status 503")
         })
     };
-    fleet.wait_until("the targets exist", |fleet| all_have(fleet, "ab"));
+    cluster.wait_until("the targets exist", |cluster| all_have(cluster, "ab"));
     server.set(None);
-    fleet.wait_until("each node has tried the source", all_fail);
-    fleet.nodes[0].kill();
-    fleet.nodes[0].spawn();
-    fleet.nodes[0].wait_ready();
-    fleet.wait_until("the restarted node has tried the source", all_fail);
-    assert!(all_have(&fleet, "ab"));
+    cluster.wait_until("each node has tried the source", all_fail);
+    cluster.nodes[0].kill();
+    cluster.nodes[0].boot();
+    cluster.wait_until("the restarted node has tried the source", all_fail);
+    assert!(all_have(&cluster, "ab"));
     server.set(Some(&[("b", valid), ("c", valid)]));
-    fleet.wait_until("changes apply again", |fleet| all_have(fleet, "bc"));
+    cluster.wait_until("changes apply again", |cluster| all_have(cluster, "bc"));
 }

@@ -1,10 +1,10 @@
 //! `run`, `reload`, `validate` and `diff` accept and reject the same files, with the same messages.
 
 use std::fs;
-use std::path::Path;
-use std::process::Output;
+use std::path::{Path, PathBuf};
 
-use crate::support::Node;
+use crate::support::node::Node;
+use crate::support::process::run;
 
 const TARGET: &str = "targets: [{ name: a, tcp: '127.0.0.1:1', paused: true }]\n";
 const EMPTY: &str = "the file is empty";
@@ -25,24 +25,19 @@ const INVALID: [(&str, &str); 12] = [
     ("cluster: { listen: '192.0.2.1:7718' }\n", "no cluster key"),
 ];
 
-fn stderr(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stderr).into_owned()
-}
-
 /// Asserts that all commands reject the node's config with the error of `validate`.
 fn assert_rejected(node: &Node, expected: &str) {
-    let path = node.config().display().to_string();
-    let validate = node.ask(&["validate", &path]);
-    let errors = stderr(&validate);
-    assert_eq!(validate.status.code(), Some(2), "{expected}: {validate:?}");
-    assert!(errors.contains(expected), "{expected}: {errors}");
+    let path = node.config();
+    let validate = node.cli(&["validate", &path]);
+    validate.assert_error(2, expected);
+    let errors = validate.err;
     // A node that accepted the file would fail too, but because the data directory is in use.
-    let run = node.command().output().expect("the command runs");
-    assert_eq!((run.status.code(), stderr(&run)), (Some(2), errors.clone()));
+    let started = run(&mut node.command());
+    assert_eq!((started.code, &started.err), (2, &errors));
     for (command, status) in [(&["reload"][..], 1), (&["diff", &path], 2)] {
-        let output = node.ask(command);
-        let text = stderr(&output) + &String::from_utf8_lossy(&output.stdout);
-        assert_eq!(output.status.code(), Some(status), "{command:?}: {text}");
+        let exit = node.cli(command);
+        let text = exit.text();
+        assert_eq!(exit.code, status, "{command:?}: {text}");
         for error in errors.lines() {
             let error = error.trim_start_matches("roundsman: ");
             assert!(text.contains(error), "{command:?}: {text} lacks {error}");
@@ -59,7 +54,7 @@ fn write(path: &Path, text: &str) {
 fn all_commands_reject_the_same_files() {
     let node = Node::start(TARGET);
     for (text, expected) in INVALID {
-        write(&node.config(), text);
+        node.replace_config(text);
         assert_rejected(&node, expected);
     }
     fs::remove_file(node.config()).unwrap();
@@ -69,14 +64,13 @@ fn all_commands_reject_the_same_files() {
 #[test]
 fn all_commands_reject_the_same_directories() {
     let mut node = Node::prepare(&[], &[], "");
-    let (directory, settings) = (node.config(), fs::read_to_string(node.config()).unwrap());
+    let (directory, settings) = (PathBuf::from(node.config()), node.read_config());
     fs::remove_file(&directory).unwrap();
     fs::create_dir(&directory).unwrap();
     let [first, second] = ["node.yaml", "targets.yaml"].map(|name| directory.join(name));
     write(&first, &settings);
     write(&second, TARGET);
-    node.spawn();
-    node.wait_ready();
+    node.boot();
     for (text, expected) in INVALID {
         let is_disabled =
             expected == EMPTY && !text.trim_start_matches('\u{feff}').trim().is_empty();
@@ -91,7 +85,7 @@ fn all_commands_reject_the_same_directories() {
     write(&third, "# targets: []\n");
     let path = directory.display().to_string();
     for command in [&["validate", &path][..], &["reload"]] {
-        assert_eq!(node.ask(command).status.code(), Some(0), "{command:?}");
+        node.cli(command).success();
     }
     fs::remove_file(third).unwrap();
     write(&first, "# Generated, do not edit.\n");
@@ -104,23 +98,20 @@ fn all_commands_reject_the_same_directories() {
 #[test]
 fn a_restart_with_an_emptied_file_keeps_the_targets_and_an_empty_list_removes_them() {
     let mut node = Node::start("targets: [{ name: a, tcp: '127.0.0.1:1', fall: 1 }]\n");
-    node.wait("a is down", || node.state("a") == "down");
+    node.wait_state("a", "down");
     let since = node.get("/v1/targets/a")["since"].clone();
-    let config = fs::read_to_string(node.config()).unwrap();
-    node.signal("TERM");
-    node.wait_end();
-    write(&node.config(), "");
+    let config = node.read_config();
+    node.stop();
+    node.replace_config("");
     node.spawn();
-    node.wait("the file is rejected", || node.log().contains(EMPTY));
-    assert_eq!(node.wait_end(), Some(2));
-    write(&node.config(), &config);
-    node.spawn();
-    node.wait_ready();
+    node.wait_log(EMPTY);
+    node.expect_exit(2);
+    node.replace_config(&config);
+    node.boot();
     assert_eq!(node.get("/v1/targets/a")["since"], since);
     node.kill();
     node.write_config("targets: []\n");
-    node.spawn();
-    node.wait_ready();
+    node.boot();
     assert_eq!(node.count("total"), 0);
 }
 
@@ -128,8 +119,7 @@ fn a_restart_with_an_emptied_file_keeps_the_targets_and_an_empty_list_removes_th
 fn all_commands_report_the_same_warnings() {
     let sink = "alerts: [{ name: db, exec: 'true', match: { team: db } }]\n";
     let node = Node::start(&format!("{sink}{TARGET}"));
-    let validate = node.ask(&["validate", &node.config().display().to_string()]);
-    let printed = String::from_utf8(validate.stdout).unwrap();
+    let printed = node.cli(&["validate", &node.config()]).out;
     let warnings: Vec<&str> = printed.lines().skip(1).collect();
     assert_eq!(warnings.len(), 2, "{printed}");
     let is_logged = |times| {
@@ -137,7 +127,7 @@ fn all_commands_report_the_same_warnings() {
         warnings.iter().all(|it| log.matches(it).count() == times)
     };
     node.wait("startup logs the warnings", || is_logged(1));
-    let reload = stderr(&node.ask(&["reload"]));
+    let reload = node.cli(&["reload"]).err;
     let reported = reload.lines().filter_map(|it| it.strip_prefix("warning: "));
     assert_eq!(reported.collect::<Vec<_>>(), warnings);
     node.wait("the reload logs the warnings", || is_logged(2));
@@ -147,21 +137,19 @@ fn all_commands_report_the_same_warnings() {
 fn a_restart_with_a_file_that_has_lost_its_targets_warns_and_keeps_their_history() {
     const FILE: &str = "targets: [{ name: a, tcp: '127.0.0.1:1', fall: 1 }]\n";
     let mut node = Node::start(FILE);
-    node.wait("a is down", || node.state("a") == "down");
+    node.wait_state("a", "down");
     let since = node.get("/v1/targets/a")["since"].clone();
     for is_removed in [false, true] {
-        node.signal("TERM");
-        node.wait_end();
+        node.stop();
         node.write_config("");
-        node.spawn();
-        node.wait_ready();
-        node.wait("it warns", || node.log().contains("no `targets` key"));
+        node.boot();
+        node.wait_log("no `targets` key");
         for text in ["targets: []\n", FILE]
             .iter()
             .skip(usize::from(!is_removed))
         {
             node.write_config(text);
-            assert!(node.ask(&["reload"]).status.success());
+            node.cli(&["reload"]).success();
         }
         let is_kept = node.get("/v1/targets/a")["since"] == since;
         assert_eq!(is_kept, !is_removed);

@@ -1,6 +1,6 @@
 //! The real binary with real sockets, signals and a real disk.
 //!
-//! One target server in this process responds on every 127.x.y.z address. Each test runs its own
+//! Each target server in this process responds on every 127.x.y.z address. Each test runs its own
 //! nodes with their own data directory, config and ports. No test measures speed: a wait ends as
 //! soon as its condition holds, and has a generous timeout.
 
@@ -8,7 +8,6 @@ mod addresses;
 mod alerts;
 mod auto_reload;
 mod backup;
-mod calm;
 mod cluster;
 mod crash;
 mod diff;
@@ -17,12 +16,13 @@ mod exporter;
 mod flood;
 mod history;
 mod kubernetes;
+mod lifecycle;
 mod lists;
 mod loading;
 mod names;
 mod notices;
 mod outages;
-mod outside;
+mod overload;
 mod pauses;
 mod proxy;
 mod push;
@@ -30,14 +30,14 @@ mod quickstart;
 mod reads;
 mod secrets;
 mod sections;
-mod server;
 mod signals;
 mod sinks;
 mod steps;
-mod strangers;
 mod supervised;
+#[path = "../support/mod.rs"]
 mod support;
 mod tls;
+mod untrusted;
 mod verdicts;
 mod warnings;
 mod zone_config;

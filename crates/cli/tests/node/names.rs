@@ -1,22 +1,18 @@
 //! No host name reaches `getaddrinfo`, whose NSS modules crash the static binary.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpStream};
 
-use crate::support::{Node, free_address};
+use testkit::free_address;
+
+use crate::support::http::listen;
+use crate::support::node::Node;
 
 const NAMES: [&str; 3] = ["in-hosts", "in-dns", "nss-only"];
 
 /// Starts a server, and returns its port.
 fn serve(respond: fn(&TcpStream) -> io::Result<()>) -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let port = listener.local_addr().expect("it is bound").port();
-    std::thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            std::thread::spawn(move || respond(&stream));
-        }
-    });
-    port
+    listen(Ipv4Addr::LOCALHOST, move |stream| drop(respond(stream))).port()
 }
 
 fn http(mut stream: &TcpStream) -> io::Result<()> {
@@ -68,14 +64,14 @@ fn sinks_and_the_command_line_load_no_nss_module() {
     mail: {{ server: '{name}:{smtp}', tls: none, from: a@shop.test, to: b@shop.test }}
 "
         ));
-        let status = Some(i32::from(name == "unknown"));
+        let status = i32::from(name == "unknown");
         for sink in ["direct", "proxied", "socks", "mail"] {
-            let output = node.ask(&["alert", "test", sink]);
-            assert_eq!(output.status.code(), status, "{name}, {sink}: {output:?}");
+            let output = node.cli(&["alert", "test", sink]);
+            assert_eq!(output.code, status, "{name}, {sink}: {output:?}");
         }
         let api = format!("http://{name}:{}", node.address.port());
-        let output = node.ask(&["members", "--api", &api]);
-        assert_eq!(output.status.code(), status, "{name}: {output:?}");
+        let output = node.cli(&["members", "--api", &api]);
+        assert_eq!(output.code, status, "{name}: {output:?}");
         assert!(node.try_get("/healthz").is_some(), "{}", node.log());
     }
 }
@@ -93,20 +89,16 @@ fn cluster_addresses_load_no_nss_module() {
         let own = ["--cluster-listen", address, "--cluster-advertise", address];
         let arguments = [own, ["--node", name, "--join", &join]].concat();
         // Only `localhost` is known to be a loopback name, which needs no key.
-        let node = Node::prepare(&[], &arguments, "");
-        let key = node.directory.path().join("key");
-        std::fs::write(&key, secret.expose()).unwrap();
+        let mut node = Node::prepare(&[], &arguments, "");
+        let key = node.write("key", secret.expose());
         node.write_config(&format!("cluster: {{ key_file: {key:?} }}\n"));
-        node
-    });
-    let nodes = nodes.map(|mut node| {
+
         node.spawn();
         node
     });
     for node in &nodes {
         node.wait("all nodes have joined", || {
-            let members = node.try_get("/v1/members").unwrap_or_default().1;
-            NAMES.iter().all(|name| members.contains(name))
+            NAMES.iter().all(|name| node.shows("/v1/members", name))
         });
     }
 }

@@ -6,12 +6,14 @@ use std::net::SocketAddr;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::alerts::{Judge, with_hook};
-use crate::cluster::Fleet;
-use crate::server::{Mode, Targets};
+use crate::alerts::with_hook;
+use crate::cluster::Cluster;
+use crate::support::process::run;
+use crate::support::targets::{Mode, Targets};
+use crate::support::webhook::Webhook;
 
 /// Blocks a node's traffic except for its outgoing TCP connections. `None` removes the block.
-fn cut(node: Option<SocketAddr>) {
+fn partition(node: Option<SocketAddr>) {
     let mut rules = "table inet cut; delete table inet cut;".to_owned();
     if let Some(port) = node.map(|node| node.port()) {
         rules += &format!(
@@ -19,68 +21,65 @@ fn cut(node: Option<SocketAddr>) {
              udp sport {port} drop; udp dport {port} drop; tcp dport {port} drop; }}; }}"
         );
     }
-    let done = Command::new("nft").arg(rules).status();
-    assert!(done.expect("nft runs").success());
+    run(Command::new("nft").arg(rules)).success();
 }
 
 #[test]
 #[ignore = "a quarter of an hour; part of the campaign"]
-fn two_hundred_outages_are_told_within_seconds() {
+fn two_hundred_outages_are_notified_within_seconds() {
     if !testkit::enter_network() {
         return;
     }
-    let (targets, (judge, hook)) = (Targets::start(), Judge::start());
+    let (targets, (webhook, hook)) = (Targets::start(), Webhook::start());
     // Each target fails only once, because three outages in ten minutes count as flapping.
-    let mut fleet = Fleet::start(5, &with_hook(&targets, 300, hook));
-    fleet.wait_until("all answer alike", |fleet| fleet.agrees());
+    let mut cluster = Cluster::converged(5, &with_hook(&targets, 300, hook));
     let outages = std::env::var("ROUNDSMAN_OUTAGES").ok();
     let outages = outages.and_then(|text| text.parse().ok()).unwrap_or(200);
     let mut took = Vec::new();
     for n in 0..outages {
-        let at = n as usize / 2 % 5;
+        let at = n / 2 % 5;
         match n % 10 {
             1 => {
-                fleet.nodes[at].signal("TERM");
-                fleet.nodes[at].wait_end();
-                fleet.nodes[at].spawn();
+                cluster.nodes[at].stop();
+                cluster.nodes[at].spawn();
             }
-            3 => cut(Some(fleet.addresses[at])),
-            5 => fleet.nodes[at].signal("STOP"),
+            3 => partition(Some(cluster.addresses[at])),
+            5 => cluster.nodes[at].signal("STOP"),
             8 => {
-                fleet.nodes[at].kill();
-                fleet.nodes[at].spawn();
+                cluster.nodes[at].kill();
+                cluster.nodes[at].spawn();
             }
             _ => {}
         }
         let name = format!("t{n}");
         targets.set(n, Mode::Status503);
         let began = Instant::now();
-        let watch = &fleet.nodes[(at + 1) % 5];
-        watch.wait("the outage is told", || judge.of(&name).0 > 0);
+        let watch = &cluster.nodes[(at + 1) % 5];
+        watch.wait("the outage is notified", || webhook.outages(&name).0 > 0);
         took.push(began.elapsed());
         targets.set(n, Mode::Up);
-        watch.wait("its end is told", || judge.of(&name).1 > 0);
+        watch.wait("its recovery is notified", || webhook.outages(&name).1 > 0);
         match n % 10 {
-            3 => cut(None),
-            5 => fleet.nodes[at].signal("CONT"),
+            3 => partition(None),
+            5 => cluster.nodes[at].signal("CONT"),
             _ => {}
         }
         std::thread::sleep(Duration::from_millis(200));
     }
     took.sort();
-    let heard = judge.heard.lock().expect("nobody panics here").clone();
+    let incidents = webhook.incidents();
     let is_doubled = |(begins, ends): &(u32, u32)| *begins > 1 || *ends > 1;
-    let doubled: Vec<_> = heard
+    let doubled: Vec<_> = incidents
         .iter()
         .filter(|(_, counts)| is_doubled(counts))
         .collect();
-    let figures = format!(
-        "{outages} outages, from failing to told: median {:?}, ninth tenth {:?}, worst {:?}; doubled {}: {doubled:?}",
+    let summary = format!(
+        "{outages} outages, from failure to notification: median {:?}, 90th percentile {:?}, worst {:?}; doubled {}: {doubled:?}",
         took[took.len() / 2],
         took[took.len() * 9 / 10],
         took[took.len() - 1],
         doubled.len()
     );
-    writeln!(std::io::stderr(), "{figures}").expect("a line fits");
-    assert!(doubled.len() <= 4, "{figures}");
+    writeln!(std::io::stderr(), "{summary}").expect("a line fits");
+    assert!(doubled.len() <= 4, "{summary}");
 }

@@ -1,34 +1,28 @@
 //! `pause` and `resume` with real nodes.
 
-use crate::cluster::Fleet;
-use crate::support::Node;
+use crate::cluster::Cluster;
+use crate::support::node::Node;
 
 const CONFIG: &str = "targets:\n\
     - { name: a, push: { every: 1h }, labels: { team: db } }\n\
     - { name: b, push: { every: 1h }, labels: { team: db } }\n\
     - { name: c, push: { every: 1h }, paused: true }\n";
 
-/// Runs a subcommand, and returns whether it succeeded and what it printed.
-fn run(node: &Node, arguments: &str) -> (bool, String) {
-    let output = node.ask(&Vec::from_iter(arguments.split(' ')));
-    let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8");
-    (output.status.success(), text)
-}
-
 #[track_caller]
 fn expect(node: &Node, arguments: &str, succeeds: bool, part: &str) {
-    let (succeeded, text) = run(node, arguments);
-    assert!(succeeded == succeeds && text.contains(part), "{text}");
+    let exit = node.cli(&Vec::from_iter(arguments.split(' ')));
+    assert!(
+        (exit.code == 0) == succeeds && exit.text().contains(part),
+        "{exit:?}"
+    );
 }
 
 #[test]
 fn targets_from_the_file_are_paused_and_resumed_on_any_node() {
-    let fleet = Fleet::start(2, CONFIG);
-    fleet.wait_until("all are alive", Fleet::alive);
-    let [one, other] = [&fleet.nodes[0], &fleet.nodes[1]];
-    fleet.wait_until("the file is in effect", |it| {
-        it.nodes.iter().all(|node| node.count("paused") == 1)
-    });
+    let cluster = Cluster::start(2, CONFIG);
+    cluster.wait_until("all are alive", Cluster::alive);
+    let [one, other] = [&cluster.nodes[0], &cluster.nodes[1]];
+    cluster.wait_all("the file is in effect", |node| node.count("paused") == 1);
     expect(one, "pause --label team=bd", false, "no target has");
     expect(one, "pause a d", false, "there is no target 'd'");
     expect(one, "resume a", false, "no pause applies to 'a'");
@@ -51,6 +45,6 @@ fn targets_from_the_file_are_paused_and_resumed_on_any_node() {
 
     expect(one, "pause --label team=db --for 1s", true, " until 20");
     other.wait("the pause has expired", || {
-        other.count("paused") == 1 && run(other, "pauses").1.is_empty()
+        other.count("paused") == 1 && other.cli(&["pauses"]).text().is_empty()
     });
 }

@@ -1,14 +1,15 @@
 //! A node behind real nginx, on its public listener, and under the container's health check.
 
 use std::io::{BufRead, BufReader};
-use std::process::Command;
 use std::time::Duration;
 
-use testkit::Nginx;
+use testkit::{Nginx, free_address};
 use ureq::http::Response;
 use ureq::{Agent, Body};
 
-use crate::support::{Node, TOKEN, free_address};
+use crate::support::client::TOKEN;
+use crate::support::node::Node;
+use crate::support::process::roundsman;
 
 const TARGETS: &str = "
 status_page: { url: 'https://status.example/acme/status' }
@@ -27,7 +28,7 @@ fn start(api: &str) -> Node {
         "api: {{ listen: '{}', token: {TOKEN}, {api} }}",
         node.address
     );
-    std::fs::write(node.config(), api + TARGETS).expect("a config");
+    node.replace_config(&(api + TARGETS));
     node.spawn();
     node
 }
@@ -110,19 +111,12 @@ fn everything_works_behind_nginx_whether_or_not_it_rewrites_the_path() {
             let url = format!("{base}/v1/targets/{NAME}{route}");
             assert_eq!(call("GET", &url).status(), 200, "{url}");
         }
-        assert!(
-            call("POST", &format!("{base}/v1/push/{NAME}"))
-                .status()
-                .is_success()
-        );
+        let pushed = call("POST", &format!("{base}/v1/push/{NAME}"));
+        assert!(pushed.status().is_success());
         let events = call("GET", &format!("{base}/v1/events")).into_body();
         let first = BufReader::new(events.into_reader()).lines().next();
-        assert!(
-            first
-                .expect("a line")
-                .expect("it is not buffered")
-                .starts_with("retry:")
-        );
+        let first = first.expect("a line").expect("it is not buffered");
+        assert!(first.starts_with("retry:"));
     }
 }
 
@@ -148,21 +142,11 @@ fn the_public_listener_serves_only_the_public_page() {
         let stripped = format!("http://{public}/feed.atom");
         assert_eq!(call("GET", &stripped).status(), 200);
 
-        let unknown = format!("http://{}/acme/status/x", node.address);
-        let refusal = ureq::get(unknown)
-            .header("Accept", "text/html")
-            .config()
-            .http_status_as_error(false);
-        let refusal = refusal
-            .build()
-            .call()
-            .expect("a response")
-            .body_mut()
-            .read_to_string();
-        assert!(
-            !refusal.expect("text").contains("<html"),
-            "the web UI responds"
-        );
+        let request = ureq::get(node.url("/acme/status/x")).header("Accept", "text/html");
+        let request = request.config().http_status_as_error(false).build();
+        let mut body = request.call().unwrap().into_body();
+        let refusal = body.read_to_string().unwrap();
+        assert!(!refusal.contains("<html"), "the web UI responds");
 
         let is_public = |path: &&str| path.starts_with("/status") || *path == "/";
         for path in agent::web::paths().into_iter().filter(|it| !is_public(it)) {
@@ -187,27 +171,20 @@ fn the_health_check_needs_neither_a_token_nor_a_trusted_certificate() {
         "read: tokens, tls: {{ cert_file: '{path}', key_file: '{path}' }}"
     ));
     let api = node.address.to_string();
-    let health = || {
-        let mut command = Command::new(testkit::roundsman!());
-        let output = command.args(["health", "--api", &api]).output();
-        output.expect("the binary runs").status.code()
-    };
-    node.wait("the node is healthy", || health() == Some(0));
+    let health = || roundsman(&["health", "--api", &api]).code;
+    node.wait("the node is healthy", || health() == 0);
     node.kill();
-    assert_eq!(health(), Some(1));
+    assert_eq!(health(), 1);
 }
 
 #[test]
 fn a_config_warning_is_logged_and_shown_and_fails_strict_validation() {
     let node = Node::start("targets: [{ name: a, push: 1h, timeout: 5s }]");
-    let (_, page) = node.try_get("/").expect("a page");
+    let page = node.text("/");
     assert!(page.contains("does not delay") && node.log().contains("does not delay"));
     let path = node.config();
-    let status = |flags: &[&str]| {
-        let arguments = [&["validate", path.to_str().expect("text")], flags].concat();
-        node.ask(&arguments).status.code()
-    };
-    assert_eq!([status(&[]), status(&["--strict"])], [Some(0), Some(2)]);
+    let status = |flags: &[&str]| node.cli(&[&["validate", &path], flags].concat()).code;
+    assert_eq!([status(&[]), status(&["--strict"])], [0, 2]);
     node.write_config("targets: [{ name: a, push: 1h }]");
-    assert_eq!(status(&["--strict"]), Some(0));
+    assert_eq!(status(&["--strict"]), 0);
 }

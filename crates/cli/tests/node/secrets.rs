@@ -5,16 +5,19 @@
 //! echo the secrets that they receive.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
-use std::process::Command;
+use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, thread};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use testkit::free_address;
 
-use crate::support::{Node, TOKEN, free_address};
+use crate::support::client::TOKEN;
+use crate::support::http::listen;
+use crate::support::node::Node;
+use crate::support::process::roundsman_with;
 
 /// Part of every marker. It has no digits, so it does not look like a generated token.
 const STEM: &str = "zqxwkvjqz";
@@ -100,7 +103,7 @@ struct Markers {
     directory: tempfile::TempDir,
     places: Vec<(&'static str, String)>,
     variables: Vec<(String, String)>,
-    count: u32,
+    count: usize,
 }
 
 impl Markers {
@@ -168,7 +171,8 @@ fn forms(secret: &str) -> Vec<String> {
 }
 
 /// Responds with the words of the request that contain a marker. Records posts to `/notify`.
-fn echo(mut stream: TcpStream, address: SocketAddr, notifications: &Mutex<String>) {
+fn echo(mut stream: &TcpStream, notifications: &Mutex<String>) {
+    let address = stream.local_addr().expect("it is connected");
     let mut request = vec![0];
     let _ = stream.read_exact(&mut request);
     let _ = stream.set_read_timeout(Some(Duration::from_millis(20)));
@@ -202,17 +206,11 @@ fn echo(mut stream: TcpStream, address: SocketAddr, notifications: &Mutex<String
 }
 
 fn start_servers(notifications: Arc<Mutex<String>>) -> std::io::Result<(SocketAddr, SocketAddr)> {
-    let (tcp, udp) = (
-        TcpListener::bind("127.0.0.1:0")?,
-        UdpSocket::bind("127.0.0.1:0")?,
-    );
-    let addresses = (tcp.local_addr()?, udp.local_addr()?);
-    thread::spawn(move || {
-        for stream in tcp.incoming().flatten() {
-            let notifications = Arc::clone(&notifications);
-            thread::spawn(move || echo(stream, addresses.0, &notifications));
-        }
+    let udp = UdpSocket::bind("127.0.0.1:0")?;
+    let tcp = listen(Ipv4Addr::LOCALHOST, move |stream| {
+        echo(stream, &notifications)
     });
+    let addresses = (tcp, udp.local_addr()?);
     thread::spawn(move || {
         let mut buffer = [0; 512];
         while let Ok((length, from)) = udp.recv_from(&mut buffer) {
@@ -299,8 +297,8 @@ defaults: {{ interval: 1s, fall: 1, confirm: 0 }}
         .chain(assignments.iter().map(String::as_str))
         .collect();
     let mut node = Node::prepare(&prefix, &["--log", "trace"], "");
-    node.address = api;
-    let path = node.config().display().to_string();
+    node.client.address = api;
+    let path = node.config();
     fs::write(&path, &config).unwrap();
     let variable = |name: &str| {
         variables
@@ -310,8 +308,7 @@ defaults: {{ interval: 1s, fall: 1, confirm: 0 }}
     };
     let parsed = config::parse(&path, &config, &variable).unwrap();
     let mut outputs = vec![("Debug".to_owned(), format!("{parsed:?}"))];
-    node.spawn();
-    node.wait_ready();
+    node.boot();
 
     let call = |method: &str, path: &str, body: &str| {
         (
@@ -319,18 +316,15 @@ defaults: {{ interval: 1s, fall: 1, confirm: 0 }}
             request(&node, method, path, body),
         )
     };
+    let url = node.url("");
+    let mut environment = vec![("ROUNDSMAN_API", &*url), ("ROUNDSMAN_TOKEN", TOKEN)];
+    environment.extend(variables.iter().map(|(name, value)| (&**name, &**value)));
     let run = |arguments: &str| {
-        let output = Command::new(testkit::roundsman!())
-            .args(["--log", "trace"])
-            .args(arguments.split(' '))
-            .envs(variables.clone())
-            .env("ROUNDSMAN_API", format!("http://{api}"))
-            .env("ROUNDSMAN_TOKEN", TOKEN)
-            .output()
-            .unwrap();
+        let mut all = vec!["--log", "trace"];
+        all.extend(arguments.split(' '));
         (
             arguments.to_owned(),
-            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
+            roundsman_with(&all, &environment).text(),
         )
     };
     for body in [

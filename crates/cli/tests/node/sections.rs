@@ -1,39 +1,17 @@
 //! `alerts`, `maintenance` and `discover` on real nodes whose files differ.
 
-use std::io::{Read, Write};
 use std::net::TcpListener;
 
 use serde_json::{Value, json};
 
-use crate::alerts::Judge;
-use crate::support::{Node, free_address};
-
-/// Two nodes without targets, each with its own working directory.
-pub(crate) fn pair() -> [Node; 2] {
-    let addresses = [free_address(), free_address()].map(|address| address.to_string());
-    let in_own_directory = ["sh", "-c", "cd \"${2%/*}\" && exec \"$0\" \"$@\""];
-    let nodes = [("a", 0), ("b", 1)].map(|(name, at)| {
-        let more = [
-            "--node",
-            name,
-            "--cluster-listen",
-            &addresses[at],
-            "--join",
-            &addresses[1 - at],
-        ];
-        let mut node = Node::prepare(&in_own_directory, &more, "targets: []");
-        node.spawn();
-        node
-    });
-    nodes.iter().for_each(Node::wait_ready);
-    nodes
-}
+use crate::cluster::pair;
+use crate::support::http::Server;
+use crate::support::node::Node;
+use crate::support::webhook::Webhook;
 
 fn reload(node: &Node, config: &str) -> String {
     node.write_config(config);
-    let output = node.ask(&["reload"]);
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8_lossy(&output.stdout).into_owned()
+    node.cli(&["reload"]).success()
 }
 
 fn item(node: &Node, name: &str) -> Value {
@@ -47,7 +25,7 @@ fn item(node: &Node, name: &str) -> Value {
 
 #[test]
 fn a_reload_on_one_node_configures_all_and_literal_secrets_stay_there() {
-    let ([a, b], (_judge, hook)) = (pair(), Judge::start());
+    let ([a, b], (_webhook, hook)) = (pair(&[]), Webhook::start());
     let output = reload(
         &a,
         &format!(
@@ -85,28 +63,18 @@ fn a_reload_on_one_node_configures_all_and_literal_secrets_stay_there() {
 
 #[test]
 fn the_node_with_the_file_follows_a_list_and_every_node_enforces_its_allow_list() {
-    let [a, b] = pair();
+    let [a, b] = pair(&[]);
     let outside = TcpListener::bind("127.0.0.1:0").unwrap();
-    let inside = TcpListener::bind("127.0.0.2:0").unwrap();
-    let (denied, allowed) = (outside.local_addr().unwrap(), inside.local_addr().unwrap());
-    std::thread::spawn(move || {
-        for mut stream in inside.incoming().flatten() {
-            let mut request = [0; 1_024];
-            let _ = stream.read(&mut request);
-            let status = if request.starts_with(b"GET /moved") {
-                302
-            } else {
-                200
-            };
-            let _ = write!(
-                stream,
-                "HTTP/1.1 {status} X\r\nlocation: http://{denied}/\r\ncontent-length: 0\r\n\r\n"
-            );
-        }
+    let denied = outside.local_addr().unwrap();
+    let inside = Server::start_on([127, 0, 0, 2].into(), move |request| {
+        let is_moved = request.line.starts_with("GET /moved");
+        let status = if is_moved { 302 } else { 200 };
+        format!("HTTP/1.1 {status} X\r\nlocation: http://{denied}/\r\ncontent-length: 0\r\n\r\n")
     });
+    let allowed = inside.address;
     let by_name = format!("localhost:{}", denied.port());
     let list = json!([{ "targets": [allowed, denied, by_name, format!("{allowed}/moved")] }]);
-    std::fs::write(b.directory.path().join("list.json"), list.to_string()).unwrap();
+    b.write("list.json", list.to_string());
     // Several names, so that each node is the first choice for one of them.
     let sources = ["k", "l", "m", "n"].map(|name| {
         json!({

@@ -1,22 +1,23 @@
 //! SIGHUP, SIGTERM, and a second node where one runs already.
 
-use crate::server::Targets;
-use crate::support::Node;
+use testkit::free_address;
+
+use crate::support::node::Node;
+use crate::support::process::run;
+use crate::support::targets::Targets;
 
 #[test]
-fn sigterm_ends_the_node_cleanly_and_a_restart_remembers() {
+fn sigterm_stops_the_node_cleanly_and_a_restart_keeps_its_states() {
     let targets = Targets::start();
     let target = format!(
         "targets: [{{ name: web, interval: 200ms, timeout: 200ms, http: \"{}\" }}]\n",
         targets.url(0)
     );
     let mut node = Node::start(&target);
-    node.wait("up", || node.state("web") == "up");
+    node.wait_state("web", "up");
     let since = node.get("/v1/targets/web")["since"].clone();
-    node.signal("TERM");
-    assert_eq!(node.wait_end(), Some(0));
-    node.spawn();
-    node.wait_ready();
+    node.stop();
+    node.boot();
     let again = node.get("/v1/targets/web");
     assert_eq!((&again["state"], &again["since"]), (&"up".into(), &since));
 }
@@ -28,33 +29,27 @@ fn sighup_reloads_and_a_wrong_config_keeps_the_old_one() {
         "targets: [{ name: a, tcp: \"127.0.0.1:1\" }, { name: b, tcp: \"127.0.0.1:1\" }]\n",
     );
     node.signal("HUP");
-    node.wait("b is there", || {
-        node.get("/v1/summary")["counts"]["total"] == 2
-    });
+    node.wait("b is there", || node.count("total") == 2);
     node.write_config("targets: [{ name: a, tpc: \"127.0.0.1:1\" }]\n");
     node.signal("HUP");
     node.wait("the reload failed", || {
         node.metric("roundsman_config_last_reload_successful") == 0.0
     });
-    assert_eq!(node.get("/v1/summary")["counts"]["total"], 2);
+    assert_eq!(node.count("total"), 2);
     assert!(node.log().contains("did you mean 'tcp'"), "{}", node.log());
-    let reload = node.ask(&["reload"]);
-    assert_eq!(reload.status.code(), Some(1));
+    assert_eq!(node.cli(&["reload"]).code, 1);
 }
 
 #[test]
 fn an_emptied_file_takes_nothing_away_and_an_empty_list_does() {
     let node = Node::start("targets: [{ name: a, tcp: \"127.0.0.1:1\" }]\n");
-    std::fs::write(node.config(), "# being edited\n").expect("a config");
-    let reload = node.ask(&["reload"]);
-    assert_eq!(reload.status.code(), Some(1));
-    assert_eq!(node.get("/v1/summary")["counts"]["total"], 1);
+    node.replace_config("# being edited\n");
+    assert_eq!(node.cli(&["reload"]).code, 1);
+    assert_eq!(node.count("total"), 1);
     assert!(node.log().contains("targets: []"), "{}", node.log());
     node.write_config("targets: []\n");
     node.signal("HUP");
-    node.wait("a is gone", || {
-        node.get("/v1/summary")["counts"]["total"] == 0
-    });
+    node.wait("a is gone", || node.count("total") == 0);
 }
 
 #[test]
@@ -67,39 +62,20 @@ fn of_many_reloads_at_once_the_last_one_is_not_lost() {
         node.write_config(&format!("targets:\n{}\n", names.join("\n")));
         node.signal("HUP");
     }
-    node.wait("all are there", || {
-        node.get("/v1/summary")["counts"]["total"] == 30
-    });
+    node.wait("all are there", || node.count("total") == 30);
 }
 
 #[test]
 fn an_open_cluster_port_without_a_key_is_refused() {
     let node = Node::start("");
-    let output = node
-        .command()
-        .args(["--cluster-listen", "0.0.0.0:0"])
-        .output()
-        .expect("it runs");
-    assert_eq!(output.status.code(), Some(2));
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains("no cluster key"), "{said}");
+    run(node.command().args(["--cluster-listen", "0.0.0.0:0"])).assert_error(2, "no cluster key");
 }
 
 #[test]
-fn a_second_node_on_the_same_port_or_directory_says_what_to_do() {
+fn a_second_node_on_the_same_port_or_directory_fails_with_a_hint() {
     let node = Node::start("");
-    let output = node.command().output().expect("it runs");
-    assert_eq!(output.status.code(), Some(1));
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains("another address with --listen"), "{said}");
-    let elsewhere = crate::support::free_address().to_string();
-    let output = node
-        .command()
-        .arg("--listen")
-        .arg(elsewhere)
-        .output()
-        .expect("it runs");
-    assert_eq!(output.status.code(), Some(1));
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains("give each node its own --data-dir"), "{said}");
+    run(&mut node.command()).assert_error(1, "another address with --listen");
+    let elsewhere = free_address().to_string();
+    run(node.command().args(["--listen", &elsewhere]))
+        .assert_error(1, "give each node its own --data-dir");
 }

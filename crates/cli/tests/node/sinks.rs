@@ -1,25 +1,13 @@
 //! What a real node sends to its sinks.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpListener;
-use std::sync::mpsc::channel;
-
-use crate::support::{Node, TOKEN};
+use crate::support::client::TOKEN;
+use crate::support::http::{Server, empty};
+use crate::support::node::Node;
 
 #[test]
 fn a_failed_job_reaches_a_repaired_sink_and_the_dead_mans_switch_resumes() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (switch, (called, calls)) = (listener.local_addr().unwrap(), channel());
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            let _ = BufReader::new(&stream)
-                .lines()
-                .map_while(Result::ok)
-                .find(String::is_empty);
-            let _ = called.send(());
-            let _ = stream.write_all(b"HTTP/1.1 204 OK\r\n\r\n");
-        }
-    });
+    let server = Server::start(|_| empty(204));
+    let (switch, calls) = (server.address, || server.requests().len());
     // The program fails until its directory exists.
     let parent = tempfile::tempdir().unwrap();
     let directory = parent.path().join("out");
@@ -33,8 +21,8 @@ targets: [{{ name: backup, push: 1d, labels: {{ runbook: 'https://wiki.example/b
 ",
         file.display()
     ));
-    node.wait("the switch is called", || calls.try_recv().is_ok());
-    ureq::post(format!("http://{}/v1/push/backup?exit=3", node.address))
+    node.wait("the switch is called", || calls() > 0);
+    ureq::post(node.url("/v1/push/backup?exit=3"))
         .header("authorization", format!("Bearer {TOKEN}"))
         .send("copied a file\n".repeat(500) + "disk full\n")
         .unwrap();
@@ -51,6 +39,6 @@ targets: [{{ name: backup, push: 1d, labels: {{ runbook: 'https://wiki.example/b
     ] {
         assert!(text().contains(part), "{}", text());
     }
-    calls.try_iter().for_each(drop);
-    node.wait("the switch is called again", || calls.try_recv().is_ok());
+    let before = calls();
+    node.wait("the switch is called again", || calls() > before);
 }

@@ -2,25 +2,17 @@
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::cluster::Fleet;
+use crate::cluster::Cluster;
+use crate::support::process::{Process, roundsman};
 
 const CIPHER: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA";
 
-pub(crate) struct Server(Child);
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// Starts an HTTPS server that needs the fallback, and returns its address.
-pub(crate) fn serve(folder: &Path) -> Option<(Server, String)> {
+pub(crate) fn serve(folder: &Path) -> Option<(Process, String)> {
     let made = rcgen::generate_simple_self_signed(["a.example".to_owned()]).expect("a certificate");
     let pem = made.cert.pem() + &made.signing_key.serialize_pem();
     std::fs::write(folder.join("server.pem"), pem).expect("a file");
@@ -31,7 +23,7 @@ pub(crate) fn serve(folder: &Path) -> Option<(Server, String)> {
         .stderr(Stdio::null());
     command.args(["s_server", "-accept", "127.0.0.1:0", "-www", "-tls1_2"]);
     command.args(["-cipher", "ECDHE-ECDSA-AES128-SHA"]);
-    let Ok(mut server) = command.spawn().map(Server) else {
+    let Ok(mut server) = command.spawn().map(Process) else {
         testkit::skip("needs openssl");
         return None;
     };
@@ -53,14 +45,7 @@ fn the_fallback_is_reported_by_check_metrics_and_explain_on_every_node() {
     let file = folder.path().join("check.yaml");
     std::fs::write(&file, &config).unwrap();
     let check = |flags: &[&str]| {
-        let mut command = Command::new(testkit::roundsman!());
-        let output = command
-            .arg("check")
-            .arg(&file)
-            .arg("old")
-            .args(flags)
-            .output();
-        String::from_utf8(output.unwrap().stdout).unwrap()
+        roundsman(&[&["check", file.to_str().unwrap(), "old"], flags].concat()).out
     };
     assert!(check(&[]).contains(&line));
     let document: Value = serde_json::from_str(&check(&["--json"])).unwrap();
@@ -69,17 +54,16 @@ fn the_fallback_is_reported_by_check_metrics_and_explain_on_every_node() {
         json!({"version": "TLS 1.2", "cipher": CIPHER})
     );
 
-    let fleet = Fleet::start(2, &config);
+    let cluster = Cluster::start(2, &config);
     let series =
         format!("tls_fallback_info{{target=\"old\",version=\"TLS 1.2\",cipher=\"{CIPHER}\"}} 1");
-    fleet.wait_until(
+    cluster.wait_until(
         "both nodes explain the fallback, and only the owner exports it",
-        |fleet| {
-            let nodes = || fleet.nodes.iter();
-            let metrics = nodes().map(|node| node.try_get("/metrics").unwrap().1);
-            let mut explanations = nodes().map(|node| node.ask(&["explain", "old"]).stdout);
-            metrics.filter(|text| text.contains(&series)).count() == 1
-                && explanations.all(|text| String::from_utf8_lossy(&text).contains(&line))
+        |cluster| {
+            let nodes = || cluster.nodes.iter();
+            let exporters = nodes().filter(|node| node.shows("/metrics", &series));
+            exporters.count() == 1
+                && nodes().all(|node| node.cli(&["explain", "old"]).out.contains(&line))
         },
     );
 }

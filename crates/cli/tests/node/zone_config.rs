@@ -2,19 +2,20 @@
 
 use std::net::SocketAddr;
 
-use serde_json::{Value, json};
+use serde_json::json;
+use testkit::free_address;
 
-use crate::server::{Mode, Targets};
-use crate::support::{Node, free_address};
+use crate::history::{millis, uptime};
+use crate::support::node::Node;
+use crate::support::targets::{Mode, Targets};
 
 const FAST: &str = "defaults: { interval: 200ms, fall: 1, rise: 1 }\n";
 
 /// Starts a node that is named after its zone.
 fn start(zone: &str, flags: &[&str], config: &str) -> Node {
     let mut node = Node::prepare(&[], flags, config);
-    let text = std::fs::read_to_string(node.config()).expect("a config");
     let identity = format!("name: {zone}, zone: {zone}, exec: true");
-    std::fs::write(node.config(), text.replace("name: test", &identity)).expect("a config");
+    node.replace_config(&node.read_config().replace("name: test", &identity));
     node.spawn();
     node.wait("the API responds", || node.try_get("/readyz").is_some());
     node
@@ -29,23 +30,8 @@ fn join(zone: &str, (own, seed): (SocketAddr, SocketAddr), more: &[&str], config
     )
 }
 
-fn stop(node: &mut Node) {
-    node.signal("TERM");
-    assert_eq!(node.wait_end(), Some(0));
-}
-
-fn uptime(node: &Node, name: &str) -> Value {
-    node.get(&format!("/v1/targets/{name}/uptime?over=24h"))
-}
-
-fn millis(node: &Node, name: &str, key: &str) -> i64 {
-    uptime(node, name)[key].as_i64().expect("a number")
-}
-
 fn has_member(node: &Node, name: &str, state: &str) -> bool {
-    let members = node.get("/v1/members");
-    let mut members = members["items"].as_array().expect("members").iter();
-    members.any(|member| member["name"] == name && member["state"] == state)
+    node.members_in(state).iter().any(|it| it == name)
 }
 
 #[test]
@@ -56,20 +42,15 @@ fn a_per_zone_check_uses_the_name_and_restrictions_of_its_target() {
 "#;
     let node = start("eu", &[], config);
     node.wait_ready();
-    node.wait("the job passes", || node.state("job") == "up");
+    node.wait_state("job", "up");
     node.wait("it has uptime", || millis(&node, "job", "up_ms") > 0);
     let job = uptime(&node, "job");
     assert_eq!(job["apdex"], job["zones"][0]["apdex"]);
     assert_eq!(node.get("/v1/targets/printer")["reason"], "no_live_node");
 
-    let (status, _) = node
-        .put("api", r#"{"exec":["true"],"from":{"each":"all"}}"#)
-        .unwrap();
-    assert!(status >= 400);
-    let (status, _) = node
-        .put("api", r#"{"tcp":"127.0.0.1:1","from":"lab"}"#)
-        .unwrap();
-    assert_eq!(status, 201);
+    let program = r#"{"exec":["true"],"from":{"each":"all"}}"#;
+    assert!(node.put("api", program).status >= 400);
+    node.create("api", r#"{"tcp":"127.0.0.1:1","from":"lab"}"#);
     assert_eq!(
         node.get("/v1/targets/api/explain")["definition"]["from"],
         json!(["lab"])
@@ -98,21 +79,20 @@ fn the_history_of_a_site_is_merged_and_outlives_its_only_node() {
     let mut hq = join("hq", (a, b), &[], &config);
     let mut office = join("office", (b, a), &[], &config);
     hq.wait_ready();
-    hq.wait("the target is up", || hq.state("t") == "up");
+    hq.wait_state("t", "up");
 
     // The office records an outage on its own.
-    stop(&mut hq);
+    hq.stop();
     targets.set(0, Mode::Status503);
     office.wait("there is downtime", || {
         millis(&office, "t", "down_ms") > 300
     });
     targets.set(0, Mode::Up);
-    office.wait("the target is up", || office.state("t") == "up");
-    hq.spawn();
-    hq.wait_ready();
+    office.wait_state("t", "up");
+    hq.boot();
     office.wait("hq is back", || has_member(&office, "hq", "alive"));
     let up = millis(&office, "t", "up_ms");
-    stop(&mut office);
+    office.stop();
     assert!(!office.log().contains("history_handover_timeout"));
 
     // Statuses also hold outages, but only the history holds the time that a target was up.
@@ -132,7 +112,7 @@ fn the_history_of_a_site_is_merged_and_outlives_its_only_node() {
     let office = join("office", (b, a), &[], &paused);
     office.wait_ready();
     hq.wait("the office is back", || has_member(&hq, "office", "alive"));
-    stop(&mut hq);
+    hq.stop();
     assert!(is_kept(&office), "{}", uptime(&office, "t"));
 }
 
@@ -153,9 +133,7 @@ fn only_nodes_of_its_zones_read_a_discovery_source() {
     );
     node.wait_ready();
     node.wait("the list is read", || node.count("total") > 0);
-    node.wait("the other source is reported", || {
-        node.log().contains("only nodes with 'node.zone' us")
-    });
+    node.wait_log("only nodes with 'node.zone' us");
     assert_eq!(node.count("total"), 1);
 }
 
@@ -171,21 +149,16 @@ fn from_is_rejected_or_reported_while_an_older_member_exists() {
     new.wait_ready();
     let mut old = join("old", (b, a), &["--wire-version", "3"], "");
     let message = "'from' of target 't' is not supported by node 'old'";
-    new.wait("the older member is reported", || {
-        new.log().contains(message)
-    });
+    new.wait_log(message);
     assert_eq!(new.get("/v1/targets/t")["reason"], "no_live_node");
 
-    let put = || {
-        new.put("t2", r#"{"tcp":"127.0.0.1:1","from":"new"}"#)
-            .unwrap()
-    };
-    assert!(put().1.to_string().contains("'from' of target 't2'"));
+    let put = || new.put("t2", r#"{"tcp":"127.0.0.1:1","from":"new"}"#);
+    assert!(put().text.contains("'from' of target 't2'"));
     old.kill();
     new.wait("it is dead", || has_member(&new, "old", "dead"));
-    assert!(put().1.to_string().contains("roundsman forget old"));
+    assert!(put().text.contains("roundsman forget old"));
     assert_eq!(new.post("/v1/members/old/forget"), Some(202));
-    new.wait("the target is accepted", || put().0 == 201);
+    new.wait("the target is accepted", || put().status == 201);
 }
 
 #[test]

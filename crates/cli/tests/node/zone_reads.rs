@@ -1,15 +1,16 @@
 //! Every real node reports the results of all zones, in the API, the metrics and the CLI.
 
 use serde_json::Value;
+use testkit::free_address;
 
-use crate::support::{Node, free_address};
+use crate::support::node::Node;
 use crate::tls;
 
 /// Enough that some are combined by one node of `eu` and checked by the other.
 const TARGETS: usize = 6;
 
 fn output(node: &Node, arguments: &[&str]) -> String {
-    let text = String::from_utf8(node.ask(arguments).stdout).expect("UTF-8");
+    let text = node.cli(arguments).out;
     assert!(!text.contains(['\u{1f}', '\u{fffd}']), "{text}");
     let lines = text
         .lines()
@@ -18,7 +19,7 @@ fn output(node: &Node, arguments: &[&str]) -> String {
 }
 
 fn series(node: &Node, start: &str) -> usize {
-    let (_, text) = node.try_get("/metrics").expect("metrics");
+    let text = node.text("/metrics");
     text.lines().filter(|line| line.starts_with(start)).count()
 }
 
@@ -41,9 +42,8 @@ fn any_node_reports_every_zone_also_after_a_zone_is_lost() {
     let start = |(name, listen): (&str, &String)| {
         let flags = ["--cluster-listen", listen, "--join", &addresses.join(",")];
         let mut node = Node::prepare(&[], &flags, &config);
-        let text = std::fs::read_to_string(node.config()).unwrap();
         let identity = format!("name: {name}, zone: {}", &name[..2]);
-        std::fs::write(node.config(), text.replace("name: test", &identity)).unwrap();
+        node.replace_config(&node.read_config().replace("name: test", &identity));
         node.spawn();
         node
     };

@@ -38,7 +38,7 @@ pub(crate) struct Browser {
     socket: WebSocket<TcpStream>,
     session: String,
     calls: u64,
-    complaints: Vec<String>,
+    console_errors: Vec<String>,
     _profile: TempDir,
 }
 
@@ -54,11 +54,11 @@ impl Browser {
             .stderr(Stdio::piped())
             .spawn()
             .expect("Chromium starts");
-        let mut said = BufReader::new(child.stderr.take().expect("piped"));
-        let place = listening(&mut said);
+        let mut stderr = BufReader::new(child.stderr.take().expect("piped"));
+        let url = devtools_url(&mut stderr);
         // Chromium goes on writing; a full pipe would stop it.
-        std::thread::spawn(move || std::io::copy(&mut said, &mut std::io::sink()));
-        let host = place
+        std::thread::spawn(move || std::io::copy(&mut stderr, &mut std::io::sink()));
+        let host = url
             .trim_start_matches("ws://")
             .split('/')
             .next()
@@ -67,13 +67,13 @@ impl Browser {
         stream
             .set_read_timeout(Some(Duration::from_secs(30)))
             .expect("a socket option");
-        let (socket, _) = tungstenite::client(place.as_str(), stream).expect("a websocket");
+        let (socket, _) = tungstenite::client(url.as_str(), stream).expect("a websocket");
         let mut browser = Self {
             child,
             socket,
             session: String::new(),
             calls: 0,
-            complaints: Vec::new(),
+            console_errors: Vec::new(),
             _profile: profile,
         };
         browser.attach();
@@ -117,34 +117,34 @@ impl Browser {
             .send(Message::text(request.to_string()))
             .expect("Chromium reads");
         loop {
-            let Message::Text(text) = self.socket.read().expect("Chromium answers") else {
+            let Message::Text(text) = self.socket.read().expect("Chromium responds") else {
                 continue;
             };
             let message: Value = serde_json::from_str(&text).expect("JSON");
             if message["id"] == self.calls {
                 return message;
             }
-            self.listen(&message);
+            self.record_error(&message);
         }
     }
 
-    fn listen(&mut self, event: &Value) {
+    fn record_error(&mut self, event: &Value) {
         let params = &event["params"];
-        let is_complaint = match event["method"].as_str() {
+        let is_error = match event["method"].as_str() {
             Some("Runtime.exceptionThrown") => true,
             Some("Runtime.consoleAPICalled") => params["type"] == "error",
             Some("Log.entryAdded") => params["entry"]["level"] == "error",
             _ => false,
         };
-        if is_complaint {
-            self.complaints.push(params.to_string());
+        if is_error {
+            self.console_errors.push(params.to_string());
         }
     }
 
     /// Errors in the page's console so far.
-    pub(crate) fn complaints(&mut self) -> &[String] {
+    pub(crate) fn console_errors(&mut self) -> &[String] {
         self.eval("0");
-        &self.complaints
+        &self.console_errors
     }
 
     /// Opens `url` and waits until it is loaded.
@@ -246,7 +246,7 @@ impl Browser {
     }
 
     /// Sets the window size and the colour scheme.
-    pub(crate) fn appear(&mut self, width: u32, height: u32, scheme: &str) {
+    pub(crate) fn set_screen(&mut self, width: u32, height: u32, scheme: &str) {
         let size =
             json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false });
         self.call("Emulation.setDeviceMetricsOverride", size);
@@ -258,7 +258,7 @@ impl Browser {
     }
 
     /// Saves a screenshot as `file`.
-    pub(crate) fn picture(&mut self, file: &Path) {
+    pub(crate) fn screenshot(&mut self, file: &Path) {
         let taken = self.call("Page.captureScreenshot", json!({ "format": "png" }));
         let bytes = BASE64_STANDARD
             .decode(taken["data"].as_str().expect("text"))
@@ -274,16 +274,16 @@ impl Drop for Browser {
     }
 }
 
-fn listening(said: &mut impl BufRead) -> String {
+fn devtools_url(stderr: &mut impl BufRead) -> String {
     let mut line = String::new();
     loop {
         line.clear();
-        let read = said
+        let read = stderr
             .read_line(&mut line)
             .expect("Chromium's standard error");
         assert!(read > 0, "Chromium ended before it listened");
-        if let Some(place) = line.trim().strip_prefix("DevTools listening on ") {
-            return place.to_owned();
+        if let Some(url) = line.trim().strip_prefix("DevTools listening on ") {
+            return url.to_owned();
         }
     }
 }

@@ -6,11 +6,11 @@ use std::fs;
 use health::{InconclusiveReason, Reason};
 use serde_json::Value;
 
-use super::{Stage, WAIT_FOR_NODE, assert_success, page, pages, root};
+use super::{Sandbox, WAIT_FOR_NODE, assert_success, page, pages, root};
 
 /// Starts a node and returns its response to `GET path`.
-fn get(stage: &Stage, path: &str) -> String {
-    let output = stage.run(&format!(
+fn get(sandbox: &Sandbox, path: &str) -> String {
+    let output = sandbox.run(&format!(
         "roundsman run examples/quickstart.yaml &\n{WAIT_FOR_NODE}\n\
          curl -fsS http://127.0.0.1:7717{path}"
     ));
@@ -37,8 +37,10 @@ fn assert_documents(path: &str, documented: &BTreeSet<&str>, actual: &BTreeSet<&
 
 #[test]
 fn api_page_lists_exactly_the_routes_in_openapi_json() {
-    let Some(stage) = Stage::new() else { return };
-    let openapi: Value = serde_json::from_str(&get(&stage, "/openapi.json")).expect("JSON");
+    let Some(sandbox) = Sandbox::new() else {
+        return;
+    };
+    let openapi: Value = serde_json::from_str(&get(&sandbox, "/openapi.json")).expect("JSON");
     let mut routes = Vec::new();
     for (path, item) in openapi["paths"].as_object().expect("paths") {
         let keys = item.as_object().expect("a path item").keys();
@@ -55,8 +57,10 @@ fn api_page_lists_exactly_the_routes_in_openapi_json() {
 /// A node declares every family with a `# TYPE` line, even if the family has no series.
 #[test]
 fn metrics_page_lists_exactly_the_exported_metrics() {
-    let Some(stage) = Stage::new() else { return };
-    let metrics = get(&stage, "/metrics");
+    let Some(sandbox) = Sandbox::new() else {
+        return;
+    };
+    let metrics = get(&sandbox, "/metrics");
     let types = metrics.lines().filter_map(|l| l.strip_prefix("# TYPE "));
     let exported = types.filter_map(|line| line.split(' ').next()).collect();
     let path = "docs/reference/metrics.md";

@@ -1,8 +1,8 @@
-//! `simulate` over the real binary: small fleets, so that a run takes a moment.
+//! `simulate` over the real binary: small clusters, so that a run takes a moment.
 
 use serde_json::{Value, json};
 
-use crate::stage::{Ended, roundsman};
+use crate::support::process::{Exit, roundsman};
 
 /// Four nodes, eight targets every second, two minutes.
 const SMALL: [&str; 5] = [
@@ -14,56 +14,56 @@ const SMALL: [&str; 5] = [
 ];
 
 /// A small run. These arguments override the defaults of the same name.
-fn simulate(words: &[&str]) -> Ended {
-    let name = |word: &str| word.split('=').next().map(str::to_owned);
-    let given: Vec<_> = words.iter().map(|word| name(word)).collect();
+fn simulate(flags: &[&str]) -> Exit {
+    let name = |flag: &str| flag.split('=').next().map(str::to_owned);
+    let given: Vec<_> = flags.iter().map(|flag| name(flag)).collect();
     let small = SMALL
         .into_iter()
-        .filter(|word| !given.contains(&name(word)));
+        .filter(|flag| !given.contains(&name(flag)));
     let all: Vec<&str> = ["simulate"]
         .into_iter()
         .chain(small)
-        .chain(words.iter().copied())
+        .chain(flags.iter().copied())
         .collect();
     roundsman(&all)
 }
 
 #[test]
-fn the_same_words_give_the_same_bytes_and_another_seed_gives_others() {
+fn the_output_is_deterministic_and_depends_on_the_seed() {
     for form in [&[][..], &["--json"]] {
-        let words = |seed| {
+        let flags = |seed| {
             [
                 &["--kill", "2@40s", "--loss", "1", "--seed", seed][..],
                 form,
             ]
             .concat()
         };
-        let (once, again) = (simulate(&words("3")), simulate(&words("3")));
+        let (once, again) = (simulate(&flags("3")), simulate(&flags("3")));
         assert_eq!(once.code, 0, "{once:?}");
         assert_eq!((&once.out, once.err.as_str()), (&again.out, ""));
-        assert_ne!(once.out, simulate(&words("4")).out);
+        assert_ne!(once.out, simulate(&flags("4")).out);
     }
 }
 
 /// The first command that a new user runs.
 #[test]
 #[ignore = "20 s of CPU time; `sim` has a smaller version"]
-fn the_fleet_that_the_readme_rehearses_keeps_every_promise() {
+fn the_simulation_in_the_readme_holds_every_invariant() {
     let readme = include_str!("../../../../README.md");
     let mut printed = readme
         .lines()
         .filter_map(|line| line.split_once(" simulate "));
-    let (_, words) = printed.next().expect("it prints the command");
-    let words: Vec<&str> = words.split_whitespace().collect();
-    let ended = roundsman(&[&["simulate"], &words[..]].concat());
-    assert_eq!((ended.code, ended.err.as_str()), (0, ""), "{ended:?}");
+    let (_, flags) = printed.next().expect("it prints the command");
+    let flags: Vec<&str> = flags.split_whitespace().collect();
+    let exit = roundsman(&[&["simulate"], &flags[..]].concat());
+    assert_eq!((exit.code, exit.err.as_str()), (0, ""), "{exit:?}");
 }
 
 #[test]
-fn a_report_for_people_states_bounds_and_fits_into_80_columns() {
-    let ended = simulate(&["--kill", "2@30s-50s", "--partition", "1,2/3-4@70s-90s"]);
-    assert_eq!(ended.code, 0, "{ended:?}");
-    for line in ended.out.lines() {
+fn the_text_report_states_bounds_and_fits_into_80_columns() {
+    let exit = simulate(&["--kill", "2@30s-50s", "--partition", "1,2/3-4@70s-90s"]);
+    assert_eq!(exit.code, 0, "{exit:?}");
+    for line in exit.out.lines() {
         assert!(line.chars().count() <= 80, "{line}");
     }
     for part in [
@@ -78,28 +78,28 @@ fn a_report_for_people_states_bounds_and_fits_into_80_columns() {
         "Target states converged: after",
         "All invariants held.",
     ] {
-        let text = ended.out.split_whitespace().collect::<Vec<_>>().join(" ");
+        let text = exit.out.split_whitespace().collect::<Vec<_>>().join(" ");
         let part = part.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(text.contains(&part), "{part}: {}", ended.out);
+        assert!(text.contains(&part), "{part}: {}", exit.out);
     }
     let second = |name: &str| {
-        let line = ended.out.lines().find(|line| line.starts_with(name));
+        let line = exit.out.lines().find(|line| line.starts_with(name));
         line.expect(name).split_whitespace().count()
     };
-    assert!(second("outage visible") > 9, "{}", ended.out);
+    assert!(second("outage visible") > 9, "{}", exit.out);
 }
 
 #[test]
-fn a_document_for_programs_says_what_followed_kills_and_partitions() {
-    let ended = simulate(&[
+fn the_json_report_has_the_effects_of_kills_and_partitions() {
+    let exit = simulate(&[
         "--kill",
         "n2@30s-50s",
         "--partition",
         "1,2@70s-90s",
         "--json",
     ]);
-    assert_eq!((ended.code, ended.out.lines().count()), (0, 1), "{ended:?}");
-    let document = ended.json();
+    assert_eq!((exit.code, exit.out.lines().count()), (0, 1), "{exit:?}");
+    let document = exit.json();
     assert_eq!(
         (&document["kept"], &document["broken"]),
         (&json!(true), &json!([]))
@@ -141,8 +141,8 @@ fn a_document_for_programs_says_what_followed_kills_and_partitions() {
 
 #[test]
 fn the_document_has_the_same_keys_whatever_happens() {
-    let keys = |words: &[&str]| {
-        let document = simulate(&[words, &["--json"]].concat()).json();
+    let keys = |flags: &[&str]| {
+        let document = simulate(&[flags, &["--json"]].concat()).json();
         let object = document.as_object().expect("an object").clone();
         object.keys().cloned().collect::<Vec<_>>()
     };
@@ -152,8 +152,8 @@ fn the_document_has_the_same_keys_whatever_happens() {
 }
 
 #[test]
-fn a_broken_promise_is_exit_1_and_the_command_shows_it_again() {
-    let words = [
+fn a_violation_is_exit_1_and_the_printed_command_reproduces_it() {
+    let flags = [
         "--partition",
         "1,2/3,4@15s-105s",
         "--mutation",
@@ -161,19 +161,15 @@ fn a_broken_promise_is_exit_1_and_the_command_shows_it_again() {
         "--seed",
         "2",
     ];
-    let ended = simulate(&words);
-    assert_eq!(ended.code, 1, "{ended:?}");
-    assert!(
-        ended.out.contains("INVARIANT VIOLATED at "),
-        "{}",
-        ended.out
-    );
-    assert!(ended.out.contains("no false alarm: t"), "{}", ended.out);
-    assert!(ended.out.contains("Seed 2. To reproduce:"), "{}", ended.out);
-    let command = ended.out.lines().last().expect("a command");
+    let exit = simulate(&flags);
+    assert_eq!(exit.code, 1, "{exit:?}");
+    assert!(exit.out.contains("INVARIANT VIOLATED at "), "{}", exit.out);
+    assert!(exit.out.contains("no false alarm: t"), "{}", exit.out);
+    assert!(exit.out.contains("Seed 2. To reproduce:"), "{}", exit.out);
+    let command = exit.out.lines().last().expect("a command");
     let again: Vec<&str> = command.split(' ').skip(1).collect();
-    assert_eq!(roundsman(&again).out, ended.out);
-    let document = simulate(&[&words[..], &["--json"]].concat());
+    assert_eq!(roundsman(&again).out, exit.out);
+    let document = simulate(&[&flags[..], &["--json"]].concat());
     assert_eq!(document.code, 1);
     let document = document.json();
     assert_eq!(document["kept"], false);
@@ -187,7 +183,7 @@ fn a_broken_promise_is_exit_1_and_the_command_shows_it_again() {
 }
 
 #[test]
-fn a_mutation_is_for_those_who_know_it() {
+fn the_mutation_flag_is_hidden() {
     for text in [
         roundsman(&["simulate", "--help"]).out,
         roundsman(&["man"]).out,
@@ -198,8 +194,8 @@ fn a_mutation_is_for_those_who_know_it() {
 }
 
 #[test]
-fn bad_words_are_exit_2_with_one_line() {
-    for (words, said) in [
+fn invalid_arguments_are_exit_2_with_one_line() {
+    for (flags, error) in [
         (
             &["--nodes", "0"][..],
             "--nodes 0: must be between 1 and 200",
@@ -213,17 +209,17 @@ fn bad_words_are_exit_2_with_one_line() {
             "timeout 3s is longer than interval 1s",
         ),
     ] {
-        let ended = simulate(words);
-        assert_eq!((ended.code, ended.out.as_str()), (2, ""), "{ended:?}");
-        assert!(ended.err.starts_with("roundsman: "), "{}", ended.err);
-        assert!(ended.err.contains(said), "{said}: {}", ended.err);
-        assert_eq!(ended.err.lines().count(), 1, "{}", ended.err);
+        let exit = simulate(flags);
+        assert_eq!((exit.code, exit.out.as_str()), (2, ""), "{exit:?}");
+        assert!(exit.err.starts_with("roundsman: "), "{}", exit.err);
+        assert!(exit.err.contains(error), "{error}: {}", exit.err);
+        assert_eq!(exit.err.lines().count(), 1, "{}", exit.err);
     }
 }
 
 #[test]
-fn odd_fleets_are_tried_out_like_any_other() {
-    for words in [
+fn unusual_clusters_hold_every_invariant() {
+    for flags in [
         &["--nodes=1"][..],
         &["--nodes=2", "--kill", "1@30s"],
         &["--targets=0", "--outages=0"],
@@ -236,9 +232,9 @@ fn odd_fleets_are_tried_out_like_any_other() {
         ],
         &["--for=1s", "--outages=0"],
     ] {
-        let ended = simulate(words);
-        assert_eq!(ended.code, 0, "{words:?}: {ended:?}");
-        assert!(ended.out.contains("All invariants held."), "{ended:?}");
+        let exit = simulate(flags);
+        assert_eq!(exit.code, 0, "{flags:?}: {exit:?}");
+        assert!(exit.out.contains("All invariants held."), "{exit:?}");
     }
 }
 
@@ -255,15 +251,15 @@ fn zones_report_regional_outages_and_a_lost_zone() {
         ("--down-if=any", "), up from eu, us"),
         ("--disconnect=ap@20s-100s", "zone ap is unreachable"),
     ] {
-        let ended = simulate(
+        let exit = simulate(
             &[
                 &zones[..],
                 &[arguments, "--targets=2", "--outages=2", "--json"],
             ]
             .concat(),
         );
-        assert_eq!((ended.code, ended.err.as_str()), (0, ""), "{ended:?}");
-        assert_eq!(ended.out.matches(expected).count(), 1, "{ended:?}");
+        assert_eq!((exit.code, exit.err.as_str()), (0, ""), "{exit:?}");
+        assert_eq!(exit.out.matches(expected).count(), 1, "{exit:?}");
     }
 }
 
@@ -281,7 +277,7 @@ fn invalid_zone_arguments_are_rejected() {
         ("--zone=eu=1-4 --zone-rtt=2s", "the limit is 500ms"),
         ("--each=all", "--zone"),
     ] {
-        let ended = simulate(&arguments.split(' ').collect::<Vec<_>>());
-        assert!(ended.code == 2 && ended.err.contains(expected), "{ended:?}");
+        let exit = simulate(&arguments.split(' ').collect::<Vec<_>>());
+        assert!(exit.code == 2 && exit.err.contains(expected), "{exit:?}");
     }
 }

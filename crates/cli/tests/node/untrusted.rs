@@ -7,21 +7,17 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
+use testkit::free_address;
 
-use crate::cluster::{Fleet, config, said};
-use crate::server::Targets;
-use crate::support::{Node, TOKEN, free_address};
-
-fn keygen() -> String {
-    let keygen = Command::new(testkit::roundsman!()).arg("keygen").output();
-    String::from_utf8(keygen.expect("it runs").stdout).expect("text")
-}
+use crate::cluster::{Cluster, config, member, statuses};
+use crate::support::client::TOKEN;
+use crate::support::node::Node;
+use crate::support::process::{key_file, roundsman, run};
+use crate::support::targets::Targets;
 
 fn members(node: &Node) -> Vec<(Value, Value)> {
-    let members = node.get("/v1/members");
-    let items = members["items"].as_array().cloned().unwrap_or_default();
     let short = |m: Value| (m["name"].clone(), m["state"].clone());
-    items.into_iter().map(short).collect()
+    node.members().into_iter().map(short).collect()
 }
 
 #[test]
@@ -31,9 +27,7 @@ fn a_cluster_port_that_all_can_reach_is_refused_without_a_key() {
         &["--cluster-listen", "192.0.2.1:7718"],
         "targets: []\n",
     );
-    let output = node.command().output().expect("it runs");
-    assert_eq!(output.status.code(), Some(2));
-    let said = String::from_utf8_lossy(&output.stderr);
+    let exit = run(&mut node.command());
     for part in [
         "192.0.2.1:7718",
         "no cluster key",
@@ -41,7 +35,7 @@ fn a_cluster_port_that_all_can_reach_is_refused_without_a_key() {
         "cluster.key_file",
         "127.0.0.1:7718",
     ] {
-        assert!(said.contains(part), "{part}: {said}");
+        exit.assert_error(2, part);
     }
 }
 
@@ -57,7 +51,7 @@ fn noise(seed: u64, len: usize) -> Vec<u8> {
     (0..len).map(|_| next()).collect()
 }
 
-fn shoot(at: SocketAddr) {
+fn send_noise(at: SocketAddr) {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a socket");
     for n in 0..600_u64 {
         let len = match n % 6 {
@@ -85,19 +79,18 @@ fn shoot(at: SocketAddr) {
 }
 
 #[test]
-fn what_strangers_send_is_counted_and_said_once_and_changes_nothing() {
+fn unauthenticated_traffic_is_counted_logged_once_and_ignored() {
     let targets = Targets::start();
-    let key = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(key.path(), keygen()).expect("a key");
-    let cluster = format!(
+    let key = key_file();
+    let section = format!(
         "cluster: {{ key_file: \"{}\", label: a }}\n",
         key.path().display()
     );
-    let fleet = Fleet::start(3, &(cluster + &config(&targets, 6)));
-    fleet.wait_until("all answer alike", |f| f.alive() && f.agrees());
-    let before = (members(&fleet.nodes[0]), said(&fleet.nodes[0]));
-    shoot(fleet.addresses[0]);
-    let node = &fleet.nodes[0];
+    let cluster = Cluster::start(3, &(section + &config(&targets, 6)));
+    cluster.wait_until("all nodes agree", |it| it.alive() && it.agrees());
+    let before = (members(&cluster.nodes[0]), statuses(&cluster.nodes[0]));
+    send_noise(cluster.addresses[0]);
+    let node = &cluster.nodes[0];
     let dropped = |kind: &str, reason: &str| {
         node.metric(&format!(
             "roundsman_{kind}_dropped_total{{reason=\"{reason}\"}}"
@@ -105,19 +98,17 @@ fn what_strangers_send_is_counted_and_said_once_and_changes_nothing() {
     };
     node.wait("all of it is counted", || {
         let all = |kind, reasons: &[&str]| reasons.iter().map(|r| dropped(kind, r)).sum::<f64>();
+        let of_streams = [
+            "truncated",
+            "oversized",
+            "slow",
+            "crowded",
+            "label",
+            "key",
+            "seal",
+        ];
         all("datagrams", &["truncated", "oversized", "version", "label"]) > 500.0
-            && all(
-                "streams",
-                &[
-                    "truncated",
-                    "oversized",
-                    "slow",
-                    "crowded",
-                    "label",
-                    "key",
-                    "seal",
-                ],
-            ) > 30.0
+            && all("streams", &of_streams) > 30.0
     });
     for reason in ["truncated", "oversized", "version", "label"] {
         assert!(dropped("datagrams", reason) > 10.0, "{reason}");
@@ -127,9 +118,9 @@ fn what_strangers_send_is_counted_and_said_once_and_changes_nothing() {
         });
         assert_eq!(lines.count(), 1, "{reason}: {log}");
     }
-    fleet.wait_until("all answer alike", Fleet::agrees);
-    assert_eq!((members(node), said(node)), before);
-    for node in &fleet.nodes {
+    cluster.wait_agreement();
+    assert_eq!((members(node), statuses(node)), before);
+    for node in &cluster.nodes {
         assert!(!node.log().contains("panicked"), "{}", node.log());
     }
 }
@@ -155,16 +146,16 @@ fn has(haystack: &[u8], needle: &str) -> bool {
 }
 
 #[test]
-fn secrets_are_in_no_log_answer_or_store_file_of_any_node() {
+fn secrets_are_in_no_log_response_or_store_file_of_any_node() {
     let targets = Targets::start();
     let directory = tempfile::tempdir().expect("a directory");
-    let place = |name: &str, content: &str| {
+    let write = |name: &str, content: &str| {
         let path = directory.path().join(name);
         std::fs::write(&path, content).expect("a file");
         path.display().to_string()
     };
-    let key = keygen();
-    let (key_file, bearer) = (place("key", &key), place("bearer", "planted-bearer-4711\n"));
+    let key = roundsman(&["keygen"]).success();
+    let (key_file, bearer) = (write("key", &key), write("bearer", "planted-bearer-4711\n"));
     let url = targets.url(1);
     let (scheme, rest) = url.split_once("://").expect("a URL");
     let config = format!(
@@ -176,34 +167,14 @@ fn secrets_are_in_no_log_answer_or_store_file_of_any_node() {
          \x20 - name: bearer\n    http: {{ url: \"{url}\", auth: {{ bearer: {{ token_file: \"{bearer}\" }} }} }}\n\
          \x20 - {{ name: gone, http: \"{scheme}://user:${{URL_PASSWORD}}@127.0.0.1:9/\" }}\n"
     );
-    let addresses: Vec<String> = (0..3).map(|_| free_address().to_string()).collect();
+
     let prefix = [
         "env",
         "URL_PASSWORD=planted-password-4712",
         "HEADER_VALUE=planted-header-4713",
     ];
-    let mut nodes: Vec<Node> = (0..3)
-        .map(|at| {
-            let name = format!("n{at}");
-            let join = addresses.join(",");
-            let more = [
-                "--node",
-                &name,
-                "--cluster-listen",
-                &addresses[at],
-                "--join",
-                &join,
-                "--log",
-                "trace",
-                "--log-format",
-                "json",
-            ];
-            let mut node = Node::prepare(&prefix, &more, &config);
-            node.spawn();
-            node
-        })
-        .collect();
-    nodes.iter().for_each(Node::wait_ready);
+    let flags = ["--log", "trace", "--log-format", "json"];
+    let mut nodes = Cluster::start_under(&prefix, &flags, 3, &config).nodes;
     for node in &nodes {
         node.wait("all is decided", || {
             let up = |name: &str| node.state(name) == "up";
@@ -211,8 +182,7 @@ fn secrets_are_in_no_log_answer_or_store_file_of_any_node() {
         });
     }
     // A write shows the token.
-    let made = nodes[0].put("made", "{\"tcp\":\"127.0.0.1:9\",\"paused\":true}");
-    assert_eq!(made.map(|(status, _)| status), Some(201));
+    nodes[0].create("made", r#"{"tcp":"127.0.0.1:9","paused":true}"#);
     let secrets = [
         "planted-password-4712",
         "planted-header-4713",
@@ -220,7 +190,7 @@ fn secrets_are_in_no_log_answer_or_store_file_of_any_node() {
         key.trim(),
         TOKEN,
     ];
-    let places = [
+    let paths = [
         "/v1/targets",
         "/v1/targets/url/explain",
         "/v1/targets/header/explain",
@@ -235,17 +205,17 @@ fn secrets_are_in_no_log_answer_or_store_file_of_any_node() {
         "/targets/header",
     ];
     for node in &nodes {
-        for place in places {
-            let (_, text) = node.try_get(place).expect("an answer");
+        for path in paths {
+            let text = node.text(path);
             for secret in secrets {
-                assert!(!text.contains(secret), "{secret} in {place}");
+                assert!(!text.contains(secret), "{secret} in {path}");
             }
         }
     }
     nodes.iter_mut().for_each(Node::kill);
     for node in &nodes {
         let (log, disk) = (node.log(), contents(&node.data()));
-        assert!(has(&disk, "gone"), "the store file is read as it lies");
+        assert!(has(&disk, "gone"), "the store file is read unencoded");
         for secret in secrets {
             assert!(!log.contains(secret), "{secret} in {log}");
             assert!(!has(&disk, secret), "{secret} in a store file");
@@ -254,86 +224,57 @@ fn secrets_are_in_no_log_answer_or_store_file_of_any_node() {
 }
 
 #[test]
-fn a_copied_data_directory_makes_no_second_node_of_the_first() {
+fn a_copied_data_directory_does_not_duplicate_a_nodes_identity() {
     let targets = Targets::start();
-    let mut fleet = Fleet::start(2, &config(&targets, 6));
-    fleet.wait_until("both are there", |f| f.alive() && f.agrees());
-    fleet.nodes[1].kill();
-    let join = fleet.addresses[0].to_string();
+    let mut cluster = Cluster::start(2, &config(&targets, 6));
+    cluster.wait_until("both are there", |it| it.alive() && it.agrees());
+    cluster.nodes[1].kill();
     let copy = |name: &str| {
-        let listen = free_address().to_string();
-        let more = ["--node", name, "--cluster-listen", &listen, "--join", &join];
-        let node = Node::prepare(&[], &more, &config(&targets, 6));
-        let copied = Command::new("cp")
-            .arg("-r")
-            .arg(fleet.nodes[1].data())
-            .arg(node.data())
-            .status();
-        assert!(copied.expect("cp runs").success());
+        let (join, config) = (&cluster.addresses[..1], config(&targets, 6));
+        let node = member(&[], &[], name, free_address(), join, &config);
+        let (from, to) = (cluster.nodes[1].data(), node.data());
+        run(Command::new("cp").arg("-r").args([from, to])).success();
         node
     };
     let (mut other, mut twin) = (copy("n9"), copy("n1"));
-    fleet.nodes[1].spawn();
-    fleet.nodes[1].wait_ready();
-    fleet.wait_until("both are there again", Fleet::alive);
+    cluster.nodes[1].boot();
+    cluster.wait_until("both are there again", Cluster::alive);
     // Under another name it is another node.
-    other.spawn();
-    other.wait_ready();
-    assert!(
-        other.log().contains("written by another node"),
-        "{}",
-        other.log()
-    );
+    other.boot();
+    other.wait_log("written by another node");
     let name_and_state = |name: &str| (Value::from(name), Value::from("alive"));
     let three = ["n0", "n1", "n9"].map(name_and_state);
-    other.wait("all three are members", || {
-        [&fleet.nodes[0], &fleet.nodes[1], &other]
-            .iter()
-            .all(|n| members(n) == three)
-    });
+    let all = [&cluster.nodes[0], &cluster.nodes[1], &other];
+    let are_members = || all.iter().all(|node| members(node) == three);
+    other.wait("all three are members", are_members);
     // With the same name, it exits and reports the first node's address.
     twin.spawn();
-    assert_eq!(twin.wait_end(), Some(1), "{}", twin.log());
+    twin.expect_exit(1);
     let log = twin.log();
     assert!(
-        log.contains("'n1' is taken") && log.contains(&fleet.addresses[1].to_string()),
+        log.contains("'n1' is taken") && log.contains(&cluster.addresses[1].to_string()),
         "{log}"
     );
-    other.wait("all three are still members", || {
-        [&fleet.nodes[0], &fleet.nodes[1], &other]
-            .iter()
-            .all(|n| members(n) == three)
-    });
+    other.wait("all three are still members", are_members);
 }
 
 #[test]
-fn a_config_that_was_rolled_back_on_one_node_is_not_taken_and_a_reload_of_it_is() {
+fn an_outdated_config_file_takes_effect_only_with_a_forced_reload() {
     let targets = Targets::start();
-    let mut fleet = Fleet::start(2, &config(&targets, 3));
-    fleet.wait_until("both answer alike", |f| f.alive() && f.agrees());
-    let count = |node: &Node| {
-        node.get("/v1/targets?limit=1000")["items"]
-            .as_array()
-            .map_or(0, Vec::len)
-    };
-    fleet.nodes[0].write_config(&config(&targets, 5));
-    fleet.nodes[0].signal("HUP");
-    fleet.wait_until("the new file is everybody's", |f| {
-        f.nodes.iter().all(|n| count(n) == 5)
-    });
+    let mut cluster = Cluster::start(2, &config(&targets, 3));
+    cluster.wait_until("both agree", |it| it.alive() && it.agrees());
+    let count = |node: &Node| node.targets().len();
+    cluster.nodes[0].write_config(&config(&targets, 5));
+    cluster.nodes[0].signal("HUP");
+    cluster.wait_all("the new file is in effect", |n| count(n) == 5);
     // The other still has the old file.
-    fleet.nodes[1].kill();
-    fleet.nodes[1].spawn();
-    fleet.nodes[1].wait_ready();
-    fleet.nodes[1].wait("it says so", || {
-        fleet.nodes[1].log().contains("config_not_in_effect")
-    });
-    assert!(fleet.nodes.iter().all(|n| count(n) == 5));
+    cluster.nodes[1].kill();
+    cluster.nodes[1].boot();
+    cluster.nodes[1].wait_log("config_not_in_effect");
+    assert!(cluster.nodes.iter().all(|n| count(n) == 5));
     // As after a log rotation, the file has not changed since this node last read it.
-    assert_eq!(fleet.nodes[1].post("/-/reload"), Some(202));
-    assert!(fleet.nodes.iter().all(|n| count(n) == 5));
-    assert_eq!(fleet.nodes[1].post("/-/reload?force=true"), Some(202));
-    fleet.wait_until("the old file counts because somebody wants it", |f| {
-        f.nodes.iter().all(|n| count(n) == 3)
-    });
+    assert_eq!(cluster.nodes[1].post("/-/reload"), Some(202));
+    assert!(cluster.nodes.iter().all(|n| count(n) == 5));
+    assert_eq!(cluster.nodes[1].post("/-/reload?force=true"), Some(202));
+    cluster.wait_all("the old file is in effect", |n| count(n) == 3);
 }

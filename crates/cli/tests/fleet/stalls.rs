@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// How long it sleeps.
-const NAP: Duration = Duration::from_millis(5);
+/// How long the sleeping thread sleeps at a time.
+const SLEEP: Duration = Duration::from_millis(5);
 /// Shorter delays are not recorded.
 const LATE: Duration = Duration::from_millis(10);
 /// How often the kernel's counts are read.
@@ -20,54 +20,55 @@ const EVERY: Duration = Duration::from_millis(100);
 /// From when to when, which process, how long.
 type Wait = (Instant, Instant, u32, Duration);
 
-/// The monitor, which stops when it is dropped.
-pub(crate) struct Machine {
-    lates: Arc<Mutex<Vec<(Instant, Duration)>>>,
+/// Measures in the background, and stops when it is dropped.
+pub(crate) struct StallMeter {
+    /// The late wake-ups of the sleeping thread: when it fell asleep, and the delay.
+    wakeups: Arc<Mutex<Vec<(Instant, Duration)>>>,
     waits: Arc<Mutex<Vec<Wait>>>,
     /// The processes whose threads are watched.
     processes: Arc<Mutex<Vec<u32>>>,
     is_over: Arc<AtomicBool>,
 }
 
-impl Machine {
-    pub(crate) fn watch() -> Self {
-        let machine = Self {
-            lates: Arc::default(),
+impl StallMeter {
+    pub(crate) fn start() -> Self {
+        let meter = Self {
+            wakeups: Arc::default(),
             waits: Arc::default(),
             processes: Arc::default(),
             is_over: Arc::default(),
         };
-        let (log, over) = (Arc::clone(&machine.lates), Arc::clone(&machine.is_over));
+        let (log, over) = (Arc::clone(&meter.wakeups), Arc::clone(&meter.is_over));
         std::thread::spawn(move || {
             while !over.load(Relaxed) {
                 let slept = Instant::now();
-                std::thread::sleep(NAP);
-                let late = slept.elapsed().saturating_sub(NAP);
+                std::thread::sleep(SLEEP);
+                let late = slept.elapsed().saturating_sub(SLEEP);
                 if late >= LATE {
-                    log.lock().expect("nobody panics").push((slept, late));
+                    log.lock().expect("no panic").push((slept, late));
                 }
             }
         });
-        let (log, over) = (Arc::clone(&machine.waits), Arc::clone(&machine.is_over));
-        let processes = Arc::clone(&machine.processes);
+        let (log, over) = (Arc::clone(&meter.waits), Arc::clone(&meter.is_over));
+        let processes = Arc::clone(&meter.processes);
         std::thread::spawn(move || count_waits(&log, &processes, &over));
-        machine
+        meter
     }
 
     /// These processes are watched from now on, and this one.
     pub(crate) fn processes(&self, mut ids: Vec<u32>) {
         ids.push(std::process::id());
-        *self.processes.lock().expect("nobody panics") = ids;
+        *self.processes.lock().expect("no panic") = ids;
     }
 
     /// The delay within this span: the machine's own stalls, or the CPU waits of this process plus
     /// those of the most delayed node, whichever is greater.
-    pub(crate) fn stood_still(&self, from: Instant, until: Instant) -> Duration {
-        let lates = self.lates.lock().expect("nobody panics");
+    pub(crate) fn stalled(&self, from: Instant, until: Instant) -> Duration {
+        let wakeups = self.wakeups.lock().expect("no panic");
         let within = |(at, late): &&(Instant, Duration)| *at + *late >= from && *at <= until;
-        let slept: Duration = lates.iter().filter(within).map(|(_, late)| *late).sum();
+        let slept: Duration = wakeups.iter().filter(within).map(|(_, late)| *late).sum();
         let mut each: BTreeMap<u32, Duration> = BTreeMap::new();
-        for (begins, ends, process, span) in &*self.waits.lock().expect("nobody panics") {
+        for (begins, ends, process, span) in &*self.waits.lock().expect("no panic") {
             if *ends >= from && *begins <= until {
                 *each.entry(*process).or_default() += *span;
             }
@@ -79,8 +80,8 @@ impl Machine {
 
     /// The longest time that nothing ran.
     pub(crate) fn worst(&self) -> Duration {
-        let lates = self.lates.lock().expect("nobody panics");
-        lates
+        let wakeups = self.wakeups.lock().expect("no panic");
+        wakeups
             .iter()
             .map(|(_, late)| *late)
             .max()
@@ -88,7 +89,7 @@ impl Machine {
     }
 }
 
-impl Drop for Machine {
+impl Drop for StallMeter {
     fn drop(&mut self) {
         self.is_over.store(true, Relaxed);
     }
@@ -100,7 +101,7 @@ fn count_waits(log: &Mutex<Vec<Wait>>, processes: &Mutex<Vec<u32>>, over: &Atomi
     let mut last = Instant::now();
     while !over.load(Relaxed) {
         std::thread::sleep(EVERY);
-        let ids = processes.lock().expect("nobody panics").clone();
+        let ids = processes.lock().expect("no panic").clone();
         let now = Instant::now();
         for id in ids {
             let mut most = 0;
@@ -111,7 +112,7 @@ fn count_waits(log: &Mutex<Vec<Wait>>, processes: &Mutex<Vec<u32>>, over: &Atomi
             let span = Duration::from_nanos(most);
             if span >= LATE {
                 let wait = (last, now, id, span);
-                log.lock().expect("nobody panics").push(wait);
+                log.lock().expect("no panic").push(wait);
             }
         }
         last = now;

@@ -5,42 +5,41 @@ use std::io::Write;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::cluster::{self, Fleet};
-use crate::server::{Mode, Targets};
-use crate::support::Node;
+use crate::cluster::{self, Cluster};
+use crate::support::node::Node;
+use crate::support::process::run;
+use crate::support::targets::{Mode, Targets};
 
 /// Fails if logging is synchronous, because the driver then stalls once the pipe is full.
 #[test]
-fn a_log_reader_that_stands_still_holds_up_no_check_and_no_stop() {
+fn a_stalled_log_reader_blocks_neither_checks_nor_shutdown() {
     let targets = Targets::start();
     let url = targets.url(0);
     let config = format!("targets: [{{ name: web, interval: 200ms, fall: 1, http: \"{url}\" }}]\n");
     let mut node = Node::prepare(&[], &[], &config);
     let (_reader, writer) = std::io::pipe().expect("a pipe");
-    node.spawn_with_log(writer.into());
+    node.spawn_as(node.command(), writer.into());
     node.wait_ready();
     // Every reload of this config logs a hundred lines.
     let wrong = "x".repeat(60);
     let wrong: String = (0..100).map(|n| format!("{wrong}{n}: 1\n")).collect();
     node.write_config(&wrong);
-    node.wait("more was said than anybody holds", || {
+    node.wait("the log queue overflows", || {
         for _ in 0..20 {
             node.post("/-/reload");
         }
         node.metric("roundsman_log_lines_dropped_total") > 0.0
     });
-    node.wait("it is up", || node.state("web") == "up");
+    node.wait_state("web", "up");
     targets.set(0, Mode::Status503);
-    node.wait("an outage is seen", || node.state("web") == "down");
-    let health = node.try_get("/healthz").expect("it answers");
-    assert_eq!(health, (200, "ok\n".to_owned()));
-    node.signal("TERM");
-    assert_eq!(node.wait_end(), Some(0));
+    node.wait_state("web", "down");
+    assert_eq!(node.text("/healthz"), "ok\n");
+    node.stop();
 }
 
 /// Simulates a config on a stalled disk with a pipe that has no writer yet.
 #[test]
-fn signals_count_from_the_first_moment() {
+fn signals_during_startup_take_effect() {
     let mut node = Node::prepare(&[], &[], "");
     let with = |names: &str| {
         node.write_config(&format!("targets: [{names}]\n"));
@@ -50,8 +49,7 @@ fn signals_count_from_the_first_moment() {
     let second = with("{ name: a, tcp: \"127.0.0.1:1\" }, { name: b, tcp: \"127.0.0.1:1\" }");
     let path = node.config();
     std::fs::remove_file(&path).expect("it was there");
-    let made = Command::new("mkfifo").arg(&path).status();
-    assert!(made.expect("mkfifo runs").success());
+    run(Command::new("mkfifo").arg(&path)).success();
     let open = || OpenOptions::new().write(true).open(&path);
 
     node.spawn();
@@ -64,77 +62,67 @@ fn signals_count_from_the_first_moment() {
     // The reload that was requested during startup runs now.
     let again = path.clone();
     std::thread::spawn(move || std::fs::write(again, second));
-    node.wait("the reload is done", || {
-        node.get("/v1/summary")["counts"]["total"] == 2
-    });
+    node.wait("the reload is done", || node.count("total") == 2);
     node.kill();
 
     node.spawn();
     let pipe = open().expect("a pipe");
-    node.signal("TERM");
-    assert_eq!(node.wait_end(), Some(0));
+    node.stop();
     drop(pipe);
 }
 
 #[test]
-fn a_node_that_loads_says_how_far_it_is() {
+fn a_loading_node_reports_its_progress() {
     let item = |n| format!("  - {{ name: target-{n}, paused: true, tcp: \"127.0.0.1:1\" }}\n");
     let items: String = (0..40_000).map(item).collect();
     let node = Node::start_with(&[], &format!("targets:\n{items}"));
-    let mut said = String::new();
-    node.wait("it says that it loads", || {
-        let Some((status, text)) = node.try_get("/healthz") else {
+    let mut progress = String::new();
+    node.wait("it reports its progress", || {
+        let Some(response) = node.try_get("/healthz") else {
             return false;
         };
-        assert_eq!(status, 200, "{text}");
-        said = text;
-        said.contains(" of 40,000 targets") || said == "ok\n"
+        assert_eq!(response.status, 200, "{response:?}");
+        progress = response.text;
+        progress.contains(" of 40,000 targets") || progress == "ok\n"
     });
-    assert!(said.starts_with("loading, "), "{said}");
+    assert!(progress.starts_with("loading, "), "{progress}");
     // A loading node must not look like a node without targets.
-    let (status, text) = node.try_get("/v1/targets").expect("it answers");
-    let is_whole = node
-        .try_get("/readyz")
-        .is_some_and(|(status, _)| status == 200);
-    assert!(status == 503 || is_whole, "{status} {text}");
+    let response = node.try_get("/v1/targets").expect("a response");
+    let is_ready = node.status("/readyz") == Some(200);
+    assert!(response.status == 503 || is_ready, "{response:?}");
     node.wait_ready();
     assert_eq!(node.count("paused"), 40_000);
 }
 
 /// Fails if a node without successors waits for a handover anyway.
 #[test]
-fn nodes_that_are_all_told_to_end_at_once_do_not_wait_for_each_other() {
+fn nodes_that_all_stop_at_once_do_not_wait_for_each_other() {
     let targets = Targets::start();
-    let mut fleet = Fleet::start(3, &cluster::config(&targets, 10));
-    fleet.wait_until("they know each other", Fleet::alive);
+    let mut cluster = Cluster::start(3, &cluster::config(&targets, 10));
+    cluster.wait_until("they know each other", Cluster::alive);
     let began = Instant::now();
-    fleet.nodes.iter().for_each(|node| node.signal("TERM"));
-    for node in &mut fleet.nodes {
-        assert_eq!(node.wait_end(), Some(0), "{}", node.log());
+    cluster.nodes.iter().for_each(|node| node.signal("TERM"));
+    for node in &mut cluster.nodes {
+        node.expect_exit(0);
     }
     // Containers are killed after 10 s.
-    assert!(
-        began.elapsed() < Duration::from_secs(8),
-        "{:?}",
-        began.elapsed()
-    );
+    let took = began.elapsed();
+    assert!(took < Duration::from_secs(8), "{took:?}");
 }
 
 #[test]
-fn a_restart_asks_at_once_what_is_asked_once_an_hour() {
+fn an_hourly_target_is_checked_immediately_after_a_restart() {
     let targets = Targets::start();
     let url = targets.url(0);
     let config = format!("targets: [{{ name: web, interval: 1h, http: \"{url}\" }}]\n");
     let mut node = Node::prepare(&[], &[], &config);
-    for life in 1..=3 {
+    for start in 1..=3 {
         let began = Instant::now();
-        node.spawn();
-        node.wait_ready();
-        node.wait(&format!("a check in life {life}"), || {
-            targets.asked_since(began) == 1
+        node.boot();
+        node.wait(&format!("a check after start {start}"), || {
+            targets.is_checked_since(0, began)
         });
-        node.wait("its outcome is known", || node.state("web") == "up");
-        node.signal("TERM");
-        assert_eq!(node.wait_end(), Some(0));
+        node.wait_state("web", "up");
+        node.stop();
     }
 }

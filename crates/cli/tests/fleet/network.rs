@@ -8,92 +8,99 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::AsFd;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::time::{Duration, Instant};
+
+use crate::support::process::Process;
 
 /// Nodes of a fleet.
 pub(crate) const NODES: usize = 5;
 
-/// A place for five nodes and the targets.
-pub(crate) struct Ground {
+/// The network of five nodes and the targets.
+pub(crate) struct Network {
     /// The namespaces of the nodes; none on loopback.
-    nets: Vec<Net>,
+    nets: Vec<Namespace>,
     /// The first three parts of the nodes' addresses.
-    front: [u8; 3],
+    subnet: [u8; 3],
     /// The first target's address.
     pub(crate) targets: Ipv4Addr,
     /// The addresses that targets created through the API may use.
     pub(crate) allowed: &'static str,
 }
 
-/// The network faults between the nodes.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Weather {
-    /// Packets from the first never reach the second.
-    pub(crate) cuts: BTreeSet<(usize, usize)>,
-    /// These nodes reach no target and no other node; only the test reaches them.
-    pub(crate) alone: BTreeSet<usize>,
-    /// These nodes reach each other, but no target.
-    pub(crate) isolated: BTreeSet<usize>,
-    /// The percentage of packets between nodes that is lost.
-    pub(crate) loss: u8,
+/// A fault of the network between the nodes.
+#[derive(Clone, Debug)]
+pub(crate) enum NetworkFault {
+    None,
+    /// Packets from the first node of each pair never reach the second.
+    Cuts(BTreeSet<(usize, usize)>),
+    /// This node reaches no target and no other node; only the test reaches it.
+    Disconnected(usize),
+    /// This node reaches the other nodes, but no target.
+    NoTargets(usize),
+    /// This percentage of the packets between nodes is lost.
+    Loss(u8),
 }
 
-impl Weather {
+impl NetworkFault {
     /// Partitions these nodes from all others, in both directions.
-    pub(crate) fn parted(some: &[usize]) -> Self {
+    pub(crate) fn partition(some: &[usize]) -> Self {
         let is_in = |node: &usize| some.contains(node);
         let pairs = (0..NODES).flat_map(|a| (0..NODES).map(move |b| (a, b)));
-        let cuts = pairs.filter(|(a, b)| is_in(a) != is_in(b)).collect();
-        Self {
-            cuts,
-            ..Self::default()
-        }
+        Self::Cuts(pairs.filter(|(a, b)| is_in(a) != is_in(b)).collect())
     }
 }
 
-impl Ground {
+impl Network {
     /// Addresses of loopback that no other test uses.
     pub(crate) fn loopback() -> Self {
         static NEXT: AtomicU8 = AtomicU8::new(0);
         let mine = u8::try_from(std::process::id() % 100).expect("below a hundred");
         Self {
             nets: Vec::new(),
-            front: [127, 100 + mine, NEXT.fetch_add(1, Relaxed)],
+            subnet: [127, 100 + mine, NEXT.fetch_add(1, Relaxed)],
             targets: Ipv4Addr::new(127, 16, 0, 1),
             allowed: "127.0.0.0/8",
         }
     }
 
-    /// Runs `test` in a namespace with a bridge to five others. `None` where that is not permitted,
-    /// or ip, nft, unshare or nsenter are missing.
-    pub(crate) fn namespaces(test: impl FnOnce(Self) + Send + 'static) -> Option<()> {
-        let hub = Net::new()?;
-        let nets: Vec<Net> = (0..NODES).map(|_| Net::new()).collect::<Option<_>>()?;
+    /// Runs `test` in a namespace with a bridge to five others, or records a skip.
+    pub(crate) fn namespaces(test: impl FnOnce(Self) + Send) {
+        match Self::bridged() {
+            Some((hub, network)) => hub.enter(|| test(network)),
+            None => testkit::skip("needs network namespaces, ip and nft"),
+        }
+    }
+
+    /// `None` if namespaces are not permitted, or ip, nft, unshare or nsenter are missing.
+    fn bridged() -> Option<(Namespace, Self)> {
+        let hub = Namespace::new()?;
+        let nets: Vec<Namespace> = (0..NODES)
+            .map(|_| Namespace::new())
+            .collect::<Option<_>>()?;
         let script = bridge(&nets);
         if !hub.run("ip -batch -", &script) {
             return None;
         }
         for (nth, net) in nets.iter().enumerate() {
-            let is_well = net.run("ip -batch -", &inner(nth)) && net.run("nft -f -", HARMLESS);
-            if !is_well {
+            let is_set_up = net.run("ip -batch -", &inner(nth)) && net.run("nft -f -", HARMLESS);
+            if !is_set_up {
                 return None;
             }
         }
-        let ground = Self {
+        let network = Self {
             nets,
-            front: [10, 77, 0],
+            subnet: [10, 77, 0],
             targets: Ipv4Addr::new(10, 78, 0, 1),
             allowed: "10.78.0.0/16",
         };
-        hub.enter(|| test(ground));
-        Some(())
+        Some((hub, network))
     }
 
-    /// Where node `nth` is; 7717 for its API, 7718 for the others.
+    /// The address of node `nth`; port 7717 is for its API, and 7718 for its peers.
     pub(crate) fn address(&self, nth: usize, port: u16) -> SocketAddr {
-        let [a, b, c] = self.front;
+        let [a, b, c] = self.subnet;
         let last = u8::try_from(nth + 1).expect("few");
         SocketAddr::from(([a, b, c, last], port))
     }
@@ -106,28 +113,30 @@ impl Ground {
         }
     }
 
-    /// Applies these network faults, and returns how many packets were dropped so far.
-    pub(crate) fn make(&self, weather: &Weather) -> u64 {
+    /// Replaces the current fault, and returns how many packets were dropped so far.
+    pub(crate) fn set_fault(&self, fault: &NetworkFault) -> u64 {
         let mut dropped = 0;
-        let front = Ipv4Addr::from([self.front[0], self.front[1], self.front[2], 0]);
+        let subnet = Ipv4Addr::from([self.subnet[0], self.subnet[1], self.subnet[2], 0]);
         for (nth, net) in self.nets.iter().enumerate() {
-            let mut rules = String::new();
             dropped += net.dropped();
-            if weather.alone.contains(&nth) {
-                rules += "ip saddr != { 10.77.0.254, 127.0.0.0/8 } counter drop\n";
-            }
-            if weather.isolated.contains(&nth) {
-                rules += "ip saddr 10.78.0.0/16 counter drop\n";
-            }
-            for (from, _) in weather.cuts.iter().filter(|(_, to)| *to == nth) {
-                rules += &format!("ip saddr {} counter drop\n", self.address(*from, 0).ip());
-            }
-            if weather.loss > 0 {
-                rules += &format!(
-                    "ip saddr {front}/24 ip saddr != 10.77.0.254 numgen random mod 100 < {} counter drop\n",
-                    weather.loss
-                );
-            }
+            let sources = match fault {
+                NetworkFault::Disconnected(node) if *node == nth => {
+                    vec!["!= { 10.77.0.254, 127.0.0.0/8 }".to_owned()]
+                }
+                NetworkFault::NoTargets(node) if *node == nth => vec!["10.78.0.0/16".to_owned()],
+                NetworkFault::Cuts(cuts) => {
+                    let incoming = cuts.iter().filter(|(_, to)| *to == nth);
+                    incoming
+                        .map(|(from, _)| self.address(*from, 0).ip().to_string())
+                        .collect()
+                }
+                NetworkFault::Loss(percent) => vec![format!(
+                    "{subnet}/24 ip saddr != 10.77.0.254 numgen random mod 100 < {percent}"
+                )],
+                _ => Vec::new(),
+            };
+            let rule = |source| format!("ip saddr {source} counter drop\n");
+            let rules: String = sources.into_iter().map(rule).collect();
             let script = format!(
                 "flush ruleset\ntable ip cut {{\n chain in {{\n type filter hook input priority 0;\n{rules} }}\n}}\n"
             );
@@ -141,10 +150,10 @@ impl Ground {
 const HARMLESS: &str = "table ip cut {\n chain in {\n type filter hook input priority 0;\n ip saddr 10.99.0.1 numgen random mod 100 < 1 drop\n }\n}\n";
 
 /// The bridge, and a cable to each node.
-fn bridge(nets: &[Net]) -> String {
+fn bridge(nets: &[Namespace]) -> String {
     let mut script = "link set lo up\nlink add hub type bridge\naddr add 10.77.0.254/24 dev hub\nlink set hub up\nroute add local 10.78.0.0/16 dev lo\n".to_owned();
     for (nth, net) in nets.iter().enumerate() {
-        let pid = net.holder.id();
+        let pid = net.holder.0.id();
         script += &format!("link add port{nth} type veth peer name cable netns {pid}\n");
         script += &format!("link set port{nth} master hub\nlink set port{nth} up\n");
     }
@@ -160,11 +169,11 @@ fn inner(nth: usize) -> String {
 }
 
 /// A network namespace that exists until its holder process exits.
-pub(crate) struct Net {
-    holder: Child,
+pub(crate) struct Namespace {
+    holder: Process,
 }
 
-impl Net {
+impl Namespace {
     pub(crate) fn new() -> Option<Self> {
         let holder = Command::new("unshare")
             .args(["--net", "cat"])
@@ -174,11 +183,13 @@ impl Net {
             .stderr(Stdio::null())
             .spawn()
             .ok()?;
-        let mut net = Self { holder };
+        let mut net = Self {
+            holder: Process(holder),
+        };
         let ours = std::fs::read_link("/proc/self/ns/net").ok()?;
         let end = Instant::now() + Duration::from_secs(20);
         loop {
-            if net.holder.try_wait().ok()?.is_some() || Instant::now() > end {
+            if net.holder.0.try_wait().ok()?.is_some() || Instant::now() > end {
                 return None;
             }
             if std::fs::read_link(net.path()).ok()? != ours {
@@ -201,7 +212,7 @@ impl Net {
     }
 
     pub(crate) fn path(&self) -> String {
-        format!("/proc/{}/ns/net", self.holder.id())
+        format!("/proc/{}/ns/net", self.holder.0.id())
     }
 
     pub(crate) fn command(&self, program: &str) -> Command {
@@ -215,7 +226,7 @@ impl Net {
         let output = self
             .command("nft")
             .args(["list", "ruleset"])
-            .env("PATH", programs())
+            .env("PATH", search_path())
             .output();
         let text = output.map(|o| String::from_utf8_lossy(&o.stdout).into_owned());
         let text = text.unwrap_or_default();
@@ -231,7 +242,7 @@ impl Net {
         let mut command = self.command(words.next().expect("a program"));
         let child = command
             .args(words)
-            .env("PATH", programs())
+            .env("PATH", search_path())
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .spawn();
@@ -246,14 +257,7 @@ impl Net {
 }
 
 /// A search path that includes root's programs for other users too.
-fn programs() -> String {
+fn search_path() -> String {
     let path = std::env::var("PATH").unwrap_or_default();
     format!("{path}:/usr/sbin:/sbin")
-}
-
-impl Drop for Net {
-    fn drop(&mut self) {
-        let _ = self.holder.kill();
-        let _ = self.holder.wait();
-    }
 }

@@ -1,0 +1,10 @@
+//! What the test binaries share: the program under test, and the servers that it talks to.
+
+#![allow(dead_code, reason = "each test binary uses only a part")]
+
+pub(crate) mod client;
+pub(crate) mod http;
+pub(crate) mod node;
+pub(crate) mod process;
+pub(crate) mod targets;
+pub(crate) mod webhook;

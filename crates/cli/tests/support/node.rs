@@ -1,0 +1,269 @@
+//! Starts, signals and kills one node process.
+
+use std::fs::{self, File};
+use std::ops::Deref;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal};
+use tempfile::TempDir;
+
+use super::client::{Client, TOKEN};
+use super::process::{Process, run};
+
+/// Only a failing test waits this long.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// A wrapper that runs a node in its own directory. It also ignores the signal with which
+/// [`Node::limit_file_size`] would end the process.
+pub(crate) const IN_OWN_DIRECTORY: &[&str] = &[
+    "sh",
+    "-c",
+    "trap '' XFSZ; cd \"${2%/*}\" && exec \"$0\" \"$@\"",
+];
+
+/// A process with its directory; killed when dropped. It dereferences to the client of its API.
+pub(crate) struct Node {
+    process: Option<Process>,
+    pub(crate) client: Client,
+    pub(crate) directory: TempDir,
+    /// A command that runs the binary, such as `env A=1`.
+    wrapper: Vec<String>,
+    /// More arguments of `run`.
+    flags: Vec<String>,
+}
+
+impl Node {
+    /// A node that has no config file and does not run yet.
+    pub(crate) fn new(client: Client) -> Self {
+        Self {
+            process: None,
+            client,
+            directory: tempfile::tempdir().expect("a directory"),
+            wrapper: Vec::new(),
+            flags: Vec::new(),
+        }
+    }
+
+    /// A node on a free port that does not run yet.
+    pub(crate) fn prepare(wrapper: &[&str], flags: &[&str], config: &str) -> Self {
+        let (address, timeout) = (testkit::free_address(), Duration::from_secs(20));
+        let mut node = Self::new(Client::new("test", address, timeout));
+        node.wrapper = wrapper.iter().map(|&it| it.to_owned()).collect();
+        node.flags = flags.iter().map(|&it| it.to_owned()).collect();
+        node.write_config(config);
+        node
+    }
+
+    /// Starts a node, and waits until it is ready.
+    pub(crate) fn start(config: &str) -> Self {
+        Self::start_under(&[], config)
+    }
+
+    /// The same under a wrapping command.
+    pub(crate) fn start_under(wrapper: &[&str], config: &str) -> Self {
+        let mut node = Self::prepare(wrapper, &[], config);
+        node.boot();
+        node
+    }
+
+    /// Starts a node with more arguments of `run`; it need not become ready.
+    pub(crate) fn start_with(flags: &[&str], config: &str) -> Self {
+        let mut node = Self::prepare(&[], flags, config);
+        node.spawn();
+        node
+    }
+
+    /// The path of a file in the node's directory.
+    pub(crate) fn path(&self, name: &str) -> String {
+        self.directory.path().join(name).display().to_string()
+    }
+
+    /// Writes a file in the node's directory, and returns its path.
+    pub(crate) fn write(&self, name: &str, contents: impl AsRef<[u8]>) -> String {
+        fs::write(self.path(name), contents).expect("a writable directory");
+        self.path(name)
+    }
+
+    pub(crate) fn config(&self) -> String {
+        self.path("roundsman.yaml")
+    }
+
+    pub(crate) fn data(&self) -> PathBuf {
+        self.path("data").into()
+    }
+
+    /// Writes the sections `api` and `node`, followed by `config`.
+    pub(crate) fn write_config(&self, config: &str) {
+        let api = format!("api: {{ listen: \"{}\", token: {TOKEN} }}", self.address);
+        self.replace_config(&format!("{api}\nnode: {{ name: test }}\n{config}"));
+    }
+
+    /// Writes the whole config file.
+    pub(crate) fn replace_config(&self, text: &str) {
+        self.write("roundsman.yaml", text);
+    }
+
+    pub(crate) fn read_config(&self) -> String {
+        fs::read_to_string(self.config()).expect("a config")
+    }
+
+    /// The command that runs this node.
+    pub(crate) fn command(&self) -> Command {
+        let wrapper = self.wrapper.iter().map(String::as_str);
+        let mut words = wrapper.chain([testkit::roundsman!()]);
+        let mut command = Command::new(words.next().expect("a program"));
+        command.args(words).args(self.arguments()).args(&self.flags);
+        command
+    }
+
+    fn arguments(&self) -> [String; 4] {
+        ["run", &self.config(), "--data-dir", &self.path("data")].map(str::to_owned)
+    }
+
+    /// Starts the process with an empty log.
+    pub(crate) fn spawn(&mut self) {
+        let log = File::create(self.path("log")).expect("a log");
+        self.spawn_as(self.command(), log.into());
+    }
+
+    /// Starts the process with `program`, and appends to its log in JSON.
+    pub(crate) fn spawn_program(&mut self, mut program: Command, flags: &[&str]) {
+        let log = File::options()
+            .append(true)
+            .create(true)
+            .open(self.path("log"));
+        program
+            .env("NODE_NAME", &self.name)
+            .args(["--log-format", "json"]);
+        program.args(self.arguments()).args(flags);
+        self.spawn_as(program, log.expect("a log").into());
+    }
+
+    pub(crate) fn spawn_as(&mut self, mut command: Command, log: Stdio) {
+        assert!(!self.is_running(), "{} runs", self.name);
+        let command = command.stdin(Stdio::null()).stdout(Stdio::null());
+        self.process = Some(Process(
+            command.stderr(log).spawn().expect("the node starts"),
+        ));
+    }
+
+    /// Starts the process, and waits until it is ready.
+    pub(crate) fn boot(&mut self) {
+        self.spawn();
+        self.wait_ready();
+    }
+
+    pub(crate) fn log(&self) -> String {
+        fs::read_to_string(self.path("log")).unwrap_or_default()
+    }
+
+    fn log_tail(&self) -> String {
+        let log = self.log();
+        let lines: Vec<&str> = log.lines().collect();
+        lines[lines.len().saturating_sub(100)..].join("\n")
+    }
+
+    /// Waits until `condition` holds, or fails with the end of the log.
+    pub(crate) fn wait(&self, what: &str, mut condition: impl FnMut() -> bool) {
+        let (name, end) = (&self.name, Instant::now() + WAIT_TIMEOUT);
+        while !condition() {
+            assert!(
+                Instant::now() < end,
+                "{name}: timed out: {what}\n{}",
+                self.log_tail()
+            );
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+
+    pub(crate) fn wait_ready(&self) {
+        self.wait("it is ready", || self.status("/readyz") == Some(200));
+        self.is_ready.store(true, Relaxed);
+    }
+
+    pub(crate) fn wait_log(&self, text: &str) {
+        self.wait(&format!("it logs {text}"), || self.log().contains(text));
+    }
+
+    pub(crate) fn wait_state(&self, name: &str, state: &str) {
+        self.wait(&format!("{name} is {state}"), || self.state(name) == state);
+    }
+
+    pub(crate) fn wait_shows(&self, path: &str, text: &str) {
+        self.wait(&format!("{path} shows {text}"), || self.shows(path, text));
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        self.process.is_some()
+    }
+
+    /// The node's own process, also under a wrapping command.
+    pub(crate) fn pid(&self) -> u32 {
+        self.process.as_ref().expect("it runs").0.id()
+    }
+
+    pub(crate) fn signal(&self, name: &str) {
+        let signal = match name {
+            "TERM" => Signal::TERM,
+            "HUP" => Signal::HUP,
+            "STOP" => Signal::STOP,
+            "CONT" => Signal::CONT,
+            other => unreachable!("{other} is not used"),
+        };
+        let pid = Pid::from_child(&self.process.as_ref().expect("it runs").0);
+        rustix::process::kill_process(pid, signal).expect("it can be signalled");
+    }
+
+    /// Simulates a full disk. The node must run [`IN_OWN_DIRECTORY`].
+    pub(crate) fn limit_file_size(&self, bytes: &str) {
+        let (pid, limit) = (self.pid().to_string(), format!("--fsize={bytes}:unlimited"));
+        run(Command::new("prlimit").args(["--pid", &pid, &limit])).success();
+    }
+
+    /// Sends SIGKILL, and waits for the process to exit.
+    pub(crate) fn kill(&mut self) {
+        self.is_ready.store(false, Relaxed);
+        drop(self.process.take().expect("it runs"));
+    }
+
+    /// Sends SIGTERM, and requires a clean exit.
+    #[track_caller]
+    pub(crate) fn stop(&mut self) {
+        self.signal("TERM");
+        self.expect_exit(0);
+    }
+
+    /// Waits for the process to exit by itself with this status.
+    #[track_caller]
+    pub(crate) fn expect_exit(&mut self, code: i32) {
+        self.is_ready.store(false, Relaxed);
+        let status = self.process.take().expect("it runs").0.wait();
+        assert_eq!(
+            status.expect("it exits").code(),
+            Some(code),
+            "{}",
+            self.log_tail()
+        );
+    }
+}
+
+impl Deref for Node {
+    type Target = Client;
+
+    fn deref(&self) -> &Client {
+        &self.client
+    }
+}
+
+impl Drop for Node {
+    #[expect(clippy::print_stderr, reason = "it is shown with the failure")]
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.directory.disable_cleanup(true);
+            eprintln!("the files of {} are kept in {}", self.name, self.path(""));
+        }
+    }
+}

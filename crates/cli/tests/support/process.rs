@@ -1,0 +1,91 @@
+//! Runs the binary under test and other programs.
+
+use std::process::{Child, Command, Stdio};
+
+use tempfile::NamedTempFile;
+
+/// A background process, which is killed when it is dropped.
+pub(crate) struct Process(pub(crate) Child);
+
+impl Process {
+    /// Starts a program and discards its output.
+    pub(crate) fn start(command: &mut Command) -> Self {
+        let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+        Self(child.expect("the program starts"))
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// The exit status and output of a program.
+#[derive(Debug)]
+pub(crate) struct Exit {
+    pub(crate) code: i32,
+    pub(crate) out: String,
+    pub(crate) err: String,
+}
+
+impl Exit {
+    /// Asserts that the program succeeded, and returns its standard output.
+    #[track_caller]
+    pub(crate) fn success(self) -> String {
+        assert_eq!(self.code, 0, "{}{}", self.out, self.err);
+        self.out
+    }
+
+    /// Asserts the exit status, and that standard error contains `error`.
+    #[track_caller]
+    pub(crate) fn assert_error(&self, code: i32, error: &str) {
+        assert!(
+            self.code == code && self.err.contains(error),
+            "expected status {code} and {error:?}: {self:?}"
+        );
+    }
+
+    /// Standard output, followed by standard error.
+    pub(crate) fn text(&self) -> String {
+        format!("{}{}", self.out, self.err)
+    }
+
+    /// Standard output as one JSON document.
+    pub(crate) fn json(&self) -> serde_json::Value {
+        serde_json::from_str(&self.out).unwrap_or_else(|error| panic!("{error}: {self:?}"))
+    }
+}
+
+/// Runs a program until it exits.
+pub(crate) fn run(command: &mut Command) -> Exit {
+    let output = command.output().expect("the program starts");
+    Exit {
+        code: output.status.code().expect("no signal ended it"),
+        out: String::from_utf8(output.stdout).expect("UTF-8"),
+        err: String::from_utf8(output.stderr).expect("UTF-8"),
+    }
+}
+
+/// Runs the binary without the current user's settings.
+pub(crate) fn roundsman(arguments: &[&str]) -> Exit {
+    roundsman_with(arguments, &[])
+}
+
+/// The same with environment variables.
+pub(crate) fn roundsman_with(arguments: &[&str], variables: &[(&str, &str)]) -> Exit {
+    run(Command::new(testkit::roundsman!())
+        .args(arguments)
+        .env_remove("ROUNDSMAN_API")
+        .env_remove("ROUNDSMAN_TOKEN")
+        .env_remove("COLUMNS")
+        .envs(variables.iter().copied()))
+}
+
+/// A file with a new cluster key.
+pub(crate) fn key_file() -> NamedTempFile {
+    let file = NamedTempFile::new().expect("a file");
+    std::fs::write(&file, roundsman(&["keygen"]).success()).expect("a key");
+    file
+}
