@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use health::{Definition, OpenRow, Reason, State, View};
+use health::{Reason, State};
 use roundsman_agent::handle::NodeHandle;
 use roundsman_agent::web;
 
@@ -11,20 +11,22 @@ use crate::devtools::{Browser, artifacts};
 use crate::{fake, uptime, user};
 
 /// Serves `handle` on a separate thread until the process exits.
-pub(crate) fn serve(handle: Arc<NodeHandle>, port: u16) -> SocketAddr {
-    let listener = std::net::TcpListener::bind(("127.0.0.1", port)).expect("a port");
+pub(crate) fn serve(handle: Arc<NodeHandle>) -> SocketAddr {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address");
     listener.set_nonblocking(true).expect("a socket option");
     std::thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build();
-        runtime.expect("a runtime").block_on(async {
+        runtime().block_on(async {
             let listener = tokio::net::TcpListener::from_std(listener).expect("a listener");
             web::serve(listener, handle, 100).await;
         });
     });
     address
+}
+
+pub(crate) fn runtime() -> tokio::runtime::Runtime {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.enable_all().build().expect("a runtime")
 }
 
 pub(crate) fn browser() -> Option<Browser> {
@@ -39,9 +41,9 @@ const FOCUSED: &str = "document.activeElement.textContent";
 fn the_page_updates_in_a_browser() {
     let Some(mut browser) = browser() else { return };
     let handle = fake::populated(60);
-    let place = serve(Arc::clone(&handle), 0);
-    browser.appear(1400, 900, "light");
-    browser.open(&format!("http://{place}/"));
+    let address = serve(Arc::clone(&handle));
+    browser.set_screen(1400, 900, "light");
+    browser.open(&format!("http://{address}/"));
     browser.until("document.querySelector('#pulse').dataset.state === 'live'");
     browser.eval("window.isTheSamePage = true");
 
@@ -87,8 +89,8 @@ fn the_page_updates_in_a_browser() {
     browser.press("Escape");
     browser.until("location.pathname === '/'");
 
-    assert_eq!(browser.complaints(), [""; 0]);
-    browser.picture(&artifacts().join("page-invented.png"));
+    assert_eq!(browser.console_errors(), [""; 0]);
+    browser.screenshot(&artifacts().join("page-invented.png"));
 }
 
 #[test]
@@ -96,7 +98,7 @@ fn an_open_public_page_shows_nothing_as_up_while_it_cannot_be_updated() {
     let Some(mut browser) = browser() else { return };
     let handle = fake::populated(12);
     fake::label(&handle, "shop-eu-0000", "status_page", "Web shop");
-    browser.open(&format!("http://{}/status", serve(handle, 0)));
+    browser.open(&format!("http://{}/status", serve(handle)));
     let is_green = "!!document.querySelector('.why.up, .state.up')";
     browser.until(&format!("{is_green} && window.refresh"));
     browser.eval("window.realFetch = fetch; null");
@@ -110,22 +112,22 @@ fn an_open_public_page_shows_nothing_as_up_while_it_cannot_be_updated() {
         browser.eval("fetch = realFetch; refresh()");
         browser.until(is_green);
     }
-    assert_eq!(browser.complaints(), [""; 0]);
+    assert_eq!(browser.console_errors(), [""; 0]);
 }
 
 #[test]
 fn nothing_scrolls_sideways_on_a_narrow_screen() {
     let Some(mut browser) = browser() else { return };
     let handle = fake::populated(300);
-    uptime::remember(&handle, 100);
+    uptime::record_history(&handle, 100);
     fake::label(
         &handle,
         "shop-eu-0000",
         "status_page",
         &"Long name ".repeat(19),
     );
-    let place = serve(handle, 0);
-    browser.appear(360, 800, "light");
+    let address = serve(handle);
+    browser.set_screen(360, 800, "light");
     for path in [
         "/",
         "/?q=none-like-this",
@@ -135,7 +137,7 @@ fn nothing_scrolls_sideways_on_a_narrow_screen() {
         "/status",
         "/sign-in",
     ] {
-        browser.open(&format!("http://{place}{path}"));
+        browser.open(&format!("http://{address}{path}"));
         let wide = browser.eval("document.documentElement.scrollWidth");
         assert!(
             wide.as_u64().is_some_and(|wide| wide <= 360),
@@ -149,16 +151,16 @@ fn nothing_scrolls_sideways_on_a_narrow_screen() {
 fn months_are_shown_in_the_readers_own_time() {
     let Some(mut browser) = browser() else { return };
     let handle = fake::populated(12);
-    uptime::remember(&handle, 1_500);
+    uptime::record_history(&handle, 1_500);
     fake::label(&handle, "shop-eu-0000", "status_page", "Web shop");
-    let place = serve(handle, 0);
-    browser.appear(1400, 900, "light");
+    let address = serve(handle);
+    browser.set_screen(1400, 900, "light");
     let moment = "document.querySelector('.axis time')";
-    let mut said = Vec::new();
+    let mut times = Vec::new();
     for zone in ["Asia/Kathmandu", "America/St_Johns"] {
         let zone = serde_json::json!({ "timezoneId": zone });
         browser.call("Emulation.setTimezoneOverride", zone);
-        browser.open(&format!("http://{place}/targets/shop-eu-0000?over=24h"));
+        browser.open(&format!("http://{address}/targets/shop-eu-0000?over=24h"));
         browser.until("document.querySelector('#pulse').dataset.state === 'live'");
         let own = format!(
             "new Date({moment}.dateTime).toTimeString().slice(0, 5) === {moment}.textContent.slice(0, 5)"
@@ -167,16 +169,16 @@ fn months_are_shown_in_the_readers_own_time() {
         // Fragments contain UTC, which the script converts before they are shown.
         browser.eval("refresh()");
         browser.until(&own);
-        said.push(browser.eval(&format!("{moment}.textContent")));
+        times.push(browser.eval(&format!("{moment}.textContent")));
     }
-    assert_ne!(said[0], said[1]);
-    browser.open(&format!("http://{place}/"));
+    assert_ne!(times[0], times[1]);
+    browser.open(&format!("http://{address}/"));
     browser.until("document.querySelectorAll('.beat .seen').length === 12");
     // One outage is in history, and two more are known only from their targets' statuses.
     browser.until("document.querySelectorAll('.beat .down').length === 3");
-    browser.open(&format!("http://{place}/status"));
+    browser.open(&format!("http://{address}/status"));
     browser.until("document.querySelectorAll('.services li').length === 1");
-    assert_eq!(browser.complaints(), [""; 0]);
+    assert_eq!(browser.console_errors(), [""; 0]);
 }
 
 #[test]
@@ -184,9 +186,9 @@ fn a_refresh_keeps_the_input_of_a_silence() {
     let Some(mut browser) = browser() else { return };
     let handle = fake::populated(12);
     user::configure(&handle, |_| {});
-    let place = serve(Arc::clone(&handle), 0);
-    browser.appear(1400, 900, "light");
-    browser.open(&format!("http://{place}/targets/shop-eu-0000"));
+    let address = serve(Arc::clone(&handle));
+    browser.set_screen(1400, 900, "light");
+    browser.open(&format!("http://{address}/targets/shop-eu-0000"));
     browser.follow(".actions a");
     browser.fill("#token", "otto-token");
     browser.follow("main button");
@@ -209,7 +211,7 @@ fn a_refresh_keeps_the_input_of_a_silence() {
         ),
         "Acknowledged by otto"
     );
-    assert_eq!(browser.complaints(), [""; 0]);
+    assert_eq!(browser.console_errors(), [""; 0]);
 }
 
 #[test]
@@ -217,26 +219,15 @@ fn the_first_outage_is_visible_on_a_phone_without_scrolling() {
     let Some(mut browser) = browser() else { return };
     let handle = fake::populated(30);
     user::configure(&handle, |_| {});
-    let view = handle.view.load_full();
-    let rows = view.rows(None).map(|row| {
-        let mut definition = Definition::clone(&row.definition());
-        definition.group = Some(format!("group {}", row.slot.0).into());
-        OpenRow::new(
-            row.slot,
-            definition.into(),
-            (row.source, false),
-            row.status(),
-            None,
-        )
-    });
-    handle
-        .view
-        .store(Arc::new(View::of(view.version, rows.collect())));
-    browser.appear(390, 660, "light");
-    browser.open(&format!("http://{}/sign-in", serve(handle, 0)));
+    for row in handle.view.load_full().rows(None) {
+        let group = format!("group {}", row.slot.0);
+        fake::redefine(&handle, row.name(), |it| it.group = Some(group.into()));
+    }
+    browser.set_screen(390, 660, "light");
+    browser.open(&format!("http://{}/sign-in", serve(handle)));
     browser.fill("#token", "ada-token");
     browser.follow("main button");
-    browser.picture(&artifacts().join("page-phone.png"));
+    browser.screenshot(&artifacts().join("page-phone.png"));
     let bottom =
         browser.eval("document.querySelector('tr.down').getBoundingClientRect().bottom + scrollY");
     assert!(
@@ -253,23 +244,23 @@ fn the_first_outage_is_visible_on_a_phone_without_scrolling() {
 #[ignore = "takes pictures for people; asserts nothing"]
 fn screenshots_of_every_page() {
     let Some(mut browser) = browser() else { return };
-    let worlds = [(0, "none"), (10, "10"), (250, "250"), (5_000, "5000")];
-    let faces = [
+    let sizes = [(0, "none"), (10, "10"), (250, "250"), (5_000, "5000")];
+    let screens = [
         (1400, 900, "light"),
         (1400, 900, "dark"),
         (390, 844, "light"),
         (390, 844, "dark"),
     ];
-    for (count, world) in worlds {
+    for (count, size) in sizes {
         let handle = fake::populated(count);
-        uptime::remember(&handle, 100);
+        uptime::record_history(&handle, 100);
         if count == 10 {
-            uptime::remember_a_year(&handle);
+            uptime::record_a_year(&handle);
             for (name, shown) in [("shop-eu-0000", "Web shop"), ("login-eu-0001", "Login")] {
                 fake::label(&handle, name, "status_page", shown);
             }
         }
-        let place = serve(handle, 0);
+        let address = serve(handle);
         let paths = [
             ("/status", "public"),
             ("/targets/shop-eu-0000?over=7d", "week"),
@@ -284,13 +275,14 @@ fn screenshots_of_every_page() {
             if count != 10 && what != "all" {
                 continue;
             }
-            for (width, height, scheme) in faces {
-                browser.appear(width, height, scheme);
-                browser.open(&format!("http://{place}{path}"));
+            for (width, height, scheme) in screens {
+                browser.set_screen(width, height, scheme);
+                browser.open(&format!("http://{address}{path}"));
                 if !matches!(what, "404" | "public") {
                     browser.until("document.querySelector('#pulse').dataset.state === 'live'");
                 }
-                browser.picture(&artifacts().join(format!("{world}-{what}-{width}-{scheme}.png")));
+                browser
+                    .screenshot(&artifacts().join(format!("{size}-{what}-{width}-{scheme}.png")));
             }
         }
     }

@@ -3,25 +3,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::http::Method;
 use health::Definition;
 use roundsman_agent::handle::NodeHandle;
-use roundsman_agent::web;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 use crate::fake;
-use crate::schema::{Answer, ask, request};
-use crate::user::{User, between, configure};
+use crate::schema::{Reply, send};
+use crate::user::{User, between, configure, node};
 
 type Fields = BTreeMap<String, String>;
 
 async fn admin() -> (Arc<NodeHandle>, User) {
-    let handle = fake::populated(3);
-    configure(&handle, |_| {});
-    let user = User::sign_in(&web::router(Arc::clone(&handle)), "ada-token").await;
-    (handle, user)
+    let (handle, router) = node(|_| {});
+    (handle, User::sign_in(&router, "ada-token").await)
 }
 
 /// The values that a browser would submit for the page's form.
@@ -59,13 +55,21 @@ fn errors(page: &str) -> Vec<(&str, &str)> {
     }))
 }
 
-async fn submit(user: &User, path: &str, form: &Fields, changes: &[(&str, &str)]) -> Answer {
+async fn submit(user: &User, path: &str, form: &Fields, changes: &[(&str, &str)]) -> Reply {
     let form = form.iter().map(|(name, value)| (&**name, &**value));
     user.post(path, &Vec::from_iter(form.chain(changes.iter().copied())))
         .await
 }
 
-async fn add(user: &User, changes: &[(&str, &str)]) -> Answer {
+async fn open(user: &User, path: &str) -> Fields {
+    fields(&user.get(path).await.text)
+}
+
+async fn save(user: &User, form: &Fields, changes: &[(&str, &str)]) -> Reply {
+    submit(user, "/targets/t/edit", form, changes).await
+}
+
+async fn add(user: &User, changes: &[(&str, &str)]) -> Reply {
     let defaults = [
         ("name", "t"),
         ("kind", "http"),
@@ -76,12 +80,8 @@ async fn add(user: &User, changes: &[(&str, &str)]) -> Answer {
 }
 
 async fn put(user: &User, body: &Value) {
-    let answer = ask(
-        &user.router,
-        request(Method::PUT, "/v1/targets/t", &body.to_string()),
-    )
-    .await;
-    assert!(answer.status.is_success(), "{body}: {}", answer.text);
+    let reply = send(&user.router, "PUT", "/v1/targets/t", &body.to_string()).await;
+    assert!(reply.status.is_success(), "{body}: {}", reply.text);
 }
 
 fn stored(handle: &NodeHandle) -> Option<Definition> {
@@ -251,7 +251,7 @@ async fn an_edit_changes_only_its_field_and_shows_no_secret() {
         let page = user.get("/targets/t/edit").await;
         assert_eq!(page.status, 200, "{target}");
         let form = fields(&page.text);
-        let invalid = submit(&user, "/targets/t/edit", &form, &[("interval", "x")]).await;
+        let invalid = save(&user, &form, &[("interval", "x")]).await;
         for text in [&page.text, &invalid.text] {
             assert!(
                 !text.contains("hunter2") && !text.contains("68 75 6e"),
@@ -259,7 +259,7 @@ async fn an_edit_changes_only_its_field_and_shows_no_secret() {
             );
         }
         let form = fields(&invalid.text);
-        let saved = submit(&user, "/targets/t/edit", &form, &[("interval", "7m")]).await;
+        let saved = save(&user, &form, &[("interval", "7m")]).await;
         assert_eq!(saved.status, 303, "{target}: {:?}", errors(&saved.text));
         target["interval"] = "7m".into();
         assert_eq!(stored(&handle), parsed(&target), "{target}");
@@ -290,9 +290,9 @@ async fn a_placeholder_is_never_stored_and_never_gets_another_secret() {
         (json!([hidden, { "send": "*** more" }]), None),
     ] {
         put(&user, &original).await;
-        let form = fields(&user.get("/targets/t/edit").await.text);
+        let form = open(&user, "/targets/t/edit").await;
         let settings = json!({ "tcp": { "dialogue": edited } }).to_string();
-        let page = submit(&user, "/targets/t/edit", &form, &[("settings", &settings)]).await;
+        let page = save(&user, &form, &[("settings", &settings)]).await;
         assert_eq!(
             errors(&page.text).len(),
             usize::from(expected.is_none()),
@@ -304,9 +304,9 @@ async fn a_placeholder_is_never_stored_and_never_gets_another_secret() {
         );
     }
     put(&user, &json!({ "http": "https://a.example/?key=hunter2" })).await;
-    let form = fields(&user.get("/targets/t/edit").await.text);
+    let form = open(&user, "/targets/t/edit").await;
     let moved = [("address", "https://b.example/?key=***")];
-    let page = submit(&user, "/targets/t/edit", &form, &moved).await;
+    let page = save(&user, &form, &moved).await;
     assert!(
         matches!(errors(&page.text)[..], [("address", text)] if text.contains("enter the secret again"))
     );
@@ -355,13 +355,13 @@ async fn a_stored_secret_does_not_follow_a_new_destination() {
         ),
     ] {
         put(&user, target).await;
-        let form = fields(&user.get("/targets/t/edit").await.text);
+        let form = open(&user, "/targets/t/edit").await;
         let value = form[field].replace(from, to);
-        let page = submit(&user, "/targets/t/edit", &form, &[(field, &value)]).await;
+        let page = save(&user, &form, &[(field, &value)]).await;
         assert_eq!(stored(&handle) != parsed(target), is_saved, "{value}");
         if !is_saved {
             let changes = [(field, &*value), ("action", "test")];
-            let tested = submit(&user, "/targets/t/edit", &form, &changes).await;
+            let tested = save(&user, &form, &changes).await;
             for page in [page, tested] {
                 let found = errors(&page.text);
                 assert!(found[0].1.contains("destination was changed"), "{found:?}");
@@ -373,39 +373,22 @@ async fn a_stored_secret_does_not_follow_a_new_destination() {
 #[tokio::test]
 async fn a_concurrent_change_stops_an_edit_or_deletion() {
     let (handle, user) = admin().await;
+    let confirm = async |form: &Fields| submit(&user, "/targets/t/delete", form, &[]).await;
     let job = |token: &str| json!({ "push": { "every": "1h", "token": token } });
     put(&user, &job("first")).await;
-    let edit = fields(&user.get("/targets/t/edit").await.text);
-    let delete = fields(&user.get("/targets/t/delete").await.text);
+    let edit = open(&user, "/targets/t/edit").await;
+    let delete = open(&user, "/targets/t/delete").await;
     put(&user, &job("second")).await;
-    let page = submit(&user, "/targets/t/edit", &edit, &[("group", "mine")]).await;
+    let page = save(&user, &edit, &[("group", "mine")]).await;
     assert!(page.status == 409 && fields(&page.text)["group"] == "mine");
-    assert_eq!(
-        submit(&user, "/targets/t/edit", &fields(&page.text), &[])
-            .await
-            .status,
-        409
-    );
-    assert_eq!(
-        submit(&user, "/targets/t/delete", &delete, &[])
-            .await
-            .status,
-        409
-    );
+    assert_eq!(save(&user, &fields(&page.text), &[]).await.status, 409);
+    assert_eq!(confirm(&delete).await.status, 409);
     assert_eq!(stored(&handle), parsed(&job("second")));
 
-    let edit = fields(&user.get("/targets/t/edit").await.text);
-    let delete = fields(&user.get("/targets/t/delete").await.text);
-    assert_eq!(
-        submit(&user, "/targets/t/delete", &delete, &[])
-            .await
-            .status,
-        303
-    );
-    assert_eq!(
-        submit(&user, "/targets/t/edit", &edit, &[]).await.status,
-        404
-    );
+    let edit = open(&user, "/targets/t/edit").await;
+    let delete = open(&user, "/targets/t/delete").await;
+    assert_eq!(confirm(&delete).await.status, 303);
+    assert_eq!(save(&user, &edit, &[]).await.status, 404);
     assert_eq!(stored(&handle), None);
 }
 
@@ -439,7 +422,7 @@ async fn listen(host: &str) -> (TcpListener, String) {
     (listener, url)
 }
 
-async fn test(user: &User, address: &str, settings: &str) -> Answer {
+async fn test(user: &User, address: &str, settings: &str) -> Reply {
     let timing = [("interval", "1m"), ("timeout", "30s"), ("action", "test")];
     add(
         user,

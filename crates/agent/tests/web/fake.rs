@@ -53,7 +53,7 @@ pub(crate) fn handle(rows: Vec<OpenRow>) -> Arc<NodeHandle> {
     };
     let settings = Settings {
         token: Some(Secret::new(TOKEN)),
-        allow_targets: Vec::new(),
+
         ..Settings::default()
     };
     let handle = Arc::new(NodeHandle::new(
@@ -81,18 +81,15 @@ pub(crate) fn handle(rows: Vec<OpenRow>) -> Arc<NodeHandle> {
 
 /// A handle with `count` targets in all states, with statistics.
 pub(crate) fn populated(count: u32) -> Arc<NodeHandle> {
-    let rows: Vec<OpenRow> = (0..count).map(|n| row(n, &invented(n))).collect();
-    let handle = handle(rows);
-    let view = handle.view.load_full();
-    for row in view.rows(None) {
-        check(&handle, &row.open());
-    }
-    handle
+    checked((0..count).map(|n| row(n, &generated_name(n))).collect())
 }
 
 /// A handle with one target per unusual name.
 pub(crate) fn odd() -> Arc<NodeHandle> {
-    let rows = (0_u32..).zip(ODD).map(|(n, name)| row(n, name)).collect();
+    checked((0..).zip(ODD).map(|(n, name)| row(n, name)).collect())
+}
+
+fn checked(rows: Vec<OpenRow>) -> Arc<NodeHandle> {
     let handle = handle(rows);
     for row in handle.view.load_full().rows(None) {
         check(&handle, &row.open());
@@ -100,7 +97,7 @@ pub(crate) fn odd() -> Arc<NodeHandle> {
     handle
 }
 
-fn invented(n: u32) -> String {
+fn generated_name(n: u32) -> String {
     let kinds = [
         "shop", "login", "search", "cart", "mail", "db", "queue", "cdn",
     ];
@@ -243,19 +240,20 @@ pub(crate) fn change(handle: &NodeHandle, name: &str, to: State, reason: Reason)
 
 /// Gives a target one more label.
 pub(crate) fn label(handle: &NodeHandle, name: &str, key: &str, value: &str) {
+    let label = (Arc::from(key), Arc::from(value));
+    redefine(handle, name, |it| {
+        it.labels = it.labels.iter().cloned().chain([label]).collect()
+    });
+}
+
+/// Changes a target's definition.
+pub(crate) fn redefine(handle: &NodeHandle, name: &str, change: impl FnOnce(&mut Definition)) {
     let view = handle.view.load_full();
     let old = view.get(name).expect("a target of this name");
     let mut definition = Definition::clone(&old.definition());
-    let label = (Arc::from(key), Arc::from(value));
-    definition.labels = definition.labels.iter().cloned().chain([label]).collect();
-    let origin = (old.source, old.shadowed());
-    let new = OpenRow::new(
-        old.slot,
-        definition.into(),
-        origin,
-        old.status(),
-        old.votes(),
-    );
+    change(&mut definition);
+    let (definition, origin) = (definition.into(), (old.source, old.shadowed()));
+    let new = OpenRow::new(old.slot, definition, origin, old.status(), old.votes());
     replace(handle, view.version.seq + 1, new);
 }
 
@@ -283,8 +281,8 @@ struct Driver {
 
 impl Driver {
     fn handle(&self) -> Arc<NodeHandle> {
-        let weak = self.me.get().expect("set before the first ask");
-        weak.upgrade().expect("asked by the front itself")
+        let weak = self.me.get().expect("set before the first request");
+        weak.upgrade().expect("the handle itself sent the request")
     }
 
     fn silence(&self, silence: Silence) {
@@ -305,7 +303,7 @@ impl Driver {
     }
 
     fn version(&self) -> Version {
-        let mut seq = self.seq.lock().expect("nobody panics");
+        let mut seq = self.seq.lock().expect("no panic");
         *seq += 1;
         Version {
             origin: ORIGIN,
@@ -380,8 +378,8 @@ impl Driver {
 }
 
 impl RequestQueue for Driver {
-    fn try_send(&self, ask: NodeRequest) -> bool {
-        match ask {
+    fn try_send(&self, request: NodeRequest) -> bool {
+        match request {
             NodeRequest::Drain(reply) | NodeRequest::Leave(reply) => {
                 let _ = reply.send(Answer::NoCluster);
             }

@@ -7,6 +7,8 @@ mod browser;
 mod devtools;
 mod editor;
 mod fake;
+#[path = "../../../cli/tests/support/http.rs"]
+mod http;
 mod layers;
 mod metrics;
 mod notices;

@@ -2,14 +2,12 @@
 
 use std::io::Write;
 use std::process::{Command, Stdio};
-use std::sync::Arc;
 
-use config::Metrics;
-use roundsman_agent::handle::Settings;
 use roundsman_agent::web;
 
 use crate::fake;
 use crate::schema::get;
+use crate::user::node;
 
 const ALWAYS: [&str; 18] = [
     "roundsman_checks_total",
@@ -50,29 +48,18 @@ async fn every_metric_has_one_help_and_type_line() {
             assert_eq!(count, 1, "{start}");
         }
     }
-    let successes = text
-        .lines()
-        .filter(|line| line.starts_with("probe_success{"))
-        .count();
-    let phases = text
-        .lines()
-        .filter(|line| line.starts_with("probe_http_duration_seconds{"))
-        .count();
+    let count = |start| text.lines().filter(|line| line.starts_with(start)).count();
+    let (successes, phases) = (
+        count("probe_success{"),
+        count("probe_http_duration_seconds{"),
+    );
     assert!(successes > 600 && phases % 5 == 0, "{successes} {phases}");
 }
 
 #[tokio::test]
 async fn series_of_targets_can_be_switched_off() {
-    let handle = fake::populated(10);
-    let metrics = Metrics {
-        per_target: false,
-        ..Metrics::default()
-    };
-    handle.settings.store(Arc::new(Settings {
-        metrics,
-        ..Settings::default()
-    }));
-    let text = get(&web::router(handle), "/metrics").await.text;
+    let router = node(|it| it.metrics.per_target = false).1;
+    let text = get(&router, "/metrics").await.text;
     assert!(!text.contains("probe_") && text.contains("roundsman_targets{"));
 }
 
@@ -98,17 +85,17 @@ pub(crate) fn assert_promtool_accepts(text: &str) {
         .expect("a pipe")
         .write_all(text.as_bytes())
         .expect("promtool reads");
-    let said = child.wait_with_output().expect("promtool exits");
-    let words =
-        [said.stdout, said.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    let output = child.wait_with_output().expect("promtool exits");
+    let printed =
+        [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     assert!(
-        said.status.success() && words.iter().all(String::is_empty),
-        "{words:?}"
+        output.status.success() && printed.iter().all(String::is_empty),
+        "{printed:?}"
     );
 }
 
 #[tokio::test]
-async fn every_target_of_a_large_fleet_has_its_series() {
+async fn each_of_many_targets_has_its_series() {
     let router = web::router(fake::populated(10_000));
     let text = get(&router, "/metrics").await.text;
     assert!(text.lines().count() > 50_000);

@@ -3,22 +3,19 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::body::Body;
-use axum::http::{Method, Request, StatusCode};
+use axum::http::StatusCode;
 use base::Wall;
-use config::ReadCredentials;
 use config::status_page::{Logo, StatusPage};
-use config_reader::secret::Secret;
 use health::alerting::{AlertStatus, Matcher, Quieting, Silence};
 use health::{Reason, State};
-use roundsman_agent::handle::{NodeHandle, Settings};
+use roundsman_agent::handle::NodeHandle;
 use roundsman_agent::web;
 use serde_json::{Value, json};
 
-use crate::browser::{browser, serve};
+use crate::browser::{browser, runtime, serve};
 use crate::devtools::artifacts;
 use crate::fake;
-use crate::schema::{Answer, ask, demand_documented, get, request};
+use crate::schema::{Reply, call, get, read, send, visit};
 use crate::user::{self, User};
 
 const SVG: &str = "<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 9 9' width='900' height='900'>\
@@ -45,25 +42,16 @@ fn configure(handle: &NodeHandle, groups: &[(&str, &[&str])]) {
 }
 
 /// Posts a notice, or an update of the notice `id`.
-async fn post(router: &Router, id: Option<&str>, body: Value) -> Answer {
-    let route = id.map_or("/v1/notices", |_| "/v1/notices/{name}/updates");
-    let path = route.replace("{name}", id.unwrap_or_default());
-    let response = ask(router, request(Method::POST, &path, &body.to_string())).await;
-    demand_documented(route, &Method::POST, &response);
-    response
+async fn post(router: &Router, id: Option<&str>, body: Value) -> Reply {
+    let path = id.map_or("/v1/notices".to_owned(), |id| {
+        format!("/v1/notices/{id}/updates")
+    });
+    call(router, "POST", &path, &body.to_string()).await
 }
 
 async fn open(router: &Router, body: Value) -> String {
     let notice = post(router, None, body).await.json();
     notice["id"].as_str().expect("an ID").to_owned()
-}
-
-async fn visit(router: &Router, path: &str) -> Answer {
-    ask(
-        router,
-        Request::get(path).body(Body::empty()).expect("a request"),
-    )
-    .await
 }
 
 #[track_caller]
@@ -116,15 +104,11 @@ async fn every_change_to_a_notice_is_public_at_once() {
         &[&format!("urn:uuid:{id}"), &link, "two", "one"],
     );
     assert!(updated(&feed().await) > before);
-    demand_documented(
-        "/v1/notices",
-        &Method::GET,
-        &get(&router, "/v1/notices").await,
-    );
+    read(&router, "/v1/notices").await;
 
     for expected in [StatusCode::NO_CONTENT, StatusCode::NOT_FOUND] {
-        let delete = request(Method::DELETE, &format!("/v1/notices/{id}"), "");
-        assert_eq!(ask(&router, delete).await.status, expected);
+        let deleted = send(&router, "DELETE", &format!("/v1/notices/{id}"), "").await;
+        assert_eq!(deleted.status, expected);
         assert!(!page().await.contains("Slow") && !feed().await.contains("Slow"));
     }
 }
@@ -162,24 +146,16 @@ async fn invalid_notices_are_refused_with_the_reason() {
     for _ in 0..50 {
         id = open(&router, valid()).await;
     }
-    assert!(
-        post(&router, None, valid())
-            .await
-            .text
-            .contains("open notices (limit: 50)")
-    );
+    let refused = post(&router, None, valid()).await.text;
+    assert!(refused.contains("open notices (limit: 50)"), "{refused}");
     for _ in 1..50 {
         assert_eq!(
             post(&router, Some(&id), valid()).await.status,
             StatusCode::CREATED
         );
     }
-    assert!(
-        post(&router, Some(&id), valid())
-            .await
-            .text
-            .contains("updates (limit: 50)")
-    );
+    let refused = post(&router, Some(&id), valid()).await.text;
+    assert!(refused.contains("updates (limit: 50)"), "{refused}");
 }
 
 #[tokio::test]
@@ -242,14 +218,10 @@ async fn an_operator_manages_a_notice_with_forms_and_is_not_named_in_public() {
 async fn the_feed_and_the_logo_need_no_credentials() {
     let handle = node(&["Shop"]);
     configure(&handle, &[]);
-    handle.settings.store(Arc::new(Settings {
-        readers: Some(ReadCredentials {
-            token: Some(Secret::new("reader")),
-            basic: None,
-        }),
-        url: Some("https://ops.example/up".into()),
-        ..Settings::default()
-    }));
+    user::configure(&handle, |settings| {
+        user::private(settings);
+        settings.url = Some("https://ops.example/up".into());
+    });
     let router = web::router(handle);
     let links = [
         "href=\"./status/feed.atom\"",
@@ -369,21 +341,18 @@ fn on_a_phone_outages_are_visible_at_once_and_notices_and_logos_run_no_scripts()
     ];
     let _ = schedule(&handle, &windows);
     fake::change(&handle, "t39", State::Down, Reason::Refused);
-    let (router, address) = (web::router(Arc::clone(&handle)), serve(handle, 0));
+    let (router, address) = (web::router(Arc::clone(&handle)), serve(handle));
     let is_visible = |selector: &str| {
         format!("document.querySelector('{selector}').getBoundingClientRect().bottom < 660")
     };
-    browser.appear(390, 660, "light");
+    browser.set_screen(390, 660, "light");
     browser.open(&format!("http://{address}/status"));
     browser.until("document.querySelector('header img').naturalWidth > 0");
     assert_eq!(browser.eval(&is_visible(".state.down")), true);
 
     let text = "<b>x</b> &amp; ]]>\r\n\u{0}\u{1b}\u{ffff}<script>window.hasRun = true</script>";
     let body = json!({ "title": "W".repeat(199) + "\u{8}", "text": text });
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    runtime.unwrap().block_on(open(&router, body));
+    runtime().block_on(open(&router, body));
     browser.open(&format!("http://{address}/status?again"));
     assert_eq!(browser.eval(&is_visible(".incident h3")), true);
     assert_eq!(browser.eval(&is_visible(".why.down .names")), true);
@@ -396,7 +365,7 @@ fn on_a_phone_outages_are_visible_at_once_and_notices_and_logos_run_no_scripts()
         browser.eval("document.querySelector('.text').innerText"),
         shown
     );
-    browser.picture(&artifacts().join("public-phone.png"));
+    browser.screenshot(&artifacts().join("public-phone.png"));
 
     browser.eval(
         "fetch(document.querySelector('[rel=alternate]').href).then(r => r.text()).then(xml => {
@@ -414,7 +383,7 @@ fn on_a_phone_outages_are_visible_at_once_and_notices_and_logos_run_no_scripts()
             .unwrap()
             .ends_with(&shown.replace('\n', ""))
     );
-    assert_eq!(browser.complaints(), [""; 0]);
+    assert_eq!(browser.console_errors(), [""; 0]);
 
     browser.open(&format!("http://{address}/status/logo"));
     assert_eq!(

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use axum::http::{Method, StatusCode};
+use axum::http::StatusCode;
 use roundsman_agent::web::{self, api};
 use serde_json::Value;
 
 use crate::fake;
-use crate::schema::{DOCUMENT, ask, operation, request};
+use crate::schema::{DOCUMENT, operation, send};
 
 fn operations() -> Vec<(&'static String, &'static String, &'static Value)> {
     let paths = DOCUMENT["paths"].as_object().expect("paths");
@@ -43,13 +43,10 @@ fn the_document_is_valid_openapi() {
     for (path, method, operation) in operations() {
         let id = operation["operationId"].as_str().expect("an operationId");
         assert!(ids.insert(id), "{id} twice");
-        let answers = operation["responses"].as_object().expect("responses");
-        assert!(!answers.is_empty(), "{method} {path}");
-        for (status, answer) in answers {
-            assert!(
-                answer["description"].is_string(),
-                "{method} {path} {status}"
-            );
+        let responses = operation["responses"].as_object().expect("responses");
+        assert!(!responses.is_empty(), "{method} {path}");
+        for (status, reply) in responses {
+            assert!(reply["description"].is_string(), "{method} {path} {status}");
         }
         let shared = DOCUMENT["paths"][path]["parameters"].as_array();
         let own = operation["parameters"].as_array();
@@ -81,13 +78,13 @@ fn every_reference_resolves_and_every_schema_is_used() {
     let mut used = BTreeSet::new();
     each(&DOCUMENT, &mut |key, value| {
         if key == "$ref" {
-            let place = value
+            let pointer = value
                 .as_str()
                 .expect("text")
                 .strip_prefix('#')
                 .expect("local");
-            assert!(DOCUMENT.pointer(place).is_some(), "{place}");
-            used.insert(place.rsplit('/').next().expect("a name"));
+            assert!(DOCUMENT.pointer(pointer).is_some(), "{pointer}");
+            used.insert(pointer.rsplit('/').next().expect("a name"));
         }
     });
     let text = DOCUMENT["paths"].to_string();
@@ -119,21 +116,12 @@ fn the_document_has_the_routes_of_the_router_and_no_others() {
 async fn every_route_has_the_documented_methods_and_no_others() {
     let router = web::router(fake::populated(3));
     for path in api::paths() {
-        let answer = ask(
-            &router,
-            request(Method::TRACE, &path.replace("{name}", "x"), ""),
-        )
-        .await;
-        assert_eq!(answer.status, StatusCode::METHOD_NOT_ALLOWED, "{path}");
-        let allowed: BTreeSet<&str> = answer.header("allow").split(',').map(str::trim).collect();
+        let reply = send(&router, "TRACE", &path.replace("{name}", "x"), "").await;
+        assert_eq!(reply.status, StatusCode::METHOD_NOT_ALLOWED, "{path}");
+        let allowed: BTreeSet<&str> = reply.header("allow").split(',').map(str::trim).collect();
         for method in ["GET", "PUT", "POST", "DELETE", "PATCH"] {
-            let method: Method = method.parse().expect("a method");
-            let is_documented = operation(path, &method).is_some();
-            assert_eq!(
-                allowed.contains(method.as_str()),
-                is_documented,
-                "{method} {path}"
-            );
+            let is_documented = operation(path, method).is_some();
+            assert_eq!(allowed.contains(method), is_documented, "{method} {path}");
         }
     }
 }

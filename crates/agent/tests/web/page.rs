@@ -9,9 +9,9 @@ use crate::fake;
 use crate::schema::get;
 
 async fn html(router: &Router, place: &str) -> String {
-    let answer = get(router, place).await;
-    assert_eq!(answer.status, StatusCode::OK, "{place}");
-    answer.text
+    let reply = get(router, place).await;
+    assert_eq!(reply.status, StatusCode::OK, "{place}");
+    reply.text
 }
 
 #[tokio::test]
@@ -24,13 +24,13 @@ async fn nothing_on_the_page_needs_what_the_policy_forbids() {
         "/targets/nobody",
         "/?stat=up",
     ] {
-        let answer = get(&router, place).await;
-        let policy = answer.header("content-security-policy");
+        let reply = get(&router, place).await;
+        let policy = reply.header("content-security-policy");
         assert!(policy.contains("default-src 'none'") && policy.contains("frame-ancestors 'none'"));
         for forbidden in [" style=", "<style", " onclick=", "javascript:"] {
-            assert!(!answer.text.contains(forbidden), "{place} has {forbidden}");
+            assert!(!reply.text.contains(forbidden), "{place} has {forbidden}");
         }
-        assert!(!answer.text.contains("<script>"), "{place}");
+        assert!(!reply.text.contains("<script>"), "{place}");
     }
 }
 
@@ -41,9 +41,9 @@ async fn assets_are_named_by_their_content_and_kept() {
     for extension in [".css", ".js", ".svg"] {
         let end = page.find(&format!("{extension}\"")).unwrap() + extension.len();
         let start = page[..end].rfind('"').unwrap() + 1;
-        let answer = get(&router, &page[start..end]).await;
-        assert_eq!(answer.status, StatusCode::OK, "{}", &page[start..end]);
-        assert!(answer.header("cache-control").contains("immutable"));
+        let reply = get(&router, &page[start..end]).await;
+        assert_eq!(reply.status, StatusCode::OK, "{}", &page[start..end]);
+        assert!(reply.header("cache-control").contains("immutable"));
     }
     assert_eq!(
         get(&router, "/static/app-0.js").await.status,

@@ -105,7 +105,7 @@ async fn a_stale_target_is_not_shown_or_counted_as_up_anywhere() {
 #[tokio::test]
 async fn targets_with_one_public_name_are_one_service_with_the_worst_state_and_history() {
     let handle = handle([State::Down, State::Down, State::Up].map(|state| ("Shop", state)));
-    crate::uptime::remember(&handle, 50);
+    crate::uptime::record_history(&handle, 50);
     let page = text(&handle).await;
     assert_eq!(page.matches("Shop").count(), 1, "{page}");
     assert!(
@@ -126,7 +126,7 @@ async fn every_public_target_is_listed_and_missing_history_is_marked() {
 #[tokio::test]
 async fn concurrent_visitors_share_one_rendering() {
     let handle = handle([("true", State::Up); 200]);
-    crate::uptime::remember(&handle, 5);
+    crate::uptime::record_history(&handle, 5);
     let router = web::router(handle);
     let mut visitors = tokio::task::JoinSet::new();
     for n in 0..100 {

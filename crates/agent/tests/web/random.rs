@@ -1,12 +1,12 @@
 //! Random requests must get a documented response, never a 500.
 
-use axum::http::Method;
 use proptest::prelude::*;
 use proptest::sample::select;
 use roundsman_agent::web::{self, api};
 
+use crate::browser::runtime;
 use crate::fake;
-use crate::schema::{ask, demand_documented, get, request};
+use crate::schema::{assert_documented, encoded, get, send};
 
 fn text() -> impl Strategy<Value = String> {
     prop_oneof![
@@ -48,11 +48,6 @@ fn parameter() -> impl Strategy<Value = String> {
     (key, text()).prop_map(|(key, value)| format!("{}={}", encoded(&key), encoded(&value)))
 }
 
-fn encoded(text: &str) -> String {
-    let text: String = url::form_urlencoded::byte_serialize(text.as_bytes()).collect();
-    text.replace('+', "%20")
-}
-
 fn body() -> impl Strategy<Value = String> {
     prop_oneof![
         Just(String::new()),
@@ -61,13 +56,6 @@ fn body() -> impl Strategy<Value = String> {
         text().prop_map(|t| serde_json::json!({ "tcp": t, "interval": t }).to_string()),
         Just(r#"{"http": "http://127.0.0.1:9/"}"#.to_owned()),
     ]
-}
-
-fn runtime() -> tokio::runtime::Runtime {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .expect("a runtime")
 }
 
 proptest! {
@@ -81,7 +69,6 @@ proptest! {
         parameters in prop::collection::vec(parameter(), 0..4),
         body in body(),
     ) {
-        let method: Method = method.parse().expect("a method");
         let mut target = path.replace("{name}", &encoded(&name));
         // A stream that follows would not end.
         let mut parameters = parameters;
@@ -94,9 +81,9 @@ proptest! {
         }
         runtime().block_on(async {
             let router = web::router(fake::populated(20));
-            let answer = ask(&router, request(method.clone(), &target, &body)).await;
-            assert!(answer.status.as_u16() != 500, "{method} {target}: {}", answer.text);
-            demand_documented(path, &method, &answer);
+            let reply = send(&router, method, &target, &body).await;
+            assert!(reply.status.as_u16() != 500, "{method} {target}: {}", reply.text);
+            assert_documented(path, method, &reply);
         });
     }
 
@@ -109,9 +96,9 @@ proptest! {
         let path = if is_target { format!("/targets/{}", encoded(&name)) } else { "/".to_owned() };
         let target = format!("{path}?{}&page=2", parameters.join("&"));
         runtime().block_on(async {
-            let answer = get(&web::router(fake::odd()), &target).await;
-            assert!([200, 400, 404].contains(&answer.status.as_u16()), "{target}: {}", answer.status);
-            assert!(!answer.text.contains("<script>"), "{target}");
+            let reply = get(&web::router(fake::odd()), &target).await;
+            assert!([200, 400, 404].contains(&reply.status.as_u16()), "{target}: {}", reply.status);
+            assert!(!reply.text.contains("<script>"), "{target}");
         });
     }
 }

@@ -1,17 +1,15 @@
 //! The role of every route, and the authors of writes.
 
 use axum::Router;
-use axum::body::Body;
-use axum::http::{Method, Request, StatusCode};
-use config::{ReadCredentials, Role};
-use config_reader::Secret;
+use axum::http::StatusCode;
+use config::Role;
 use roundsman_agent::web;
 use serde_json::{Value, json};
 use tower::ServiceExt as _;
 
-use crate::fake::{self, TOKEN};
-use crate::schema::{Answer, ask, get, request};
-use crate::user::configure;
+use crate::fake::TOKEN;
+use crate::schema::{Reply, execute, get, request_as, send, send_as};
+use crate::user::{node, private};
 
 /// The intended policy, independent of the router's table: reads need `read` and writes `admin`,
 /// except for these.
@@ -38,22 +36,9 @@ fn expected(method: &str, path: &str) -> Option<Role> {
     }
 }
 
-fn with(method: &str, path: &str, credentials: &str, body: String) -> Request<Body> {
-    let request = Request::builder().method(method).uri(path);
-    let request = request.header("authorization", credentials);
-    request.body(Body::from(body)).expect("a request")
-}
-
 #[tokio::test]
 async fn every_route_admits_exactly_its_roles() {
-    let handle = fake::populated(3);
-    configure(&handle, |settings| {
-        settings.readers = Some(ReadCredentials {
-            token: Some(Secret::new("reader")),
-            basic: Some(("ops".to_owned(), Secret::new("pass"))),
-        });
-    });
-    let router = web::router(handle);
+    let router = node(private).1;
     let unnamed = format!("Bearer {TOKEN}");
     let callers = [
         ("", None),
@@ -71,20 +56,20 @@ async fn every_route_admits_exactly_its_roles() {
         .filter(|it| !it.starts_with("/v1/push/"))
     {
         let target = path.replace(['{', '}'], "");
-        let methods = ask(&router, request(Method::TRACE, &target, "")).await;
+        let methods = send(&router, "TRACE", &target, "").await;
         assert_eq!(methods.status, StatusCode::METHOD_NOT_ALLOWED, "{path}");
         for method in methods.header("allow").split(',').map(str::trim) {
             let needed = expected(&method.replace("HEAD", "GET"), path);
             for (credentials, role) in callers {
                 let case = format!("{method} {path} with '{credentials}'");
-                let request = || with(method, &target, credentials, String::new());
+                let request = || request_as(credentials, method, &target, "");
                 // The body of an event stream never ends.
                 let status = router.clone().oneshot(request()).await.unwrap().status();
                 if role >= needed {
                     assert!(![401, 403].contains(&status.as_u16()), "{case}: {status}");
                 } else if credentials.ends_with("-token") {
                     assert_eq!(status, StatusCode::FORBIDDEN, "{case}");
-                    let text = ask(&router, request()).await.text;
+                    let text = execute(&router, request()).await.text;
                     let role = format!("requires the role '{}'", needed.unwrap().name());
                     assert!(method == "HEAD" || text.contains(&role), "{case}: {text}");
                 } else {
@@ -95,11 +80,11 @@ async fn every_route_admits_exactly_its_roles() {
     }
 }
 
-async fn post(router: &Router, path: &str, token: &str, body: Value) -> Answer {
-    let request = with("POST", path, &format!("Bearer {token}"), body.to_string());
-    let answer = ask(router, request).await;
-    assert_eq!(answer.status, StatusCode::OK, "{}", answer.text);
-    let id = answer.json()["silenceID"]
+async fn post(router: &Router, path: &str, token: &str, body: Value) -> Reply {
+    let credentials = format!("Bearer {token}");
+    let reply = send_as(router, &credentials, "POST", path, &body.to_string()).await;
+    assert_eq!(reply.status, StatusCode::OK, "{}", reply.text);
+    let id = reply.json()["silenceID"]
         .as_str()
         .expect("an id")
         .to_owned();
@@ -108,9 +93,7 @@ async fn post(router: &Router, path: &str, token: &str, body: Value) -> Answer {
 
 #[tokio::test]
 async fn the_author_of_a_silence_or_acknowledgement_cannot_be_forged() {
-    let handle = fake::populated(3);
-    configure(&handle, |_| {});
-    let router = web::router(handle);
+    let router = node(|_| {}).1;
     for (token, given, recorded) in [
         ("otto-token", "", "otto"),
         ("otto-token", "otto", "otto"),
@@ -135,18 +118,12 @@ async fn the_author_of_a_silence_or_acknowledgement_cannot_be_forged() {
 
 #[tokio::test]
 async fn only_an_admin_token_replaces_the_token_of_a_heartbeat() {
-    let handle = fake::populated(0);
-    configure(&handle, |_| {});
-    let router = web::router(handle);
+    let router = node(|_| {}).1;
     let job = r#"{"push": {"every": "1h", "token": "own"}}"#;
-    ask(&router, request(Method::PUT, "/v1/targets/job", job)).await;
+    send(&router, "PUT", "/v1/targets/job", job).await;
     for (token, status) in [("own", 200), ("ada-token", 200), ("otto-token", 401)] {
-        let request = with(
-            "POST",
-            "/v1/push/job",
-            &format!("Bearer {token}"),
-            String::new(),
-        );
-        assert_eq!(ask(&router, request).await.status, status, "{token}");
+        let credentials = format!("Bearer {token}");
+        let reply = send_as(&router, &credentials, "POST", "/v1/push/job", "").await;
+        assert_eq!(reply.status, status, "{token}");
     }
 }

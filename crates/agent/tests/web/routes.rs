@@ -10,68 +10,32 @@ use roundsman_agent::web;
 use serde_json::{Value, json};
 
 use crate::fake;
-use crate::schema::{Answer, ask, demand_documented, get, request, validator};
+use crate::schema::{assert_documented, call, encoded, execute, get, read, validator};
 
-async fn read(router: &Router, path: &str, target: &str) -> Value {
-    let answer = get(router, target).await;
-    demand_documented(path, &Method::GET, &answer);
-    assert_eq!(answer.status, StatusCode::OK, "{target}: {}", answer.text);
-    answer.json()
-}
-
-async fn refused(router: &Router, path: &str, target: &str, status: u16) -> String {
-    let answer = get(router, target).await;
-    demand_documented(path, &Method::GET, &answer);
-    assert_eq!(answer.status.as_u16(), status, "{target}: {}", answer.text);
-    answer.json()["detail"]
+async fn refused(router: &Router, target: &str, status: u16) -> String {
+    let reply = call(router, "GET", target, "").await;
+    assert_eq!(reply.status.as_u16(), status, "{target}: {}", reply.text);
+    reply.json()["detail"]
         .as_str()
         .expect("a detail")
         .to_owned()
 }
 
-async fn write(router: &Router, method: Method, target: &str, body: &str) -> Answer {
-    let path = if target == "/-/reload" {
-        target
-    } else {
-        "/v1/targets/{name}"
-    };
-    let answer = ask(router, request(method.clone(), target, body)).await;
-    demand_documented(path, &method, &answer);
-    answer
-}
-
-const LIST: &str = "/v1/targets";
-const ONE: &str = "/v1/targets/{name}";
-
 #[tokio::test]
 async fn targets_in_every_state_match_the_schema() {
     let router = web::router(fake::populated(120));
-    let list = read(&router, LIST, "/v1/targets?limit=1000").await;
+    let list = read(&router, "/v1/targets?limit=1000").await;
     for target in list["items"].as_array().unwrap() {
         let name = target["name"].as_str().unwrap();
-        read(&router, ONE, &format!("/v1/targets/{name}")).await;
-        read(
-            &router,
-            "/v1/targets/{name}/history",
-            &format!("/v1/targets/{name}/history"),
-        )
-        .await;
-        let uptime = format!("/v1/targets/{name}/uptime");
-        read(&router, "/v1/targets/{name}/uptime", &uptime).await;
-        read(
-            &router,
-            "/v1/targets/{name}/explain",
-            &format!("/v1/targets/{name}/explain"),
-        )
-        .await;
+        for route in ["", "/history", "/uptime", "/explain"] {
+            read(&router, &format!("/v1/targets/{name}{route}")).await;
+        }
     }
     for path in ["/v1/summary", "/v1/members", "/openapi.json"] {
-        read(&router, path, path).await;
+        read(&router, path).await;
     }
     for path in ["/healthz", "/readyz", "/metrics"] {
-        let answer = get(&router, path).await;
-        demand_documented(path, &Method::GET, &answer);
-        assert_eq!(answer.status, StatusCode::OK);
+        assert_eq!(call(&router, "GET", path, "").await.status, 200);
     }
 }
 
@@ -80,7 +44,7 @@ async fn pages_add_up_to_all_targets_in_the_order_of_their_names() {
     let router = web::router(fake::populated(250));
     let (mut names, mut cursor) = (Vec::new(), String::new());
     loop {
-        let page = read(&router, LIST, &format!("/v1/targets?limit=60{cursor}")).await;
+        let page = read(&router, &format!("/v1/targets?limit=60{cursor}")).await;
         let items = page["items"].as_array().unwrap();
         names.extend(items.iter().map(|t| t["name"].as_str().unwrap().to_owned()));
         let Some(next) = page["next"].as_str() else {
@@ -96,7 +60,7 @@ async fn pages_add_up_to_all_targets_in_the_order_of_their_names() {
 async fn every_filter_narrows_and_all_must_hold() {
     let router = web::router(fake::populated(120));
     let count = async |query: &str| {
-        let list = read(&router, LIST, &format!("/v1/targets?limit=1000&{query}")).await;
+        let list = read(&router, &format!("/v1/targets?limit=1000&{query}")).await;
         list["items"].as_array().unwrap().len()
     };
     let (down, all) = (count("state=down").await, count("").await);
@@ -135,19 +99,13 @@ async fn invalid_parameters_are_rejected_with_a_hint() {
         ),
     ];
     for (query, part) in cases {
-        let detail = refused(&router, LIST, &format!("/v1/targets?{query}"), 400).await;
+        let detail = refused(&router, &format!("/v1/targets?{query}"), 400).await;
         assert!(detail.contains(part), "{query}: {detail}");
     }
-    refused(&router, ONE, "/v1/targets/nobody", 404).await;
-    refused(&router, ONE, "/v1/targets/%FF", 400).await;
-    let history = "/v1/targets/{name}/history";
-    refused(
-        &router,
-        history,
-        "/v1/targets/login-eu-0001/history?since=noon",
-        400,
-    )
-    .await;
+    refused(&router, "/v1/targets/nobody", 404).await;
+    refused(&router, "/v1/targets/%FF", 400).await;
+
+    refused(&router, "/v1/targets/login-eu-0001/history?since=noon", 400).await;
     assert_eq!(
         get(&router, "/v1/nothing").await.status,
         StatusCode::NOT_FOUND
@@ -157,15 +115,14 @@ async fn invalid_parameters_are_rejected_with_a_hint() {
 #[tokio::test]
 async fn an_impossible_version_token_is_rejected_immediately() {
     let router = web::router(fake::populated(3));
-    let list = read(&router, LIST, "/v1/targets?limit=1").await;
+    let list = read(&router, "/v1/targets?limit=1").await;
     let good = list["version"].as_str().expect("a version").to_owned();
-    read(&router, LIST, &format!("/v1/targets?min_version={good}")).await;
+    read(&router, &format!("/v1/targets?min_version={good}")).await;
     let (origin, rest) = good.split_once('-').expect("ORIGIN-NUMBER-HASH");
     let (number, fingerprint) = rest.split_once('-').expect("NUMBER-HASH");
     let without_fingerprint = format!("{origin}-{number}");
     read(
         &router,
-        LIST,
         &format!("/v1/targets?min_version={without_fingerprint}"),
     )
     .await;
@@ -187,13 +144,7 @@ async fn an_impossible_version_token_is_rejected_immediately() {
         ("%E2%98%95".repeat(400), "too long"),
     ];
     for (token, part) in bad {
-        let detail = refused(
-            &router,
-            LIST,
-            &format!("/v1/targets?min_version={token}"),
-            400,
-        )
-        .await;
+        let detail = refused(&router, &format!("/v1/targets?min_version={token}"), 400).await;
         assert!(
             detail.contains(part) && detail.len() < 400,
             "{token}: {detail}"
@@ -204,7 +155,7 @@ async fn an_impossible_version_token_is_rejected_immediately() {
 #[tokio::test]
 async fn a_missing_version_times_out_with_details() {
     let router = web::router(fake::populated(3));
-    let list = read(&router, LIST, "/v1/targets?limit=1").await;
+    let list = read(&router, "/v1/targets?limit=1").await;
     let own = list["version"].as_str().expect("a version");
     let (origin, rest) = own.split_once('-').expect("ORIGIN-NUMBER-HASH");
     let (_, fingerprint) = rest.split_once('-').expect("NUMBER-HASH");
@@ -221,19 +172,19 @@ async fn a_missing_version_times_out_with_details() {
         ),
     ];
     for (token, seen, part) in cases {
-        for place in ["/v1/targets", "/v1/targets/nobody"] {
-            let answer = get(&router, &format!("{place}?min_version={token}&within=20ms")).await;
-            assert_eq!(answer.status, StatusCode::GATEWAY_TIMEOUT);
-            assert_eq!(answer.header("content-type"), "application/problem+json");
-            let said = answer.json();
-            let detail = said["detail"].as_str().expect("a detail");
+        for path in ["/v1/targets", "/v1/targets/nobody"] {
+            let reply = get(&router, &format!("{path}?min_version={token}&within=20ms")).await;
+            assert_eq!(reply.status, StatusCode::GATEWAY_TIMEOUT);
+            assert_eq!(reply.header("content-type"), "application/problem+json");
+            let document = reply.json();
+            let detail = document["detail"].as_str().expect("a detail");
             assert!(
                 detail.contains(part) && detail.contains("within 20 ms"),
                 "{detail}"
             );
             let missing =
                 json!({ "version": token, "seen": seen, "members_seen": 1, "members_known": 1 });
-            assert_eq!(said["missing"], missing);
+            assert_eq!(document["missing"], missing);
         }
     }
 }
@@ -242,9 +193,8 @@ async fn a_missing_version_times_out_with_details() {
 async fn unusual_names_round_trip_through_urls() {
     let router = web::router(fake::odd());
     for name in fake::ODD {
-        let encoded: String = url::form_urlencoded::byte_serialize(name.as_bytes()).collect();
-        let encoded = encoded.replace('+', "%20");
-        let target = read(&router, ONE, &format!("/v1/targets/{encoded}")).await;
+        let encoded = encoded(name);
+        let target = read(&router, &format!("/v1/targets/{encoded}")).await;
         assert_eq!(target["name"], name);
         let page = get(&router, &format!("/targets/{encoded}")).await;
         assert_eq!(page.status, StatusCode::OK, "{name}");
@@ -258,16 +208,16 @@ async fn unusual_names_round_trip_through_urls() {
 #[tokio::test]
 async fn no_response_contains_a_password() {
     let router = web::router(fake::populated(20));
-    for place in [
+    for path in [
         "/v1/targets",
         "/v1/targets/shop-eu-0000",
         "/v1/targets/shop-eu-0000/explain",
         "/",
         "/targets/shop-eu-0000",
     ] {
-        let answer = get(&router, place).await;
-        assert_eq!(answer.status, StatusCode::OK);
-        assert!(!answer.text.contains("hunter2"), "{place}");
+        let reply = get(&router, path).await;
+        assert_eq!(reply.status, StatusCode::OK);
+        assert!(!reply.text.contains("hunter2"), "{path}");
     }
 }
 
@@ -275,42 +225,33 @@ async fn no_response_contains_a_password() {
 async fn a_target_is_defined_replaced_and_removed() {
     let router = web::router(fake::populated(3));
     let body = r#"{"http": "http://127.0.0.1:9/", "interval": "5s"}"#;
-    let made = write(&router, Method::PUT, "/v1/targets/a%2Fb", body).await;
+    let made = call(&router, "PUT", "/v1/targets/a%2Fb", body).await;
     assert_eq!(made.status, StatusCode::CREATED, "{}", made.text);
     assert_eq!(made.header("location"), "/v1/targets/a%2Fb");
     assert_eq!(made.json()["target"]["interval_ms"], 5_000);
-    let again = write(&router, Method::PUT, "/v1/targets/a%2Fb", body).await;
+    let again = call(&router, "PUT", "/v1/targets/a%2Fb", body).await;
     assert_eq!(again.status, StatusCode::OK);
-    let gone = write(&router, Method::DELETE, "/v1/targets/a%2Fb", "").await;
+    let gone = call(&router, "DELETE", "/v1/targets/a%2Fb", "").await;
     assert_eq!((gone.status, &*gone.text), (StatusCode::NO_CONTENT, ""));
-    let twice = write(&router, Method::DELETE, "/v1/targets/a%2Fb", "").await;
+    let twice = call(&router, "DELETE", "/v1/targets/a%2Fb", "").await;
     assert_eq!(twice.status, StatusCode::NOT_FOUND);
-    let from_file = write(&router, Method::DELETE, "/v1/targets/login-eu-0001", "").await;
+    let from_file = call(&router, "DELETE", "/v1/targets/login-eu-0001", "").await;
     assert_eq!(from_file.status, StatusCode::CONFLICT);
 }
 
 #[tokio::test]
 async fn an_invalid_body_is_explained() {
     let router = web::router(fake::populated(3));
-    let put = |body: String| write_owned(&router, body);
-    assert_eq!(put("{".to_owned()).await.status.as_u16(), 400);
-    assert_eq!(
-        put(format!("\"{}\"", "x".repeat(70_000)))
-            .await
-            .status
-            .as_u16(),
-        413
-    );
-    let faults = put(r#"{"htp": "x"}"#.to_owned()).await;
-    assert_eq!(faults.status.as_u16(), 422);
-    assert!(!faults.json()["errors"].as_array().unwrap().is_empty());
+    let put = async |body: &str| call(&router, "PUT", "/v1/targets/new", body).await;
+    assert_eq!(put("{").await.status, 400);
+    let too_large = format!("\"{}\"", "x".repeat(70_000));
+    assert_eq!(put(&too_large).await.status, 413);
+    let invalid = put(r#"{"htp": "x"}"#).await;
+    assert_eq!(invalid.status.as_u16(), 422);
+    assert!(!invalid.json()["errors"].as_array().unwrap().is_empty());
     let body = r#"{"tcp": "169.254.169.254:80"}"#;
-    let denied = write(&router, Method::PUT, "/v1/targets/denied", body).await;
+    let denied = call(&router, "PUT", "/v1/targets/denied", body).await;
     assert_eq!(denied.status.as_u16(), 422);
-}
-
-async fn write_owned(router: &Router, body: String) -> Answer {
-    write(router, Method::PUT, "/v1/targets/new", &body).await
 }
 
 #[tokio::test]
@@ -333,24 +274,24 @@ async fn writes_need_the_token() {
         Some("Bearer"),
         Some(""),
     ] {
-        let answer = ask(&router, with(value)).await;
-        demand_documented(ONE, &Method::DELETE, &answer);
-        assert_eq!(answer.status, StatusCode::UNAUTHORIZED, "{value:?}");
-        assert!(answer.header("www-authenticate").starts_with("Bearer"));
+        let reply = execute(&router, with(value)).await;
+        assert_documented("/v1/targets/{name}", "DELETE", &reply);
+        assert_eq!(reply.status, StatusCode::UNAUTHORIZED, "{value:?}");
+        assert!(reply.header("www-authenticate").starts_with("Bearer"));
     }
     handle.settings.store(Default::default());
-    let answer = ask(&router, with(Some("Bearer correct-horse"))).await;
-    assert_eq!(answer.status, StatusCode::FORBIDDEN);
-    assert!(answer.text.contains("api.token_file"));
+    let reply = execute(&router, with(Some("Bearer correct-horse"))).await;
+    assert_eq!(reply.status, StatusCode::FORBIDDEN);
+    assert!(reply.text.contains("api.token_file"));
 }
 
 #[tokio::test]
 async fn a_reload_returns_its_changes_or_errors() {
     let router = web::router(fake::populated(3));
-    let done = write(&router, Method::POST, "/-/reload", "").await;
+    let done = call(&router, "POST", "/-/reload", "").await;
     assert_eq!(done.status, StatusCode::ACCEPTED);
     assert_eq!(done.json()["added"], json!(["new"]));
-    let wrong = write(&router, Method::POST, "/-/reload", "").await;
+    let wrong = call(&router, "POST", "/-/reload", "").await;
     assert_eq!(wrong.status.as_u16(), 422);
     assert_eq!(wrong.json()["errors"][0]["line"], 3);
 }
@@ -358,12 +299,7 @@ async fn a_reload_returns_its_changes_or_errors() {
 #[tokio::test]
 async fn the_state_is_explained_in_one_sentence() {
     let router = web::router(fake::populated(10));
-    let details = read(
-        &router,
-        "/v1/targets/{name}/explain",
-        "/v1/targets/login-eu-0001/explain",
-    )
-    .await;
+    let details = read(&router, "/v1/targets/login-eu-0001/explain").await;
     let why = details["why"].as_str().unwrap();
     assert!(why.starts_with("down since "), "{why}");
     assert!(
@@ -375,7 +311,7 @@ async fn the_state_is_explained_in_one_sentence() {
 #[tokio::test]
 async fn the_summary_counts_every_target_once() {
     let router = web::router(fake::populated(120));
-    let summary = read(&router, "/v1/summary", "/v1/summary").await;
+    let summary = read(&router, "/v1/summary").await;
     assert_eq!(summary["counts"]["total"], 120);
     let groups = summary["groups"].as_array().unwrap();
     let sum: u64 = groups
@@ -407,8 +343,7 @@ async fn events_resume_after_an_id_and_report_gaps() {
     ] {
         fake::change(&handle, "shop-eu-0000", to, reason);
     }
-    let all = get(&router, "/v1/events?follow=false").await;
-    demand_documented("/v1/events", &Method::GET, &all);
+    let all = call(&router, "GET", "/v1/events?follow=false", "").await;
     let seen = events(&all.text);
     assert_eq!(seen.len(), 3);
     let transition = validator(&json!({"$ref": "#/components/schemas/EventTransition"}));
@@ -432,32 +367,28 @@ async fn events_resume_after_an_id_and_report_gaps() {
     let seen = events(&other.text);
     assert_eq!((seen[0].0, seen.len()), ("gap", 4));
     assert!(validator(&json!({"$ref": "#/components/schemas/EventGap"})).is_valid(&seen[0].1));
-    refused(&router, "/v1/events", "/v1/events?after=x", 400).await;
+    refused(&router, "/v1/events?after=x", 400).await;
 }
 
 #[tokio::test]
 async fn a_warning_is_seen_beside_the_state() {
     let handle = fake::populated(3);
-    let name = handle
-        .view
-        .load()
-        .rows(None)
-        .next()
-        .unwrap()
-        .name()
-        .to_owned();
+    let name = "login-eu-0001";
     let second = Duration::from_secs(1);
     let slow = Warning::Slow(Wall(0), second, second / 2);
-    handle.set_warnings(name.as_str().into(), [slow].into());
+    handle.set_warnings(name.into(), [slow].into());
     let router = web::router(handle.clone());
-    let path = "/v1/targets/{name}/explain";
+
     let explained = format!("/v1/targets/{name}/explain");
-    let said = read(&router, path, &explained).await;
+    let document = read(&router, &explained).await;
     let text = "slow since 1970-01-01T00:00:00.000Z: 1.00 s (limit: 500ms)";
-    assert_eq!(said["warnings"], json!([{ "kind": "slow", "text": text }]));
+    assert_eq!(
+        document["warnings"],
+        json!([{ "kind": "slow", "text": text }])
+    );
     let page = get(&router, &format!("/targets/{name}")).await;
     assert!(page.text.contains("1.00 s (limit: 500ms)"), "{}", page.text);
     handle.set_warnings(name.into(), [].into());
-    let said = read(&router, path, &explained).await;
-    assert_eq!(said["warnings"], json!([]));
+    let document = read(&router, &explained).await;
+    assert_eq!(document["warnings"], json!([]));
 }

@@ -1,34 +1,17 @@
 //! Signing in and out, and the protection of forms against other sites.
 
-use std::sync::Arc;
-
-use axum::Router;
-use axum::http::{Method, StatusCode};
+use axum::http::StatusCode;
 use config::ReadCredentials;
 use config_reader::Secret;
-use roundsman_agent::handle::{NodeHandle, Settings};
+use roundsman_agent::handle::Settings;
 use roundsman_agent::web;
 
-use crate::fake;
-use crate::schema::{ask, request};
-use crate::user::{User, between, configure};
+use crate::schema::send;
+use crate::user::{User, between, configure, node, private};
 
 const SILENCE: &str = "/targets/login-eu-0001/silence";
 const FIELDS: &[(&str, &str)] = &[("duration", "1h"), ("comment", "<b>disk")];
 const BASIC: (&str, &str) = ("authorization", "Basic b3BzOnBhc3M=");
-
-fn node(change: impl FnOnce(&mut Settings)) -> (Arc<NodeHandle>, Router) {
-    let handle = fake::populated(3);
-    configure(&handle, change);
-    (Arc::clone(&handle), web::router(handle))
-}
-
-fn private(settings: &mut Settings) {
-    settings.readers = Some(ReadCredentials {
-        token: Some(Secret::new("reader")),
-        basic: Some(("ops".to_owned(), Secret::new("pass"))),
-    });
-}
 
 #[tokio::test]
 async fn a_session_is_valid_wherever_and_as_long_as_its_token_is() {
@@ -55,9 +38,9 @@ async fn signing_out_removes_the_cookie_and_rejects_a_copy() {
     let router = node(private).1;
     let user = User::sign_in(&router, "reader").await;
     let other = User::sign_in(&router, "reader").await;
-    let answer = user.post("/sign-out", &[]).await;
+    let reply = user.post("/sign-out", &[]).await;
     let removed = format!("{}=; Max-Age=0;", between(&user.cookie, "", "="));
-    assert!(answer.header("set-cookie").starts_with(&removed));
+    assert!(reply.header("set-cookie").starts_with(&removed));
     assert_eq!(user.get("/").await.status, 401);
     assert_eq!(other.get("/").await.status, 200);
 }
@@ -125,7 +108,7 @@ async fn no_form_accepts_a_request_from_another_site() {
         let path = path
             .replace("{name}", "login-eu-0001")
             .replace(['{', '}'], "");
-        let methods = ask(&router, request(Method::TRACE, &path, "")).await;
+        let methods = send(&router, "TRACE", &path, "").await;
         if !methods.header("allow").contains("POST") {
             continue;
         }
@@ -136,8 +119,8 @@ async fn no_form_accepts_a_request_from_another_site() {
             ("origin", "http://node:8080"),
             ("origin", "null"),
         ] {
-            let answer = user.send("POST", &path, &[header], FIELDS).await;
-            assert_eq!(answer.status, 403, "{path} {header:?}");
+            let reply = user.send("POST", &path, &[header], FIELDS).await;
+            assert_eq!(reply.status, 403, "{path} {header:?}");
         }
         if path != "/sign-in" {
             assert_eq!(stale.post(&path, FIELDS).await.status, 403, "{path}");
@@ -172,11 +155,7 @@ async fn credentials_that_a_browser_adds_by_itself_do_not_write_through_the_api(
         303
     );
 
-    ask(
-        &router,
-        request(Method::PUT, "/v1/targets/job", r#"{"push": "1h"}"#),
-    )
-    .await;
+    send(&router, "PUT", "/v1/targets/job", r#"{"push": "1h"}"#).await;
     let forged = [BASIC, ("sec-fetch-site", "cross-site")];
     assert_eq!(
         user.send("GET", "/v1/push/job", &forged, &[]).await.status,

@@ -4,21 +4,20 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
-use axum::http::{Method, Request, StatusCode};
+use axum::http::{Request, StatusCode};
 use base::{Duration, Slot, Wall};
-use config::ReadCredentials;
-use config_reader::secret::Secret;
 use health::State;
 use health::history::{Cell, Message, Note, Record, Ring, Seen, Step, Terms};
-use roundsman_agent::handle::{NodeHandle, Settings};
+use roundsman_agent::handle::NodeHandle;
 use roundsman_agent::web;
 use serde_json::Value;
 
 use crate::fake;
-use crate::schema::{ask, demand_documented, get};
+use crate::schema::{call, execute, read};
+use crate::user::{configure, private};
 
 /// Records a check per minute for the last `minutes`. The first target was down for the last five.
-pub(crate) fn remember(handle: &Arc<NodeHandle>, minutes: i64) {
+pub(crate) fn record_history(handle: &Arc<NodeHandle>, minutes: i64) {
     let directory = tempfile::tempdir().expect("a directory").keep();
     let around: std::sync::Weak<NodeHandle> = Arc::downgrade(handle);
     let started = handle
@@ -55,7 +54,7 @@ pub(crate) fn remember(handle: &Arc<NodeHandle>, minutes: i64) {
 }
 
 /// Simulates a year of history from a peer, with occasional outages and slower days.
-pub(crate) fn remember_a_year(handle: &Arc<NodeHandle>) {
+pub(crate) fn record_a_year(handle: &Arc<NodeHandle>) {
     let (view, now) = (handle.view.load_full(), handle.clock.wall());
     for row in view.rows(None) {
         let mut rng = base::Rng::new(row.slot.0.into());
@@ -89,23 +88,14 @@ pub(crate) fn remember_a_year(handle: &Arc<NodeHandle>) {
     }
 }
 
-pub(crate) async fn read(router: &Router, path: &str, target: &str) -> Value {
-    let answer = get(router, target).await;
-    demand_documented(path, &Method::GET, &answer);
-    assert_eq!(answer.status, StatusCode::OK, "{}", answer.text);
-    answer.json()
-}
-
-const UPTIME: &str = "/v1/targets/{name}/uptime";
-
 #[tokio::test]
 async fn uptime_counts_only_observed_time() {
     let handle = fake::populated(3);
-    remember(&handle, 50);
+    record_history(&handle, 50);
     let router = web::router(handle);
     for over in ["1h", "24h", "7d", "30d", "90d", "365d"] {
-        let place = format!("/v1/targets/shop-eu-0000/uptime?over={over}&periods=true");
-        let uptime = read(&router, UPTIME, &place).await;
+        let path = format!("/v1/targets/shop-eu-0000/uptime?over={over}&periods=true");
+        let uptime = read(&router, &path).await;
         let (up, down) = (uptime["up_ms"].as_i64(), uptime["down_ms"].as_i64());
         assert_eq!(up, Some(45 * 60_000), "{over}: {uptime}");
         assert!(
@@ -120,13 +110,13 @@ async fn uptime_counts_only_observed_time() {
         assert_eq!(uptime["partial"], false);
         assert!(!uptime["periods"].as_array().unwrap().is_empty());
     }
-    let list = read(&router, "/v1/uptime", "/v1/uptime?limit=2").await;
+    let list = read(&router, "/v1/uptime?limit=2").await;
     assert_eq!(list["items"].as_array().unwrap().len(), 2);
     let next = format!(
         "/v1/uptime?limit=2&cursor={}",
         list["next"].as_str().unwrap()
     );
-    let rest = read(&router, "/v1/uptime", &next).await;
+    let rest = read(&router, &next).await;
     assert_eq!(
         (rest["items"].as_array().unwrap().len(), &rest["next"]),
         (1, &Value::Null)
@@ -137,37 +127,28 @@ async fn uptime_counts_only_observed_time() {
 async fn an_invalid_window_is_rejected_with_a_hint() {
     let router = web::router(fake::populated(1));
     for over in ["1m", "2y", "soon", "0s"] {
-        let answer = get(
-            &router,
-            &format!("/v1/targets/shop-eu-0000/uptime?over={over}"),
-        )
-        .await;
-        demand_documented(UPTIME, &Method::GET, &answer);
-        assert_eq!(answer.status, StatusCode::BAD_REQUEST);
-        assert!(answer.text.contains("24h or 30d"), "{}", answer.text);
+        let path = format!("/v1/targets/shop-eu-0000/uptime?over={over}");
+        let reply = call(&router, "GET", &path, "").await;
+        assert_eq!(reply.status, StatusCode::BAD_REQUEST);
+        assert!(reply.text.contains("24h or 30d"), "{}", reply.text);
     }
 }
 
 #[tokio::test]
 async fn badges_show_state_uptime_and_latency_and_are_not_kept_by_caches() {
-    const BADGE: &str = "/v1/targets/{name}/badge.svg";
     let handle = fake::odd();
-    remember(&handle, 50);
+    record_history(&handle, 50);
     let router = web::router(handle);
     for name in fake::ODD {
         let name = percent_encoding::utf8_percent_encode(name, percent_encoding::NON_ALPHANUMERIC);
         for (show, text) in [("state", ""), ("uptime&over=30d", " %"), ("latency", " ms")] {
-            let answer = get(
-                &router,
-                &format!("/v1/targets/{name}/badge.svg?show={show}"),
-            )
-            .await;
-            demand_documented(BADGE, &Method::GET, &answer);
-            assert_eq!(answer.status, StatusCode::OK, "{}", answer.text);
-            assert!(answer.text.contains(text), "{}", answer.text);
-            assert!(!answer.text.contains("<script"), "{}", answer.text);
-            assert!(answer.header("cache-control").contains("no-cache"));
-            assert!(answer.header("content-security-policy").contains("'none'"));
+            let path = format!("/v1/targets/{name}/badge.svg?show={show}");
+            let reply = call(&router, "GET", &path, "").await;
+            assert_eq!(reply.status, StatusCode::OK, "{}", reply.text);
+            assert!(reply.text.contains(text), "{}", reply.text);
+            assert!(!reply.text.contains("<script"), "{}", reply.text);
+            assert!(reply.header("cache-control").contains("no-cache"));
+            assert!(reply.header("content-security-policy").contains("'none'"));
         }
     }
 }
@@ -176,22 +157,15 @@ async fn badges_show_state_uptime_and_latency_and_are_not_kept_by_caches() {
 fn half_public() -> Arc<NodeHandle> {
     let handle = fake::populated(2);
     fake::label(&handle, "shop-eu-0000", "status_page", "Web <shop>");
-    let settings = Settings {
-        readers: Some(ReadCredentials {
-            token: Some(Secret::new("reader")),
-            basic: None,
-        }),
-        ..Settings::default()
-    };
-    handle.settings.store(Arc::new(settings));
-    remember(&handle, 50);
+    configure(&handle, private);
+    record_history(&handle, 50);
     handle
 }
 
-async fn stranger(router: &Router, place: &str) -> (StatusCode, String) {
-    let request = Request::get(place).header("accept", "text/html");
-    let answer = ask(router, request.body(Body::empty()).expect("a request")).await;
-    (answer.status, answer.text)
+async fn browse(router: &Router, path: &str) -> (StatusCode, String) {
+    let request = Request::get(path).header("accept", "text/html");
+    let reply = execute(router, request.body(Body::empty()).expect("a request")).await;
+    (reply.status, reply.text)
 }
 
 /// uptime-kuma #691 and #1947, Lunalytics #191, Checkmate #3758: status pages that revealed private
@@ -199,7 +173,7 @@ async fn stranger(router: &Router, place: &str) -> (StatusCode, String) {
 #[tokio::test]
 async fn anonymous_clients_see_only_public_targets() {
     let router = web::router(half_public());
-    let (status, page) = stranger(&router, "/status").await;
+    let (status, page) = browse(&router, "/status").await;
     assert_eq!(status, StatusCode::OK);
     assert!(
         page.contains("Web &lt;shop&gt;") && page.contains("No known outages"),
@@ -219,28 +193,28 @@ async fn anonymous_clients_see_only_public_targets() {
     }
     let badge = |name: &str| format!("/v1/targets/{name}/badge.svg");
     assert_eq!(
-        stranger(&router, &badge("shop-eu-0000")).await.0,
+        browse(&router, &badge("shop-eu-0000")).await.0,
         StatusCode::OK
     );
-    let hidden = stranger(&router, &badge("login-eu-0001")).await;
+    let hidden = browse(&router, &badge("login-eu-0001")).await;
     assert_eq!(hidden.0, StatusCode::UNAUTHORIZED);
-    assert_eq!(hidden, stranger(&router, &badge("nobody")).await);
-    for place in [
+    assert_eq!(hidden, browse(&router, &badge("nobody")).await);
+    for path in [
         "/",
         "/static/none.css",
         "/targets/shop-eu-0000",
         "/v1/targets/shop-eu-0000/uptime",
         "/v1/uptime",
     ] {
-        let (status, text) = stranger(&router, place).await;
-        assert_eq!(status, StatusCode::UNAUTHORIZED, "{place}");
+        let (status, text) = browse(&router, path).await;
+        assert_eq!(status, StatusCode::UNAUTHORIZED, "{path}");
         // The sign-in form returns to the requested path.
-        assert!(!text.replace(place, "").contains("eu-0"), "{text}");
+        assert!(!text.replace(path, "").contains("eu-0"), "{text}");
     }
     let links = page.split("=\"./static/").skip(1);
     for link in links.map(|rest| &rest[..rest.find('"').unwrap()]) {
         assert_eq!(
-            stranger(&router, &format!("/static/{link}")).await.0,
+            browse(&router, &format!("/static/{link}")).await.0,
             StatusCode::OK
         );
     }
@@ -251,6 +225,6 @@ async fn anonymous_clients_see_only_public_targets() {
 async fn a_paused_target_is_not_shown_as_up() {
     let handle = half_public();
     fake::change(&handle, "shop-eu-0000", State::Paused, health::Reason::None);
-    let (_, page) = stranger(&web::router(handle), "/status").await;
+    let (_, page) = browse(&web::router(handle), "/status").await;
     assert!(page.contains("not checked"), "{page}");
 }

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
-use config::{Role, Token};
+use config::{ReadCredentials, Role, Token};
 use config_reader::Secret;
 use roundsman_agent::handle::{NodeHandle, Settings};
 
-use crate::fake::TOKEN;
-use crate::schema::{Answer, ask};
+use crate::fake::{self, TOKEN};
+use crate::schema::{Reply, execute};
 
 /// Configures `api.token`, and the tokens `rita`, `otto` and `ada`, whose values are `NAME-token`.
 pub(crate) fn configure(handle: &NodeHandle, change: impl FnOnce(&mut Settings)) {
@@ -33,6 +33,21 @@ pub(crate) fn configure(handle: &NodeHandle, change: impl FnOnce(&mut Settings))
     handle.settings.store(Arc::new(settings));
 }
 
+/// Makes reading require the token `reader`, or the Basic credentials `ops:pass`.
+pub(crate) fn private(settings: &mut Settings) {
+    settings.readers = Some(ReadCredentials {
+        token: Some(Secret::new("reader")),
+        basic: Some(("ops".to_owned(), Secret::new("pass"))),
+    });
+}
+
+/// A node with three targets and the tokens of [`configure`].
+pub(crate) fn node(change: impl FnOnce(&mut Settings)) -> (Arc<NodeHandle>, Router) {
+    let handle = fake::populated(3);
+    configure(&handle, change);
+    (Arc::clone(&handle), roundsman_agent::web::router(handle))
+}
+
 #[derive(Clone)]
 pub(crate) struct User {
     pub(crate) router: Router,
@@ -51,19 +66,19 @@ impl User {
 
     pub(crate) async fn sign_in(router: &Router, token: &str) -> Self {
         let mut user = Self::anonymous(router);
-        let answer = user.post("/sign-in", &[("token", token)]).await;
-        assert_eq!(answer.status, StatusCode::SEE_OTHER, "{}", answer.text);
-        user.cookie = between(answer.header("set-cookie"), "", ";").to_owned();
+        let reply = user.post("/sign-in", &[("token", token)]).await;
+        assert_eq!(reply.status, StatusCode::SEE_OTHER, "{}", reply.text);
+        user.cookie = between(reply.header("set-cookie"), "", ";").to_owned();
         let page = user.get("/").await.text;
         user.form_token = between(&page, "name=\"form_token\" value=\"", "\"").to_owned();
         user
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Answer {
+    pub(crate) async fn get(&self, path: &str) -> Reply {
         self.send("GET", path, &[], &[]).await
     }
 
-    pub(crate) async fn post(&self, path: &str, fields: &[(&str, &str)]) -> Answer {
+    pub(crate) async fn post(&self, path: &str, fields: &[(&str, &str)]) -> Reply {
         self.send("POST", path, &[], fields).await
     }
 
@@ -73,7 +88,7 @@ impl User {
         path: &str,
         headers: &[(&str, &str)],
         fields: &[(&str, &str)],
-    ) -> Answer {
+    ) -> Reply {
         let body = url::form_urlencoded::Serializer::new(String::new())
             .append_pair("form_token", &self.form_token)
             .extend_pairs(fields)
@@ -87,11 +102,8 @@ impl User {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        ask(
-            &self.router,
-            request.body(Body::from(body)).expect("a request"),
-        )
-        .await
+        let request = request.body(Body::from(body)).expect("a request");
+        execute(&self.router, request).await
     }
 }
 

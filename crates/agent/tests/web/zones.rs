@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::http::{Method, StatusCode};
+use axum::http::StatusCode;
 use base::{Duration, Slot, Wall};
 use health::{
     CheckResult, Definition, DownIf, Locations, OpenRow, Outcome, Phases, Reason, Source, State,
@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 
 use crate::fake;
 use crate::metrics::assert_promtool_accepts;
-use crate::schema::{ask, get, request};
-use crate::uptime::{read, remember};
+use crate::schema::{get, read, send};
+use crate::uptime::record_history;
 
 const PARTIAL: &str = "down from ap (refused), up from eu-1, no data from us";
 const EXPIRY: Wall = Wall(1_900_000_000_000);
@@ -91,17 +91,13 @@ fn column(list: &Value, key: &str) -> Value {
 }
 
 async fn target(router: &Router, name: &str, route: &str) -> Value {
-    let path = format!(
-        "/v1/targets/{{name}}{}",
-        route.split('?').next().unwrap_or_default()
-    );
-    read(router, &path, &format!("/v1/targets/{name}{route}")).await
+    read(router, &format!("/v1/targets/{name}{route}")).await
 }
 
 #[tokio::test]
 async fn a_target_lists_its_zones_and_has_the_latency_of_the_slowest_fresh_one() {
     let router = web::router(handle());
-    let list = read(&router, "/v1/targets", "/v1/targets").await;
+    let list = read(&router, "/v1/targets").await;
     assert_eq!(
         column(&list["items"], "name"),
         json!(["plain", "printer", "shop"])
@@ -170,7 +166,7 @@ async fn a_target_without_a_live_node_is_unknown_and_unowned() {
         get(&router, "/v1/targets").await.json()["coverage"]["unowned"],
         1
     );
-    let member = &read(&router, "/v1/members", "/v1/members").await["items"][0];
+    let member = &read(&router, "/v1/members").await["items"][0];
     assert_eq!(
         (&member["owned"], &member["zone_checks"]),
         (&json!(2), &json!(1))
@@ -185,7 +181,7 @@ async fn a_target_without_a_live_node_is_unknown_and_unowned() {
 #[tokio::test]
 async fn uptime_exists_per_zone_and_overall_response_times_are_the_slowest_zones() {
     let handle = handle();
-    remember(&handle, 50);
+    record_history(&handle, 50);
     let router = web::router(handle);
     let shop = target(&router, "shop", "/uptime").await;
     let (zones, percent) = (&shop["zones"], |it: &Value| {
@@ -199,7 +195,7 @@ async fn uptime_exists_per_zone_and_overall_response_times_are_the_slowest_zones
     let ap = target(&router, "shop", "/uptime?zone=ap&periods=true").await;
     assert_eq!((&ap["target"], &ap["zone"]), (&json!("shop"), &json!("ap")));
     assert!(percent(&ap) < 91.0);
-    let list = read(&router, "/v1/uptime", "/v1/uptime").await;
+    let list = read(&router, "/v1/uptime").await;
     assert_eq!(
         column(&list["items"], "target"),
         json!(["plain", "printer", "shop"])
@@ -227,11 +223,7 @@ async fn an_unknown_zone_is_an_error_and_internal_names_are_neither_shown_nor_ac
         let text = get(&router, &format!("/v1/targets/shop{route}")).await.text;
         assert!(!text.contains("u001f"), "{text}");
     }
-    let deleted = ask(
-        &router,
-        request(Method::DELETE, "/v1/targets/shop%1Fap", ""),
-    )
-    .await;
+    let deleted = send(&router, "DELETE", "/v1/targets/shop%1Fap", "").await;
     assert_eq!(deleted.status, StatusCode::NOT_FOUND);
     for (path, text) in [
         ("/", "eu-1<span class=\"unseen\"> up</span> 12"),
@@ -249,7 +241,7 @@ async fn an_unknown_zone_is_an_error_and_internal_names_are_neither_shown_nor_ac
 #[tokio::test]
 async fn zones_have_their_own_metrics_and_other_metrics_count_a_target_once() {
     let handle = handle();
-    remember(&handle, 50);
+    record_history(&handle, 50);
     let text = get(&web::router(handle), "/metrics").await.text;
     assert_promtool_accepts(&text);
     let is_per_target =
