@@ -3,6 +3,8 @@
 //! Rust's test runners cannot skip a test at run time, so a test that returns early looks like a
 //! pass. Such a test must call [`skip`]: `cargo xtask test` counts these calls, and CI fails on them.
 
+#[cfg(feature = "fixtures")]
+pub mod fixtures;
 mod name_service;
 mod nginx;
 mod releases;

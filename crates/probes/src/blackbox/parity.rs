@@ -6,10 +6,10 @@ mod tls;
 use std::io::{Read, Write};
 use std::time::Duration;
 
-use config_reader::yaml::Reader;
 use model::CheckResult;
 use net::Resolver;
 use net::resolver::fake::FakeDns;
+use testkit::fixtures::{block_on, closed_port, ok, read_request, respond_with, route, serve};
 
 use super::{ProbeRequest, modules, probe};
 use crate::dialogue::Step;
@@ -18,10 +18,7 @@ use crate::grpc::{self, Grpc};
 use crate::http::BodyRule;
 use crate::icmp::Icmp;
 use crate::tcp::Tcp;
-use crate::tests::servers::{
-    closed_port, get, ok, prepared, read_request, respond_with, route, run_prepared, run_probe,
-    serve,
-};
+use crate::tests::servers::{Target, get, parsed, run_probe};
 use crate::{Probe, Shared};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -39,9 +36,7 @@ pub(super) fn exporter_with(names: Resolver, module: &str, target: &str) -> Stri
     let modules = modules::parse("m.yml", format!("modules: {{ m: {module} }}")).unwrap();
     let mut request = ProbeRequest::new(&modules, "m", target, &[]).unwrap();
     request.timeout = TIMEOUT;
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    let runtime = builder.enable_all().build().unwrap();
-    let found = runtime.block_on(probe(&request, &shared));
+    let found = block_on(probe(&request, &shared));
     found.metrics + &found.log.join("\n")
 }
 
@@ -52,18 +47,6 @@ fn agree(native: Probe, module: &str, target: &str, expected: bool) {
     let passed = outcome.result == CheckResult::Passed;
     let results = (passed, output.contains("\nprobe_success 1"));
     assert_eq!(results, (expected, expected), "{outcome:?}\n{output}");
-}
-
-/// Parses `KIND: SETTINGS` as in a config file, which may name files.
-fn native(keys: &str) -> Probe {
-    let (name, settings) = keys.split_once(": ").unwrap();
-    let mut decoder = config_reader::Decoder::new(&|_| None);
-    let mut reader = Reader::open(settings).unwrap().unwrap();
-    let node = reader.node(&mut decoder.errors).unwrap();
-    let kind = crate::KINDS.iter().find(|kind| kind.name == name).unwrap();
-    let probe = (kind.parse)(&mut decoder, node);
-    assert_eq!(decoder.errors.into_sorted("test"), []);
-    probe.unwrap()
 }
 
 #[test]
@@ -96,8 +79,8 @@ fn proxies_receive_the_host_name() {
             names: unknown.names(),
             ..Shared::new()
         };
-        let probe = native(&format!("http: {{ url: '{url}', proxy: {proxy} }}"));
-        run_prepared(&prepared(probe, &shared).unwrap(), &shared, TIMEOUT);
+        let probe = parsed(&format!("http: {{ url: '{url}', proxy: {proxy} }}"));
+        Target::of(probe, shared).check();
         let module = |skips: bool| {
             let keys = format!("proxy_url: {proxy}, skip_resolve_phase_with_proxy: {skips}");
             format!("{{ prober: http, http: {{ {keys} }} }}")
@@ -130,7 +113,7 @@ fn a_websocket_handshake_may_list_several_connection_tokens() {
         });
         let url = format!("ws://{address}/");
         agree(
-            native(&format!("websocket: '{url}'")),
+            parsed(&format!("websocket: '{url}'")),
             "{ prober: websocket }",
             &url,
             expected,

@@ -5,13 +5,15 @@ use std::net::UdpSocket;
 use std::os::unix::net::UnixListener;
 
 use net::resolver::fake::FakeDns;
-use rustls::{ServerConnection, StreamOwned};
+use testkit::fixtures::{
+    Authority, TempFile, accept_tls, ok, read_request, respond_with, response, route, serve,
+    serve_at, serve_https, serve_tls,
+};
 use tungstenite::Message;
 
 use super::parity::{exporter, exporter_with};
 use super::*;
-use crate::http::tests::secure::{Authority, serve_tls, server};
-use crate::tests::servers::{ok, read_request, respond_with, route, serve};
+use crate::grpc::tests::serve_recording;
 
 const PASSED: &str = "\nprobe_success 1\n";
 const FAILED: &str = "\nprobe_success 0\n";
@@ -25,12 +27,6 @@ fn assert_has(output: &str, parts: &[&str]) {
 
 fn http(keys: &str) -> String {
     format!("{{ prober: http, http: {{ {keys} }} }}")
-}
-
-fn file(content: &[u8]) -> tempfile::NamedTempFile {
-    let mut file = tempfile::NamedTempFile::new().unwrap();
-    file.write_all(content).unwrap();
-    file
 }
 
 #[test]
@@ -123,8 +119,10 @@ fn settings_that_the_exporter_rejects_are_errors() {
 
 #[test]
 fn headers_credentials_and_the_body_can_come_from_files() {
-    let (key, body) = (file(b" k3y-in-a-file\n"), file(b"\xff\x00"));
-    let (key, body) = (key.path().display(), body.path().display());
+    let (key, body) = (
+        TempFile::new(" k3y-in-a-file\n"),
+        TempFile::new(b"\xff\x00"),
+    );
     let (sender, requests) = std::sync::mpsc::channel();
     let address = serve(move |mut stream| {
         let (mut request, mut byte) = (Vec::new(), [0]);
@@ -176,27 +174,22 @@ fn cel_rules_decide_the_result_and_their_metric() {
 
 #[test]
 fn tls_settings_and_metrics_belong_to_one_hop() {
-    let authority = Authority::new();
-    let (chain, key) = authority.leaf(|it| it.serial_number = Some(vec![0x80, 1].into()));
-    let config = server(chain, &key);
-    let ca = std::fs::read_to_string(&*authority.tls().ca_file.unwrap()).unwrap();
+    let authority = Authority::default();
+    let identity = authority.leaf(|it| it.serial_number = Some(vec![0x80, 1].into()));
+    let ca = std::fs::read_to_string(authority.file.path()).unwrap();
     let module = http(&format!(
         "preferred_ip_protocol: ip4, tls_config: {{ ca: {ca:?}, server_name: shop.test }}"
     ));
-    let direct = format!("https://{}", serve_tls(Arc::clone(&config)).0);
+    let direct = format!("https://{}", serve_https(identity.config()));
     assert_has(
         &exporter(&module, &direct),
         &[PASSED, "serialnumber=\"8001\""],
     );
     let redirect_to = |location: String| {
-        let config = Arc::clone(&config);
-        let address = serve(move |stream| {
-            let mut stream =
-                StreamOwned::new(ServerConnection::new(config.clone()).unwrap(), stream);
+        let moved = response(302, &format!("Location: {location}\r\n"), "");
+        let address = serve_tls(identity.config(), move |mut stream| {
             read_request(&mut stream);
-            let head =
-                format!("HTTP/1.1 302 Found\r\nLocation: {location}\r\nContent-Length: 0\r\n\r\n");
-            let _ = stream.write_all(head.as_bytes());
+            let _ = stream.write_all(moved.as_bytes());
             let _ = stream.read(&mut [0]);
         });
         exporter(&module, &format!("https://{address}"))
@@ -206,10 +199,10 @@ fn tls_settings_and_metrics_belong_to_one_hop() {
         output.contains(PASSED) && !output.contains("probe_ssl"),
         "{output}"
     );
-    let (chain, key) = authority.leaf(|it| {
+    let local = authority.leaf(|it| {
         it.subject_alt_names = vec![rcgen::SanType::DnsName("localhost".try_into().unwrap())];
     });
-    let port = serve_tls(server(chain, &key)).0.port();
+    let port = serve_https(local.config()).port();
     let output = redirect_to(format!("https://localhost:{port}"));
     assert_has(&output, &[PASSED, "subjectalternative=\"localhost\""]);
     assert_eq!(output.matches("probe_ssl_last_chain_info{").count(), 1);
@@ -217,12 +210,12 @@ fn tls_settings_and_metrics_belong_to_one_hop() {
 
 #[test]
 fn the_chain_expiry_ignores_a_certificate_that_the_chain_does_not_need() {
-    let authority = Authority::new();
+    let authority = Authority::default();
     let until = |year| authority.leaf(|it| it.not_after = rcgen::date_time_ymd(year, 1, 1));
-    let (mut chain, key) = until(2100);
-    chain.extend(until(2000).0);
-    let target = serve_tls(server(chain, &key)).0.to_string();
-    let ca = authority.tls().ca_file.unwrap();
+    let mut identity = until(2100);
+    identity.chain.extend(until(2000).chain);
+    let target = serve_https(identity.config()).to_string();
+    let ca = &authority.file;
     let module =
         format!("{{ prober: tcp, tcp: {{ tls: true, tls_config: {{ ca_file: {ca} }} }} }}");
     let metrics = [
@@ -235,17 +228,14 @@ fn the_chain_expiry_ignores_a_certificate_that_the_chain_does_not_need() {
 
 #[test]
 fn a_relative_redirect_stays_at_the_resolved_address() {
-    let listener = std::net::TcpListener::bind("[::1]:0").unwrap();
-    let port = listener.local_addr().unwrap().port();
-    thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            let response = match read_request(&mut stream).starts_with("GET /next ") {
-                true => ok(""),
-                false => "HTTP/1.1 302 Found\r\nLocation: next\r\n\r\n".to_owned(),
-            };
-            let _ = stream.write_all(response.as_bytes());
-        }
+    let address = serve_at("[::1]:0", |mut stream| {
+        let reply = match read_request(&mut stream).starts_with("GET /next ") {
+            true => ok(""),
+            false => "HTTP/1.1 302 Found\r\nLocation: next\r\n\r\n".to_owned(),
+        };
+        let _ = stream.write_all(reply.as_bytes());
     });
+    let port = address.port();
     // A new lookup would prefer the IPv4 address, which accepts and never responds.
     let _silent = std::net::TcpListener::bind(("127.0.0.2", port));
     let dns = FakeDns::with_records(&[("shop.test.", &["127.0.0.2", "::1"])]);
@@ -257,13 +247,13 @@ fn a_relative_redirect_stays_at_the_resolved_address() {
 fn redirects_follow_the_rules_of_go() {
     let address = serve(|mut stream| {
         let (request, own) = (read_request(&mut stream), stream.local_addr().unwrap());
-        let response = match request.contains(" /next ") {
+        let reply = match request.contains(" /next ") {
             true => ok(&request),
             false => format!(
                 "HTTP/1.1 301 Moved\r\nLocation: http://u:p@{own}/next\r\nContent-Length: 0\r\n\r\n"
             ),
         };
-        let _ = stream.write_all(response.as_bytes());
+        let _ = stream.write_all(reply.as_bytes());
     });
     let expected = format!("['^GET ', 'Host: {address}', 'Basic dTpw']");
     for keys in [
@@ -326,30 +316,24 @@ fn a_unix_socket_is_probed_with_and_without_tls_and_its_data_is_not_logged() {
             .get_mut()
             .write_all(format!("private {line}").as_bytes());
     }
-    let authority = Authority::new();
-    let (chain, key) = authority.leaf(|_| {});
+    let authority = Authority::default();
     let folder = tempfile::tempdir().unwrap();
-    let listen = |name: &str, config: Option<Arc<rustls::ServerConfig>>| {
+    let listen = |name: &str, config: Option<rustls::ServerConfig>| {
         let path = folder.path().join(name);
         let listener = UnixListener::bind(&path).unwrap();
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                match config.clone() {
-                    Some(config) => reply(StreamOwned::new(
-                        ServerConnection::new(config).unwrap(),
-                        stream,
-                    )),
+                match &config {
+                    Some(config) => reply(accept_tls(config, stream)),
                     None => reply(stream),
                 }
             }
         });
         path.display().to_string()
     };
-    let (plain, secured) = (
-        listen("plain", None),
-        listen("tls", Some(server(chain, &key))),
-    );
-    let ca = authority.tls().ca_file.unwrap();
+    let plain = listen("plain", None);
+    let secured = listen("tls", Some(authority.leaf(|_| {}).config()));
+    let ca = &authority.file;
     let tls = format!("tls: true, tls_config: {{ ca_file: {ca}, server_name: shop.test }}");
     for (path, keys, step, expected) in [
         (&plain, "", "expect: PING$", PASSED),
@@ -431,7 +415,7 @@ fn a_websocket_dialogue_matches_each_message_in_turn() {
 
 #[test]
 fn grpc_sends_metadata_and_has_no_certificate_metrics_without_tls() {
-    let (address, requests) = crate::grpc::tests::serve_recording(|_| (0, Some(1)));
+    let (address, requests) = serve_recording("127.0.0.1:0", None, |_| (0, Some(1)));
     let module = "{ prober: grpc, grpc: { metadata: { Key: [a, b], id-bin: [x], te: [no] } } }";
     let output = exporter(module, &format!("http://{address}/path"));
     assert!(

@@ -1,68 +1,92 @@
 //! gRPC checks against a minimal health service.
 
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::mpsc;
-use std::thread;
 use std::time::Duration;
 
 use hyper::body::Bytes;
-use hyper::{HeaderMap, Response};
+use hyper::{HeaderMap, Method, Response};
 use model::{Outcome, Reason};
+use openssl::ssl::{AlpnError, Ssl, SslContextBuilder, select_next_proto};
+use testkit::fixtures::{block_on, ok, respond_with, serve_at};
+use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::Grpc;
 use crate::Probe;
-use crate::tests::servers::{assert_failed, assert_passed, ok, respond_with, run_probe};
+use crate::tests::servers::{assert_failed, assert_passed, run_probe};
 
-/// `handler` maps a service name to a gRPC status and a serving status.
-pub(crate) fn serve(handler: fn(&[u8]) -> (u32, Option<u8>)) -> SocketAddr {
-    serve_recording(handler).0
+/// Maps a service name to a gRPC status and a serving status.
+type Handler = fn(&[u8]) -> (u32, Option<u8>);
+/// The authority and the headers of a request.
+type Seen = (String, HeaderMap);
+
+pub(crate) fn serve(handler: Handler) -> SocketAddr {
+    serve_recording("127.0.0.1:0", None, handler).0
 }
 
-/// Also returns the authority and the headers of each request.
+/// A server at `address` with optional TLS, and the requests that it receives.
 pub(crate) fn serve_recording(
-    handler: fn(&[u8]) -> (u32, Option<u8>),
-) -> (SocketAddr, mpsc::Receiver<(String, HeaderMap)>) {
+    address: &str,
+    tls: Option<SslContextBuilder>,
+    handler: Handler,
+) -> (SocketAddr, mpsc::Receiver<Seen>) {
     let (sender, requests) = mpsc::channel();
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-    listener.set_nonblocking(true).expect("a socket");
-    let address = listener.local_addr().expect("it is bound");
-    thread::spawn(move || {
-        let mut builder = tokio::runtime::Builder::new_current_thread();
-        let runtime = builder.enable_all().build().expect("a runtime");
-        runtime.block_on(async move {
-            let listener = tokio::net::TcpListener::from_std(listener).expect("a listener");
-            while let Ok((stream, _)) = listener.accept().await {
-                let mut connection = h2::server::handshake(stream).await.expect("HTTP/2");
-                while let Some(Ok((request, mut respond))) = connection.accept().await {
-                    assert_eq!(request.uri().path(), "/grpc.health.v1.Health/Check");
-                    let authority = request.uri().authority().expect("an authority").to_string();
-                    let _ = sender.send((authority, request.headers().clone()));
-                    tokio::spawn(async move {
-                        let mut body = request.into_body();
-                        let received = body.data().await.expect("a question").expect("whole");
-                        let (code, serving) = handler(received.get(7..).unwrap_or_default());
-                        let mut status = HeaderMap::new();
-                        status.insert("grpc-status", code.into());
-                        let Some(serving) = serving else {
-                            let mut response = Response::new(());
-                            *response.headers_mut() = status;
-                            return drop(respond.send_response(response, true));
-                        };
-                        let mut stream = respond.send_response(Response::new(()), false).unwrap();
-                        let message: &[u8] = match serving {
-                            0 => &[0; 5],
-                            _ => &[0, 0, 0, 0, 2, 8, serving],
-                        };
-                        stream
-                            .send_data(Bytes::copy_from_slice(message), false)
-                            .unwrap();
-                        stream.send_trailers(status).unwrap();
-                    });
-                }
-            }
+    let tls = tls.map(|mut server| {
+        server.set_alpn_select_callback(|_, offered| {
+            select_next_proto(b"\x02h2", offered).ok_or(AlpnError::ALERT_FATAL)
+        });
+        server.build()
+    });
+    let address = serve_at(address, move |stream| {
+        stream.set_nonblocking(true).unwrap();
+        block_on(async {
+            let stream = tokio::net::TcpStream::from_std(stream).unwrap();
+            let Some(context) = &tls else {
+                return respond(stream, handler, &sender).await;
+            };
+            let mut stream =
+                tokio_openssl::SslStream::new(Ssl::new(context).unwrap(), stream).unwrap();
+            Pin::new(&mut stream).accept().await.ok()?;
+            respond(stream, handler, &sender).await
         });
     });
     (address, requests)
+}
+
+/// Serves one connection. A GET request is treated as a check of the whole server.
+async fn respond(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    handler: Handler,
+    seen: &mpsc::Sender<Seen>,
+) -> Option<()> {
+    let mut connection = h2::server::handshake(stream).await.ok()?;
+    loop {
+        let (request, mut respond) = connection.accept().await?.ok()?;
+        let is_check = request.uri().path() == "/grpc.health.v1.Health/Check";
+        assert!(is_check || request.method() == Method::GET);
+        let authority = request.uri().authority().expect("an authority").to_string();
+        let _ = seen.send((authority, request.headers().clone()));
+        tokio::spawn(async move {
+            let mut body = request.into_body();
+            let received = body.data().await.and_then(Result::ok).unwrap_or_default();
+            let (code, serving) = handler(received.get(7..).unwrap_or_default());
+            let mut status = HeaderMap::new();
+            status.insert("grpc-status", code.into());
+            let Some(serving) = serving else {
+                let mut response = Response::new(());
+                *response.headers_mut() = status;
+                return drop(respond.send_response(response, true));
+            };
+            let mut stream = respond.send_response(Response::new(()), false).unwrap();
+            let message = match serving {
+                0 => vec![0; 5],
+                _ => vec![0, 0, 0, 0, 2, 8, serving],
+            };
+            let _ = stream.send_data(Bytes::from(message), false);
+            let _ = stream.send_trailers(status);
+        });
+    }
 }
 
 fn check(address: SocketAddr, service: &str) -> Outcome {
@@ -82,22 +106,14 @@ fn only_a_serving_service_passes() {
     });
     assert_passed(&check(address, ""));
     assert_passed(&check(address, "shop"));
-    assert_failed(
-        &check(address, "cart"),
-        Reason::NotServing,
-        "service 'cart' is NOT_SERVING",
-    );
-    assert_failed(&check(address, "new"), Reason::NotServing, "UNKNOWN");
-    assert_failed(
-        &check(address, "other"),
-        Reason::NotServing,
-        "not registered",
-    );
-    assert_failed(
-        &check(address, "old"),
-        Reason::Unexpected,
-        "no health service",
-    );
+    for (service, reason, detail) in [
+        ("cart", Reason::NotServing, "service 'cart' is NOT_SERVING"),
+        ("new", Reason::NotServing, "UNKNOWN"),
+        ("other", Reason::NotServing, "not registered"),
+        ("old", Reason::Unexpected, "no health service"),
+    ] {
+        assert_failed(&check(address, service), reason, detail);
+    }
 }
 
 #[test]

@@ -23,7 +23,7 @@ pub(crate) mod response;
 pub(crate) mod run;
 pub(crate) mod secret_file;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 
 use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};

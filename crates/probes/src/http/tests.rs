@@ -7,25 +7,38 @@ mod oauth2;
 mod old;
 mod proxy;
 mod reach;
-pub(crate) mod secure;
+mod secure;
 mod silent;
 
 use std::io::Write;
-use std::net::TcpStream;
-use std::sync::{Arc, Mutex, mpsc};
+use std::net::SocketAddr;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
-use model::{Phase, Reason, SecretSource};
+use model::{Outcome, Phase, Reason, SecretSource};
 use net::guard::{Guard, Trust};
 use net::tls::options::Tls;
 use socket2::SockRef;
+use testkit::fixtures::{
+    Recorder, TempFile, closed_port, header, ok, read_request, respond_with, route, serve,
+};
 
 use super::auth::Auth;
-use super::{BodyRule, Compare, HeaderCondition, HeaderRule, Http, JsonRule};
+use super::{BodyRule, Http};
 use crate::tests::servers::{
-    assert_failed, assert_passed, closed_port, define, get, ok, prepared, read_request, reason,
-    respond_with, route, run_http, run_prepared, run_probe, serve,
+    Target, assert_failed, assert_passed, define, get, reason, run_http, run_prepared, run_probe,
 };
 use crate::{Probe, Shared, prepare};
+
+/// Checks the server at `address` with these further keys of `http`.
+fn check(address: SocketAddr, keys: &str) -> Outcome {
+    Target::new(&format!("http: {{ url: 'http://{address}/', {keys} }}")).check()
+}
+
+/// Checks a server that sends `bytes`, with these keys of `expect`.
+fn expect(bytes: impl Into<Vec<u8>>, keys: &str) -> Outcome {
+    check(respond_with(bytes), &format!("expect: {{ {keys} }}"))
+}
 
 #[test]
 fn a_successful_response_passes_with_timings() {
@@ -33,25 +46,17 @@ fn a_successful_response_passes_with_timings() {
     assert_passed(&outcome);
     assert_eq!(outcome.http_status, Some(200));
     assert_eq!(outcome.address, Some("127.0.0.1".parse().unwrap()));
-    assert!(outcome.phases.get(Phase::Connect) > std::time::Duration::ZERO);
-    assert_eq!(
-        outcome.phases.get(Phase::Resolve),
-        std::time::Duration::ZERO
-    );
+    assert!(outcome.phases.get(Phase::Connect) > Duration::ZERO);
+    assert_eq!(outcome.phases.get(Phase::Resolve), Duration::ZERO);
 }
 
 #[test]
 fn a_slow_response_fails_the_latency_limit() {
-    let address = serve(|mut stream| {
-        read_request(&mut stream);
-        std::thread::sleep(std::time::Duration::from_millis(60));
-        let _ = stream.write_all(ok("hi").as_bytes());
+    let address = route(|_| {
+        std::thread::sleep(Duration::from_millis(60));
+        ok("hi")
     });
-    let within = |ms| {
-        let mut http = get(address);
-        http.expect.latency = Some(std::time::Duration::from_millis(ms));
-        run_http(http)
-    };
+    let within = |ms: u32| check(address, &format!("expect: {{ latency: {ms}ms }}"));
     assert_passed(&within(1_900));
     let late = Reason::Timeout(Phase::Processing);
     assert_failed(&within(30), late, "expected within 30ms");
@@ -78,7 +83,7 @@ fn a_connection_reset_is_reported() {
     let address = serve(|mut stream| {
         read_request(&mut stream);
         SockRef::from(&stream)
-            .set_linger(Some(std::time::Duration::ZERO))
+            .set_linger(Some(Duration::ZERO))
             .unwrap();
     });
     assert_eq!(reason(&run_http(get(address))), Reason::Reset);
@@ -135,19 +140,14 @@ fn every_framing_is_read_to_its_end() {
         "HTTP/1.0 200\r\n\r\nhello",
         "HTTP/1.1 200 OK\nContent-Length: 5\n\nhello",
     ] {
-        let mut http = get(respond_with(bytes));
-        http.expect.body = [BodyRule::Matches("^hello$".into())].into();
-        assert_passed(&run_http(http));
+        assert_passed(&expect(bytes, "body: { matches: '^hello$' }"));
     }
 }
 
 #[test]
 fn a_head_request_has_no_body_to_wait_for() {
-    let mut http = get(route(|_| {
-        "HTTP/1.1 200 OK\r\nContent-Length: 999\r\n\r\n".to_owned()
-    }));
-    http.method = "HEAD".into();
-    assert_passed(&run_http(http));
+    let address = respond_with("HTTP/1.1 200 OK\r\nContent-Length: 999\r\n\r\n");
+    assert_passed(&check(address, "method: HEAD"));
 }
 
 #[test]
@@ -157,11 +157,7 @@ fn bodies_beyond_the_limit_are_too_large() {
         let _ = stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n");
         while stream.write_all(&[b'x'; 65_536]).is_ok() {}
     });
-    let read = |address| {
-        let mut http = get(address);
-        http.expect.body = [BodyRule::Matches("y".into())].into();
-        run_http(http)
-    };
+    let read = |address| check(address, "expect: { body: { matches: y } }");
     assert_failed(&read(endless), Reason::TooLarge, "max_body: 10485760");
     let huge = respond_with("HTTP/1.1 200 OK\r\nContent-Length: 104857600\r\n\r\n");
     assert_failed(&read(huge), Reason::TooLarge, "104857600");
@@ -170,7 +166,7 @@ fn bodies_beyond_the_limit_are_too_large() {
 }
 
 /// A server that sends a status 200 and `rest`, and then nothing until the client closes.
-fn hanging(rest: &'static str) -> std::net::SocketAddr {
+fn hanging(rest: &'static str) -> SocketAddr {
     serve(move |mut stream| {
         read_request(&mut stream);
         let _ = stream.write_all(format!("HTTP/1.1 200 OK\r\n{rest}").as_bytes());
@@ -198,7 +194,7 @@ fn a_stream_is_not_awaited() {
         assert_passed(&outcome);
         let waited = outcome.phases.get(Phase::Transfer);
         assert!(
-            waited < std::time::Duration::from_millis(100),
+            waited < Duration::from_millis(100),
             "{waited:?} is not the target's"
         );
     }
@@ -208,7 +204,7 @@ fn a_stream_is_not_awaited() {
 fn a_body_that_hangs_fails_without_a_body_rule() {
     for rest in UNFINISHED {
         let probe = Probe::Http(get(hanging(rest)).into());
-        let outcome = run_probe(probe, std::time::Duration::from_secs(1));
+        let outcome = run_probe(probe, Duration::from_secs(1));
         assert!(matches!(reason(&outcome), Reason::Timeout(_)), "{rest}");
     }
 }
@@ -223,7 +219,7 @@ fn the_body_of_an_error_is_awaited_only_if_its_status_is_expected() {
         });
         let mut http = get(address);
         http.expect.status = [(expected, expected)].into();
-        let outcome = run_probe(Probe::Http(http.into()), std::time::Duration::from_secs(1));
+        let outcome = run_probe(Probe::Http(http.into()), Duration::from_secs(1));
         let is_timeout = matches!(reason(&outcome), Reason::Timeout(_));
         assert_eq!(is_timeout, expected == 401, "{outcome:?}");
     }
@@ -234,7 +230,7 @@ fn a_reset_does_not_end_a_body_without_a_length() {
     let address = serve(|mut stream| {
         let _ = stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n<html>");
         // Closing with an unread request sends a reset.
-        std::thread::sleep(std::time::Duration::from_millis(200));
+        std::thread::sleep(Duration::from_millis(200));
     });
     assert_eq!(reason(&run_http(get(address))), Reason::Reset);
 }
@@ -251,7 +247,7 @@ fn a_body_that_breaks_off_late_fails_without_a_body_rule() {
             read_request(&mut stream);
             let response = format!("HTTP/1.1 200 OK\r\n{head}{}", "x".repeat(size));
             let _ = stream.write_all(response.as_bytes());
-            std::thread::sleep(std::time::Duration::from_millis(200));
+            std::thread::sleep(Duration::from_millis(200));
         });
         assert_failed(&run_http(get(address)), Reason::ClosedEarly, "of the body");
     }
@@ -264,11 +260,11 @@ fn a_download_passes_although_it_does_not_end_in_time() {
             read_request(&mut stream);
             let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 99999999999\r\n\r\n");
             while stream.write_all(&vec![b'x'; size]).is_ok() {
-                std::thread::sleep(std::time::Duration::from_millis(pause));
+                std::thread::sleep(Duration::from_millis(pause));
             }
         });
         let probe = Probe::Http(get(address).into());
-        assert_passed(&run_probe(probe, std::time::Duration::from_secs(6)));
+        assert_passed(&run_probe(probe, Duration::from_secs(6)));
     }
 }
 
@@ -277,7 +273,7 @@ fn an_early_response_is_accepted() {
     let address = serve(|mut stream| {
         let _ = stream.write_all(ok("go away").as_bytes());
         // Closing with unread data sends a reset.
-        std::thread::sleep(std::time::Duration::from_millis(50));
+        std::thread::sleep(Duration::from_millis(50));
     });
     let mut http = get(address);
     http.method = "POST".into();
@@ -295,33 +291,17 @@ fn the_body_is_decompressed_and_decoded() {
         "HTTP/1.1 200 OK\r\nContent-Type: text/plain; charset=latin1\r\nContent-Encoding: gzip\r\nX-Note: caf\u{e9}\r\n  noir\r\nContent-Length: {}\r\n\r\n",
         body.len()
     );
-    let mut http = get(respond_with([head.as_bytes(), &body].concat()));
-    http.expect.body = [BodyRule::Matches("^Geräte.*bereit$".into())].into();
-    let must = HeaderCondition::Matches("^café noir$".into());
-    http.expect.headers = [HeaderRule {
-        name: "X-Note".into(),
-        condition: must,
-    }]
-    .into();
-    assert_passed(&run_http(http));
+    let rules = "body: { matches: '^Geräte.*bereit$' }, headers: { X-Note: '^café noir$' }";
+    assert_passed(&expect([head.as_bytes(), &body].concat(), rules));
 }
 
 #[test]
 fn variables_are_replaced_in_every_value_and_never_shown() {
     let with = |pattern: &str| {
-        let mut http = get(respond_with(ok("{\"a\": \"x\"}")));
-        http.method = "${NOT_SET:-GET}".into();
-        http.expect.body = [
-            BodyRule::Matches(pattern.into()),
-            BodyRule::Json(JsonRule {
-                path: "$.${NOT_SET:-a}".into(),
-                compare: Compare::Equals,
-                value: "\"${NOT_SET:-x}\"".into(),
-                any: false,
-            }),
-        ]
-        .into();
-        run_http(http)
+        let json = "{ path: '$.${NOT_SET:-a}', equals: '${NOT_SET:-x}' }";
+        let rules = format!("expect: {{ body: {{ matches: '{pattern}', json: {json} }} }}");
+        let address = respond_with(ok(r#"{"a": "x"}"#));
+        check(address, &format!("method: '${{NOT_SET:-GET}}', {rules}"))
     };
     assert_passed(&with("${NOT_SET:-a}"));
     assert_failed(
@@ -333,146 +313,93 @@ fn variables_are_replaced_in_every_value_and_never_shown() {
 
 #[test]
 fn the_status_is_compared_with_the_expected_ranges() {
-    let teapot = || {
-        get(respond_with(
-            "HTTP/1.1 418 I'm a teapot\r\nContent-Length: 0\r\n\r\n",
-        ))
-    };
-    let outcome = run_http(teapot());
+    let teapot = "HTTP/1.1 418 I'm a teapot\r\nContent-Length: 0\r\n\r\n";
+    let outcome = run_http(get(respond_with(teapot)));
     assert_failed(&outcome, Reason::Status(418), "expected 200-299");
     assert_eq!(outcome.http_status, Some(418));
-    let mut http = teapot();
-    http.expect.status = [(200, 204), (418, 418)].into();
-    assert_passed(&run_http(http));
+    assert_passed(&expect(teapot, "status: [200-204, 418]"));
 }
 
 #[test]
 fn a_failed_body_rule_is_reported() {
-    let with = |rule: BodyRule| {
-        let mut http = get(respond_with(ok(
-            r#"{"state":"ok","lag":7,"nodes":[{"up":true}]}"#,
-        )));
-        http.expect.body = [rule].into();
-        run_http(http)
-    };
-    assert_passed(&with(BodyRule::Matches("\"ok\"".into())));
-    assert_passed(&with(BodyRule::NotMatches("error".into())));
-    assert_failed(
-        &with(BodyRule::Matches("bad".into())),
-        Reason::BodyMismatch,
-        "bad",
-    );
-    assert_failed(
-        &with(BodyRule::NotMatches("ok".into())),
-        Reason::BodyMismatch,
-        "matches ok",
-    );
-    let json = |path: &str, compare, value: &str| {
-        with(BodyRule::Json(JsonRule {
-            path: path.into(),
-            compare,
-            value: value.into(),
-            any: false,
-        }))
-    };
-    for (path, compare, value) in [
-        ("$.state", Compare::Equals, r#""ok""#),
-        ("$.state", Compare::NotEquals, r#""bad""#),
-        ("$.state", Compare::Matches, "^o"),
-        ("$.lag", Compare::Less, "7.5"),
-        ("$.lag", Compare::AtMost, "7"),
-        ("$.lag", Compare::Greater, "6"),
-        ("$.lag", Compare::AtLeast, "7.0"),
-        ("$.nodes[?@.up == true]", Compare::Exists, ""),
-        ("$.error", Compare::Absent, ""),
+    let body = r#"{"state":"ok","lag":7,"nodes":[{"up":true}]}"#;
+    let with = |rule: &str| expect(ok(body), &format!("body: {{ {rule} }}"));
+    assert_passed(&with(r#"matches: '"ok"'"#));
+    assert_passed(&with("not_matches: error"));
+    assert_failed(&with("matches: bad"), Reason::BodyMismatch, "bad");
+    assert_failed(&with("not_matches: ok"), Reason::BodyMismatch, "matches ok");
+    let json = |path: &str, rule: &str| with(&format!("json: {{ path: '{path}', {rule} }}"));
+    for (path, rule) in [
+        ("$.state", "equals: ok"),
+        ("$.state", "not_equals: bad"),
+        ("$.state", "matches: ^o"),
+        ("$.lag", "less: 7.5"),
+        ("$.lag", "at_most: 7"),
+        ("$.lag", "greater: 6"),
+        ("$.lag", "at_least: 7.0"),
+        ("$.nodes[?@.up == true]", "exists: true"),
+        ("$.error", "absent: true"),
     ] {
-        assert_passed(&json(path, compare, value));
+        assert_passed(&json(path, rule));
     }
-    let lag = json("$.lag", Compare::Less, "7");
+    let lag = json("$.lag", "less: 7");
     assert_failed(&lag, Reason::JsonMismatch, "expected $.lag < 7, found 7");
-    let absent = json("$.error", Compare::NotEquals, "1");
+    let absent = json("$.error", "not_equals: 1");
     assert_failed(&absent, Reason::JsonMismatch, "found nothing");
 }
 
 #[test]
 fn a_body_that_is_not_json_fails_a_json_rule() {
-    let mut http = get(respond_with(ok("<html>")));
-    let rule = JsonRule {
-        path: "$.a".into(),
-        compare: Compare::Exists,
-        value: "".into(),
-        any: false,
-    };
-    http.expect.body = [BodyRule::Json(rule)].into();
-    assert_failed(&run_http(http), Reason::JsonMismatch, "not JSON");
+    let outcome = expect(ok("<html>"), "body: { json: { path: $.a, exists: true } }");
+    assert_failed(&outcome, Reason::JsonMismatch, "not JSON");
 }
 
 #[test]
 fn a_failed_header_rule_names_the_header() {
-    let with = |name: &str, condition| {
-        let bytes = "HTTP/1.1 200 OK\r\nX-Version: 7\r\nContent-Length: 0\r\n\r\n";
-        let mut http = get(respond_with(bytes));
-        http.expect.headers = [HeaderRule {
-            name: name.into(),
-            condition,
-        }]
-        .into();
-        run_http(http)
+    let with = |name: &str, rule: &str| {
+        let keys = format!("headers: {{ {name}: {{ {rule} }} }}");
+        expect(response(200, "X-Version: 7\r\n", ""), &keys)
     };
-    assert_passed(&with("x-version", HeaderCondition::Present));
-    assert_passed(&with("Server", HeaderCondition::Absent));
-    assert_passed(&with("X-Version", HeaderCondition::Matches("^7$".into())));
-    assert_passed(&with("X-Version", HeaderCondition::NotMatches("8".into())));
-    for (name, condition) in [
-        ("Server", HeaderCondition::Present),
-        ("X-Version", HeaderCondition::Absent),
-        ("X-Version", HeaderCondition::Matches("8".into())),
-        ("X-Version", HeaderCondition::NotMatches("7".into())),
+    assert_passed(&with("x-version", "present: true"));
+    assert_passed(&with("Server", "present: false"));
+    assert_passed(&with("X-Version", "matches: '^7$'"));
+    assert_passed(&with("X-Version", "not_matches: '8'"));
+    for (name, rule) in [
+        ("Server", "present: true"),
+        ("X-Version", "present: false"),
+        ("X-Version", "matches: '8'"),
+        ("X-Version", "not_matches: '7'"),
     ] {
-        assert_failed(&with(name, condition), Reason::HeaderMismatch, name);
+        assert_failed(&with(name, rule), Reason::HeaderMismatch, name);
     }
 }
 
 /// The request that a definition sends.
-fn sent_request(change: impl FnOnce(&mut Http)) -> String {
-    let (sender, sent_request) = mpsc::channel();
-    let sender = Mutex::new(sender);
-    let address = route(move |request| {
-        sender.lock().unwrap().send(request.to_owned()).unwrap();
-        ok("")
-    });
-    let mut http = get(address);
-    change(&mut http);
-    assert_passed(&run_http(http));
-    sent_request.recv().unwrap()
+fn sent_request(keys: &str) -> String {
+    let server = Recorder::accepting();
+    assert_passed(&check(server.address, keys));
+    server.last()
 }
 
 #[test]
 fn the_request_has_default_and_configured_headers() {
-    let plain = sent_request(|_| {});
+    let plain = sent_request("");
     assert!(
         plain.starts_with("GET / HTTP/1.1\r\nHost: 127.0.0.1:"),
         "{plain}"
     );
     assert!(plain.contains("\r\nUser-Agent: roundsman/") && plain.contains("\r\nAccept: */*\r\n"));
     assert!(plain.contains("\r\nConnection: close\r\n"));
-    let basic = sent_request(|http| {
-        http.auth = Some(Auth::Basic(
-            "aladdin".into(),
-            SecretSource::Text("opensesame".into()),
-        ));
-    });
+    let basic = sent_request("auth: { basic: { username: aladdin, password: opensesame } }");
     assert!(
         basic.contains("\r\nAuthorization: Basic YWxhZGRpbjpvcGVuc2VzYW1l\r\n"),
         "{basic}"
     );
-    let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(file.path(), "s3cret\n").unwrap();
-    let path = file.path().to_str().unwrap();
-    let bearer = sent_request(|http| {
-        http.auth = Some(Auth::Bearer(SecretSource::File(path.into())));
-        http.headers = [("User-Agent".into(), "${NOT_SET:-mine}$$".into())].into();
-    });
+    let file = TempFile::new("s3cret\n");
+    let headers = "headers: { User-Agent: '${NOT_SET:-mine}$$' }";
+    let bearer = sent_request(&format!(
+        "auth: {{ bearer: {{ token_file: {file} }} }}, {headers}"
+    ));
     assert!(
         bearer.contains("\r\nAuthorization: Bearer s3cret\r\n"),
         "{bearer}"
@@ -504,7 +431,7 @@ fn an_invalid_definition_reports_all_errors() {
 }
 
 fn redirect(status: u16, to: &str) -> String {
-    format!("HTTP/1.1 {status} Moved\r\nLocation: {to}\r\nContent-Length: 0\r\n\r\n")
+    response(status, &format!("Location: {to}\r\n"), "")
 }
 
 #[test]
@@ -516,18 +443,15 @@ fn redirects_are_followed() {
         _ => "HTTP/1.1 404 No\r\n\r\n".to_owned(),
     });
     assert_passed(&run_http(get(address)));
-    let mut http = get(address);
-    http.redirects = 0;
-    assert_failed(&run_http(http), Reason::Status(301), "expected 200-299");
+    let outcome = check(address, "follow_redirects: false");
+    assert_failed(&outcome, Reason::Status(301), "expected 200-299");
 }
 
 #[test]
 fn an_expected_redirect_is_not_followed() {
     let asked = |status: &[(u16, u16)], body: Option<&str>, to: &'static str| {
         let address = route(move |request| match request.split(' ').nth(1) {
-            Some("/") if to.is_empty() => {
-                "HTTP/1.1 302 Found\r\nContent-Length: 0\r\n\r\n".to_owned()
-            }
+            Some("/") if to.is_empty() => response(302, "", ""),
             Some("/") => redirect(302, to),
             Some("/login") => ok("log in"),
             _ => "HTTP/1.1 500 No\r\nContent-Length: 0\r\n\r\n".to_owned(),
@@ -566,24 +490,18 @@ fn cookies_are_sent_after_a_redirect() {
         }
         "HTTP/1.1 302 Found\r\nSet-Cookie: seen=yes; Path=/; HttpOnly\r\nLocation: /\r\nContent-Length: 0\r\n\r\n".to_owned()
     });
-    let mut http = get(address);
-    http.headers = [("cookie".into(), "mine=1".into())].into();
-    assert_passed(&run_http(http));
+    assert_passed(&check(address, "headers: { cookie: mine=1 }"));
 }
 
 #[test]
 fn non_ascii_location_bytes_are_preserved() {
-    let address = serve(|mut stream| {
-        let request = read_request(&mut stream);
-        let answer = match request.split(' ').nth(1) {
-            Some("/") => {
-                b"HTTP/1.1 302 Found\r\nLocation: /caf\xe9 a\xc3\xa4\r\nContent-Length: 0\r\n\r\n"
-                    .to_vec()
-            }
-            Some("/caf%E9%20a%C3%A4") => ok("").into_bytes(),
-            _ => b"HTTP/1.1 404 No\r\nContent-Length: 0\r\n\r\n".to_vec(),
-        };
-        let _ = stream.write_all(&answer);
+    let address = route(|request| match request.split(' ').nth(1) {
+        Some("/") => {
+            b"HTTP/1.1 302 Found\r\nLocation: /caf\xe9 a\xc3\xa4\r\nContent-Length: 0\r\n\r\n"
+                .to_vec()
+        }
+        Some("/caf%E9%20a%C3%A4") => ok("").into_bytes(),
+        _ => b"HTTP/1.1 404 No\r\nContent-Length: 0\r\n\r\n".to_vec(),
     });
     assert_passed(&run_http(get(address)));
 }
@@ -621,47 +539,26 @@ fn invalid_redirects_fail() {
 
 #[test]
 fn a_redirected_post_becomes_a_get_and_credentials_stay_with_their_host() {
-    let sent_request = Arc::new(Mutex::new(Vec::new()));
-    let note = Arc::clone(&sent_request);
-    let other = route(move |request| {
-        note.lock().unwrap().push(request.to_owned());
-        ok("")
+    let other = Recorder::accepting();
+    let port = other.address.port();
+    let first = Recorder::start(move |request, _| match request.starts_with("POST / ") {
+        true => redirect(302, "/same"),
+        false => redirect(302, &format!("http://localhost:{port}/other")),
     });
-    let port = other.port();
-    let note = Arc::clone(&sent_request);
-    let first = route(move |request| {
-        note.lock().unwrap().push(request.to_owned());
-        if request.starts_with("POST / ") {
-            redirect(302, "/same")
-        } else {
-            redirect(302, &format!("http://localhost:{port}/other"))
-        }
-    });
-    let mut http = get(first);
-    http.method = "POST".into();
-    http.body = Some("x=1".into());
-    http.auth = Some(Auth::Bearer(SecretSource::Text("s3cret".into())));
-    assert_passed(&run_http(http));
-    let sent_request = sent_request.lock().unwrap();
-    assert!(sent_request[0].starts_with("POST / ") && sent_request[0].contains("s3cret"));
-    assert!(sent_request[1].starts_with("GET /same ") && sent_request[1].contains("s3cret"));
-    assert!(
-        !sent_request[1].contains("Content-Length"),
-        "{}",
-        sent_request[1]
-    );
-    assert!(sent_request[2].starts_with("GET /other ") && !sent_request[2].contains("s3cret"));
-    assert!(
-        sent_request[2].contains(&format!("Host: localhost:{port}\r\n")),
-        "{}",
-        sent_request[2]
-    );
+    let keys = "method: POST, body: x=1, auth: { bearer: { token: s3cret } }";
+    assert_passed(&check(first.address, keys));
+    let (post, same, other) = (&first.requests()[0], first.last(), other.last());
+    assert!(post.starts_with("POST / ") && post.contains("s3cret"));
+    assert!(same.starts_with("GET /same ") && same.contains("s3cret"));
+    assert!(!same.contains("Content-Length"), "{same}");
+    assert!(other.starts_with("GET /other ") && !other.contains("s3cret"));
+    assert_eq!(header(&other, "Host"), format!("localhost:{port}"));
 }
 
 #[test]
 fn an_api_target_cannot_reach_denied_addresses_even_by_redirect() {
     let shared = Shared::new();
-    let timeout = std::time::Duration::from_secs(10);
+    let timeout = Duration::from_secs(10);
     let ask = |url: &str, allow: &[&str]| {
         let allow = allow.iter().map(|net| net.parse().unwrap()).collect();
         let trust = Trust::Api(Arc::new(Guard::opening(allow)));
@@ -704,12 +601,11 @@ fn connections_are_reset_by_default() {
         (net::options::Close::Fin, false),
     ] {
         let (sender, ended) = mpsc::channel();
-        let sender = Mutex::new(sender);
-        let address = serve(move |mut stream: TcpStream| {
+        let address = serve(move |mut stream| {
             read_request(&mut stream);
             let _ = stream.write_all(ok("x").as_bytes());
             let end = stream.read(&mut [0; 16]);
-            sender.lock().unwrap().send(end.is_err()).unwrap();
+            sender.send(end.is_err()).unwrap();
         });
         let mut http = get(address);
         http.close = close;
@@ -720,8 +616,8 @@ fn connections_are_reset_by_default() {
 
 #[test]
 fn an_api_target_cannot_read_local_files_or_variables() {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    let path: Box<str> = file.path().to_str().unwrap().into();
+    let file = TempFile::new("");
+    let path: Box<str> = file.path().into();
     let shared = Shared::new();
     let plain = Http::get("http://192.0.2.1/");
     let wrong = [

@@ -6,12 +6,10 @@ use std::time::{Duration, SystemTime};
 use model::{Outcome, Reason};
 use net::guard::{Guard, Trust};
 use serde_json::{Value, json};
+use testkit::fixtures::{Authority, Recorder, header, ok, response, serve_https};
 
-use crate::http::tests::secure::{Authority, serve_tls, server};
 use crate::target::{parse_target, target_to_json};
-use crate::tests::servers::{
-    Recorder, Target, assert_failed, assert_passed, header, ok, parse, response,
-};
+use crate::tests::servers::{Target, assert_failed, assert_passed, parse, reason};
 
 /// A value with a special meaning in every context.
 const AWKWARD: &str = r#"a"b\ &c=/<d>?#é((v))${HOME}"#;
@@ -190,7 +188,7 @@ fn a_body_with_captured_values_is_not_redirected_to_another_origin() {
         (303, "((v))", true),
         (308, "a", true),
     ] {
-        let other = Recorder::start(|_, _| ok(""));
+        let other = Recorder::accepting();
         let away = format!("Location: http://{}/\r\n", other.address);
         let site = Recorder::start(move |_, number| match number {
             1 => ok("primrose"),
@@ -234,11 +232,7 @@ fn a_timeout_names_the_step() {
         "http_steps: [{{ name: a, url: 'http://{silent}' }}]"
     ));
     let outcome = target.check_within(Duration::from_millis(50));
-    assert!(
-        crate::tests::servers::reason(&outcome)
-            .code()
-            .starts_with("timeout")
-    );
+    assert!(reason(&outcome).code().starts_with("timeout"));
     assert!(outcome.detail.unwrap().starts_with("step 'a': "));
 }
 
@@ -258,7 +252,7 @@ fn a_latency_limit_applies_to_its_own_step() {
 
 #[test]
 fn address_rules_apply_to_every_step() {
-    let site = Recorder::start(|_, _| ok("")).address;
+    let site = Recorder::accepting().address;
     // The second address belongs to a listener of this test that must not be reached.
     let denied = std::net::TcpListener::bind("127.0.0.2:0").unwrap();
     let yaml = format!(
@@ -273,12 +267,11 @@ fn address_rules_apply_to_every_step() {
 
 #[test]
 fn the_earliest_certificate_expiry_of_all_steps_is_reported() {
-    let (authority, day) = (Authority::new(), Duration::from_hours(24));
+    let (authority, day) = (Authority::default(), Duration::from_hours(24));
     let step = |days: u32| {
         let end = SystemTime::now() + days * day;
-        let (chain, key) = authority.leaf(|params| params.not_after = end.into());
-        let (address, ca) = (serve_tls(server(chain, &key)).0, authority.tls().ca_file);
-        let ca = ca.unwrap();
+        let identity = authority.leaf(|params| params.not_after = end.into());
+        let (address, ca) = (serve_https(identity.config()), &authority.file);
         format!("- {{ name: d{days}, url: 'https://{address}', tls: {{ ca_file: {ca} }} }}\n")
     };
     let outcome = Target::new(&format!("http_steps:\n{}", [90, 5, 60].map(step).concat())).check();
@@ -393,7 +386,7 @@ fn a_value_is_decoded_for_the_place_where_it_was_found() {
              - {{ name: use, url: URL, method: POST, body: v=((v)) }}"
         );
         assert_passed(&check(&site, &steps));
-        let request = site.requests().pop().unwrap();
+        let request = site.last();
         assert!(request.ends_with(&format!("\r\nv={sent}")), "{request}");
     }
 }

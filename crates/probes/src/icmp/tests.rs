@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use model::CheckResult;
-use net::resolver::fake::FakeDns;
 
 use super::Icmp;
-use crate::tests::servers::{prepared, run_prepared, run_probe};
-use crate::{Probe, Shared};
+use crate::Probe;
+use crate::tests::servers::{parsed, run_probe, run_resolving};
 
 #[test]
 fn loopback_replies_over_ipv4_and_ipv6() {
@@ -35,13 +34,8 @@ fn the_next_address_is_tried_if_one_has_no_route_or_is_silent() {
     // Only this namespace is affected.
     std::fs::write("/proc/sys/net/ipv4/icmp_echo_ignore_all", "1").unwrap();
     for (first, seconds) in [("192.0.2.1", 10), ("127.0.0.2", 3)] {
-        let dns = FakeDns::with_records(&[("router.test.", &[first, "::1"])]);
-        let shared = Shared {
-            names: dns.names(),
-            ..Shared::new()
-        };
-        let prepared = prepared(Probe::Icmp(Icmp::ping("router.test").into()), &shared).unwrap();
-        let outcome = run_prepared(&prepared, &shared, Duration::from_secs(seconds));
+        let (probe, timeout) = (parsed("icmp: router.test"), Duration::from_secs(seconds));
+        let outcome = run_resolving(probe, "router.test.", &[first, "::1"], timeout);
         assert_eq!(outcome.result, CheckResult::Passed, "{outcome:?}");
         assert_eq!(outcome.address, "::1".parse().ok());
         assert!(outcome.detail.unwrap().contains(first));

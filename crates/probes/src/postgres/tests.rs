@@ -7,35 +7,22 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use config_reader::Decoder;
-use config_reader::yaml::Reader;
 use model::{Outcome, Phase, Reason};
 use serde_json::json;
+use testkit::fixtures::{closed_port, serve};
 
-use super::Postgres;
-use crate::target::{parse_target, target_to_json};
-use crate::tests::servers::{assert_failed, closed_port, run_probe, serve};
-use crate::{Probe, ProbeKind, safe_address};
+use crate::safe_address;
+use crate::target::target_to_json;
+use crate::tests::servers::{Target, assert_failed, assert_stored, parse_request};
 
 const LOGGED_IN: &[u8] = b"R\0\0\0\x08\0\0\0\0Z\0\0\0\x05I";
 
 fn parse(settings: &str) -> Result<model::Definition, String> {
-    let parsed = parse_target("t", &format!("postgres: {settings}"), &|_| None);
-    parsed.map_err(|errors| errors[0].message.clone())
-}
-
-fn probe(settings: &str) -> Probe {
-    // Unlike `parse_target`, this decoder may read files.
-    let mut decoder = Decoder::new(&|_| None);
-    let mut reader = Reader::open(settings).unwrap().unwrap();
-    let node = reader.node(&mut decoder.errors).unwrap();
-    let probe = Postgres::parse(&mut decoder, node).unwrap();
-    assert_eq!(decoder.errors.count(), 0, "{settings}");
-    Probe::Postgres(probe.into())
+    parse_request(&format!("postgres: {settings}"))
 }
 
 fn check_within(settings: &str, timeout: Duration) -> Outcome {
-    run_probe(probe(settings), timeout)
+    Target::new(&format!("postgres: {settings}")).check_within(timeout)
 }
 
 fn check(settings: &str) -> Outcome {
@@ -52,10 +39,18 @@ fn read(stream: &mut TcpStream) -> Vec<u8> {
     buffer[..count].to_vec()
 }
 
+/// An ErrorResponse message.
+fn fatal(sqlstate: &str, message: &str) -> Vec<u8> {
+    let fields = format!("SFATAL\0C{sqlstate}\0M{message}\0\0");
+    let length = u32::try_from(fields.len() + 4).unwrap().to_be_bytes();
+    [&b"E"[..], &length, fields.as_bytes()].concat()
+}
+
 /// A server that sends each response after a request, and then closes.
-fn scripted(responses: &'static [&'static [u8]]) -> SocketAddr {
+fn scripted(responses: &[&[u8]]) -> SocketAddr {
+    let responses = Vec::from_iter(responses.iter().map(|it| it.to_vec()));
     serve(move |mut stream| {
-        for response in responses {
+        for response in &responses {
             read(&mut stream);
             let _ = stream.write_all(response);
         }
@@ -135,12 +130,7 @@ fn a_full_pooler_is_not_a_failed_login() {
         ),
         ("password authentication failed", Reason::LoginFailed),
     ] {
-        let address = serve(move |mut stream| {
-            read(&mut stream);
-            let fields = format!("SFATAL\0C08P01\0M{message}\0\0");
-            let length = u32::try_from(fields.len() + 4).unwrap().to_be_bytes();
-            let _ = stream.write_all(&[&b"E"[..], &length, fields.as_bytes()].concat());
-        });
+        let address = scripted(&[&fatal("08P01", message)]);
         assert_failed(&check(&url(address, "disable")), expected, message);
     }
 }
@@ -157,14 +147,9 @@ fn a_password_that_the_server_echoes_is_hidden() {
     let address = serve(|mut stream| {
         read(&mut stream);
         let _ = stream.write_all(b"R\0\0\0\x08\0\0\0\x03");
-        let fields = [
-            &b"SFATAL\0C28P01\0Mwrong: "[..],
-            &read(&mut stream)[5..],
-            b"\0",
-        ]
-        .concat();
-        let head = [b'E', 0, 0, 0, u8::try_from(fields.len() + 4).unwrap()];
-        let _ = stream.write_all(&[&head[..], &fields].concat());
+        let password = String::from_utf8(read(&mut stream).split_off(5)).unwrap();
+        let message = format!("wrong: {}", password.trim_end_matches('\0'));
+        let _ = stream.write_all(&fatal("28P01", &message));
     });
     let keys = format!("{{ address: '{address}', user: u, password: hunter2, sslmode: disable }}");
     for settings in [url(address, "disable"), keys] {
@@ -245,22 +230,13 @@ fn the_json_form_reads_back_and_the_stored_form_never_changes() {
         "sslmode": "verify-full", "tls": { "server_name": "c" }, "cert_valid_for": "7d",
         "expect": { "value": "v", "matches": "m", "min_rows": 2 }, "ip": "ipv4",
     });
-    let text = format!("postgres: {settings}");
-    let target = parse_target("t", &text, &|_| Some("p".to_owned())).unwrap();
-    assert_eq!(target_to_json(&target)["postgres"], settings);
-    let bytes = target.probe.bytes().iter();
-    let hex: String = bytes.map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!((target.probe.tag(), &*hex), (430, STORED));
+    assert_stored("postgres", &settings, 430, STORED);
 }
 
 #[test]
 fn a_password_at_the_end_of_a_shortened_message_is_redacted() {
-    let address = serve(|mut stream| {
-        read(&mut stream);
-        let fields = format!("SFATAL\0C28P01\0M{}hunter2hunter2\0\0", "x".repeat(192));
-        let length = u32::try_from(fields.len() + 4).unwrap().to_be_bytes();
-        let _ = stream.write_all(&[b"E", &length[..], fields.as_bytes()].concat());
-    });
+    let message = "x".repeat(192) + "hunter2hunter2";
+    let address = scripted(&[&fatal("28P01", &message)]);
     let outcome = check(&url(address, "disable"));
     assert_failed(&outcome, Reason::LoginFailed, "x***… (SQLSTATE 28P01)");
 }

@@ -3,60 +3,51 @@
 mod starttls;
 
 use std::io::{BufRead, BufReader, Write};
+use std::net::SocketAddr;
 
 use model::Reason;
+use testkit::fixtures::{closed_port, serve};
 
 use super::Tcp;
-use crate::dialogue::Step;
-use crate::tests::servers::{assert_failed, assert_passed, closed_port, run_probe, run_tcp, serve};
+use crate::tests::servers::{Target, assert_failed, assert_passed, prepared};
 
-fn expect(pattern: &str) -> Step {
-    Step::Expect(pattern.into())
+fn target(address: SocketAddr, steps: &str) -> Target {
+    Target::new(&format!(
+        "tcp: {{ address: '{address}', dialogue: [{steps}] }}"
+    ))
 }
 
-fn converse(greeting: &'static str, steps: &[Step]) -> model::Outcome {
+fn converse(greeting: &'static str, steps: &str) -> model::Outcome {
     let address = serve(move |mut stream| {
         let _ = stream.write_all(greeting.as_bytes());
         let mut line = String::new();
         let _ = BufReader::new(&stream).read_line(&mut line);
         let _ = stream.write_all(format!("250 you said {line}").as_bytes());
     });
-    let mut tcp = Tcp::connect(&address.to_string());
-    tcp.dialogue = steps.into();
-    run_tcp(tcp)
+    target(address, steps).check()
 }
 
 #[test]
 fn connecting_is_enough_without_a_dialogue() {
-    assert_passed(&converse("", &[]));
+    assert_passed(&converse("", ""));
     let address = closed_port();
-    let refused = run_tcp(Tcp::connect(&address.to_string()));
+    let refused = target(address, "").check();
     assert_failed(&refused, Reason::Refused, &address.to_string());
 }
 
 #[test]
 fn a_dialogue_goes_line_by_line() {
-    let steps = [
-        expect("^220"),
-        expect("^221 .*ready$"),
-        Step::Send("EHLO ${NOT_SET:-me}\r\n".into()),
-        expect("^250 you said EHLO me"),
-    ];
-    assert_passed(&converse("220 hello there\r\n221 we are ready\r\n", &steps));
+    let steps = r#"{ expect: ^220 }, { expect: '^221 .*ready$' },
+        { send: "EHLO ${NOT_SET:-me}\r\n" }, { expect: '^250 you said EHLO me' }"#;
+    assert_passed(&converse("220 hello there\r\n221 we are ready\r\n", steps));
 }
 
 #[test]
 fn a_pattern_that_matches_empty_input_waits_for_a_line() {
-    let steps = [
-        expect(".*"),
-        Step::Send("hi\n".into()),
-        expect("^250 you said hi$"),
-    ];
-    assert_passed(&converse("220 ready\r\n", &steps));
-    let silent = serve(drop);
-    let mut tcp = Tcp::connect(&silent.to_string());
-    tcp.dialogue = [expect(".*")].into();
-    assert_failed(&run_tcp(tcp), Reason::Unexpected, "no further data");
+    let steps = r#"{ expect: '.*' }, { send: "hi\n" }, { expect: '^250 you said hi$' }"#;
+    assert_passed(&converse("220 ready\r\n", steps));
+    let silent = target(serve(drop), "{ expect: '.*' }");
+    assert_failed(&silent.check(), Reason::Unexpected, "no further data");
 }
 
 #[test]
@@ -67,16 +58,15 @@ fn a_line_in_pieces_is_one_line() {
             std::thread::sleep(std::time::Duration::from_millis(30));
         }
     });
-    let mut tcp = Tcp::connect(&address.to_string());
-    tcp.dialogue = [expect("^220"), expect(".*"), expect("x")].into();
+    let target = target(address, "{ expect: ^220 }, { expect: '.*' }, { expect: x }");
     // The rest of the first line must not match the second pattern.
-    assert_failed(&run_tcp(tcp), Reason::Unexpected, "no further data");
+    assert_failed(&target.check(), Reason::Unexpected, "no further data");
 }
 
 #[test]
 fn an_unexpected_reply_is_quoted() {
-    let steps = [Step::Send("hi\n".into()), expect("^500")];
-    let outcome = converse("", &steps);
+    let steps = r#"{ send: "hi\n" }, { expect: ^500 }"#;
+    let outcome = converse("", steps);
     assert_failed(
         &outcome,
         Reason::Unexpected,
@@ -87,9 +77,8 @@ fn an_unexpected_reply_is_quoted() {
 #[test]
 fn an_endless_reply_is_too_large() {
     let address = serve(|mut stream| while stream.write_all(&[b'x'; 8_192]).is_ok() {});
-    let mut tcp = Tcp::connect(&address.to_string());
-    tcp.dialogue = [expect("y")].into();
-    assert_failed(&run_tcp(tcp), Reason::TooLarge, "64 KiB");
+    let target = target(address, "{ expect: y }");
+    assert_failed(&target.check(), Reason::TooLarge, "64 KiB");
 }
 
 #[test]
@@ -97,10 +86,7 @@ fn an_address_has_a_port() {
     for address in ["localhost", "::1:80", "[x]:80", "a:0", "a:99999", "a b:1"] {
         let probe = crate::Probe::Tcp(Box::new(Tcp::connect(address)));
         let shared = crate::Shared::new();
-        assert!(
-            crate::tests::servers::prepared(probe, &shared).is_err(),
-            "{address}"
-        );
+        assert!(prepared(probe, &shared).is_err(), "{address}");
     }
 }
 
@@ -111,12 +97,8 @@ fn a_timeout_quotes_the_unmatched_reply() {
         let _ = stream.write_all(b"-NOAUTH Authentication required.\r\n");
         std::thread::sleep(std::time::Duration::from_secs(5));
     });
-    let mut tcp = Tcp::connect(&address.to_string());
-    tcp.dialogue = [expect("PONG")].into();
-    let outcome = run_probe(
-        crate::Probe::Tcp(tcp.into()),
-        std::time::Duration::from_millis(300),
-    );
+    let target = target(address, "{ expect: PONG }");
+    let outcome = target.check_within(std::time::Duration::from_millis(300));
     let detail = outcome.detail.unwrap_or_default();
     assert!(
         detail.contains("no match of PONG; received \"-NOAUTH"),
@@ -127,14 +109,7 @@ fn a_timeout_quotes_the_unmatched_reply() {
 #[test]
 fn a_binary_step_continues_right_after_the_previous_match() {
     let address = serve(|mut stream| drop(stream.write_all(b"\xff\x01\x80\x02")));
-    let check = |steps: &str| {
-        let keys = format!("tcp: {{ address: '{address}', dialogue: [{steps}] }}");
-        let target = crate::target::parse_target("t", &keys, &|_| None).unwrap();
-        run_probe(
-            crate::Probe::of(&target),
-            std::time::Duration::from_secs(10),
-        )
-    };
+    let check = |steps| target(address, steps).check();
     assert_passed(&check(
         r"{ expect_hex: ff 01 }, { expect: '(?s-u)^\x80' }, { expect_hex: '02' }",
     ));

@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 
 use model::{CheckResult, InconclusiveReason, Phase, Reason};
 use net::trace::Trace;
+use testkit::fixtures::{closed_port, ok, read_request, respond_with, serve};
 
-use super::servers::{closed_port, get, ok, prepared, read_request, respond_with, serve};
+use super::servers::{get, prepared};
 use super::worker::Crew;
 use crate::exec::Exec;
 use crate::http::BodyRule;

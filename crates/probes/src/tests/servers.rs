@@ -1,79 +1,25 @@
-//! Test servers, and helpers that run a probe once.
+//! Helpers that define a probe, run it and assert its outcome. `testkit` has the mock servers.
 
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
-use std::thread;
+use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use config_reader::Decoder;
 use config_reader::yaml::Reader;
 use model::{CheckResult, Definition, Outcome, Reason};
+use net::Tls;
 use net::guard::Trust;
-use net::lock;
+use net::resolver::fake::FakeDns;
+use openssl::pkey::PKey;
+use openssl::ssl::{SslContext, SslContextBuilder, SslMethod};
+use openssl::x509::X509;
+use serde_json::Value;
+use testkit::fixtures::{Authority, Identity, block_on, hex};
 
 use crate::http::Http;
 use crate::target::{self, defaults::Defaults};
 use crate::tcp::Tcp;
 use crate::{PrepareError, Prepared, Probe, Shared, prepare, probe_once};
-
-/// A server that runs `script` on a new thread for each connection.
-pub(crate) fn serve(script: impl Fn(TcpStream) + Send + Sync + 'static) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has free ports");
-    let address = listener.local_addr().expect("it is bound");
-    let script = Arc::new(script);
-    thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            let script = Arc::clone(&script);
-            thread::spawn(move || script(stream));
-        }
-    });
-    address
-}
-
-/// A server that reads a request, sends `bytes` and closes.
-pub(crate) fn respond_with(bytes: impl Into<Vec<u8>>) -> SocketAddr {
-    let bytes = bytes.into();
-    serve(move |mut stream| {
-        read_request(&mut stream);
-        let _ = stream.write_all(&bytes);
-    })
-}
-
-/// A server that computes its response from the request.
-pub(crate) fn route(handler: impl Fn(&str) -> String + Send + Sync + 'static) -> SocketAddr {
-    serve(move |mut stream| {
-        let request = read_request(&mut stream);
-        let _ = stream.write_all(handler(&request).as_bytes());
-    })
-}
-
-/// Reads a request's head and any bytes that arrive with it.
-pub(crate) fn read_request(stream: &mut impl Read) -> String {
-    let mut request = Vec::new();
-    let mut buffer = [0; 4_096];
-    while !request.windows(4).any(|w| w == b"\r\n\r\n") {
-        match stream.read(&mut buffer) {
-            Ok(0) | Err(_) => break,
-            Ok(n) => request.extend_from_slice(&buffer[..n]),
-        }
-    }
-    String::from_utf8_lossy(&request).into_owned()
-}
-
-/// A response with status 200 and a body.
-pub(crate) fn ok(body: &str) -> String {
-    format!(
-        "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}",
-        body.len()
-    )
-}
-
-/// An address with no listener.
-pub(crate) fn closed_port() -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has free ports");
-    listener.local_addr().expect("it is bound")
-}
 
 pub(crate) fn define(probe: Probe) -> Definition {
     Definition {
@@ -90,6 +36,45 @@ pub(crate) fn parse(yaml: &str) -> Result<Definition, String> {
     let node = reader.node(&mut decoder.errors).expect("it is YAML");
     let definition = target::item(&mut decoder, node, &Defaults::built_in()).1;
     definition.ok_or_else(|| format!("{:?}", decoder.errors.into_sorted("test")))
+}
+
+/// The probe of a valid target with the keys in `yaml`.
+pub(crate) fn parsed(yaml: &str) -> Probe {
+    Probe::of(&parse(yaml).expect("the target is valid"))
+}
+
+/// Parses a target as the API does, and returns the first error.
+pub(crate) fn parse_request(yaml: &str) -> Result<Definition, String> {
+    let parsed = target::parse_target("t", yaml, &|_| Some("p".to_owned()));
+    parsed.map_err(|errors| errors[0].message.clone())
+}
+
+/// Asserts that a probe exports the `settings` that it was parsed from, and has this stored form.
+#[track_caller]
+pub(crate) fn assert_stored(kind: &str, settings: &Value, tag: u64, stored: &str) {
+    let target = parse_request(&format!("{kind}: {settings}")).unwrap();
+    assert_eq!(target::target_to_json(&target)[kind], *settings);
+    assert_eq!(target.probe.tag(), tag);
+    assert_eq!(hex(target.probe.bytes()), stored);
+}
+
+/// TLS options that trust only `authority`.
+pub(crate) fn trusting(authority: &Authority) -> Tls {
+    Tls {
+        ca_file: Some(authority.file.path().into()),
+        ..Tls::default()
+    }
+}
+
+/// The settings of an OpenSSL server that presents `identity`.
+pub(crate) fn openssl_server(identity: &Identity) -> SslContextBuilder {
+    let certificate = X509::from_der(&identity.chain[0]).unwrap();
+    let key = PKey::private_key_from_der(&identity.key.serialize_der()).unwrap();
+    let mut server = SslContext::builder(SslMethod::tls_server()).unwrap();
+    server.set_security_level(0);
+    server.set_certificate(&certificate).unwrap();
+    server.set_private_key(&key).unwrap();
+    server
 }
 
 /// A target from a config file that can be checked repeatedly.
@@ -112,6 +97,14 @@ impl Target {
         }
     }
 
+    pub(crate) fn of(probe: Probe, shared: Shared) -> Self {
+        let prepared = prepared(probe, &shared).expect("the target can be prepared");
+        Self {
+            prepared: Arc::new(prepared),
+            shared: Arc::new(shared),
+        }
+    }
+
     pub(crate) fn check(&self) -> Outcome {
         self.check_within(Duration::from_secs(20))
     }
@@ -119,48 +112,6 @@ impl Target {
     pub(crate) fn check_within(&self, timeout: Duration) -> Outcome {
         run_prepared(&self.prepared, &self.shared, timeout)
     }
-}
-
-/// A server that records its requests.
-pub(crate) struct Recorder {
-    pub(crate) address: SocketAddr,
-    requests: Arc<Mutex<Vec<String>>>,
-}
-
-impl Recorder {
-    /// `handler` receives each request and its number, from 1. If it returns an empty response,
-    /// the server stays silent until the client disconnects.
-    pub(crate) fn start(handler: impl Fn(&str, usize) -> String + Send + Sync + 'static) -> Self {
-        let requests = Arc::<Mutex<Vec<String>>>::default();
-        let log = Arc::clone(&requests);
-        let address = serve(move |mut stream| {
-            let request = read_request(&mut stream);
-            let number = {
-                let mut log = lock(&log);
-                log.push(request.clone());
-                log.len()
-            };
-            let _ = stream.write_all(handler(&request, number).as_bytes());
-            let _ = stream.read(&mut [0]);
-        });
-        Self { address, requests }
-    }
-
-    pub(crate) fn requests(&self) -> Vec<String> {
-        lock(&self.requests).clone()
-    }
-}
-
-/// A response with `status`, header lines that each end in CRLF, and a body.
-pub(crate) fn response(status: u16, headers: &str, body: &str) -> String {
-    let length = body.len();
-    format!("HTTP/1.1 {status} X\r\n{headers}Content-Length: {length}\r\n\r\n{body}")
-}
-
-/// The value of a request header; empty if it is missing.
-pub(crate) fn header<'r>(request: &'r str, name: &str) -> &'r str {
-    let mut headers = request.lines().filter_map(|line| line.split_once(": "));
-    headers.find(|(n, _)| *n == name).unwrap_or_default().1
 }
 
 pub(crate) fn prepared(probe: Probe, shared: &Shared) -> Result<Prepared, PrepareError> {
@@ -180,15 +131,26 @@ pub(crate) fn run_tcp(tcp: Tcp) -> Outcome {
 }
 
 pub(crate) fn run_probe(probe: Probe, timeout: Duration) -> Outcome {
-    let shared = Shared::new();
-    let prepared = prepared(probe, &shared).expect("the test's definition is good");
-    run_prepared(&prepared, &shared, timeout)
+    Target::of(probe, Shared::new()).check_within(timeout)
+}
+
+/// Like [`run_probe`], with a name server for which `name` has `addresses`.
+pub(crate) fn run_resolving(
+    probe: Probe,
+    name: &'static str,
+    addresses: &[&str],
+    timeout: Duration,
+) -> Outcome {
+    let dns = FakeDns::with_records(&[(name, addresses)]);
+    let shared = Shared {
+        names: dns.names(),
+        ..Shared::new()
+    };
+    Target::of(probe, shared).check_within(timeout)
 }
 
 pub(crate) fn run_prepared(prepared: &Prepared, shared: &Shared, timeout: Duration) -> Outcome {
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    let runtime = builder.enable_all().build().expect("a runtime can be made");
-    runtime.block_on(probe_once(prepared, shared, timeout))
+    block_on(probe_once(prepared, shared, timeout))
 }
 
 pub(crate) fn reason(outcome: &Outcome) -> Reason {

@@ -7,8 +7,9 @@ use std::time::Duration;
 use base::{Slot, Ticket, Time};
 use model::{Check, CheckResult, Reason};
 use net::clock::Clock;
+use testkit::fixtures::{closed_port, ok, respond_with, route, serve};
 
-use super::servers::{closed_port, get, ok, prepared, respond_with};
+use super::servers::{get, prepared};
 use crate::http::Http;
 use crate::{Finished, Job, Probe, Shared, Workers};
 
@@ -21,9 +22,17 @@ pub(crate) struct Crew {
 
 impl Crew {
     pub(crate) fn of(count: usize) -> Self {
+        Self::observed(count, |_| {})
+    }
+
+    /// `observe` sees each batch of outcomes on the worker's thread.
+    fn observed(count: usize, observe: fn(&[Finished])) -> Self {
         let shared = Arc::new(Shared::new());
         let (sender, finished) = mpsc::channel();
-        let sink = move |batch| drop(sender.send(batch));
+        let sink = move |batch: Vec<Finished>| {
+            observe(&batch);
+            let _ = sender.send(batch);
+        };
         let workers = Workers::start(count, &shared, Clock::start(), 100, sink).unwrap();
         Self {
             shared,
@@ -79,7 +88,7 @@ fn every_job_comes_back_once_with_its_own_ticket() {
 #[test]
 fn dropping_the_workers_does_not_wait_for_probes() {
     let crew = Crew::of(2);
-    let silent = super::servers::serve(|stream| {
+    let silent = serve(|stream| {
         std::thread::sleep(Duration::from_secs(30));
         drop(stream);
     });
@@ -96,28 +105,18 @@ fn dropping_the_workers_does_not_wait_for_probes() {
 #[test]
 fn a_loop_that_stood_still_says_so_and_gives_the_time_back() {
     // The sink runs on the worker's thread: blocking there is a stall of the loop.
-    let shared = Arc::new(Shared::new());
-    let (sender, finished) = mpsc::channel();
-    let sink = move |batch: Vec<Finished>| {
+    let crew = Crew::observed(1, |batch| {
         if batch.iter().any(|f| f.check.slot == Slot(0)) {
             std::thread::sleep(Duration::from_millis(600));
         }
-        let _ = sender.send(batch);
-    };
-    let workers = Workers::start(1, &shared, Clock::start(), 100, sink).unwrap();
-    let crew = Crew {
-        shared,
-        workers,
-        finished,
-    };
-    let slow = super::servers::serve(|mut stream| {
-        super::servers::read_request(&mut stream);
+    });
+    let slow = route(|_| {
         std::thread::sleep(Duration::from_millis(700));
-        let _ = std::io::Write::write_all(&mut stream, ok("hi").as_bytes());
+        ok("hi")
     });
     let mut job = crew.job(1, get(slow));
     job.timeout = Duration::from_millis(400);
-    let mut strict = get(super::servers::route(|_| {
+    let mut strict = get(route(|_| {
         std::thread::sleep(Duration::from_millis(100));
         ok("hi")
     }));

@@ -5,26 +5,19 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use model::{Outcome, Phase, Reason};
-use rustls::{ServerConnection, StreamOwned};
 use serde_json::json;
+use testkit::fixtures::{Authority, closed_port, ok, respond_with, serve, serve_tls};
 use tungstenite::handshake::server::{Request, Response};
 use tungstenite::{Message, WebSocket};
 
 use crate::Probe;
-use crate::http::tests::secure::{Authority, server};
-use crate::target::{parse_target, target_to_json};
 use crate::tests::servers::{
-    assert_failed, assert_passed, closed_port, ok, respond_with, run_probe, serve,
+    Target, assert_failed, assert_passed, assert_stored, parse_request, run_probe, trusting,
 };
 
-fn parse(settings: &str) -> Result<model::Definition, String> {
-    let parsed = parse_target("t", &format!("websocket: {settings}"), &|_| None);
-    parsed.map_err(|errors| errors[0].message.clone())
-}
-
 fn check(address: SocketAddr, keys: &str) -> Outcome {
-    let target = parse(&format!("{{ url: 'ws://{address}/feed?v=1', {keys} }}")).unwrap();
-    run_probe(Probe::of(&target), Duration::from_secs(2))
+    let keys = format!("websocket: {{ url: 'ws://{address}/feed?v=1', {keys} }}");
+    Target::new(&keys).check_within(Duration::from_secs(2))
 }
 
 fn accepting(script: fn(WebSocket<TcpStream>)) -> SocketAddr {
@@ -114,19 +107,16 @@ fn endless_messages_end_at_the_timeout() {
 
 #[test]
 fn wss_verifies_the_certificate() {
-    let authority = Authority::new();
-    let (chain, key) = authority.leaf(|_| {});
-    let config = server(chain, &key);
-    let address = serve(move |stream| {
-        let tls = ServerConnection::new(config.clone()).unwrap();
-        if let Ok(session) = tungstenite::accept(StreamOwned::new(tls, stream)) {
+    let authority = Authority::default();
+    let address = serve_tls(authority.leaf(|_| {}).config(), |stream| {
+        if let Ok(session) = tungstenite::accept(stream) {
             echo(session);
         }
     });
     let mut probe = super::WebSocket::open(&format!("wss://{address}/"));
     let run = |probe| run_probe(Probe::WebSocket(Box::new(probe)), Duration::from_secs(5));
     assert_failed(&run(probe.clone()), Reason::CertUntrusted, "");
-    probe.handshake.tls = authority.tls();
+    probe.handshake.tls = trusting(&authority);
     let outcome = run(probe);
     assert_passed(&outcome);
     assert!(outcome.cert_expiry.is_some());
@@ -143,7 +133,7 @@ fn settings_that_would_have_no_effect_are_errors() {
         ("{ url: 'ws://a', expect: '(' }", "regex"),
         ("{ url: 'ws://a', method: POST }", "'method'"),
     ] {
-        let message = parse(settings).unwrap_err();
+        let message = parse_request(&format!("websocket: {settings}")).unwrap_err();
         assert!(message.contains(error), "{settings}: {message}");
     }
 }
@@ -156,9 +146,5 @@ fn the_json_form_reads_back_and_the_stored_form_never_changes() {
         "url": "wss://a/b", "headers": { "Accept": "x" }, "send": "ping", "expect": "pong",
         "cert_valid_for": "7d", "tls": { "server_name": "c" }, "ip": "ipv4",
     });
-    let target = parse(&settings.to_string()).unwrap();
-    assert_eq!(target_to_json(&target)["websocket"], settings);
-    let bytes = target.probe.bytes().iter();
-    let hex: String = bytes.map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!((target.probe.tag(), &*hex), (418, STORED));
+    assert_stored("websocket", &settings, 418, STORED);
 }

@@ -3,20 +3,17 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs;
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
 
 use model::{CheckResult, Definition};
 use net::guard::Trust;
-use net::tls::options::Tls;
 use roundsman_probes::Probe;
 use roundsman_probes::blackbox::{Exporter, ProbeRequest};
 use roundsman_probes::http::{BodyRule, Http};
 use roundsman_probes::{Shared, prepare, probe_once};
-use tempfile::NamedTempFile;
+use testkit::fixtures::{Blackbox, TempFile, block_on};
 
 use crate::fixture::Fixture;
 
@@ -46,17 +43,12 @@ impl fmt::Display for Verdict {
 }
 
 pub(crate) fn roundsman(fixture: &Fixture) -> Vec<Results> {
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    let runtime = builder.enable_all().build().expect("a runtime can be made");
     let shared = Shared::new();
     let probe = |url: &str, body: &[BodyRule]| {
         let mut http = Http::get(url);
         http.expect.body = body.into();
         if url.starts_with("https") {
-            http.tls = Tls {
-                ca_file: fixture.ca.path().to_str().map(Box::from),
-                ..Tls::default()
-            };
+            http.tls.ca_file = Some(fixture.ca.path().into());
         }
         let definition = Definition {
             timeout: TIMEOUT,
@@ -64,7 +56,7 @@ pub(crate) fn roundsman(fixture: &Fixture) -> Vec<Results> {
             ..Definition::new("it", Probe::Http(Box::new(http)).spec())
         };
         let prepared = prepare(&definition, Trust::File, &shared).expect("the definition is good");
-        let outcome = runtime.block_on(probe_once(&prepared, &shared, TIMEOUT));
+        let outcome = block_on(probe_once(&prepared, &shared, TIMEOUT));
         Verdict {
             passed: outcome.result == CheckResult::Passed,
             detail: format!("{:?} {:?}", outcome.result, outcome.detail),
@@ -114,20 +106,9 @@ pub(crate) fn curl(fixture: &Fixture, program: &Path) -> Vec<Results> {
     fixture.urls.iter().map(probe).collect()
 }
 
-/// Kills the exporter when dropped.
-struct ExporterProcess(Child);
-
-impl Drop for ExporterProcess {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// A module for the status, and one for the body.
-pub(crate) fn modules(fixture: &Fixture) -> NamedTempFile {
-    let mut modules = NamedTempFile::new().expect("a file can be made");
-    let ca = fixture.ca.path().display();
+pub(crate) fn modules(fixture: &Fixture) -> TempFile {
+    let ca = &fixture.ca;
     let module = |name: &str, rule: &str| {
         format!(
             "  {name}:\n    prober: http\n    timeout: 3s\n    http:\n      preferred_ip_protocol: ip4\n      tls_config: {{ ca_file: {ca} }}\n{rule}"
@@ -135,83 +116,43 @@ pub(crate) fn modules(fixture: &Fixture) -> NamedTempFile {
     };
     let body = "      fail_if_body_not_matches_regexp: [ready]\n";
     let text = format!("modules:\n{}{}", module("status", ""), module("body", body));
-    modules
-        .write_all(text.as_bytes())
-        .expect("it can be written");
-    modules
+    TempFile::new(text)
 }
 
 /// Runs the same modules through roundsman's `/probe`.
-pub(crate) fn probe_endpoint(fixture: &Fixture, modules: &NamedTempFile) -> Vec<Results> {
-    let modules = roundsman_probes::blackbox::modules::read(&modules.path().display().to_string())
-        .expect("it is valid");
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    let runtime = builder.enable_all().build().expect("a runtime can be made");
+pub(crate) fn probe_endpoint(fixture: &Fixture, modules: &TempFile) -> Vec<Results> {
+    let modules = roundsman_probes::blackbox::modules::read(modules.path()).expect("it is valid");
     let exporter = Exporter::default();
     let probe = |module: &str, url: &str| {
         let request = ProbeRequest::new(&modules, module, url, &[]).expect("the module is there");
-        let found = runtime.block_on(exporter.probe(request));
+        let found = block_on(exporter.probe(request));
         let found = found.expect("the queue is not full");
         Verdict {
             detail: found.log.join("; "),
             ..measured(&found.metrics)
         }
     };
-    let results = fixture.urls.iter().map(|url| Results {
-        status: probe("status", url),
-        body: probe("body", url),
-    });
-    results.collect()
+    with_both_modules(fixture, probe)
 }
 
-pub(crate) fn blackbox(fixture: &Fixture, modules: &NamedTempFile, program: &Path) -> Vec<Results> {
-    let port = TcpListener::bind("127.0.0.1:0").and_then(|l| l.local_addr());
-    let address = format!(
-        "127.0.0.1:{}",
-        port.expect("loopback has free ports").port()
-    );
-    let child = Command::new(program)
-        .arg(format!("--config.file={}", modules.path().display()))
-        .arg(format!("--web.listen-address={address}"))
-        .stderr(Stdio::null())
-        .spawn();
-    let _exporter = ExporterProcess(child.expect("the exporter runs"));
-    let begin = Instant::now();
-    while TcpStream::connect(&address).is_err() {
-        assert!(
-            begin.elapsed() < Duration::from_secs(30),
-            "the exporter does not listen"
-        );
-        std::thread::sleep(Duration::from_millis(20));
-    }
+pub(crate) fn blackbox(fixture: &Fixture, modules: &TempFile, program: &Path) -> Vec<Results> {
+    let exporter = Blackbox::start(program, modules.path());
     let probe = |module: &str, url: &str| {
-        let response = get(
-            &address,
-            &format!("/probe?debug=true&module={module}&target={url}"),
-        );
+        let response = exporter.get(&format!("/probe?debug=true&module={module}&target={url}"));
         Verdict {
             detail: logged_errors(&response),
             ..measured(&response)
         }
     };
+    with_both_modules(fixture, probe)
+}
+
+fn with_both_modules(fixture: &Fixture, probe: impl Fn(&str, &str) -> Verdict) -> Vec<Results> {
     let results = fixture.urls.iter().map(|url| Results {
         status: probe("status", url),
         body: probe("body", url),
     });
     results.collect()
-}
-
-fn get(address: &str, path: &str) -> String {
-    let mut stream = TcpStream::connect(address).expect("the exporter listens");
-    let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
-    stream
-        .write_all(request.as_bytes())
-        .expect("the request is sent");
-    let mut response = Vec::new();
-    stream
-        .read_to_end(&mut response)
-        .expect("the exporter responds");
-    String::from_utf8_lossy(&response).into_owned()
 }
 
 fn measured(response: &str) -> Verdict {

@@ -1,9 +1,10 @@
 //! An isolated network with only loopback and a name server.
 
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::Command;
-use std::thread;
+
+use testkit::fixtures::serve_udp;
 
 /// Starts a name server at each address in `/etc/resolv.conf`.
 pub(crate) fn prepare() {
@@ -19,23 +20,13 @@ pub(crate) fn prepare() {
         if !server.is_loopback() {
             ip(&["address", "add", &server.to_string(), "dev", "lo"]);
         }
-        let socket = UdpSocket::bind((server, 53)).expect("the port is free in this namespace");
-        thread::spawn(move || serve(&socket));
+        serve_udp(&SocketAddr::new(server, 53).to_string(), response);
     }
 }
 
 fn ip(args: &[&str]) {
     let status = Command::new("ip").args(args).status();
     assert!(status.expect("ip starts").success(), "ip {args:?}");
-}
-
-fn serve(socket: &UdpSocket) {
-    let mut buffer = [0; 1_500];
-    while let Ok((length, from)) = socket.recv_from(&mut buffer) {
-        if let Some(response) = response(&buffer[..length]) {
-            let _ = socket.send_to(&response, from);
-        }
-    }
 }
 
 const A: u16 = 1;

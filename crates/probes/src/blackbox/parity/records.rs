@@ -1,9 +1,9 @@
 //! The text of DNS records, for native checks and `/probe`.
 
-use std::net::UdpSocket;
+use testkit::fixtures::serve_udp;
 
-use super::{TIMEOUT, agree, exporter, native};
-use crate::tests::servers::{assert_passed, run_probe};
+use super::{TIMEOUT, agree, exporter};
+use crate::tests::servers::{assert_passed, parsed, run_probe};
 
 /// A name server that responds to every query with one record.
 fn serve_record(kind: u16, data: &[u8]) -> String {
@@ -17,16 +17,12 @@ fn serve_record(kind: u16, data: &[u8]) -> String {
         length,
     ];
     let record = [head.as_flattened(), data].concat();
-    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-    let address = socket.local_addr().unwrap().to_string();
-    std::thread::spawn(move || {
-        let mut packet = [0; 512];
-        while let Ok((length, peer)) = socket.recv_from(&mut packet) {
-            (packet[2], packet[7]) = (0x81, 1);
-            let _ = socket.send_to(&[&packet[..length], &record].concat(), peer);
-        }
+    let address = serve_udp("127.0.0.1:0", move |query| {
+        let mut response = [query, &record].concat();
+        (response[2], response[7]) = (0x81, 1);
+        Some(response)
     });
-    address
+    address.to_string()
 }
 
 fn exactly(text: &str) -> String {
@@ -34,7 +30,7 @@ fn exactly(text: &str) -> String {
 }
 
 fn check(server: &str, kind: &str, expect: &str) -> crate::Probe {
-    native(&format!(
+    parsed(&format!(
         "dns: {{ name: a.test, type: {kind}, server: '{server}', expect: {{ {expect} }} }}"
     ))
 }

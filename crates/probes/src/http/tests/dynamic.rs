@@ -7,11 +7,10 @@ use std::time::{Duration, Instant};
 use model::{CheckResult, Phase, Reason};
 use net::proxy::basic;
 use serde_json::json;
+use testkit::fixtures::{Recorder, TempFile, header, ok, response};
 
 use crate::http::prepare::{HttpCheck, PreparedHttp};
-use crate::tests::servers::{
-    Recorder, Target, assert_failed, assert_passed, header, ok, parse, response,
-};
+use crate::tests::servers::{Target, assert_failed, assert_passed, parse};
 
 #[test]
 fn a_plain_target_pays_nothing_for_dynamic_headers() {
@@ -57,20 +56,18 @@ fn a_swapped_secret_file_is_read_after_status_401_and_its_content_is_redacted() 
 
 #[test]
 fn an_unusable_secret_file_is_reported_while_its_previous_content_is_used() {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    fs::write(&file, "primrose").unwrap();
-    let api = Recorder::start(|_, _| ok(""));
+    let file = TempFile::new("primrose");
+    let api = Recorder::accepting();
     let target = Target::new(&format!(
-        "http: {{ url: 'http://{}', auth: {{ bearer: {{ token_file: {} }} }} }}",
-        api.address,
-        file.path().display()
+        "http: {{ url: 'http://{}', auth: {{ bearer: {{ token_file: {file} }} }} }}",
+        api.address
     ));
     for (content, note, token) in [
         ("", "is empty; using its previous", "Bearer primrose"),
         ("a\r\nX: y", "control characters", "Bearer primrose"),
         ("marigold\n", "", "Bearer marigold"),
     ] {
-        fs::write(&file, content).unwrap();
+        file.write(content);
         let deadline = Instant::now() + Duration::from_secs(60);
         loop {
             let outcome = target.check();
@@ -82,24 +79,21 @@ fn an_unusable_secret_file_is_reported_while_its_previous_content_is_used() {
             assert!(Instant::now() < deadline, "{detail}");
             std::thread::sleep(Duration::from_millis(50));
         }
-        let last = api.requests().pop().unwrap();
-        assert_eq!(header(&last, "Authorization"), token);
+        assert_eq!(header(&api.last(), "Authorization"), token);
     }
 }
 
 #[test]
 fn a_websocket_handshake_uses_a_rotated_file() {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    fs::write(&file, "primrose").unwrap();
+    let file = TempFile::new("primrose");
     let api = Recorder::start(|_, _| response(401, "", ""));
     let target = Target::new(&format!(
-        "websocket: {{ url: 'ws://{}', auth: {{ bearer: {{ token_file: {} }} }} }}",
-        api.address,
-        file.path().display()
+        "websocket: {{ url: 'ws://{}', auth: {{ bearer: {{ token_file: {file} }} }} }}",
+        api.address
     ));
-    fs::write(&file, "marigold").unwrap();
+    file.write("marigold");
     target.check();
-    let last = api.requests().pop().unwrap();
+    let last = api.last();
     assert!(last.contains("Bearer marigold"), "{last}");
 }
 

@@ -2,7 +2,6 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, SystemTime};
@@ -14,21 +13,20 @@ use openssl::bn::BigNum;
 use openssl::dh::Dh;
 use openssl::pkey::PKey;
 use openssl::ssl::{
-    AlpnError, Ssl, SslContext, SslContextBuilder, SslMethod, SslOptions, SslStream, SslVerifyMode,
-    SslVersion, select_next_proto,
+    Ssl, SslContext, SslContextBuilder, SslOptions, SslStream, SslVerifyMode, SslVersion,
 };
 use openssl::x509::X509;
 use rcgen::CertificateParams;
+use testkit::fixtures::{Authority, Identity, TempFile, block_on, ok, params, read_request, serve};
 
-use super::secure::Authority;
 use crate::blackbox::{Exporter, ProbeRequest, modules};
 use crate::dns::{Dns, Transport};
 use crate::grpc::Grpc;
+use crate::grpc::tests::serve_recording;
 use crate::http::Http;
 use crate::tcp::{StartTls, Tcp};
 use crate::tests::servers::{
-    assert_failed, assert_passed, ok, prepared, read_request, run_http, run_prepared, run_probe,
-    run_tcp, serve,
+    Target, assert_failed, assert_passed, openssl_server, run_http, run_probe, run_tcp, trusting,
 };
 use crate::tests::worker::Crew;
 use crate::{Probe, Shared};
@@ -38,15 +36,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A server that supports only TLS 1.2 with one CBC suite.
 fn legacy(ca: &Authority, change: impl FnOnce(&mut CertificateParams)) -> SslContextBuilder {
-    let (chain, key) = ca.leaf(change);
-    let mut server = SslContext::builder(SslMethod::tls_server()).unwrap();
-    server.set_security_level(0);
-    server
-        .set_certificate(&X509::from_der(&chain[0]).unwrap())
-        .unwrap();
-    server
-        .set_private_key(&PKey::private_key_from_der(&key.serialize_der()).unwrap())
-        .unwrap();
+    let mut server = openssl_server(&ca.leaf(change));
     server
         .set_max_proto_version(Some(SslVersion::TLS1_2))
         .unwrap();
@@ -85,10 +75,8 @@ fn https(server: SslContextBuilder) -> (SocketAddr, Arc<AtomicUsize>) {
 
 fn get(address: SocketAddr, ca: &Authority, min_version: Option<TlsVersion>) -> Http {
     let mut http = Http::get(&format!("https://{address}/"));
-    http.tls = Tls {
-        min_version,
-        ..ca.tls()
-    };
+    http.tls = trusting(ca);
+    http.tls.min_version = min_version;
     http
 }
 
@@ -101,7 +89,7 @@ fn assert_fallback(outcome: &Outcome, version: &str) {
 
 #[test]
 fn tls_1_0_and_1_1_require_an_explicit_minimum() {
-    let ca = Authority::new();
+    let ca = Authority::default();
     let (v1_0, _) = https(limited_to(&ca, SslVersion::TLS1));
     let (v1_1, _) = https(limited_to(&ca, SslVersion::TLS1_1));
     let check = |address, min| run_http(get(address, &ca, min));
@@ -123,7 +111,7 @@ fn tls_1_0_and_1_1_require_an_explicit_minimum() {
 
 #[test]
 fn an_explicit_minimum_of_1_2_rejects_legacy_cipher_suites() {
-    let ca = Authority::new();
+    let ca = Authority::default();
     let (address, _) = https(legacy(&ca, |_| {}));
     let check = |min| run_http(get(address, &ca, min));
     let cipher = "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA";
@@ -138,10 +126,10 @@ fn an_explicit_minimum_of_1_2_rejects_legacy_cipher_suites() {
 
 #[test]
 fn certificate_errors_are_the_same_with_both_libraries_and_end_the_check() {
-    let ca = Authority::new();
+    let ca = Authority::default();
     type Case<'a> = (Reason, &'a Authority, fn(&mut CertificateParams));
     let cases: [Case<'_>; 3] = [
-        (Reason::CertUntrusted, &Authority::new(), |_| {}),
+        (Reason::CertUntrusted, &Authority::default(), |_| {}),
         (Reason::CertWrongHost, &ca, |leaf| {
             leaf.subject_alt_names.truncate(1)
         }),
@@ -165,7 +153,7 @@ fn certificate_errors_are_the_same_with_both_libraries_and_end_the_check() {
 
 #[test]
 fn the_fallback_ends_with_an_upgrade_and_one_rejection_causes_no_downgrade() {
-    let ca = Authority::new();
+    let ca = Authority::default();
     let (old, new) = (
         legacy(&ca, |_| {}).build(),
         limited_to(&ca, SslVersion::TLS1_3).build(),
@@ -176,10 +164,9 @@ fn the_fallback_ends_with_an_upgrade_and_one_rejection_causes_no_downgrade() {
         let is_old = matches!(connections.fetch_add(1, SeqCst), 0 | 1 | 3);
         respond(if is_old { &old } else { &new }, stream);
     });
-    let shared = Shared::new();
-    let probe = prepared(Probe::Http(get(address, &ca, None).into()), &shared).unwrap();
+    let target = Target::of(Probe::Http(get(address, &ca, None).into()), Shared::new());
     for expected in [Some("TLS 1.2"), None, Some("TLS 1.3"), None] {
-        let outcome = run_prepared(&probe, &shared, TIMEOUT);
+        let outcome = target.check();
         assert_passed(&outcome);
         assert_eq!(
             outcome.tls_fallback.as_ref().map(|tls| &*tls.version),
@@ -190,7 +177,7 @@ fn the_fallback_ends_with_an_upgrade_and_one_rejection_causes_no_downgrade() {
 
 #[test]
 fn every_kind_of_rejection_leads_to_the_fallback() {
-    let ca = Authority::new();
+    let ca = Authority::default();
     let alert = |code| vec![21, 3, 1, 0, 2, 2, code];
     // Without a response, unread input turns the close into a reset.
     let rejections = [40, 47, 50, 70, 71, 80].map(|code| (4_096, alert(code)));
@@ -222,7 +209,7 @@ fn small_dh_groups_and_sha1_are_supported_but_anonymous_and_null_suites_are_not(
     certificate
         .sign(&key, openssl::hash::MessageDigest::sha1())
         .unwrap();
-    let (certificate, ca) = (certificate.build(), Authority::new());
+    let (certificate, ca) = (certificate.build(), Authority::default());
     let check = |ciphers| {
         let mut server = legacy(&ca, |_| {});
         server.set_certificate(&certificate).unwrap();
@@ -251,18 +238,13 @@ fn small_dh_groups_and_sha1_are_supported_but_anonymous_and_null_suites_are_not(
 
 #[test]
 fn the_client_certificate_is_sent() {
-    let ca = Authority::new();
-    let client = rcgen::generate_simple_self_signed(["client".to_owned()]).unwrap();
-    let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(
-        &file,
-        client.cert.pem() + &client.signing_key.serialize_pem(),
-    )
-    .unwrap();
+    let ca = Authority::default();
+    let client = Identity::new(&params("client"), None);
+    let file = TempFile::new(client.bundle());
     let mut server = legacy(&ca, |_| {});
     server
         .cert_store_mut()
-        .add_cert(X509::from_der(client.cert.der()).unwrap())
+        .add_cert(X509::from_der(&client.chain[0]).unwrap())
         .unwrap();
     server.set_verify(SslVerifyMode::PEER | SslVerifyMode::FAIL_IF_NO_PEER_CERT);
     let mut http = get(https(server).0, &ca, None);
@@ -271,14 +253,13 @@ fn the_client_certificate_is_sent() {
         Reason::TlsHandshake,
         "client certificate",
     );
-    let path: Box<str> = file.path().to_str().unwrap().into();
-    http.tls.client = Some(Box::new((path.clone(), path)));
+    http.tls.client = Some(Box::new((file.path().into(), file.path().into())));
     assert_fallback(&run_http(http), "TLS 1.2");
 }
 
 #[test]
 fn proxies_and_reused_connections_work() {
-    let ca = Authority::new();
+    let ca = Authority::default();
     let (address, connections) = https(legacy(&ca, |_| {}));
     let mut http = get(address, &ca, None);
     http.keep_alive = true;
@@ -311,9 +292,9 @@ fn pop3(server: SslContextBuilder) -> SocketAddr {
 
 #[test]
 fn starttls_and_dns_over_tls_work() {
-    let ca = Authority::new();
+    let ca = Authority::default();
     let mut tcp = Tcp::connect(&pop3(legacy(&ca, |_| {})).to_string());
-    (tcp.tls, tcp.starttls) = (Some(ca.tls()), Some(StartTls::Pop3));
+    (tcp.tls, tcp.starttls) = (Some(trusting(&ca)), Some(StartTls::Pop3));
     assert_fallback(&run_tcp(tcp), "TLS 1.2");
 
     let context = legacy(&ca, |_| {}).build();
@@ -329,53 +310,20 @@ fn starttls_and_dns_over_tls_work() {
     });
     let mut dns = Dns::query("a.example");
     (dns.server, dns.transport) = (Some(server.to_string().into()), Transport::Tls);
-    (dns.tls, dns.absent) = (ca.tls(), true);
+    (dns.tls, dns.absent) = (trusting(&ca), true);
     assert_fallback(&run_probe(Probe::Dns(dns.into()), TIMEOUT), "TLS 1.2");
-}
-
-fn block_on<T>(future: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    runtime.unwrap().block_on(future)
 }
 
 #[test]
 fn http2_and_grpc_work() {
-    let ca = Authority::new();
-    let mut server = legacy(&ca, |_| {});
-    server.set_alpn_select_callback(|_, offered| {
-        select_next_proto(b"\x02h2", offered).ok_or(AlpnError::ALERT_FATAL)
-    });
-    let context = server.build();
-    let address = serve(move |stream| {
-        stream.set_nonblocking(true).unwrap();
-        block_on(async {
-            let stream = tokio::net::TcpStream::from_std(stream).unwrap();
-            let mut stream =
-                tokio_openssl::SslStream::new(Ssl::new(&context).unwrap(), stream).unwrap();
-            Pin::new(&mut stream).accept().await.ok()?;
-            let mut connection = h2::server::handshake(stream).await.ok()?;
-            let mut requests = Vec::new();
-            while let Some(Ok((request, mut respond))) = connection.accept().await {
-                requests.push(request);
-                let mut body = respond
-                    .send_response(hyper::Response::new(()), false)
-                    .ok()?;
-                body.send_data(vec![0, 0, 0, 0, 2, 8, 1].into(), false)
-                    .ok()?;
-                let mut trailers = hyper::HeaderMap::new();
-                trailers.insert("grpc-status", 0.into());
-                body.send_trailers(trailers).ok()?;
-            }
-            Some(())
-        });
-    });
+    let ca = Authority::default();
+    let server = Some(legacy(&ca, |_| {}));
+    let (address, _) = serve_recording("127.0.0.1:0", server, |_| (0, Some(1)));
     let mut http = get(address, &ca, None);
     http.http2 = true;
     assert_fallback(&run_http(http), "TLS 1.2");
     let mut grpc = Grpc::check(&address.to_string());
-    grpc.tls = Some(ca.tls());
+    grpc.tls = Some(trusting(&ca));
     assert_fallback(&run_probe(Probe::Grpc(grpc.into()), TIMEOUT), "TLS 1.2");
 }
 
@@ -390,9 +338,9 @@ pub(super) fn scrape(module: &str, target: &str) -> String {
 
 #[test]
 fn the_probe_endpoint_uses_the_fallback_and_honors_version_limits() {
-    let ca = Authority::new();
+    let ca = Authority::default();
     let probe = |address, dialogue: &str, limits: &str| {
-        let file = ca.tls().ca_file.unwrap();
+        let file = &ca.file;
         let tcp = format!("{{{dialogue}, tls_config: {{ca_file: '{file}', {limits}}}}}");
         scrape(
             &format!("prober: tcp, tcp: {tcp}"),
@@ -429,7 +377,7 @@ fn the_probe_endpoint_uses_the_fallback_and_honors_version_limits() {
 
 #[test]
 fn the_client_for_notifications_enforces_the_minimum_version() {
-    let ca = Authority::new();
+    let ca = Authority::default();
     let mut server = legacy(&ca, |_| {});
     server.set_cipher_list("ECDHE+AESGCM").unwrap();
     let (address, _) = https(server);
@@ -443,7 +391,7 @@ fn the_client_for_notifications_enforces_the_minimum_version() {
             route: Route {
                 tls: Some(Tls {
                     min_version,
-                    ..ca.tls()
+                    ..trusting(&ca)
                 }),
                 ..Route::default()
             },

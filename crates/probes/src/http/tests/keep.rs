@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use model::{CheckResult, Phase};
+use testkit::fixtures::{ok, read_request, serve};
 
 use crate::Finished;
 use crate::http::Http;
-use crate::tests::servers::{get, ok, read_request, serve};
+use crate::tests::servers::get;
 use crate::tests::worker::Crew;
 
 /// A server that serves `most` requests per connection and counts connections.
@@ -32,11 +33,14 @@ fn keep_alive_server(most: usize, extra: &'static str) -> (Http, Arc<AtomicUsize
     (http, connections)
 }
 
+/// Runs `count` checks of one target, all of which must pass.
+#[track_caller]
 fn rounds(crew: &Crew, http: &Http, count: usize) -> Vec<Finished> {
     let job = crew.job(1, http.clone());
-    (0..count)
-        .flat_map(|_| crew.run(vec![job.clone()]))
-        .collect()
+    let finished = Vec::from_iter((0..count).flat_map(|_| crew.run(vec![job.clone()])));
+    let has_passed = |it: &Finished| it.outcome.result == CheckResult::Passed;
+    assert!(finished.iter().all(has_passed), "{finished:?}");
+    finished
 }
 
 #[test]
@@ -44,12 +48,6 @@ fn an_idle_connection_is_reused() {
     let crew = Crew::of(2);
     let (http, connections) = keep_alive_server(100, "");
     let finished = rounds(&crew, &http, 10);
-    assert!(
-        finished
-            .iter()
-            .all(|f| f.outcome.result == CheckResult::Passed),
-        "{finished:?}"
-    );
     assert_eq!(connections.load(Ordering::SeqCst), 1);
     assert_eq!(
         finished[9].outcome.phases.get(Phase::Connect),
@@ -61,13 +59,7 @@ fn an_idle_connection_is_reused() {
 fn a_closed_idle_connection_causes_no_failure() {
     let crew = Crew::of(1);
     let (http, connections) = keep_alive_server(3, "");
-    let finished = rounds(&crew, &http, 10);
-    assert!(
-        finished
-            .iter()
-            .all(|f| f.outcome.result == CheckResult::Passed),
-        "{finished:?}"
-    );
+    rounds(&crew, &http, 10);
     assert_eq!(connections.load(Ordering::SeqCst), 4);
 }
 
@@ -87,11 +79,7 @@ fn a_dropped_idle_connection_causes_no_failure() {
     });
     let mut http = get(address);
     http.keep_alive = true;
-    let finished = rounds(&crew, &http, 4);
-    let passed = finished
-        .iter()
-        .filter(|f| f.outcome.result == CheckResult::Passed);
-    assert_eq!(passed.count(), 4, "{finished:?}");
+    rounds(&crew, &http, 4);
     assert_eq!(connections.load(Ordering::SeqCst), 2);
 }
 
@@ -112,11 +100,7 @@ fn non_idempotent_requests_use_new_connections() {
     let mut http = get(address);
     http.keep_alive = true;
     http.method = "POST".into();
-    let finished = rounds(&crew, &http, 5);
-    let passed = finished
-        .iter()
-        .filter(|f| f.outcome.result == CheckResult::Passed);
-    assert_eq!(passed.count(), 5, "{finished:?}");
+    rounds(&crew, &http, 5);
     assert_eq!(requests.load(Ordering::SeqCst), 5);
 }
 
@@ -124,13 +108,7 @@ fn non_idempotent_requests_use_new_connections() {
 fn a_connection_with_surplus_data_is_not_reused() {
     let crew = Crew::of(1);
     let (http, connections) = keep_alive_server(100, "and another thing");
-    let finished = rounds(&crew, &http, 3);
-    assert!(
-        finished
-            .iter()
-            .all(|f| f.outcome.result == CheckResult::Passed),
-        "{finished:?}"
-    );
+    rounds(&crew, &http, 3);
     assert_eq!(connections.load(Ordering::SeqCst), 3);
 }
 

@@ -9,13 +9,12 @@ use std::time::{Duration, Instant};
 use model::{CheckResult, Phase, Reason};
 use net::guard::{Guard, Trust};
 use serde_json::json;
-
-use super::secure::{Authority, serve_tls, server};
-use crate::target::target_to_json;
-use crate::tests::servers::{
-    Recorder, Target, assert_failed, assert_passed, closed_port, get, header, ok, parse, reason,
-    response,
+use testkit::fixtures::{
+    Authority, Recorder, TempFile, closed_port, header, ok, response, serve_https,
 };
+
+use crate::target::target_to_json;
+use crate::tests::servers::{Target, assert_failed, assert_passed, get, parse, reason};
 use crate::tests::worker::Crew;
 use crate::{Job, Probe};
 
@@ -42,13 +41,9 @@ fn issuer() -> Recorder {
     Recorder::start(|_, number| token(number, "3600"))
 }
 
-fn open_api() -> Recorder {
-    Recorder::start(|_, _| ok(""))
-}
-
 #[test]
 fn a_token_is_requested_once_and_sent_with_every_check() {
-    let (api, tokens) = (open_api(), issuer());
+    let (api, tokens) = (Recorder::accepting(), issuer());
     let keys = format!("{SECRET}, scopes: [read, write], endpoint_params: {{ audience: 'a:b' }}");
     let target = Target::new(&config(api.address, tokens.address, &keys, ""));
     (0..3).for_each(|_| assert_passed(&target.check()));
@@ -74,7 +69,7 @@ fn the_response_formats_of_real_providers_are_accepted_and_cached() {
         r#"{"access_token": "t0ken", "token_type": "BEARER"}"#,
         "access_token=t0ken&token_type=bearer&expires_in=3600\n",
     ] {
-        let (api, tokens) = (open_api(), Recorder::start(move |_, _| ok(body)));
+        let (api, tokens) = (Recorder::accepting(), Recorder::start(move |_, _| ok(body)));
         let target = target(&api, &tokens);
         (0..2).for_each(|_| assert_passed(&target.check()));
         assert_eq!(header(&api.requests()[1], "Authorization"), "Bearer t0ken");
@@ -100,7 +95,7 @@ fn credentials_move_to_the_body_if_the_header_is_rejected_and_stay_there() {
 
 #[test]
 fn a_failure_of_the_endpoint_is_named_and_reveals_no_secret() {
-    let (api, elsewhere) = (open_api(), issuer());
+    let (api, elsewhere) = (Recorder::accepting(), issuer());
     let moved = format!("Location: http://{}/\r\n", elsewhere.address);
     let scope = r#"{"error": "invalid_scope", "error_description": "no\nsuch scope"}"#;
     let echo = r#"{"error": "plum tree+7 plum+tree%2B7"}"#;
@@ -146,7 +141,7 @@ fn crowd(api: &Recorder, tokens: &Recorder, timeout: Duration) -> Vec<model::Out
 
 #[test]
 fn concurrent_targets_share_one_token_request() {
-    let (api, tokens) = (open_api(), issuer());
+    let (api, tokens) = (Recorder::accepting(), issuer());
     let outcomes = crowd(&api, &tokens, Duration::from_secs(15));
     outcomes.iter().for_each(assert_passed);
     assert_eq!(tokens.requests().len(), 1);
@@ -160,7 +155,11 @@ fn concurrent_targets_share_a_failure_and_a_timeout() {
     ] {
         let tokens = Recorder::start(move |_, _| response.clone());
         let started = Instant::now();
-        for outcome in crowd(&open_api(), &tokens, Duration::from_millis(timeout)) {
+        for outcome in crowd(
+            &Recorder::accepting(),
+            &tokens,
+            Duration::from_millis(timeout),
+        ) {
             assert_failed(&outcome, expected, "OAuth2 token request: ");
         }
         // A slow machine may reach a retry, or leave the first request less than the full timeout.
@@ -177,7 +176,7 @@ fn a_short_timeout_does_not_fail_a_check_with_a_longer_one() {
         1 => String::new(),
         _ => token(number, "3600"),
     });
-    let target = target(&open_api(), &tokens);
+    let target = target(&Recorder::accepting(), &tokens);
     let outcome = target.check_within(Duration::from_millis(50));
     assert_eq!(reason(&outcome), Reason::Timeout(Phase::Processing));
     is_slow.store(0, SeqCst);
@@ -204,10 +203,9 @@ fn a_token_is_refreshed_and_a_failed_endpoint_is_retried() {
             1 => first.clone(),
             _ => token(number, "3600"),
         });
-        let api = open_api();
+        let api = Recorder::accepting();
         assert_passed(&until_refreshed(&target(&api, &tokens), &tokens));
-        let last = api.requests().pop().unwrap();
-        assert_eq!(header(&last, "Authorization"), "Bearer token-2");
+        assert_eq!(header(&api.last(), "Authorization"), "Bearer token-2");
     }
 }
 
@@ -218,7 +216,7 @@ fn the_endpoint_gets_no_request_before_its_retry_after() {
         "Date: Tue, 01 Jan 2002 00:00:00 GMT\r\nRetry-After: Tue, 01 Jan 2002 00:10:00 GMT\r\n",
     ] {
         let tokens = Recorder::start(move |_, _| response(429, headers, ""));
-        let target = target(&open_api(), &tokens);
+        let target = target(&Recorder::accepting(), &tokens);
         assert_eq!(reason(&target.check()), Reason::Status(429));
         // Longer than the first delay without the header.
         std::thread::sleep(Duration::from_millis(1_100));
@@ -234,7 +232,7 @@ fn a_failed_refresh_does_not_fail_a_check_while_the_token_is_valid() {
         _ => response(503, "", ""),
     });
     let started = Instant::now();
-    let outcome = until_refreshed(&target(&open_api(), &tokens), &tokens);
+    let outcome = until_refreshed(&target(&Recorder::accepting(), &tokens), &tokens);
     // On a slow machine, the token may have expired.
     assert!(outcome.result == CheckResult::Passed || started.elapsed() >= Duration::from_secs(2));
 }
@@ -278,7 +276,7 @@ fn a_token_without_a_permission_is_replaced() {
 
 #[test]
 fn a_token_reaches_neither_another_origin_nor_the_outcome() {
-    let other = open_api();
+    let other = Recorder::accepting();
     let moved = format!("Location: http://{}/\r\n", other.address);
     let api = Recorder::start(move |_, _| response(302, &moved, ""));
     assert_passed(&target(&api, &issuer()).check());
@@ -293,7 +291,7 @@ fn a_token_reaches_neither_another_origin_nor_the_outcome() {
 
 #[test]
 fn address_rules_apply_to_the_endpoint_even_if_a_token_is_cached() {
-    let (api, tokens, shared) = (open_api(), issuer(), Arc::default());
+    let (api, tokens, shared) = (Recorder::accepting(), issuer(), Arc::default());
     let yaml = config(api.address, tokens.address, SECRET, "");
     let trusted = Target::on(&shared, Trust::File, &yaml);
     assert_passed(&trusted.check());
@@ -306,15 +304,14 @@ fn address_rules_apply_to_the_endpoint_even_if_a_token_is_cached() {
 
 #[test]
 fn the_endpoint_has_its_own_tls_options() {
-    let authority = Authority::new();
-    let (chain, key) = authority.leaf(|_| {});
-    let tokens = serve_tls(server(chain, &key)).0;
+    let authority = Authority::default();
+    let tokens = serve_https(authority.leaf(|_| {}).config());
     let check = |keys: &str| {
         let yaml = config(closed_port(), tokens, keys, "");
         Target::new(&yaml.replace("token_url: 'http", "token_url: 'https")).check()
     };
     assert!(reason(&check(SECRET)).code().starts_with("certificate_"));
-    let ca_file = authority.tls().ca_file.unwrap();
+    let ca_file = &authority.file;
     let outcome = check(&format!("{SECRET}, tls: {{ ca_file: {ca_file} }}"));
     assert_failed(&outcome, Reason::Unexpected, "no 'access_token'");
     assert_eq!(outcome.cert_expiry, None);
@@ -322,13 +319,12 @@ fn the_endpoint_has_its_own_tls_options() {
 
 #[test]
 fn a_rotated_client_secret_is_used_without_preparing_again() {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, "first\n").unwrap();
-    let (api, tokens) = (open_api(), issuer());
-    let keys = format!("client_secret_file: {}", file.path().display());
+    let file = TempFile::new("first\n");
+    let (api, tokens) = (Recorder::accepting(), issuer());
+    let keys = format!("client_secret_file: {file}");
     let target = Target::new(&config(api.address, tokens.address, &keys, ""));
     assert_passed(&target.check());
-    std::fs::write(&file, "second\n").unwrap();
+    file.write("second\n");
     assert_passed(&until_refreshed(&target, &tokens));
     let login = net::proxy::basic("me", "second");
     assert_eq!(header(&tokens.requests()[1], "Authorization"), login);

@@ -2,58 +2,50 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use model::{Outcome, Reason};
-use net::tls::options::Tls;
 use tempfile::TempDir;
+use testkit::fixtures::Process;
 
 use crate::http::Http;
 use crate::tests::servers::{assert_failed, assert_passed, run_http};
 
 /// `openssl s_server`, stopped when dropped.
 struct Server {
-    child: Child,
+    _process: Process,
     address: String,
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+/// A command that runs `openssl` in `folder`, with arguments that are separated by spaces.
+fn openssl(folder: &Path, arguments: &str) -> Command {
+    let mut command = Command::new("openssl");
+    command.current_dir(folder).args(arguments.split(' '));
+    command
 }
 
-/// Creates a self-signed certificate and its key. Records a skip if `openssl` is missing.
-fn certificate(folder: &Path, arguments: &[&str]) -> Option<()> {
-    let mut command = Command::new("openssl");
-    command.current_dir(folder).args(["req", "-x509", "-nodes"]);
-    command.args(["-keyout", "key.pem", "-out", "cert.pem", "-days", "30"]);
-    command.args([
-        "-subj",
-        "/CN=card",
-        "-addext",
-        "subjectAltName=IP:127.0.0.1",
-    ]);
-    let Ok(made) = command.args(arguments).output() else {
+#[track_caller]
+fn run(mut command: Command) {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+/// Creates a self-signed certificate for a new `key`. Records a skip if `openssl` is missing.
+fn certificate(folder: &Path, key: &str) -> Option<()> {
+    if openssl(folder, "version").output().is_err() {
         testkit::skip("needs openssl");
         return None;
-    };
-    assert!(
-        made.status.success(),
-        "{}",
-        String::from_utf8_lossy(&made.stderr)
-    );
+    }
+    let subject = "-subj /CN=card -addext subjectAltName=IP:127.0.0.1";
+    let request = format!("req -x509 -nodes -keyout key.pem -out cert.pem -days 30 {subject}");
+    run(openssl(folder, &format!("{request} -newkey {key}")));
     Some(())
 }
 
-fn serve(folder: &Path, arguments: &[&str]) -> Server {
-    let mut command = Command::new("openssl");
-    command.current_dir(folder);
-    command.args(["s_server", "-accept", "127.0.0.1:0", "-www"]);
-    command
-        .args(["-cert", "cert.pem", "-key", "key.pem"])
-        .args(arguments);
+const SERVER: &str = "s_server -accept 127.0.0.1:0 -cert cert.pem -key key.pem";
+
+fn serve(folder: &Path, arguments: &str) -> Server {
+    let mut command = openssl(folder, &format!("{SERVER} -www {arguments}"));
     let piped = command.stdout(Stdio::piped()).stderr(Stdio::null());
     let mut child = piped.spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
@@ -61,25 +53,22 @@ fn serve(folder: &Path, arguments: &[&str]) -> Server {
     // The pipe must stay open. The remaining output is too short to fill it.
     std::mem::forget(lines);
     Server {
-        child,
+        _process: Process(child),
         address: address.expect("the server prints its address"),
     }
 }
 
-fn request(folder: &TempDir, server: &Server, path: &str) -> Http {
-    let mut http = Http::get(&format!("https://{}{path}", server.address));
+fn request(folder: &TempDir, server: &Server) -> Http {
+    let mut http = Http::get(&format!("https://{}/", server.address));
     let ca = folder.path().join("cert.pem");
-    http.tls = Tls {
-        ca_file: Some(ca.to_str().unwrap().into()),
-        ..Tls::default()
-    };
+    http.tls.ca_file = Some(ca.to_str().unwrap().into());
     http
 }
 
 #[track_caller]
-fn passes(folder: &TempDir, arguments: &[&str]) -> Outcome {
+fn passes(folder: &TempDir, arguments: &str) -> Outcome {
     let server = serve(folder.path(), arguments);
-    let outcome = run_http(request(folder, &server, "/"));
+    let outcome = run_http(request(folder, &server));
     assert_passed(&outcome);
     assert!(outcome.cert_expiry.is_some());
     outcome
@@ -88,18 +77,9 @@ fn passes(folder: &TempDir, arguments: &[&str]) -> Outcome {
 /// Renegotiates after each request, and responds only once it has received a client certificate.
 fn renegotiating(folder: &Path, suite: &str) -> Server {
     let (output, writer) = std::io::pipe().unwrap();
-    let mut command = Command::new("openssl");
-    command.current_dir(folder).stdin(Stdio::piped());
-    command.args([
-        "s_server",
-        "-accept",
-        "127.0.0.1:0",
-        "-cert",
-        "cert.pem",
-        "-key",
-        "key.pem",
-    ]);
-    command.args(["-tls1_2", "-cipher", suite, "-no_resumption_on_reneg"]);
+    let options = format!("-tls1_2 -cipher {suite} -no_resumption_on_reneg");
+    let mut command = openssl(folder, &format!("{SERVER} {options}"));
+    command.stdin(Stdio::piped());
     command.stdout(writer.try_clone().unwrap()).stderr(writer);
     let mut child = command.spawn().unwrap();
     let mut input = child.stdin.take().unwrap();
@@ -116,7 +96,7 @@ fn renegotiating(folder: &Path, suite: &str) -> Server {
         }
     });
     Server {
-        child,
+        _process: Process(child),
         address: address.expect("the server prints its address"),
     }
 }
@@ -124,14 +104,14 @@ fn renegotiating(folder: &Path, suite: &str) -> Server {
 #[test]
 fn a_server_may_renegotiate_to_request_a_client_certificate() {
     let folder = tempfile::tempdir().unwrap();
-    if certificate(folder.path(), &["-newkey", "rsa:2048"]).is_none() {
+    if certificate(folder.path(), "rsa:2048").is_none() {
         return;
     }
     let file = |name| folder.path().join(name).to_str().unwrap().into();
     // rustls completes the first handshake with the first suite, but not with the second.
     for suite in ["ECDHE-RSA-AES128-GCM-SHA256", "AES128-SHA"] {
         let server = renegotiating(folder.path(), suite);
-        let mut http = request(&folder, &server, "/");
+        let mut http = request(&folder, &server);
         http.tls.client = Some(Box::new((file("cert.pem"), file("key.pem"))));
         let outcome = run_http(http);
         assert_passed(&outcome);
@@ -149,34 +129,31 @@ fn a_server_may_renegotiate_to_request_a_client_certificate() {
 #[test]
 fn unusual_keys_groups_and_signatures_are_supported() {
     let folder = tempfile::tempdir().unwrap();
-    if certificate(folder.path(), &["-newkey", "rsa:2048"]).is_none() {
+    if certificate(folder.path(), "rsa:2048").is_none() {
         return;
     }
-    passes(&folder, &["-groups", "P-521"]);
-    certificate(
-        folder.path(),
-        &["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-521"],
-    );
-    passes(&folder, &["-tls1_2", "-sigalgs", "ECDSA+SHA256"]);
-    certificate(folder.path(), &["-newkey", "rsa:1024"]);
-    passes(&folder, &["-tls1_2", "-cipher", "AES128-SHA:@SECLEVEL=0"]);
+    passes(&folder, "-groups P-521");
+    certificate(folder.path(), "ec -pkeyopt ec_paramgen_curve:P-521");
+    passes(&folder, "-tls1_2 -sigalgs ECDSA+SHA256");
+    certificate(folder.path(), "rsa:1024");
+    passes(&folder, "-tls1_2 -cipher AES128-SHA:@SECLEVEL=0");
     for suite in ["ECDHE-RSA-AES128-GCM-SHA256", "ECDHE-RSA-AES128-SHA"] {
         let server = serve(
             folder.path(),
-            &["-tls1_2", "-cipher", &format!("{suite}:@SECLEVEL=0")],
+            &format!("-tls1_2 -cipher {suite}:@SECLEVEL=0"),
         );
-        let outcome = run_http(request(&folder, &server, "/"));
+        let outcome = run_http(request(&folder, &server));
         assert_failed(&outcome, Reason::CertInvalid, "2048 bits");
     }
-    certificate(folder.path(), &["-newkey", "rsa-pss"]);
-    passes(&folder, &["-tls1_2"]);
-    passes(&folder, &["-tls1_3"]);
+    certificate(folder.path(), "rsa-pss");
+    passes(&folder, "-tls1_2");
+    passes(&folder, "-tls1_3");
 }
 
 #[test]
 fn servers_with_only_legacy_cipher_suites_are_reachable() {
     let folder = tempfile::tempdir().unwrap();
-    let rsa = certificate(folder.path(), &["-newkey", "rsa:2048"]);
+    let rsa = certificate(folder.path(), "rsa:2048");
     if rsa.is_none() {
         return;
     }
@@ -189,15 +166,11 @@ fn servers_with_only_legacy_cipher_suites_are_reachable() {
         "ECDHE-RSA-AES256-SHA384",
         "ECDHE-RSA-AES256-SHA",
     ] {
-        passes(&folder, &["-tls1_2", "-cipher", suite]);
+        passes(&folder, &format!("-tls1_2 -cipher {suite}"));
     }
-    certificate(
-        folder.path(),
-        &["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-384"],
-    )
-    .unwrap();
+    certificate(folder.path(), "ec -pkeyopt ec_paramgen_curve:P-384").unwrap();
     for suite in ["ECDHE-ECDSA-AES128-SHA", "ECDHE-ECDSA-AES256-SHA384"] {
-        passes(&folder, &["-tls1_2", "-cipher", suite]);
+        passes(&folder, &format!("-tls1_2 -cipher {suite}"));
     }
 }
 
@@ -211,47 +184,16 @@ fn private_cas_may_use_any_nist_curve_or_rsa_pss() {
         ("rsa-pss", "rsa_keygen_bits:2048", "-sha256"),
     ] {
         // The signature of a directly trusted certificate is not checked, so the CA signs a leaf.
-        let arguments = ["-newkey", kind, "-pkeyopt", option, hash];
-        if certificate(folder.path(), &arguments).is_none() {
+        if certificate(folder.path(), &format!("{kind} -pkeyopt {option} {hash}")).is_none() {
             return;
         }
-        let openssl = |arguments: &[&str]| {
-            let mut command = Command::new("openssl");
-            let done = command
-                .current_dir(folder.path())
-                .args(arguments)
-                .output()
-                .unwrap();
-            assert!(
-                done.status.success(),
-                "{}",
-                String::from_utf8_lossy(&done.stderr)
-            );
-        };
-        openssl(&[
-            "req", "-new", "-nodes", "-newkey", "rsa:2048", "-keyout", "leaf.key", "-subj",
-            "/CN=shop", "-out", "leaf.csr",
-        ]);
+        let request =
+            "req -new -nodes -newkey rsa:2048 -keyout leaf.key -subj /CN=shop -out leaf.csr";
+        run(openssl(folder.path(), request));
         std::fs::write(folder.path().join("ext"), "subjectAltName=IP:127.0.0.1\n").unwrap();
-        openssl(&[
-            "x509",
-            "-req",
-            "-in",
-            "leaf.csr",
-            "-CA",
-            "cert.pem",
-            "-CAkey",
-            "key.pem",
-            hash,
-            "-set_serial",
-            "2",
-            "-extfile",
-            "ext",
-            "-days",
-            "20",
-            "-out",
-            "leaf.pem",
-        ]);
-        passes(&folder, &["-cert", "leaf.pem", "-key", "leaf.key"]);
+        let sign = "x509 -req -in leaf.csr -CA cert.pem -CAkey key.pem -set_serial 2 -extfile ext";
+        let sign = format!("{sign} {hash} -days 20 -out leaf.pem");
+        run(openssl(folder.path(), &sign));
+        passes(&folder, "-cert leaf.pem -key leaf.key");
     }
 }

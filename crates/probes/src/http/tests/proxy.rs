@@ -2,26 +2,22 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::thread;
 
 use model::Reason;
 use net::guard::{Guard, Trust};
-
-use super::secure::{Authority, serve_tls, server};
-use crate::http::Http;
-use crate::tests::servers::{
-    assert_failed, assert_passed, define, ok, read_request, run_http, serve,
+use testkit::fixtures::{
+    Authority, Recorder, TempFile, ok, read_request, respond_with, route, serve, serve_https,
+    tunnel,
 };
+
+use crate::http::Http;
+use crate::tests::servers::{assert_failed, assert_passed, define, get, run_http, trusting};
 use crate::{Shared, prepare};
 
 /// An HTTP proxy that opens tunnels, and responds itself to requests with an absolute URL.
 pub(super) fn proxy() -> SocketAddr {
     serve(|mut stream| {
-        let mut request = String::new();
-        let mut byte = [0];
-        while !request.ends_with("\r\n\r\n") && stream.read(&mut byte).is_ok_and(|n| n == 1) {
-            request.push(char::from(byte[0]));
-        }
+        let request = read_request(&mut stream);
         // Basic authentication of "me" and "pw".
         if !request.contains("Proxy-Authorization: Basic bWU6cHc=\r\n") {
             let _ = stream.write_all(b"HTTP/1.1 407 Proxy Authentication Required\r\n\r\n");
@@ -35,54 +31,43 @@ pub(super) fn proxy() -> SocketAddr {
         let place = place.split(' ').next().expect("a place");
         let target = TcpStream::connect(place).expect("the target is there");
         let _ = stream.write_all(b"HTTP/1.1 200 Connection established\r\n\r\n");
-        let (mut from, mut to) = (target.try_clone().unwrap(), stream.try_clone().unwrap());
-        thread::spawn(move || std::io::copy(&mut from, &mut to));
-        let mut target = target;
-        let _ = std::io::copy(&mut stream, &mut target);
+        tunnel(stream, target);
     })
 }
 
 /// A SOCKS5 proxy that requires the user "me" and the password "pw".
 pub(super) fn socks() -> SocketAddr {
-    serve(|mut stream| {
-        let mut heard = |count: usize| {
+    serve(|stream| {
+        let send = |bytes: &[u8]| (&stream).write_all(bytes).unwrap();
+        let receive = |count: usize| {
             let mut bytes = vec![0; count];
-            stream.read_exact(&mut bytes).expect("it speaks");
+            (&stream).read_exact(&mut bytes).unwrap();
             bytes
         };
-        let offered = heard(2)[1];
-        heard(offered.into());
-        let mut answer = stream.try_clone().unwrap();
+        let offered = receive(2)[1];
+        receive(offered.into());
         if offered < 2 {
-            let _ = answer.write_all(&[5, 0xff]);
-            return;
+            return send(&[5, 0xff]);
         }
-        answer.write_all(&[5, 2]).unwrap();
-        let mut heard = |count: usize| {
-            let mut bytes = vec![0; count];
-            stream.read_exact(&mut bytes).expect("it speaks");
-            bytes
-        };
-        assert_eq!(heard(7), *b"\x01\x02me\x02pw");
-        answer.write_all(&[1, 0]).unwrap();
-        let asked = heard(10);
-        assert_eq!(asked[..4], [5, 1, 0, 1]);
-        let ip = std::net::Ipv4Addr::new(asked[4], asked[5], asked[6], asked[7]);
-        let port = u16::from_be_bytes([asked[8], asked[9]]);
-        let mut target = TcpStream::connect((ip, port)).expect("the target is there");
-        answer.write_all(&[5, 0, 0, 1, 0, 0, 0, 0, 0, 0]).unwrap();
-        let mut from = target.try_clone().unwrap();
-        thread::spawn(move || std::io::copy(&mut from, &mut answer));
-        let _ = std::io::copy(&mut stream, &mut target);
+        send(&[5, 2]);
+        assert_eq!(receive(7), *b"\x01\x02me\x02pw");
+        send(&[1, 0]);
+        let request = receive(10);
+        assert_eq!(request[..4], [5, 1, 0, 1]);
+        let ip = std::net::Ipv4Addr::new(request[4], request[5], request[6], request[7]);
+        let port = u16::from_be_bytes([request[8], request[9]]);
+        let target = TcpStream::connect((ip, port)).expect("the target is there");
+        send(&[5, 0, 0, 1, 0, 0, 0, 0, 0, 0]);
+        tunnel(stream, target);
     })
 }
 
 #[test]
 fn socks_opens_a_way_to_plain_and_secured_targets() {
     let proxy = |login: &str| Some(format!("socks5://{login}{}", socks()).into());
-    let plain = serve(|mut stream| {
-        let is_plain = read_request(&mut stream).starts_with("GET /a HTTP/1.1\r\n");
-        let _ = stream.write_all(ok(if is_plain { "" } else { "whole" }).as_bytes());
+    let plain = route(|request| {
+        let is_plain = request.starts_with("GET /a HTTP/1.1\r\n");
+        ok(if is_plain { "" } else { "whole" })
     });
     let mut http = Http::get(&format!("http://{plain}/a"));
     http.proxy = proxy("me:pw@");
@@ -94,21 +79,16 @@ fn socks_opens_a_way_to_plain_and_secured_targets() {
         Reason::Unreachable,
         "a user name and password",
     );
-    let authority = Authority::new();
-    let (chain, key) = authority.leaf(|_| {});
-    let (address, _) = serve_tls(server(chain, &key));
+    let authority = Authority::default();
+    let address = serve_https(authority.leaf(|_| {}).config());
     let mut secured = Http::get(&format!("https://{address}/"));
-    (secured.tls, secured.proxy) = (authority.tls(), proxy("me:pw@"));
+    (secured.tls, secured.proxy) = (trusting(&authority), proxy("me:pw@"));
     assert_passed(&run_http(secured));
 }
 
 #[test]
 fn a_refusal_may_have_a_body() {
-    let proxy = serve(|mut stream| {
-        read_request(&mut stream);
-        let refusal = "HTTP/1.1 407 Who are you\r\nContent-Length: 6\r\n\r\ndenied";
-        let _ = stream.write_all(refusal.as_bytes());
-    });
+    let proxy = respond_with("HTTP/1.1 407 Who are you\r\nContent-Length: 6\r\n\r\ndenied");
     let mut http = Http::get("https://shop.test/");
     http.proxy = Some(format!("http://{proxy}").into());
     assert_failed(&run_http(http), Reason::Unreachable, "407 Who are you");
@@ -125,11 +105,10 @@ fn a_plain_target_is_named_whole_and_a_secured_one_gets_a_tunnel() {
     let mut plain = through("http://shop.test/a", "me:pw@");
     plain.expect.body = [crate::http::BodyRule::Matches("^through$".into())].into();
     assert_passed(&run_http(plain));
-    let authority = Authority::new();
-    let (chain, key) = authority.leaf(|_| {});
-    let (address, _) = serve_tls(server(chain, &key));
+    let authority = Authority::default();
+    let address = serve_https(authority.leaf(|_| {}).config());
     let mut secured = through(&format!("https://{address}/"), "me:pw@");
-    secured.tls = authority.tls();
+    secured.tls = trusting(&authority);
     let outcome = run_http(secured);
     assert_passed(&outcome);
     assert!(outcome.cert_expiry.is_some());
@@ -149,20 +128,12 @@ fn a_proxy_that_refuses_is_named() {
 
 #[test]
 fn a_header_may_come_out_of_a_file() {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(file.path(), "s3cret\n").unwrap();
-    let address = serve(|mut stream| {
-        let is_there = read_request(&mut stream).contains("\r\nX-Key: s3cret\r\n");
-        let answer = if is_there {
-            ok("")
-        } else {
-            "HTTP/1.1 403 No\r\n\r\n".to_owned()
-        };
-        let _ = stream.write_all(answer.as_bytes());
-    });
-    let mut http = Http::get(&format!("http://{address}/"));
-    http.header_files = [("X-Key".into(), file.path().to_str().unwrap().into())].into();
+    let file = TempFile::new("s3cret\n");
+    let server = Recorder::accepting();
+    let mut http = get(server.address);
+    http.header_files = [("X-Key".into(), file.path().into())].into();
     assert_passed(&run_http(http.clone()));
+    assert!(server.last().contains("\r\nX-Key: s3cret\r\n"));
     let api = || Trust::Api(Guard::default().into());
     let probe = crate::Probe::Http(Box::new(http));
     assert!(prepare(&define(probe), api(), &Shared::new()).is_err());

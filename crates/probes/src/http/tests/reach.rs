@@ -1,35 +1,19 @@
 //! Names with several addresses, some of which fail.
 
-use std::net::TcpListener;
 use std::time::Duration;
 
 use model::{CheckResult, Reason};
 use net::resolver::fake::FakeDns;
+use testkit::fixtures::{ok, respond_with, serve_at};
 
 use crate::http::Http;
-use crate::tests::servers::{
-    assert_failed, ok, prepared, read_request, run_http, run_prepared, serve,
-};
-use crate::{Probe, Shared};
+use crate::tests::servers::{assert_failed, parsed, run_http, run_resolving};
 
 /// Checks `shop.test` on a port that is open only at `served`.
 fn check(addresses: &[&str], served: &str) -> model::Outcome {
-    let listener = TcpListener::bind(format!("{served}:0")).unwrap();
-    let port = listener.local_addr().unwrap().port();
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().map_while(Result::ok) {
-            read_request(&mut stream);
-            let _ = std::io::Write::write_all(&mut stream, ok("hi").as_bytes());
-        }
-    });
-    let net = FakeDns::with_records(&[("shop.test.", addresses)]);
-    let shared = Shared {
-        names: net.names(),
-        ..Shared::new()
-    };
-    let http = Http::get(&format!("http://shop.test:{port}/"));
-    let prepared = prepared(Probe::Http(Box::new(http)), &shared).unwrap();
-    run_prepared(&prepared, &shared, Duration::from_secs(5))
+    let port = serve_at(&format!("{served}:0"), respond_ok).port();
+    let probe = parsed(&format!("http: http://shop.test:{port}/"));
+    run_resolving(probe, "shop.test.", addresses, Duration::from_secs(5))
 }
 
 #[test]
@@ -56,10 +40,7 @@ fn every_refusing_address_is_reported() {
 
 #[test]
 fn a_target_may_have_a_name_server_of_its_own() {
-    let address = serve(|mut stream| {
-        read_request(&mut stream);
-        let _ = std::io::Write::write_all(&mut stream, ok("hi").as_bytes());
-    });
+    let address = respond_with(ok("hi"));
     let net = FakeDns::with_records(&[("inner.test.", &["127.0.0.1"])]);
     let mut http = Http::get(&format!("http://inner.test:{}/", address.port()));
     for way in ["", "tcp://"] {

@@ -6,20 +6,16 @@ use std::thread;
 use std::time::Duration;
 
 use model::{Phase, Reason};
-use net::tls::options::Tls;
 use socket2::{Domain, Socket, Type};
+use testkit::fixtures::{read_request, serve};
 
-use crate::Probe;
-use crate::http::Http;
-use crate::tests::servers::{assert_failed, read_request, run_probe, serve};
+use crate::tests::servers::{Target, assert_failed};
 
 fn check_briefly(url: &str) -> model::Outcome {
-    let mut http = Http::get(url);
-    http.tls = Tls {
-        verify: false,
-        ..Tls::default()
-    };
-    run_probe(Probe::Http(Box::new(http)), Duration::from_millis(300))
+    let target = Target::new(&format!(
+        "http: {{ url: '{url}', tls: {{ verify: false }} }}"
+    ));
+    target.check_within(Duration::from_millis(300))
 }
 
 fn hold(stream: TcpStream) {

@@ -12,10 +12,10 @@ use openssl::pkey::{PKey, Private};
 use openssl::ssl::{Ssl, SslContext, SslMethod, SslVerifyMode, SslVersion};
 use openssl::x509::extension::{BasicConstraints, SubjectAlternativeName};
 use openssl::x509::{X509, X509Name};
-use tempfile::NamedTempFile;
+use testkit::fixtures::{TempFile, serve};
 
-use super::{check, read};
-use crate::tests::servers::{reason, serve};
+use super::{check, fatal, read};
+use crate::tests::servers::reason;
 
 /// What a check that has completed the handshake ends with.
 const ACCEPTED: Reason = Reason::LoginFailed;
@@ -24,7 +24,7 @@ struct Identity {
     certificate: X509,
     key: PKey<Private>,
     /// The certificate and the key.
-    file: NamedTempFile,
+    file: TempFile,
 }
 
 /// A root, or with an issuer a leaf. A leaf without an alternative name has version 1, and so has
@@ -61,9 +61,9 @@ fn identity(name: &str, alternative: Option<&str>, issuer: Option<&Identity>) ->
     }
     let signer = issuer.map_or(&key, |it| &it.key);
     builder.sign(signer, MessageDigest::sha256()).unwrap();
-    let (certificate, file) = (builder.build(), NamedTempFile::new().unwrap());
+    let certificate = builder.build();
     let pem = [certificate.to_pem(), key.private_key_to_pem_pkcs8()];
-    std::fs::write(&file, pem.map(Result::unwrap).concat()).unwrap();
+    let file = TempFile::new(pem.map(Result::unwrap).concat());
     Identity {
         certificate,
         key,
@@ -88,15 +88,13 @@ fn server(own: &Identity, newest: SslVersion, clients: Option<&Identity>) -> Soc
         let _ = stream.write_all(b"S");
         if let Ok(mut stream) = Ssl::new(&context).unwrap().accept(stream) {
             let _ = stream.ssl_read(&mut [0; 1_024]);
-            let fields = b"SFATAL\0C28000\0Munknown user\0\0";
-            let length = u32::try_from(fields.len() + 4).unwrap().to_be_bytes();
-            let _ = stream.write_all(&[&b"E"[..], &length, fields].concat());
+            let _ = stream.write_all(&fatal("28000", "unknown user"));
         }
     })
 }
 
 fn result(address: SocketAddr, sslmode: &str, root: &Identity, more: &str) -> Reason {
-    let tls = format!("{{ ca_file: '{}', {more} }}", root.file.path().display());
+    let tls = format!("{{ ca_file: '{}', {more} }}", root.file.path());
     let url = format!("postgres://u@{address}/d?sslmode={sslmode}");
     reason(&check(&format!("{{ url: '{url}', tls: {tls} }}")))
 }
@@ -169,14 +167,10 @@ fn the_common_name_does_not_escape_the_name_constraints_of_a_ca() {
         CertificateParams, DnType, GeneralSubtree, IsCa, Issuer, KeyPair, NameConstraints,
     };
 
-    let load = |certificate: rcgen::Certificate, key: &KeyPair| {
-        let file = NamedTempFile::new().unwrap();
-        std::fs::write(&file, certificate.pem()).unwrap();
-        Identity {
-            certificate: X509::from_der(certificate.der()).unwrap(),
-            key: PKey::private_key_from_der(&key.serialize_der()).unwrap(),
-            file,
-        }
+    let load = |certificate: rcgen::Certificate, key: &KeyPair| Identity {
+        certificate: X509::from_der(certificate.der()).unwrap(),
+        key: PKey::private_key_from_der(&key.serialize_der()).unwrap(),
+        file: TempFile::new(certificate.pem()),
     };
     for (is_constrained, is_accepted) in [(false, true), (true, false)] {
         let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
@@ -204,7 +198,7 @@ fn a_version_1_client_certificate_is_sent() {
     let root = identity("root", None, None);
     let [own, client] = ["127.0.0.1", "monitor"].map(|name| identity(name, None, Some(&root)));
     let address = server(&own, SslVersion::TLS1_2, Some(&root));
-    let path = client.file.path().display();
+    let path = client.file.path();
     let files = format!("cert_file: '{path}', key_file: '{path}'");
     assert_eq!(result(address, "verify-full", &root, &files), ACCEPTED);
     assert_ne!(result(address, "verify-full", &root, ""), ACCEPTED);
@@ -227,7 +221,7 @@ fn a_version_1_certificate_may_be_a_root_but_no_intermediate() {
 fn a_client_key_on_p521_is_used() {
     let root = identity("root", None, None);
     let [own, client] = ["127.0.0.1", "p521"].map(|name| identity(name, None, Some(&root)));
-    let path = client.file.path().display();
+    let path = client.file.path();
     let files = format!("cert_file: '{path}', key_file: '{path}'");
     let address = server(&own, SslVersion::TLS1_3, Some(&root));
     assert_eq!(result(address, "verify-full", &root, &files), ACCEPTED);

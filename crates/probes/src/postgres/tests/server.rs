@@ -10,14 +10,12 @@ use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use model::{CheckResult, Outcome, Phase, Reason};
-use openssl::x509::X509;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
+use testkit::fixtures::Authority;
 
 use super::{check, check_within, probe};
-use crate::Shared;
-use crate::http::tests::secure::Authority;
-use crate::tests::servers::{assert_failed, assert_passed, prepared, reason, run_prepared};
+use crate::tests::servers::{Target, assert_failed, assert_passed, reason};
 
 /// PostgreSQL does not run as root.
 const NOBODY: u32 = 65_534;
@@ -56,10 +54,9 @@ impl Server {
         let arguments = ["-N", "-U", "probe", "-E", "UTF8", "--pwfile", "password"];
         let output = command("initdb").args(arguments).output().unwrap();
         assert!(output.status.success(), "{output:?}");
-        let (chain, key) = authority.leaf(|_| {});
-        let certificate = X509::from_der(&chain[0]).unwrap().to_pem().unwrap();
-        write("data/server.crt", &certificate);
-        write("data/server.key", key.serialize_pem().as_bytes());
+        let identity = authority.leaf(|_| {});
+        write("data/server.crt", identity.pem.as_bytes());
+        write("data/server.key", identity.key.serialize_pem().as_bytes());
         write("data/pg_hba.conf", ACCESS.as_bytes());
         let process = command("postgres")
             .args(["-h", "127.0.0.1", "-p", &address.port().to_string()])
@@ -115,7 +112,7 @@ fn checks_of_a_real_server_report_its_state() {
     let Some(initdb) = testkit::program("ROUNDSMAN_TEST_INITDB", "initdb") else {
         return;
     };
-    let authority = Authority::new();
+    let authority = Authority::default();
     let server = Server::start(&initdb.canonicalize().unwrap(), &authority);
     sessions_use_tls_as_configured_and_are_not_logged(&server, &authority);
     results_are_compared(&server);
@@ -128,7 +125,7 @@ fn checks_of_a_real_server_report_its_state() {
 fn sessions_use_tls_as_configured_and_are_not_logged(server: &Server, authority: &Authority) {
     const USES_TLS: &str = "query: 'SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()'";
     let before = server.log();
-    let ca = format!("ca_file: '{}'", authority.tls().ca_file.unwrap());
+    let ca = format!("ca_file: '{}'", authority.file);
     for (keys, uses_tls) in [
         ("sslmode: disable", false),
         ("ip: any", true),
@@ -229,11 +226,9 @@ fn a_rotated_password_file_is_read_again(server: &Server) {
     fs::write(&file, "old").unwrap();
     let url = format!("postgres://probe@{address}/postgres");
     let settings = format!("{{ url: '{url}', password_file: '{}' }}", file.display());
-    let shared = Shared::new();
-    let prepared = prepared(probe(&settings), &shared).unwrap();
+    let target = Target::new(&format!("postgres: {settings}"));
     fs::write(&file, "p@ss w/rd").unwrap();
-    let run = || run_prepared(&prepared, &shared, Duration::from_secs(30));
-    server.wait_until(|| run().result == CheckResult::Passed);
+    server.wait_until(|| target.check().result == CheckResult::Passed);
 }
 
 fn a_query_is_cancelled_at_the_timeout(server: &Server) {

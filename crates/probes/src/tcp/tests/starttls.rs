@@ -2,16 +2,14 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::sync::Arc;
 
 use model::{Outcome, Reason};
-use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use testkit::fixtures::{Authority, serve, serve_tls};
 
 use crate::Probe;
 use crate::dialogue::Step;
-use crate::http::tests::secure::{Authority, server};
 use crate::tcp::{StartTls, Tcp};
-use crate::tests::servers::{assert_failed, assert_passed, run_tcp, serve};
+use crate::tests::servers::{assert_failed, assert_passed, run_probe, run_tcp, trusting};
 
 /// Pairs of an expected line prefix and its response. TLS starts after the last response.
 type Script = &'static [(&'static str, &'static str)];
@@ -42,28 +40,25 @@ fn talk(stream: &TcpStream, script: Script) -> bool {
     })
 }
 
-/// Follows the script, then starts TLS and echoes its input in upper case.
-fn upgrade(config: Arc<ServerConfig>, script: Script) -> SocketAddr {
-    serve(move |stream| {
-        if !talk(&stream, script) {
-            return;
-        }
-        let connection = ServerConnection::new(Arc::clone(&config)).unwrap();
-        let mut stream = StreamOwned::new(connection, stream);
-        let mut room = [0; 100];
-        while let Ok(count @ 1..) = stream.read(&mut room) {
-            let _ = stream.write_all(&room[..count].to_ascii_uppercase());
-        }
-    })
+fn secured(address: SocketAddr, protocol: StartTls, authority: &Authority) -> Tcp {
+    let mut tcp = Tcp::connect(&address.to_string());
+    (tcp.tls, tcp.starttls) = (Some(trusting(authority)), Some(protocol));
+    tcp
 }
 
+/// Checks a server that follows the script, then starts TLS and echoes its input in upper case.
 fn ask(protocol: StartTls, script: Script, steps: &[Step]) -> Outcome {
-    let authority = Authority::new();
-    let (chain, key) = authority.leaf(|_| {});
-    let address = upgrade(server(chain, &key), script);
-    let mut tcp = Tcp::connect(&address.to_string());
-    tcp.tls = Some(authority.tls());
-    tcp.starttls = Some(protocol);
+    let authority = Authority::default();
+    let address = serve_tls(authority.leaf(|_| {}).config(), move |mut stream| {
+        if !talk(&stream.sock, script) {
+            return;
+        }
+        let mut buffer = [0; 100];
+        while let Ok(count @ 1..) = stream.read(&mut buffer) {
+            let _ = stream.write_all(&buffer[..count].to_ascii_uppercase());
+        }
+    });
+    let mut tcp = secured(address, protocol, &authority);
     tcp.dialogue = steps.into();
     run_tcp(tcp)
 }
@@ -106,26 +101,19 @@ fn a_server_that_offers_no_tls_says_so() {
 
 #[test]
 fn postgres_is_asked_by_eight_bytes() {
-    let authority = Authority::new();
-    let (chain, key) = authority.leaf(|_| {});
-    let config = server(chain, &key);
-    let address = serve(move |mut stream| {
-        let mut asked = [0; 8];
-        stream.read_exact(&mut asked).unwrap();
-        assert_eq!(asked, [0, 0, 0, 8, 4, 210, 22, 47]);
-        stream.write_all(b"S").unwrap();
-        let connection = ServerConnection::new(Arc::clone(&config)).unwrap();
-        let _ = StreamOwned::new(connection, stream).read(&mut [0; 9]);
+    let authority = Authority::default();
+    let address = serve_tls(authority.leaf(|_| {}).config(), |mut stream| {
+        let mut request = [0; 8];
+        stream.sock.read_exact(&mut request).unwrap();
+        assert_eq!(request, [0, 0, 0, 8, 4, 210, 22, 47]);
+        stream.sock.write_all(b"S").unwrap();
+        let _ = stream.read(&mut [0; 9]);
     });
-    let mut tcp = Tcp::connect(&address.to_string());
-    tcp.tls = Some(authority.tls());
-    tcp.starttls = Some(StartTls::Postgres);
+    let tcp = secured(address, StartTls::Postgres, &authority);
     assert_passed(&run_tcp(tcp.clone()));
     // The same exchange in a `tls` probe.
-    let outcome = crate::tests::servers::run_probe(
-        Probe::Tls(Box::new(crate::tls::TlsProbe(tcp))),
-        std::time::Duration::from_secs(10),
-    );
+    let probe = Probe::Tls(Box::new(crate::tls::TlsProbe(tcp)));
+    let outcome = run_probe(probe, std::time::Duration::from_secs(10));
     assert!(outcome.cert_expiry.is_some());
 }
 
@@ -148,9 +136,7 @@ fn postgres_that_refuses_everybody_says_why() {
         let _ = stream.read(&mut [0; 8]);
         let _ = stream.write_all(b"E\0\0\0\x24SFATAL\0C53300\0Mtoo many clients\0\0");
     });
-    let mut tcp = Tcp::connect(&address.to_string());
-    tcp.starttls = Some(StartTls::Postgres);
-    let authority = Authority::new();
-    tcp.tls = Some(authority.tls());
+    let authority = Authority::default();
+    let tcp = secured(address, StartTls::Postgres, &authority);
     assert_failed(&run_tcp(tcp), Reason::Unexpected, "too many clients");
 }

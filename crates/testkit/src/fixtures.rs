@@ -1,0 +1,67 @@
+//! Mock servers, certificates, temporary files and child processes. All of them panic on errors.
+#![expect(clippy::unwrap_used, reason = "test support")]
+
+mod process;
+mod servers;
+mod tls;
+
+use std::time::{Duration, Instant};
+use std::{fmt, fs, thread};
+
+use tempfile::NamedTempFile;
+
+pub use process::{Blackbox, Process};
+pub use servers::{
+    Recorder, closed_port, header, ok, read_request, respond_with, response, route, serve,
+    serve_at, serve_udp, tunnel,
+};
+pub use tls::{Authority, Identity, accept_tls, params, respond_ok, serve_https, serve_tls};
+
+/// A file that is deleted when dropped. It is displayed as its path.
+pub struct TempFile(NamedTempFile);
+
+impl TempFile {
+    /// A new file with `content`.
+    pub fn new(content: impl AsRef<[u8]>) -> Self {
+        let file = Self(NamedTempFile::new().unwrap());
+        file.write(content);
+        file
+    }
+
+    /// Replaces the content.
+    pub fn write(&self, content: impl AsRef<[u8]>) {
+        fs::write(&self.0, content).unwrap();
+    }
+
+    /// The absolute path.
+    pub fn path(&self) -> &str {
+        self.0.path().to_str().unwrap()
+    }
+}
+
+impl fmt::Display for TempFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.path())
+    }
+}
+
+/// Runs `future` on a new single-threaded runtime.
+pub fn block_on<T>(future: impl Future<Output = T>) -> T {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.enable_all().build().unwrap().block_on(future)
+}
+
+/// Waits up to a minute for a condition, which `what` describes.
+#[track_caller]
+pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !holds() {
+        assert!(Instant::now() < deadline, "timed out waiting for: {what}");
+        thread::sleep(Duration::from_millis(1));
+    }
+}
+
+/// `bytes` in lower-case hexadecimal.
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
