@@ -341,65 +341,52 @@ fn error_chain(error: &dyn std::error::Error) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::io::{BufRead as _, BufReader, Write as _};
-    use std::net::{TcpListener, TcpStream};
-    use std::thread::{JoinHandle, spawn};
+    use std::io::{BufRead as _, BufReader, Read, Write};
+    use std::sync::mpsc::{Receiver, channel};
 
     use base::Wall;
+    use testkit::fixtures::{self, Identity, TempFile, closed_port, params};
 
     use super::*;
     use crate::samples::test_message;
     use crate::tests::{deliver, send};
 
-    /// Starts a server that refuses `bad@` and defers `full@`, and returns its transcript. With
-    /// `disconnects`, it closes the connection after the body.
-    fn serve(disconnects: bool, connections: usize) -> (u16, JoinHandle<String>) {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = listener.local_addr().unwrap().port();
-        let session = move |stream: TcpStream, transcript: &mut String| {
-            let mut lines = BufReader::new(stream.try_clone().unwrap()).lines();
-            let reply = |text: &str| drop((&stream).write_all(text.as_bytes()));
-            reply("220 mail\r\n");
-            let mut is_text = false;
-            while let Some(Ok(line)) = lines.next() {
-                transcript.push_str(&line);
-                transcript.push('\n');
-                match &*line {
-                    "." if disconnects => return,
-                    "." => is_text = false,
-                    _ if is_text => continue,
-                    "DATA" => {
-                        is_text = true;
-                        reply("354 go\r\n");
-                        continue;
-                    }
-                    "QUIT" => return,
-                    _ if line.starts_with("RCPT") && line.contains("bad@") => {
-                        reply("550 no such user\r\n");
-                        continue;
-                    }
-                    _ if line.starts_with("RCPT") && line.contains("full@") => {
-                        reply("452 mailbox full\r\n");
-                        continue;
-                    }
-                    _ if line.starts_with("EHLO") => reply("250-mail\r\n250-AUTH PLAIN\r\n"),
-                    _ if line.starts_with("AUTH") => {
-                        reply(&format!("535 wrong: {line} (hunter2)\r\n"));
-                        continue;
-                    }
-                    _ => {}
-                }
-                reply("250 ok\r\n");
+    /// An SMTP session that refuses `bad@` and defers `full@`. Returns the lines that it received.
+    /// With `disconnects`, it closes the connection after the body.
+    fn session(stream: impl Read + Write, greeting: &str, disconnects: bool) -> String {
+        let (mut stream, mut transcript) = (BufReader::new(stream), String::new());
+        let (mut reply, mut is_text) = (greeting.to_owned(), false);
+        loop {
+            let mut line = String::new();
+            let sent = stream.get_mut().write_all(reply.as_bytes());
+            let Ok(1..) = sent.and_then(|()| stream.read_line(&mut line)) else {
+                return transcript;
+            };
+            let line = line.trim_end();
+            transcript += &format!("{line}\n");
+            is_text = line == "DATA" || is_text && line != ".";
+            reply = match line {
+                "DATA" => "354 go\r\n",
+                _ if is_text => "",
+                "." if disconnects => return transcript,
+                "QUIT" => return transcript,
+                _ if line.starts_with("RCPT TO:<bad@") => "550 no such user\r\n",
+                _ if line.starts_with("RCPT TO:<full@") => "452 mailbox full\r\n",
+                _ if line.starts_with("EHLO") => "250-mail\r\n250-AUTH PLAIN\r\n250 ok\r\n",
+                _ if line.starts_with("AUTH") => "535 wrong: LINE (hunter2)\r\n",
+                _ => "250 ok\r\n",
             }
-        };
-        let server = spawn(move || {
-            let mut transcript = String::new();
-            for stream in listener.incoming().take(connections) {
-                session(stream.unwrap(), &mut transcript);
-            }
-            transcript
+            .replace("LINE", line);
+        }
+    }
+
+    /// Starts a server, and returns its port and the transcript of each session.
+    fn serve(disconnects: bool) -> (u16, Receiver<String>) {
+        let (sender, transcripts) = channel();
+        let address = fixtures::serve(move |stream| {
+            let _ = sender.send(session(stream, "220 mail\r\n", disconnects));
         });
-        (port, server)
+        (address.port(), transcripts)
     }
 
     fn mail(port: u16, keys: &str) -> String {
@@ -408,71 +395,36 @@ mod tests {
 
     /// Starts a server with a self-signed CA certificate, as `openssl req -x509` makes. Returns the
     /// keys that reach it, its certificate, and the lines that arrive encrypted.
-    fn serve_tls(mode: &'static str) -> (String, tempfile::NamedTempFile, JoinHandle<Vec<String>>) {
-        let key = rcgen::KeyPair::generate().unwrap();
-        let mut params = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+    fn serve_tls(mode: &'static str) -> (String, TempFile, Receiver<String>) {
+        let mut params = params("mail");
         params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        let certificate = params.self_signed(&key).unwrap();
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&file, certificate.pem()).unwrap();
-        let provider = std::sync::Arc::new(rustls::crypto::ring::default_provider());
-        let config = rustls::ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_no_client_auth()
-            .with_cert_resolver(std::sync::Arc::new(rustls::sign::SingleCertAndKey::from(
-                rustls::sign::CertifiedKey::new(
-                    vec![certificate.der().clone()],
-                    rustls::crypto::ring::sign::any_supported_type(
-                        &key.serialize_der().try_into().unwrap(),
-                    )
-                    .unwrap(),
-                ),
-            )));
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
-        let server = spawn(move || {
-            let (mut plain, _) = listener.accept().unwrap();
+        let identity = Identity::new(&params, None);
+        let (sender, transcripts) = channel();
+        let address = fixtures::serve_tls(identity.config(), move |stream| {
             if mode == "starttls" {
-                let mut lines = BufReader::new(plain.try_clone().unwrap()).lines();
+                let mut plain = &stream.sock;
+                let mut lines = BufReader::new(plain).lines();
                 for reply in ["220 mail\r\n", "250-mail\r\n250 STARTTLS\r\n"] {
                     plain.write_all(reply.as_bytes()).unwrap();
                     lines.next();
                 }
                 plain.write_all(b"220 go\r\n554 injected\r\n").unwrap();
             }
-            let session = rustls::ServerConnection::new(config.into()).unwrap();
-            let mut stream = BufReader::new(rustls::StreamOwned::new(session, plain));
-            let (mut lines, mut is_text) = (Vec::new(), false);
-            let mut reply = if mode == "tls" { "220 mail\r\n" } else { "" };
-            loop {
-                let mut line = String::new();
-                let sent = stream.get_mut().write_all(reply.as_bytes());
-                let read = sent.and_then(|()| stream.read_line(&mut line));
-                if read.unwrap_or(0) == 0 || line == "QUIT\r\n" {
-                    return lines;
-                }
-                (reply, is_text) = match line.trim_end() {
-                    "DATA" => ("354 go\r\n", true),
-                    text if is_text && text != "." => ("", true),
-                    _ => ("250 ok\r\n", false),
-                };
-                lines.push(line);
-            }
+            let greeting = if mode == "tls" { "220 mail\r\n" } else { "" };
+            let _ = sender.send(session(stream, greeting, false));
         });
-        let keys =
-            format!("server: '{address}', tls: {mode}, from: a@shop.example, to: b@shop.example");
-        (format!("mail: {{ {keys} }}"), file, server)
+        let keys = mail(address.port(), "to: b@shop.example").replace("none", mode);
+        (keys, TempFile::new(identity.pem), transcripts)
     }
 
     #[test]
     fn a_self_signed_certificate_is_trusted_only_through_ca_file() {
         for mode in ["tls", "starttls"] {
             let (keys, file, server) = serve_tls(mode);
-            let keys = format!("{keys}, tls: {{ ca_file: '{}' }}", file.path().display());
+            let keys = format!("{keys}, tls: {{ ca_file: '{file}' }}");
             assert_eq!(send(&keys), Answer::Delivered, "{mode}");
-            let lines = server.join().unwrap();
-            assert!(lines[0].starts_with("EHLO ") && lines.contains(&"DATA\r\n".to_owned()));
+            let lines = server.recv().unwrap();
+            assert!(lines.starts_with("EHLO ") && lines.contains("\nDATA\n"));
 
             let (keys, _, server) = serve_tls(mode);
             let answer = send(&keys);
@@ -480,24 +432,24 @@ mod tests {
                 matches!(&answer, Answer::Refused(why) if why.contains("ca_file")),
                 "{answer:?}"
             );
-            assert_eq!(server.join().unwrap(), Vec::<String>::new());
+            assert_eq!(server.recv().unwrap(), "");
         }
     }
 
     #[test]
     fn a_server_without_starttls_receives_no_mail() {
-        let (port, server) = serve(false, 1);
+        let (port, server) = serve(false);
         let answer = send(&mail(port, "to: boss@shop.example").replace("none", "starttls"));
         assert!(
             matches!(&answer, Answer::Refused(why) if why.contains("`tls: none`")),
             "{answer:?}"
         );
-        assert!(!server.join().unwrap().contains("MAIL FROM"));
+        assert!(!server.recv().unwrap().contains("MAIL FROM"));
     }
 
     #[test]
     fn only_the_failing_recipient_is_retried() {
-        let (port, server) = serve(false, 2);
+        let (port, server) = serve(false);
         let mail = mail(port, "to: [full@shop.example, boss@shop.example]");
         let mut message = test_message("s", Wall(0));
         message.id = 1;
@@ -508,7 +460,7 @@ mod tests {
             assert!(reached.len() == 1 && why.contains("mailbox full"), "{why}");
             message.reached = reached;
         }
-        let transcript = server.join().unwrap();
+        let transcript: String = server.iter().take(2).collect();
         let counts =
             ["TO:<full@", "TO:<boss@", "\nDATA\n"].map(|line| transcript.matches(line).count());
         assert_eq!(counts, [2, 1, 1], "{transcript}");
@@ -516,7 +468,7 @@ mod tests {
 
     #[test]
     fn a_refused_recipient_is_reported_until_the_recovery() {
-        let (port, _) = serve(false, 2);
+        let (port, _) = serve(false);
         let mail = mail(port, "to: [bad@shop.example, boss@shop.example]");
         let mut message = test_message("s", Wall(0));
         message.id = 1;
@@ -528,7 +480,7 @@ mod tests {
     #[test]
     fn an_echoed_password_is_hidden() {
         let keys = "to: boss@shop.example, user: ops, password: hunter2";
-        let answer = send(&mail(serve(false, 1).0, keys));
+        let answer = send(&mail(serve(false).0, keys));
         assert!(
             matches!(&answer, Answer::Refused(why) if why.ends_with("PLAIN *** (***)")),
             "{answer:?}"
@@ -537,13 +489,13 @@ mod tests {
 
     #[test]
     fn a_refused_recipient_does_not_block_the_others() {
-        let (port, server) = serve(false, 1);
+        let (port, server) = serve(false);
         let answer = send(&mail(port, "to: [boss@shop.example, bad@shop.example]"));
         assert!(
             matches!(&answer, Answer::Partial(_, why) if why.contains("bad@shop.example: ") && why.ends_with("received the mail")),
             "{answer:?}"
         );
-        let transcript = server.join().unwrap();
+        let transcript = server.recv().unwrap();
         for header in ["Message-ID: <", "MIME-Version: 1.0", "To: "] {
             assert!(transcript.contains(header), "{header}\n{transcript}");
         }
@@ -552,14 +504,11 @@ mod tests {
 
     #[test]
     fn a_disconnect_after_the_body_may_be_a_delivery() {
-        let (port, server) = serve(true, 1);
+        let (port, server) = serve(true);
         let answer = send(&mail(port, "to: boss@shop.example"));
         assert!(matches!(answer, Answer::Lost(_)), "{answer:?}");
-        server.join().unwrap();
-        let closed = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = closed.local_addr().unwrap().port();
-        drop(closed);
-        let answer = send(&mail(port, "to: boss@shop.example"));
+        server.recv().unwrap();
+        let answer = send(&mail(closed_port().port(), "to: boss@shop.example"));
         assert!(matches!(answer, Answer::Refused(_)), "{answer:?}");
     }
 }

@@ -30,16 +30,15 @@ fn sink((kind, more): (&str, &str), url: &str) -> String {
 /// A server with one response. `head` is the status and any headers.
 fn responding(head: &str, body: &str) -> SocketAddr {
     let (head, length) = (format!("HTTP/1.1 {head}"), body.len());
-    server(&format!("{head}\r\ncontent-length: {length}\r\n\r\n{body}")).0
+    respond_with(format!("{head}\r\ncontent-length: {length}\r\n\r\n{body}"))
 }
 
 /// The body that a service receives.
 pub(crate) fn sent(service: (&str, &str), message: &Message) -> Value {
-    let (address, seen) = server(OK);
-    let config = sink(service, &format!("http://{address}/"));
+    let server = Recorder::accepting();
+    let config = sink(service, &format!("http://{}/", server.address));
     assert_eq!(deliver(&config, message), Answer::Delivered, "{service:?}");
-    let (_, _, body) = seen.lock().unwrap().remove(0);
-    serde_json::from_str(&body).unwrap()
+    received(&server)
 }
 
 /// A message about failed jobs with this output.
@@ -201,7 +200,7 @@ fn responses_are_classified_by_each_services_rules() {
 
 #[test]
 fn each_sink_derives_its_request_from_its_keys() {
-    let (address, seen) = server(OK);
+    let server = Recorder::accepting();
     for (keys, line, part) in [
         ("ntfy: 'URL/a/b'", "POST /a ", r#""topic":"b""#),
         (
@@ -224,9 +223,11 @@ fn each_sink_derives_its_request_from_its_keys() {
         ("alive: URL", "GET / ", ""),
         ("alive: { url: URL, method: POST }", "POST / ", ""),
     ] {
-        send(&keys.replace("URL", &format!("http://{address}")));
-        let (first, headers, body) = seen.lock().unwrap().remove(0);
-        let has_part = (headers + &body).contains(part);
+        let before = server.requests().len();
+        send(&keys.replace("URL", &format!("http://{}", server.address)));
+        let request = &server.requests()[before];
+        let (first, rest) = request.split_once("\r\n").unwrap();
+        let has_part = rest.to_lowercase().contains(part);
         assert!(first.contains(line) && has_part, "{keys}: {first}");
     }
     assert_eq!(parse("pagerduty: k"), parse("pagerduty: { key: k }"));
@@ -238,16 +239,16 @@ fn each_sink_derives_its_request_from_its_keys() {
 #[test]
 fn one_alertmanager_is_enough_and_gets_valid_label_names() {
     let hangs = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (works, seen) = server(OK);
+    let works = Recorder::accepting();
     let deliver = |a, b| {
         let keys = format!("alertmanager: ['http://{a}', 'http://{b}']");
         deliver(&keys, &jobs(1, "job", ""))
     };
     assert_eq!(
-        deliver(hangs.local_addr().unwrap(), works),
+        deliver(hangs.local_addr().unwrap(), works.address),
         Answer::Delivered
     );
-    assert!(seen.lock().unwrap()[0].2.contains(r#""k8s_io_app":"pay""#));
+    assert!(works.last().contains(r#""k8s_io_app":"pay""#));
     let answer = deliver(responding("500", ""), responding("400", ""));
     assert!(matches!(answer, Answer::Lost(_)), "{answer:?}");
 }
@@ -302,9 +303,12 @@ fn sinks_that_see_a_key_get_one_key_per_message() {
 
 #[test]
 fn a_recovery_is_retried_for_the_alertmanager_that_missed_it() {
-    let (works, seen) = server(OK);
+    let works = Recorder::accepting();
     let deliver = |other, message: &Message| {
-        let keys = format!("alertmanager: ['http://{other}', 'http://{works}']");
+        let keys = format!(
+            "alertmanager: ['http://{other}', 'http://{}']",
+            works.address
+        );
         deliver(&keys, message)
     };
     let mut recovery = recovery_of(&test_message("s", Wall(0)));
@@ -312,9 +316,9 @@ fn a_recovery_is_retried_for_the_alertmanager_that_missed_it() {
         panic!("one instance missed the recovery")
     };
     recovery.reached = reached;
-    let (repaired, retried) = server(OK);
-    assert_eq!(deliver(repaired, &recovery), Answer::Delivered);
-    assert_eq!([seen, retried].map(|all| all.lock().unwrap().len()), [1, 1]);
+    let repaired = Recorder::accepting();
+    assert_eq!(deliver(repaired.address, &recovery), Answer::Delivered);
+    assert_eq!([works, repaired].map(|it| it.requests().len()), [1, 1]);
 }
 
 #[test]

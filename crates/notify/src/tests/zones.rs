@@ -2,6 +2,7 @@
 
 use model::alerting::Item;
 
+use super::services::sent;
 use super::*;
 use crate::samples::{item, message, overall, zone};
 
@@ -95,15 +96,8 @@ fn titles_distinguish_zones_from_targets_of_the_same_name() {
 
 #[test]
 fn programs_can_recognize_zones_and_partial_outages() {
-    let body = |sink: &str, item: &Item| -> Value {
-        let (address, seen) = server(OK);
-        let message = message("s", Act::Begins, vec![item.clone()]);
-        assert_eq!(
-            deliver(&format!("{sink}: 'http://{address}'"), &message),
-            Answer::Delivered
-        );
-        serde_json::from_str(&seen.lock().unwrap()[0].2).unwrap()
-    };
+    let body =
+        |sink: &str, item: &Item| sent((sink, ""), &message("s", Act::Begins, vec![item.clone()]));
     let office = item(zone("office"), Kind::Outage, None);
     assert_eq!(body("webhook", &office)["items"][0]["kind"], "zone");
     assert_eq!(

@@ -379,6 +379,7 @@ mod tests {
             ("$.disks[*].name", Compare::NotEquals, "\"a\"", false, true),
             ("$.disks[*].name", Compare::Matches, "\"^a\"", false, true),
             ("$.disks[*].name", Compare::Matches, "\"^.$\"", true, true),
+            ("$.disks[*].name", Compare::Matches, "^a", false, true),
             ("$.disks[*].none", Compare::NotEquals, "1", false, false),
             ("$.disks[*].none", Compare::Absent, "", true, true),
             ("$.disks[*].name", Compare::Absent, "", false, false),
