@@ -8,8 +8,9 @@ use base::Way;
 use roundsman_transport::{
     DATAGRAM_MAX, Keyring, OpenError, PACKET_MAX, Reason, Settings, Transport,
 };
+use testkit::fixtures::wait_until;
 
-use crate::fixtures::{Peer, key, ring, wait};
+use crate::fixtures::{Peer, key, pair, ring};
 
 #[test]
 fn two_nodes_exchange_messages_with_and_without_a_key() {
@@ -19,7 +20,7 @@ fn two_nodes_exchange_messages_with_and_without_a_key() {
         for way in [Way::Datagram, Way::Stream] {
             for (one, other) in [(&alice, &bob), (&bob, &alice)] {
                 one.send(other.address(), way, "hello");
-                wait("it arrives", || {
+                wait_until("it arrives", || {
                     other
                         .inbox()
                         .iter()
@@ -44,13 +45,13 @@ fn the_first_datagrams_to_a_new_peer_and_after_a_restart_arrive_once() {
     let bob = Peer::open("", keys.clone());
     alice.send(bob.address(), Way::Datagram, "1");
     alice.send(bob.address(), Way::Datagram, "2");
-    wait("both", || bob.inbox().len() == 2);
+    bob.wait_for_count(2);
     let address = bob.address();
     drop(bob);
     let bob = Peer::at(&address.to_string(), "", keys);
     alice.send(address, Way::Datagram, "3");
     alice.send(address, Way::Datagram, "4");
-    wait("both", || bob.inbox().len() == 2);
+    bob.wait_for_count(2);
     let mut texts = bob.texts();
     texts.sort();
     assert_eq!(texts, ["3", "4"]);
@@ -60,7 +61,7 @@ fn the_first_datagrams_to_a_new_peer_and_after_a_restart_arrive_once() {
     // Further datagrams need no resend.
     alice.send(address, Way::Datagram, "5");
     bob.send(alice.address(), Way::Datagram, "6");
-    wait("no detour", || {
+    wait_until("no detour", || {
         bob.inbox().len() == 3 && alice.inbox().len() == 1
     });
     assert_eq!(bob.drops(Way::Datagram), drops);
@@ -78,10 +79,9 @@ fn a_node_may_send_to_itself() {
 
 #[test]
 fn the_longest_datagram_fits_and_a_longer_one_is_dropped_by_the_sender() {
-    let keys = ring(&[&key()]);
-    let (alice, bob) = (Peer::open("", keys.clone()), Peer::open("", keys));
+    let (alice, bob) = pair();
     alice.send(bob.address(), Way::Datagram, &"x".repeat(DATAGRAM_MAX));
-    wait("it arrives", || bob.inbox().len() == 1);
+    bob.wait_for_count(1);
     assert_eq!(bob.inbox()[0].bytes.len(), DATAGRAM_MAX);
     alice.send(bob.address(), Way::Datagram, &"x".repeat(DATAGRAM_MAX + 1));
     assert_eq!(alice.drops(Way::Datagram), [(Reason::Oversized, 1)]);
@@ -97,8 +97,7 @@ fn the_longest_datagram_fits_and_a_longer_one_is_dropped_by_the_sender() {
 
 #[test]
 fn a_full_queue_drops_datagrams_and_makes_streams_wait() {
-    let keys = ring(&[&key()]);
-    let (alice, bob) = (Peer::open("", keys.clone()), Peer::open("", keys));
+    let (alice, bob) = pair();
     alice.send(bob.address(), Way::Datagram, "met");
     bob.wait_for(&["met"]);
     bob.is_full.store(true, Relaxed);
@@ -106,9 +105,7 @@ fn a_full_queue_drops_datagrams_and_makes_streams_wait() {
         alice.send(bob.address(), Way::Stream, &nth.to_string());
         alice.send(bob.address(), Way::Datagram, "lost");
     }
-    wait("datagrams are lost", || {
-        bob.dropped(Way::Datagram, Reason::Queue) == 10
-    });
+    bob.wait_for_drops(Way::Datagram, &[Reason::Queue], 10);
     assert_eq!(bob.inbox().len(), 1);
     bob.is_full.store(false, Relaxed);
     bob.wait_for(&["met", "0", "1", "2", "3", "4", "5", "6", "7", "8", "9"]);
@@ -128,13 +125,13 @@ fn a_node_on_a_wildcard_address_is_identified_by_its_source_address() {
         let address = SocketAddr::from(([127, 0, 0, 1], alice.address().port()));
         for way in [Way::Datagram, Way::Stream] {
             alice.send(bob.address(), way, "out");
-            wait("known", || {
+            wait_until("known", || {
                 bob.inbox()
                     .iter()
                     .any(|a| a.from == address && a.way == way)
             });
             bob.send(address, way, "back");
-            wait("known", || {
+            wait_until("known", || {
                 alice
                     .inbox()
                     .iter()
@@ -182,11 +179,10 @@ fn a_bind_error_names_the_address() {
 
 #[test]
 fn closing_flushes_queued_stream_messages() {
-    let keys = ring(&[&key()]);
-    let (alice, bob) = (Peer::open("", keys.clone()), Peer::open("", keys));
+    let (alice, bob) = pair();
     for _ in 0..3 {
         alice.send(bob.address(), Way::Stream, &"farewell ".repeat(50_000));
     }
     alice.transport.close(std::time::Duration::from_secs(20));
-    wait("all arrived", || bob.inbox().len() == 3);
+    bob.wait_for_count(3);
 }

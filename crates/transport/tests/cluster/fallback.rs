@@ -8,8 +8,9 @@ use base::Way;
 use roundsman_transport::{
     DATAGRAM_MAX, DuplexHello, Frame, Keyring, Position, Reason, Route, Seal,
 };
+use testkit::fixtures::wait_until;
 
-use crate::fixtures::{Client, Peer, key, ring, wait};
+use crate::fixtures::{Client, Peer, key, ring};
 
 /// An address at which datagrams are ignored and connections are closed, like a private one.
 fn unreachable() -> (SocketAddr, UdpSocket) {
@@ -32,7 +33,7 @@ fn hidden(address: SocketAddr, keys: &Keyring) -> Peer {
 
 /// Sends datagrams, as membership does, until `holds`.
 fn ping_until(what: &str, pairs: &[(&Peer, SocketAddr)], holds: impl Fn() -> bool) {
-    wait(what, || {
+    wait_until(what, || {
         for (from, to) in pairs {
             from.send(*to, Way::Datagram, "ping");
         }
@@ -49,7 +50,7 @@ fn has_route(from: &Peer, to: SocketAddr, route: Route) -> bool {
 /// Messages of both kinds arrive with their sender and kind.
 fn assert_delivery(from: (&Peer, SocketAddr), to: (&Peer, SocketAddr)) {
     for (way, len) in [(Way::Datagram, DATAGRAM_MAX), (Way::Stream, 5_000)] {
-        wait("the message arrives", || {
+        wait_until("the message arrives", || {
             // A stalled process may lose its route, and with it a message.
             from.0.send(to.1, way, &"x".repeat(len));
             std::thread::sleep(Duration::from_millis(20));
@@ -135,10 +136,10 @@ fn a_node_without_a_router_is_not_probed_once_it_has_sent_a_datagram() {
     old.send(new.address(), Way::Datagram, "hello");
     new.wait_for(&["hello"]);
     new.send(old.address(), Way::Datagram, &"x".repeat(DATAGRAM_MAX));
-    wait("it arrives", || old.inbox().len() == 1);
+    old.wait_for_count(1);
     let (sent, received) = (new.traffic.of(Way::Datagram), old.traffic.of(Way::Datagram));
     // Only the resend request for the first datagram, and the message.
-    wait("all arrived", || {
+    wait_until("all arrived", || {
         sent.bytes_out.get() == received.bytes_in.get()
     });
     assert_eq!(sent.bytes_out.get(), 79 + 1_400);
@@ -168,5 +169,5 @@ fn the_frames_of_a_listener_are_valid_only_in_their_connection_and_direction() {
     assert!(opens(&hello) && !opens(&other));
     let reflected = [&prefix[..], &response].concat();
     client.stream.write_all(&reflected).expect("it is open");
-    wait("rejected", || node.dropped(Way::Stream, Reason::Seal) == 1);
+    node.wait_for_drops(Way::Stream, &[Reason::Seal], 1);
 }

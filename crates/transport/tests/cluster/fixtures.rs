@@ -4,13 +4,13 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
 use base::Way;
 use roundsman_transport::traffic::Traffic;
 use roundsman_transport::{
     Arrival, Frame, Keyring, Position, Reason, Seal, Settings, Transport, fresh_key,
 };
+use testkit::fixtures::wait_until;
 
 pub(crate) fn key() -> String {
     fresh_key().expose().to_owned()
@@ -18,6 +18,12 @@ pub(crate) fn key() -> String {
 
 pub(crate) fn ring(keys: &[&str]) -> Keyring {
     Keyring::parse(&keys.join("\n")).expect("keys")
+}
+
+/// Two nodes with the same new key.
+pub(crate) fn pair() -> (Peer, Peer) {
+    let keys = ring(&[&key()]);
+    (Peer::open("", keys.clone()), Peer::open("", keys))
 }
 
 /// A transport and the messages that it received.
@@ -91,11 +97,24 @@ impl Peer {
     }
 
     pub(crate) fn wait_for(&self, texts: &[&str]) {
-        wait(&format!("{texts:?}"), || self.texts() == texts);
+        wait_until(&format!("{texts:?}"), || self.texts() == texts);
     }
 
     pub(crate) fn dropped(&self, way: Way, reason: Reason) -> u64 {
         self.traffic.of(way).dropped(reason).get()
+    }
+
+    /// Waits until exactly `count` messages have arrived.
+    #[track_caller]
+    pub(crate) fn wait_for_count(&self, count: usize) {
+        wait_until(&format!("{count} messages"), || self.inbox().len() == count);
+    }
+
+    /// Waits until exactly `count` messages have been dropped for any of `reasons`.
+    #[track_caller]
+    pub(crate) fn wait_for_drops(&self, way: Way, reasons: &[Reason], count: u64) {
+        let dropped = || reasons.iter().map(|it| self.dropped(way, *it)).sum::<u64>();
+        wait_until(&format!("{count} of {reasons:?}"), || dropped() == count);
     }
 
     /// The non-zero drop counts for `way`.
@@ -109,15 +128,6 @@ impl Peer {
 
     pub(crate) fn dropped_in_all(&self, way: Way) -> u64 {
         self.drops(way).iter().map(|(_, n)| n).sum()
-    }
-}
-
-/// Waits until `holds`.
-pub(crate) fn wait(what: &str, holds: impl Fn() -> bool) {
-    let end = Instant::now() + Duration::from_secs(60);
-    while !holds() {
-        assert!(Instant::now() < end, "timed out waiting for: {what}");
-        std::thread::sleep(Duration::from_millis(1));
     }
 }
 
@@ -144,6 +154,11 @@ impl Client {
         let len = u32::try_from(out.len() - 4).expect("short");
         out[..4].copy_from_slice(&len.to_be_bytes());
         out
+    }
+
+    /// The bytes of a hello from this port of 127.0.0.1.
+    pub(crate) fn hello(&mut self, seal: &Seal, port: u16) -> Vec<u8> {
+        self.frame(seal, &Frame::Hello(([127, 0, 0, 1], port).into()))
     }
 
     pub(crate) fn send(&mut self, bytes: &[u8]) {

@@ -4,8 +4,9 @@ use base::Way;
 use roundsman_transport::{
     AUTHENTICATED_MAX, FRAMES_MAX, Frame, MESSAGE_MAX, Reason, Seal, UNAUTHENTICATED_PER_IP,
 };
+use testkit::fixtures::wait_until;
 
-use crate::fixtures::{Client, Peer, key, ring, wait};
+use crate::fixtures::{Client, Peer, key, ring};
 
 fn node() -> (Peer, Peer, Seal) {
     let key = key();
@@ -24,19 +25,19 @@ fn silent_clients_evict_each_other_but_not_peers() {
         silent.push(Client::connect(node.address()));
         // All but the newest connections have been closed.
         let over = (nth + 1).saturating_sub(UNAUTHENTICATED_PER_IP as u64);
-        wait("the oldest are evicted", || {
+        wait_until("the oldest are evicted", || {
             let gone = node.dropped(Way::Stream, Reason::Crowded)
                 + node.dropped(Way::Stream, Reason::Slow);
             gone >= over
         });
         if nth % 50 == 0 {
             friend.send(node.address(), Way::Stream, "through");
-            wait("a peer's message arrives", || {
+            wait_until("a peer's message arrives", || {
                 node.inbox().len() as u64 == nth / 50 + 1
             });
         }
     }
-    wait("the rest time out", || {
+    wait_until("the rest time out", || {
         let drops = node.drops(Way::Stream);
         drops.iter().map(|d| d.1).sum::<u64>() == 300
             && drops
@@ -52,8 +53,7 @@ fn a_huge_length_costs_nothing_before_and_after_a_hello() {
         let mut client = Client::connect(node.address());
         let mut bytes = Vec::new();
         let len = if nth % 2 == 0 {
-            let hello = Frame::Hello(format!("127.0.0.1:{nth}").parse().expect("an address"));
-            bytes = client.frame(&seal, &hello);
+            bytes = client.hello(&seal, u16::try_from(nth).expect("a port"));
             u32::try_from(MESSAGE_MAX).expect("a MiB") + 1_000
         } else {
             1_000
@@ -61,9 +61,7 @@ fn a_huge_length_costs_nothing_before_and_after_a_hello() {
         bytes.extend(len.to_be_bytes());
         bytes.extend([1; 100]);
         client.send_last(&bytes);
-        wait("refused at once", || {
-            node.dropped(Way::Stream, Reason::Oversized) == nth
-        });
+        node.wait_for_drops(Way::Stream, &[Reason::Oversized], nth);
     }
     assert_eq!(node.dropped_in_all(Way::Stream), 200);
     friend.send(node.address(), Way::Stream, "through");
@@ -78,11 +76,10 @@ fn peers_that_stall_in_long_frames_share_a_bounded_buffer_and_are_disconnected()
     let stalled: Vec<Client> = (1..=60)
         .map(|nth| {
             let mut client = Client::connect(node.address());
-            let hello = Frame::Hello(format!("127.0.0.1:{nth}").parse().expect("an address"));
-            let bytes = client.frame(&seal, &hello);
+            let bytes = client.hello(&seal, nth);
             client.send(&bytes);
             hellos += bytes.len() as u64;
-            wait("the connection is authenticated", || {
+            wait_until("the connection is authenticated", || {
                 node.traffic.of(Way::Stream).bytes_in.get() == hellos
             });
             client.send(&frame);
@@ -90,17 +87,15 @@ fn peers_that_stall_in_long_frames_share_a_bounded_buffer_and_are_disconnected()
         })
         .collect();
     // 32 connections get their MiB and the others wait. Datagrams are not delayed.
-    wait("the buffer is full", || {
+    wait_until("the buffer is full", || {
         node.transport.backlog().incoming == FRAMES_MAX
     });
     friend.send(node.address(), Way::Datagram, "datagram");
     node.wait_for(&["datagram"]);
-    wait("all are disconnected", || {
-        node.dropped(Way::Stream, Reason::Slow) == 60
-    });
+    node.wait_for_drops(Way::Stream, &[Reason::Slow], 60);
     friend.send(node.address(), Way::Stream, "stream");
     node.wait_for(&["datagram", "stream"]);
-    wait("the buffer is free", || {
+    wait_until("the buffer is free", || {
         node.transport.backlog().incoming == 0
     });
     drop(stalled);
@@ -113,22 +108,20 @@ fn authenticated_connections_are_bounded() {
     let over = 20;
     for nth in 1..=AUTHENTICATED_MAX + over {
         let mut client = Client::connect(node.address());
-        let hello = Frame::Hello(format!("127.0.0.1:{nth}").parse().expect("an address"));
-        let mut bytes = client.frame(&seal, &hello);
+        let mut bytes = client.hello(&seal, u16::try_from(nth).expect("a port"));
         bytes.extend(client.frame(&seal, &Frame::Message(b"in")));
         client.send(&bytes);
         let expected = nth.min(AUTHENTICATED_MAX);
-        wait("accepted or rejected", || {
+        wait_until("accepted or rejected", || {
             let out = node.dropped(Way::Stream, Reason::Crowded);
             node.inbox().len() == expected && out as usize == nth - expected
         });
         inbound.push(client);
     }
     drop(inbound);
-    wait("connections are accepted again", || {
+    wait_until("connections are accepted again", || {
         let mut client = Client::connect(node.address());
-        let hello = Frame::Hello("127.0.0.1:1".parse().expect("an address"));
-        let mut bytes = client.frame(&seal, &hello);
+        let mut bytes = client.hello(&seal, 1);
         bytes.extend(client.frame(&seal, &Frame::Message(b"in")));
         client.send_last(&bytes);
         node.inbox().len() > AUTHENTICATED_MAX

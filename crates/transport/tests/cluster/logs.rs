@@ -6,8 +6,9 @@ use std::sync::{Mutex, OnceLock};
 
 use base::Way;
 use roundsman_transport::Reason;
+use testkit::fixtures::wait_until;
 
-use crate::fixtures::{Client, Peer, key, ring, wait};
+use crate::fixtures::{Client, Peer, key, ring};
 
 static LINES: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
@@ -43,8 +44,7 @@ fn lines() -> String {
 fn hex(key: &str) -> String {
     use base64::Engine;
     let bytes = base64::engine::general_purpose::STANDARD.decode(key);
-    let bytes = bytes.expect("a key");
-    bytes.iter().map(|b| format!("{b:02x}")).collect()
+    testkit::fixtures::hex(&bytes.expect("a key"))
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn a_drop_is_logged_once_with_its_sender_and_without_keys_or_content() {
     raw.send_to(content.as_bytes(), node.address())
         .expect("sent");
     Client::connect(node.address()).send_last(content.as_bytes());
-    wait("all drops are logged", || {
+    wait_until("all drops are logged", || {
         node.inbox().len() >= 40
             && node.dropped(Way::Datagram, Reason::Label) == 20
             && node.dropped(Way::Stream, Reason::Label) > 0

@@ -3,6 +3,10 @@
 use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
+use base::Way;
+
+use crate::fixtures::Peer;
+
 /// Each node addresses the relay as if it were the other node.
 pub(crate) struct Relay {
     socket: UdpSocket,
@@ -42,4 +46,15 @@ impl Relay {
     pub(crate) fn give(&self, to: SocketAddr, bytes: &[u8]) {
         self.socket.send_to(bytes, to).expect("sent");
     }
+}
+
+/// Returns a relay through which `alice` has sent her first datagram, `met`, to `bob`.
+pub(crate) fn introduce(alice: &Peer, bob: &Peer) -> Relay {
+    let relay = Relay::between(alice.address(), bob.address());
+    alice.send(relay.address(), Way::Datagram, "met");
+    for _ in ["message", "resend request", "resent message"] {
+        relay.pass();
+    }
+    bob.wait_for(&["met"]);
+    relay
 }

@@ -2,41 +2,39 @@
 
 use base::Way;
 use roundsman_transport::Reason;
+use testkit::fixtures::wait_until;
 
-use crate::fixtures::{Client, Peer, key, ring, wait};
-use crate::relay::Relay;
+use crate::fixtures::{Client, Peer, key, pair, ring};
+use crate::relay::{Relay, introduce};
 
 /// Alice and Bob after their first exchange through a relay.
 fn met() -> (Peer, Peer, Relay, String) {
     let key = key();
     let (alice, bob) = (Peer::open("", ring(&[&key])), Peer::open("", ring(&[&key])));
-    let relay = Relay::between(alice.address(), bob.address());
-    alice.send(relay.address(), Way::Datagram, "met");
-    for _ in ["message", "resend request", "resent message"] {
-        relay.pass();
-    }
-    bob.wait_for(&["met"]);
+    let relay = introduce(&alice, &bob);
     (alice, bob, relay, key)
+}
+
+/// Sends `count` datagrams through the relay, and returns them.
+fn record(sender: &Peer, relay: &Relay, count: usize) -> Vec<Vec<u8>> {
+    let one = |nth: usize| {
+        sender.send(relay.address(), Way::Datagram, &nth.to_string());
+        relay.pass()
+    };
+    (0..count).map(one).collect()
 }
 
 #[test]
 fn a_replayed_datagram_is_dropped_regardless_of_its_source() {
     let (alice, bob, relay, _) = met();
-    let recorded: Vec<Vec<u8>> = (0..50)
-        .map(|nth| {
-            alice.send(relay.address(), Way::Datagram, &nth.to_string());
-            relay.pass()
-        })
-        .collect();
-    wait("all arrived", || bob.inbox().len() == 51);
+    let recorded = record(&alice, &relay, 50);
+    bob.wait_for_count(51);
     let elsewhere = Relay::between(alice.address(), bob.address());
     for bytes in &recorded {
         relay.give(bob.address(), bytes);
         elsewhere.give(bob.address(), bytes);
     }
-    wait("all is counted", || {
-        bob.dropped(Way::Datagram, Reason::Replay) == 100
-    });
+    bob.wait_for_drops(Way::Datagram, &[Reason::Replay], 100);
     assert_eq!(bob.inbox().len(), 51);
     assert_eq!(
         bob.drops(Way::Datagram),
@@ -47,13 +45,8 @@ fn a_replayed_datagram_is_dropped_regardless_of_its_source() {
 #[test]
 fn a_recording_is_rejected_after_a_restart_and_by_other_nodes() {
     let (alice, bob, relay, key) = met();
-    let recorded: Vec<Vec<u8>> = (0..20)
-        .map(|nth| {
-            alice.send(relay.address(), Way::Datagram, &nth.to_string());
-            relay.pass()
-        })
-        .collect();
-    wait("all arrived", || bob.inbox().len() == 21);
+    let recorded = record(&alice, &relay, 20);
+    bob.wait_for_count(21);
     let address = bob.address();
     drop(bob);
     let bob = Peer::at(&address.to_string(), "", ring(&[&key]));
@@ -62,9 +55,7 @@ fn a_recording_is_rejected_after_a_restart_and_by_other_nodes() {
         for bytes in &recorded {
             relay.give(node.address(), bytes);
         }
-        wait("all is counted", || {
-            node.dropped(Way::Datagram, Reason::Session) == 20
-        });
+        node.wait_for_drops(Way::Datagram, &[Reason::Session], 20);
         assert_eq!(node.inbox().len(), 0);
     }
     // Alice's new messages arrive even though all these resend requests are lost.
@@ -88,27 +79,24 @@ fn a_delayed_datagram_is_accepted_once_unless_it_is_outside_the_window() {
     for nth in 0..500 {
         alice.send(relay.address(), Way::Datagram, "x");
         relay.pass();
-        wait("no burst", || bob.inbox().len() == 2 + nth);
+        bob.wait_for_count(2 + nth);
     }
     relay.give(bob.address(), &soon);
-    wait("it counts", || bob.texts().contains(&"soon".to_owned()));
+    wait_until("it counts", || bob.texts().contains(&"soon".to_owned()));
     for nth in 0..600 {
         alice.send(relay.address(), Way::Datagram, "x");
         relay.pass();
-        wait("no burst", || bob.inbox().len() == 503 + nth);
+        bob.wait_for_count(503 + nth);
     }
     relay.give(bob.address(), &late);
-    wait("it is too late", || {
-        bob.dropped(Way::Datagram, Reason::Replay) == 1
-    });
+    bob.wait_for_drops(Way::Datagram, &[Reason::Replay], 1);
     assert!(!bob.texts().contains(&"late".to_owned()));
 }
 
 #[test]
 fn a_recorded_stream_opens_on_no_other_connection() {
     use std::io::{Read, Write};
-    let key = key();
-    let (alice, bob) = (Peer::open("", ring(&[&key])), Peer::open("", ring(&[&key])));
+    let (alice, bob) = pair();
     let between = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     alice.send(between.local_addr().expect("bound"), Way::Stream, "hello");
     // Relay Bob's greeting to Alice and her frames to him, and record the frames.
@@ -129,12 +117,10 @@ fn a_recorded_stream_opens_on_no_other_connection() {
     // The same frame again on the same connection, and everything again on others.
     let hello = 4 + usize::from(recorded[3]);
     to_bob.write_all(&recorded[hello..]).expect("he listens");
-    wait("refused", || bob.dropped(Way::Stream, Reason::Seal) == 1);
+    bob.wait_for_drops(Way::Stream, &[Reason::Seal], 1);
     for nth in 1..=10 {
         Client::connect(bob.address()).send_last(&recorded);
-        wait("refused", || {
-            bob.dropped(Way::Stream, Reason::Seal) == 1 + nth
-        });
+        bob.wait_for_drops(Way::Stream, &[Reason::Seal], 1 + nth);
     }
     assert_eq!(bob.texts(), ["hello"]);
 }

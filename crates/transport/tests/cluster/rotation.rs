@@ -2,8 +2,9 @@
 
 use base::Way;
 use roundsman_transport::Reason;
+use testkit::fixtures::wait_until;
 
-use crate::fixtures::{Peer, key, ring, wait};
+use crate::fixtures::{Peer, key, ring};
 
 /// Datagrams and stream messages both ways, all of which must arrive.
 fn exchange(alice: &Peer, bob: &Peer) {
@@ -14,7 +15,7 @@ fn exchange(alice: &Peer, bob: &Peer) {
             bob.send(alice.address(), way, "b");
         }
     }
-    wait("nothing is lost", || {
+    wait_until("nothing is lost", || {
         alice.inbox().len() == before.0 + 50 && bob.inbox().len() == before.1 + 50
     });
 }
@@ -25,9 +26,9 @@ fn keys_are_rotated_without_losing_a_packet() {
     let (alice, bob) = (Peer::open("", ring(&[&old])), Peer::open("", ring(&[&old])));
     // Make first contact beforehand, because its datagrams are sent twice.
     alice.send(bob.address(), Way::Datagram, "met");
-    wait("met", || bob.inbox().len() == 1);
+    bob.wait_for_count(1);
     bob.send(alice.address(), Way::Datagram, "met");
-    wait("met", || alice.inbox().len() == 1);
+    alice.wait_for_count(1);
     let drops = |peer: &Peer| [peer.drops(Way::Datagram), peer.drops(Way::Stream)];
     let before = [drops(&alice), drops(&bob)];
     exchange(&alice, &bob);
@@ -40,9 +41,7 @@ fn keys_are_rotated_without_losing_a_packet() {
     assert_eq!([drops(&alice), drops(&bob)], before);
     let late = Peer::open("", ring(&[&old]));
     late.send(bob.address(), Way::Datagram, "old");
-    wait("the old key is rejected", || {
-        bob.dropped(Way::Datagram, Reason::Key) + bob.dropped(Way::Datagram, Reason::Seal) == 1
-    });
+    bob.wait_for_drops(Way::Datagram, &[Reason::Key, Reason::Seal], 1);
 }
 
 #[test]
@@ -53,11 +52,9 @@ fn removing_a_key_ends_its_streams_immediately() {
     bob.wait_for(&["1"]);
     bob.transport.rekey(ring(&[&new])).expect("it has a key");
     alice.send(bob.address(), Way::Stream, "2");
-    wait("refused", || {
-        bob.dropped(Way::Stream, Reason::Key) + bob.dropped(Way::Stream, Reason::Seal) == 1
-    });
+    bob.wait_for_drops(Way::Stream, &[Reason::Key, Reason::Seal], 1);
     alice.transport.rekey(ring(&[&new])).expect("it has a key");
-    wait("messages arrive again", || {
+    wait_until("messages arrive again", || {
         alice.send(bob.address(), Way::Stream, "3");
         std::thread::sleep(std::time::Duration::from_millis(20));
         bob.texts().contains(&"3".to_owned())

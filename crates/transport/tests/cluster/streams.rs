@@ -4,18 +4,18 @@ use std::net::{Shutdown, TcpListener};
 
 use base::{Rng, Way};
 use roundsman_transport::{Frame, Keyring, MESSAGE_MAX, Reason, Seal};
+use testkit::fixtures::wait_until;
 
-use crate::fixtures::{Client, Peer, key, ring, wait};
+use crate::fixtures::{Client, Peer, key, pair, ring};
 
 #[test]
 fn long_messages_arrive_whole_and_in_order_on_one_connection() {
-    let keys = ring(&[&key()]);
-    let (alice, bob) = (Peer::open("", keys.clone()), Peer::open("", keys));
+    let (alice, bob) = pair();
     for letter in ["a", "b", "c"] {
         alice.send(bob.address(), Way::Stream, &letter.repeat(MESSAGE_MAX));
         alice.send(bob.address(), Way::Stream, letter);
     }
-    wait("all arrived", || bob.inbox().len() == 6);
+    bob.wait_for_count(6);
     for (pair, letter) in bob.texts().chunks(2).zip(["a", "b", "c"]) {
         assert!(pair[0].len() == MESSAGE_MAX && pair[0].starts_with(letter));
         assert_eq!(pair[1], letter);
@@ -33,12 +33,12 @@ fn the_next_message_reconnects_to_a_restarted_peer() {
     alice.send(address, Way::Stream, "1");
     bob.wait_for(&["1"]);
     drop(bob);
-    wait("the peer is unreachable", || {
+    wait_until("the peer is unreachable", || {
         alice.send(address, Way::Stream, "2");
         alice.dropped(Way::Stream, Reason::Unreachable) > 0
     });
     let bob = Peer::at(&address.to_string(), "", keys);
-    wait("messages arrive again", || {
+    wait_until("messages arrive again", || {
         alice.send(address, Way::Stream, "3");
         std::thread::sleep(std::time::Duration::from_millis(10));
         bob.texts().contains(&"3".to_owned())
@@ -47,13 +47,12 @@ fn the_next_message_reconnects_to_a_restarted_peer() {
 
 #[test]
 fn a_sender_that_outlives_its_transport_drops_messages() {
-    let keys = ring(&[&key()]);
-    let (alice, bob) = (Peer::open("", keys.clone()), Peer::open("", keys));
+    let (alice, bob) = pair();
     let sender = alice.transport.sender();
     drop(alice.transport);
     sender.send(bob.address(), Way::Stream, b"hello".to_vec());
     let count = |reason| alice.traffic.of(Way::Stream).dropped(reason).get();
-    wait("dropped", || count(Reason::Unreachable) == 1);
+    wait_until("dropped", || count(Reason::Unreachable) == 1);
     assert_eq!(bob.inbox().len(), 0);
 }
 
@@ -83,10 +82,8 @@ fn the_queue_for_a_peer_is_bounded() {
         6 + 36,
         "64 may wait"
     );
-    wait("given up", || {
-        alice.dropped(Way::Stream, Reason::Unreachable) == 4 + 64
-    });
-    wait("nothing waits any more", || {
+    alice.wait_for_drops(Way::Stream, &[Reason::Unreachable], 4 + 64);
+    wait_until("nothing waits any more", || {
         alice.transport.backlog().outgoing == 0
     });
 }
@@ -101,13 +98,11 @@ fn wrong_keys_missing_keys_and_wrong_labels_are_distinguished_on_streams() {
     ] {
         let outsider = Peer::open(label, keyring);
         outsider.send(node.address(), Way::Stream, "hello");
-        wait("refused", || node.dropped(Way::Stream, reason) == 1);
+        node.wait_for_drops(Way::Stream, &[reason], 1);
     }
     let outsider = Peer::open("prod", ring(&[&key()]));
     outsider.send(node.address(), Way::Stream, "hello");
-    wait("refused", || {
-        node.dropped(Way::Stream, Reason::Key) + node.dropped(Way::Stream, Reason::Seal) == 2
-    });
+    node.wait_for_drops(Way::Stream, &[Reason::Key, Reason::Seal], 2);
     assert_eq!(node.inbox().len(), 0);
 }
 
@@ -128,8 +123,7 @@ impl Fixture {
 
     fn connect(&self) -> (Client, Vec<u8>) {
         let mut client = Client::connect(self.node.address());
-        let hello = Frame::Hello("127.0.0.1:9".parse().expect("an address"));
-        let mut bytes = client.frame(&self.seal, &hello);
+        let mut bytes = client.hello(&self.seal, 9);
         bytes.extend(client.frame(&self.seal, &Frame::Message(b"hello")));
         (client, bytes)
     }
@@ -149,9 +143,9 @@ fn a_truncated_stream_is_dropped_and_a_complete_one_is_accepted() {
         client.send_last(&bytes[..len]);
         // Closing after a complete hello is not an error.
         let expected = before + u64::from(len != hello);
-        wait(&format!("{len} bytes"), || {
-            fixture.node.dropped(Way::Stream, Reason::Truncated) == expected
-        });
+        fixture
+            .node
+            .wait_for_drops(Way::Stream, &[Reason::Truncated], expected);
     }
     assert_eq!(fixture.node.texts(), ["hello"]);
 }
@@ -161,13 +155,13 @@ fn a_stream_with_any_byte_changed_is_closed_and_counted_once() {
     let fixture = Fixture::new();
     let (_, bytes) = fixture.connect();
     let total = || fixture.node.dropped_in_all(Way::Stream);
-    wait("the first has hung up", || total() == 1);
+    wait_until("the first has hung up", || total() == 1);
     for at in 0..bytes.len() {
         let before = total();
         let (client, mut bytes) = fixture.connect();
         bytes[at] ^= 1 << (at % 8);
         client.send_last(&bytes);
-        wait(&format!("byte {at}"), || total() == before + 1);
+        wait_until(&format!("byte {at}"), || total() == before + 1);
     }
     assert_eq!(fixture.node.inbox().len(), 0);
     let reasons: Vec<Reason> = fixture
@@ -190,24 +184,23 @@ fn a_stream_with_any_byte_changed_is_closed_and_counted_once() {
 #[test]
 fn out_of_order_and_malformed_frames_end_the_stream() {
     let fixture = Fixture::new();
-    let address = "127.0.0.1:9".parse().expect("an address");
     let count = |reason| fixture.node.dropped(Way::Stream, reason);
     // A message in place of the hello; a second hello; a frame left out.
     let mut client = Client::connect(fixture.node.address());
     let message = client.frame(&fixture.seal, &Frame::Message(b"hello"));
     client.send_last(&message);
-    wait("no hello", || count(Reason::Malformed) == 1);
+    wait_until("no hello", || count(Reason::Malformed) == 1);
     let mut client = Client::connect(fixture.node.address());
-    let mut bytes = client.frame(&fixture.seal, &Frame::Hello(address));
-    bytes.extend(client.frame(&fixture.seal, &Frame::Hello(address)));
+    let mut bytes = client.hello(&fixture.seal, 9);
+    bytes.extend(client.hello(&fixture.seal, 9));
     client.send_last(&bytes);
-    wait("two hellos", || count(Reason::Malformed) == 2);
+    wait_until("two hellos", || count(Reason::Malformed) == 2);
     let mut client = Client::connect(fixture.node.address());
-    let mut bytes = client.frame(&fixture.seal, &Frame::Hello(address));
+    let mut bytes = client.hello(&fixture.seal, 9);
     let _left_out = client.position.step();
     bytes.extend(client.frame(&fixture.seal, &Frame::Message(b"third")));
     client.send_last(&bytes);
-    wait("one left out", || count(Reason::Seal) == 1);
+    wait_until("one left out", || count(Reason::Seal) == 1);
     assert_eq!(fixture.node.inbox().len(), 0);
 }
 
@@ -221,7 +214,7 @@ fn random_bytes_are_rejected() {
             .map(|_| u8::try_from(rng.below(256)).expect("a byte"))
             .collect();
         Client::connect(fixture.node.address()).send_last(&bytes);
-        wait("counted", || {
+        wait_until("counted", || {
             fixture.node.dropped_in_all(Way::Stream) == nth + 1
         });
     }

@@ -4,9 +4,10 @@ use std::net::{SocketAddr, UdpSocket};
 
 use base::{Rng, Way};
 use roundsman_transport::{Keyring, PACKET_MAX, Reason};
+use testkit::fixtures::wait_until;
 
-use crate::fixtures::{Peer, key, ring, wait};
-use crate::relay::Relay;
+use crate::fixtures::{Peer, key, pair, ring};
+use crate::relay::{Relay, introduce};
 
 /// A raw socket that paces its datagrams so that the receiver keeps up.
 struct RawSender<'a> {
@@ -34,7 +35,7 @@ impl<'a> RawSender<'a> {
     }
 
     fn settle(&self) {
-        wait("every datagram is counted", || {
+        wait_until("every datagram is counted", || {
             self.at.dropped_in_all(Way::Datagram) == self.sent
         });
     }
@@ -50,24 +51,22 @@ fn wrong_keys_missing_keys_and_wrong_labels_are_distinguished_and_dropped() {
         }
     };
     send(&Peer::open("test", ring(&[&ours])));
-    wait("label", || {
+    wait_until("label", || {
         node.drops(Way::Datagram) == [(Reason::Label, 5)]
     });
     send(&Peer::open("test", Keyring::plain()));
-    wait("label", || {
+    wait_until("label", || {
         node.drops(Way::Datagram) == [(Reason::Label, 10)]
     });
     send(&Peer::open("prod", Keyring::plain()));
-    wait("key", || node.dropped(Way::Datagram, Reason::Key) == 5);
+    node.wait_for_drops(Way::Datagram, &[Reason::Key], 5);
     send(&Peer::open("prod", ring(&[&key()])));
     // One key in 255 has the same hint as ours, and fails authentication instead.
-    wait("key", || {
-        node.dropped(Way::Datagram, Reason::Key) + node.dropped(Way::Datagram, Reason::Seal) == 10
-    });
+    node.wait_for_drops(Way::Datagram, &[Reason::Key, Reason::Seal], 10);
     let plain = Peer::open("prod", Keyring::plain());
     let sealed = Peer::open("prod", ring(&[&ours]));
     sealed.send(plain.address(), Way::Datagram, "hello");
-    wait("key", || plain.drops(Way::Datagram) == [(Reason::Key, 1)]);
+    wait_until("key", || plain.drops(Way::Datagram) == [(Reason::Key, 1)]);
     assert_eq!((node.inbox().len(), plain.inbox().len()), (0, 0));
 }
 
@@ -75,12 +74,7 @@ fn wrong_keys_missing_keys_and_wrong_labels_are_distinguished_and_dropped() {
 fn in_flight(keyring: &Keyring) -> (Peer, Peer, Relay, Vec<u8>) {
     let alice = Peer::open("prod", keyring.clone());
     let bob = Peer::open("prod", keyring.clone());
-    let relay = Relay::between(alice.address(), bob.address());
-    alice.send(relay.address(), Way::Datagram, "met");
-    for _ in ["message", "resend request", "resent message"] {
-        relay.pass();
-    }
-    bob.wait_for(&["met"]);
+    let relay = introduce(&alice, &bob);
     alice.send(relay.address(), Way::Datagram, "hello");
     let (_, packet) = relay.hold();
     (alice, bob, relay, packet)
@@ -151,8 +145,7 @@ fn oversized_and_random_datagrams_are_dropped() {
 
 #[test]
 fn a_newer_version_is_counted_and_does_not_affect_other_traffic() {
-    let keys = ring(&[&key()]);
-    let (alice, bob) = (Peer::open("", keys.clone()), Peer::open("", keys));
+    let (alice, bob) = pair();
     let mut sender = RawSender::at(&bob);
     for version in 2..=255 {
         sender.send(&[version; 100]);
