@@ -1,30 +1,61 @@
 use std::fs;
 
+use testkit::fixtures::TempFile;
+
 use crate::*;
 
-/// Imports `files`, given as names and contents, and checks that the result is a valid config.
-fn imported(source: Source, files: &[(&str, &str)]) -> Imported {
-    let folder = tempfile::tempdir().unwrap();
-    let paths = files.iter().map(|(name, text)| {
-        let path = folder.path().join(name);
+/// Writes files, given as names and contents, below `folder`.
+pub(crate) fn write(folder: &Path, files: &[(&str, &str)]) -> Vec<PathBuf> {
+    let write = |(name, text): &(&str, &str)| {
+        let path = folder.join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(&path, text).unwrap();
         path
-    });
-    let paths: Vec<PathBuf> = paths.collect();
-    let given = paths.iter().filter(|path| !path.ends_with("targets.json"));
-    let given: Vec<PathBuf> = given.cloned().collect();
-    let imported = import(source, &given).unwrap();
-    let read = config::parse("config", &imported.config, &|_| None);
-    read.unwrap_or_else(|errors| panic!("{errors:#?}\n{}", imported.config));
-    imported
+    };
+    files.iter().map(write).collect()
 }
 
-/// Removes the general differences, so that a test sees only the warnings that its input causes.
-pub(crate) fn without_general(mut found: Imported) -> Imported {
+/// Imports `paths`. The result has no errors and only the warnings that its input causes.
+pub(crate) fn import_valid(source: Source, paths: &[PathBuf]) -> Imported {
+    let mut found = import(source, paths).unwrap();
+    assert_eq!(found.errors, [], "{}", found.config);
     found
         .left_out
         .retain(|it| !it.starts_with(builder::GENERAL));
     found
+}
+
+/// Imports one file with `text`.
+pub(crate) fn import_text(source: Source, text: &str) -> Result<Imported, Vec<ConfigError>> {
+    import(source, &[TempFile::new(text).path().into()])
+}
+
+impl Imported {
+    /// The result as a node without environment variables reads it.
+    #[track_caller]
+    pub(crate) fn parsed(&self) -> config::Config {
+        let parsed = config::parse("config", &self.config, &|_| None);
+        parsed.unwrap_or_else(|errors| panic!("{errors:#?}\n{}", self.config))
+    }
+
+    #[track_caller]
+    pub(crate) fn assert_contains(&self, part: &str) {
+        assert!(self.config.contains(part), "no {part}\n{}", self.config);
+    }
+
+    #[track_caller]
+    pub(crate) fn assert_reports(&self, part: &str) {
+        let all = self.left_out.join("\n");
+        assert!(all.contains(part), "{part} is not in:\n{all}");
+    }
+}
+
+/// Imports `files`, given as names and contents, and checks that the result is a valid config.
+fn imported(source: Source, files: &[(&str, &str)]) -> Imported {
+    let folder = tempfile::tempdir().unwrap();
+    let imported = import(source, &write(folder.path(), files)).unwrap();
+    imported.parsed();
+    imported
 }
 
 /// The warnings that contain `part`.
@@ -143,23 +174,19 @@ fn an_anchor_may_follow_a_byte_order_mark() {
 
 #[test]
 fn json_with_a_duplicate_key_or_a_second_document_is_an_error() {
-    let file = tempfile::NamedTempFile::new().unwrap();
     for (source, key) in [
         (Source::Gatus, "endpoints"),
         (Source::Kuma, "monitorList"),
         (Source::Prometheus, "scrape_configs"),
     ] {
         let one = format!("{{\"{key}\": []}}\n");
-        fs::write(file.path(), &one).unwrap();
-        import(source, &[file.path().to_owned()]).unwrap();
+        import_text(source, &one).unwrap();
         for text in [
             format!("{{\"{key}\": [], \"{key}\": []}}"),
             format!("{one}---\n{one}"),
             one.repeat(2),
         ] {
-            fs::write(file.path(), &text).unwrap();
-            let result = import(source, &[file.path().to_owned()]);
-            assert!(result.is_err(), "{source:?}: {text}");
+            assert!(import_text(source, &text).is_err(), "{source:?}: {text}");
         }
     }
 }
@@ -170,26 +197,20 @@ fn a_module_file_is_referenced_unchanged() {
         Source::Blackbox,
         &[("blackbox.yml", "modules: { web: { prober: http } }")],
     );
-    assert!(
-        found.config.contains("\nprobe_modules: "),
-        "{}",
-        found.config
-    );
+    found.assert_contains("\nprobe_modules: ");
 }
 
 #[test]
 fn an_error_names_the_file_with_the_wrong_format() {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    fs::write(file.path(), "a: 1").unwrap();
+    let file = TempFile::new("a: 1");
     for source in [
         Source::Gatus,
         Source::Kuma,
         Source::Blackbox,
         Source::Prometheus,
     ] {
-        let errors = import(source, &[file.path().to_owned()]).unwrap_err();
-        let name = file.path().display().to_string();
-        assert_eq!(&*errors[0].file, name, "{source:?}: {errors:?}");
+        let errors = import(source, &[file.path().into()]).unwrap_err();
+        assert_eq!(&*errors[0].file, file.path(), "{source:?}: {errors:?}");
     }
 }
 
@@ -199,6 +220,5 @@ fn yaml_syntax_in_names_and_values_stays_text() {
     let monitor = serde_json::json!([{ "name": name, "type": "http", "url": "http://a.example/?q=#x",
         "headers": { "X-Odd": "yes", "X-Other": "1: 2" } }]);
     let found = imported(Source::Kuma, &[("a.json", &monitor.to_string())]);
-    let config = config::parse("", &found.config, &|_| None).unwrap();
-    assert_eq!(*config.targets[0].name, *name.replace('\n', " "));
+    assert_eq!(*found.parsed().targets[0].name, *name.replace('\n', " "));
 }

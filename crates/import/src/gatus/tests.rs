@@ -1,28 +1,16 @@
 mod endpoints;
 mod reference;
 
-use std::fs;
-
 use serde_json::Value;
 
-use crate::{Counts, Imported, Source, import};
+use crate::tests::{import_text, import_valid, write};
+use crate::{Counts, Imported, Source};
 
 /// Imports a directory with `files`, and checks that the result is a valid config.
 fn directory(files: &[(&str, &str)]) -> Imported {
     let folder = tempfile::tempdir().unwrap();
-    for (name, text) in files {
-        let path = folder.path().join(name);
-        fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(path, text).unwrap();
-    }
-    let found = import(Source::Gatus, &[folder.path().to_owned()]).unwrap();
-    assert!(
-        found.errors.is_empty(),
-        "{:?}\n{}",
-        found.errors,
-        found.config
-    );
-    crate::tests::without_general(found)
+    write(folder.path(), files);
+    import_valid(Source::Gatus, &[folder.path().to_owned()])
 }
 
 fn imported(text: &str) -> Imported {
@@ -190,7 +178,7 @@ fn a_directory_is_merged_as_gatus_merges_it() {
             "alerting: { slack: { webhook-url: 'https://b.example/', default-alert: { failure-threshold: 7 } } }",
         ),
     ]);
-    let config = config::parse("", &found.config, &|_| None).unwrap();
+    let config = found.parsed();
     let targets = Vec::from_iter(config.targets.iter().map(|it| (&*it.name, it.rule.fall)));
     assert_eq!(targets, [("one", 7), ("two", 7)]);
     assert_contains(
@@ -216,7 +204,7 @@ endpoints:
   - { name: a, url: "tcp://a:1", conditions: ["[CONNECTED] == true"], alerts: [{ type: custom }, { type: googlechat }] }
 "#,
     );
-    let config = config::parse("", &found.config, &|_| None).unwrap();
+    let config = found.parsed();
     assert_eq!(config.alerting.sinks.len(), 2, "{}", found.config);
     assert_contains(
         &found,
@@ -236,13 +224,8 @@ fn an_output_that_is_invalid_only_as_a_whole_has_errors() {
         )
     };
     let endpoints = Vec::from_iter((0..101).map(endpoint)).join(", ");
-    let file = tempfile::NamedTempFile::new().unwrap();
-    fs::write(
-        &file,
-        format!("alerting: {{ slack: {{}} }}\nendpoints: [{endpoints}]"),
-    )
-    .unwrap();
-    let found = import(Source::Gatus, &[file.path().to_owned()]).unwrap();
+    let text = format!("alerting: {{ slack: {{}} }}\nendpoints: [{endpoints}]");
+    let found = import_text(Source::Gatus, &text).unwrap();
     assert!(
         found.errors[0].message.contains("too many sinks"),
         "{:?}",
@@ -256,10 +239,8 @@ fn a_duplicate_key_or_a_second_document_is_an_error() {
         "endpoints: []\nendpoints: []",
         "endpoints: []\n---\nendpoints: []",
     ] {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        fs::write(&file, text).unwrap();
         for source in [Source::Gatus, Source::Prometheus] {
-            let errors = import(source, &[file.path().to_owned()]).unwrap_err();
+            let errors = import_text(source, text).unwrap_err();
             assert!(errors[0].line > 1, "{text}: {errors:?}");
         }
     }

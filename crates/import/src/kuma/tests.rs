@@ -7,20 +7,19 @@ use probes::Probe;
 use probes::target::target_to_json;
 use rusqlite::Connection;
 use serde_json::{Value, json};
+use testkit::fixtures::TempFile;
 
+use crate::tests::import_valid;
 use crate::{Imported, Source, import};
 
 fn import_path(path: &Path) -> Imported {
-    let imported = import(Source::Kuma, &[path.to_owned()]).unwrap();
-    let parsed = config::parse("config", &imported.config, &|_| None);
-    parsed.unwrap_or_else(|errors| panic!("{errors:#?}\n{}", imported.config));
-    crate::tests::without_general(imported)
+    let imported = import_valid(Source::Kuma, &[path.to_owned()]);
+    imported.parsed();
+    imported
 }
 
 fn import_json(tree: &Value) -> Imported {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    fs::write(file.path(), tree.to_string()).unwrap();
-    import_path(file.path())
+    import_path(TempFile::new(tree.to_string()).path().as_ref())
 }
 
 /// Creates a table for each key, with the columns of its rows. Lists and mappings become text.
@@ -45,9 +44,9 @@ fn import_tables(mut tables: Value) -> Imported {
     let tree = tables.as_object_mut().unwrap();
     tree.entry("notification").or_insert(json!([]));
     tree.entry("maintenance").or_insert(json!([]));
-    let file = tempfile::NamedTempFile::new().unwrap();
+    let file = TempFile::new("");
     fill(&Connection::open(file.path()).unwrap(), &tables);
-    import_path(file.path())
+    import_path(file.path().as_ref())
 }
 
 fn import_monitor(mut columns: Value) -> Imported {
@@ -58,30 +57,8 @@ fn import_monitor(mut columns: Value) -> Imported {
 }
 
 fn targets(imported: &Imported) -> Vec<Value> {
-    let config = config::parse("", &imported.config, &|_| None).unwrap();
-    config
-        .targets
-        .iter()
-        .map(|it| json!(target_to_json(it)))
-        .collect()
-}
-
-#[track_caller]
-fn assert_contains(imported: &Imported, part: &str) {
-    assert!(
-        imported.config.contains(part),
-        "no {part}\n{}",
-        imported.config
-    );
-}
-
-#[track_caller]
-fn assert_reported(imported: &Imported, part: &str) {
-    let lines = &imported.left_out;
-    assert!(
-        lines.iter().any(|line| line.contains(part)),
-        "no {part} in {lines:#?}"
-    );
+    let targets = imported.parsed().targets;
+    targets.iter().map(|it| target_to_json(it)).collect()
 }
 
 fn site(id: u32, name: &str) -> Value {
@@ -132,20 +109,17 @@ fn a_backup_keeps_its_monitors_tags_proxies_and_notifications() {
 "#,
         "push: { every: 3600s, grace: 1s, token: abc }",
     ] {
-        assert_contains(&found, part);
+        found.assert_contains(part);
     }
-    assert_reported(&found, "/v1/push/my%20job?token=abc&status=up");
-    assert_reported(
-        &found,
-        "Box is skipped because its type (docker) is not supported",
-    );
-    assert_reported(&found, "no maintenance");
+    found.assert_reports("/v1/push/my%20job?token=abc&status=up");
+    found.assert_reports("Box is skipped because its type (docker) is not supported");
+    found.assert_reports("no maintenance");
     assert_eq!(found.left_out.len(), 3, "{:?}", found.left_out);
 }
 
 #[test]
 fn the_monitor_table_alone_reports_that_no_alerts_are_sent() {
-    assert_reported(&import_json(&json!([site(1, "a")])), "no alerts are sent");
+    import_json(&json!([site(1, "a")])).assert_reports("no alerts are sent");
 }
 
 #[test]
@@ -161,9 +135,9 @@ fn unknown_columns_tables_and_settings_are_reported() {
         "heartbeat": [{"id": 1}],
     }));
     for number in 1..=6 {
-        assert_reported(&found, &format!("planted_{number}"));
+        found.assert_reports(&format!("planted_{number}"));
     }
-    assert_reported(&found, "maxretries");
+    found.assert_reports("maxretries");
     assert_eq!(found.left_out.len(), 7, "{:?}", found.left_out);
     assert!(!found.config.contains("hunter2"));
 }
@@ -196,10 +170,10 @@ fn rows_in_the_write_ahead_log_are_read_and_no_file_changes() {
             fs::copy(live.path().join(&file), copy.path().join(&file)).unwrap();
         }
         let before = files(copy.path());
-        assert_contains(&import_path(copy.path()), &format!("name: {name}"));
+        import_path(copy.path()).assert_contains(&format!("name: {name}"));
         assert!(files(copy.path()) == before, "{suffixes:?}");
     }
-    assert_contains(&import_path(live.path()), "name: new");
+    import_path(live.path()).assert_contains("name: new");
 }
 
 #[test]
@@ -297,7 +271,7 @@ fn monitors_keep_their_settings_without_a_warning() {
         ),
     ] {
         let found = import_monitor(columns);
-        assert_contains(&found, part);
+        found.assert_contains(part);
         assert_eq!(found.left_out, [""; 0]);
     }
     let unused = import_monitor(json!({"auth_method": null, "basic_auth_user": "u"}));
@@ -357,7 +331,7 @@ fn differences_are_reported() {
         ),
     ] {
         let found = import_monitor(columns);
-        assert_reported(&found, warning);
+        found.assert_reports(warning);
         assert_eq!(targets(&found)[0]["paused"] == true, is_paused, "{warning}");
     }
 }
@@ -366,7 +340,7 @@ fn passes(columns: &Value) -> bool {
     let body = r#"{ "s": "o.k", "n": 5, "t": true, "z": null, "l": [{"k": "db", "v-1": "up"}] }"#;
     let found = import_monitor(columns.clone());
     assert_eq!(found.counts.weaker, 0, "{}", found.config);
-    let target = &config::parse("", &found.config, &|_| None).unwrap().targets[0];
+    let target = &found.parsed().targets[0];
     let Probe::Http(http) = Probe::of(target) else {
         panic!("not HTTP")
     };
@@ -437,13 +411,10 @@ fn groups_pass_on_their_pause_notifications_and_status_page() {
     let labels = json!({"status_page": "Top", "status_page_group": "Web"});
     assert_eq!(named("a (Inner)")["labels"], labels);
     assert_eq!(named("b")["labels"], json!({"tag_status_page": "x"}));
-    assert_contains(&found, "title: Shop");
-    assert_contains(
-        &found,
-        "name: chat\n    slack: { url: http://s/ }\n    match: { target: a }\n",
-    );
-    assert_contains(&found, "remind: 30m\n    match: { target: a (Inner) }\n");
-    assert_reported(&found, "no longer receives alerts for b");
+    found.assert_contains("title: Shop");
+    found.assert_contains("name: chat\n    slack: { url: http://s/ }\n    match: { target: a }\n");
+    found.assert_contains("remind: 30m\n    match: { target: a (Inner) }\n");
+    found.assert_reports("no longer receives alerts for b");
 }
 
 #[test]
@@ -493,7 +464,7 @@ fn each_supported_service_becomes_a_valid_sink() {
             "notification": [{"id": 1, "name": "n", "config": config}],
             "monitor_notification": [{"monitor_id": 1, "notification_id": 1}],
         }));
-        assert_contains(&found, part);
+        found.assert_contains(part);
         assert!(
             !found.config.contains("skipped") && !found.config.contains("not imported"),
             "{}",
@@ -563,7 +534,7 @@ fn each_maintenance_strategy_is_converted_or_reported() {
             "maintenance": [row],
             "monitor_maintenance": [{"monitor_id": 1, "maintenance_id": 1}],
         }));
-        assert_contains(&found, part);
+        found.assert_contains(part);
         assert!(!found.config.contains("invalid"), "{}", found.config);
     }
 }

@@ -6,8 +6,7 @@ mod promtool;
 mod servers;
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use config::Config;
 use discovery::ListedTarget;
@@ -15,7 +14,8 @@ use model::Definition;
 use probes::target::target_to_json;
 use serde_json::{Value, json};
 
-use crate::{Imported, Source, import};
+use crate::tests::{import_valid, write};
+use crate::{Imported, Source};
 
 /// The rules that lead Prometheus to blackbox_exporter, without the brackets of their list.
 const TO_EXPORTER: &str = "{ source_labels: [__address__], target_label: __param_target }, \
@@ -24,16 +24,11 @@ const TO_EXPORTER: &str = "{ source_labels: [__address__], target_label: __param
 
 /// Writes `files` to `folder`, imports those that are not in `lists/` and parses the result.
 fn imported_in(folder: &Path, files: &[(&str, &str)]) -> (Imported, Config) {
-    fs::create_dir_all(folder.join("lists")).unwrap();
-    for (name, text) in files {
-        fs::write(folder.join(name), text).unwrap();
-    }
-    let given = files.iter().filter(|(name, _)| !name.starts_with("lists/"));
-    let given: Vec<PathBuf> = given.map(|(name, _)| folder.join(name)).collect();
-    let imported = import(Source::Prometheus, &given).unwrap();
-    let config = config::parse("config", &imported.config, &|_| None);
-    let config = config.unwrap_or_else(|errors| panic!("{errors:#?}\n{}", imported.config));
-    (crate::tests::without_general(imported), config)
+    let mut given = write(folder, files);
+    given.retain(|path| !path.starts_with(folder.join("lists")));
+    let imported = import_valid(Source::Prometheus, &given);
+    let config = imported.parsed();
+    (imported, config)
 }
 
 fn imported(files: &[(&str, &str)]) -> (Imported, Config) {
@@ -57,12 +52,6 @@ fn discovered(config: &Config, list: &str) -> (Vec<Value>, Vec<String>) {
 
 fn address(definition: &Definition) -> String {
     probes::Probe::of(definition).address().to_owned()
-}
-
-#[track_caller]
-fn assert_reports(imported: &Imported, part: &str) {
-    let all = imported.left_out.join("\n");
-    assert!(all.contains(part), "{part} is not in:\n{all}");
 }
 
 #[test]
@@ -136,7 +125,7 @@ fn included_files_get_the_global_settings_and_missing_ones_are_reported() {
         "'/no/such.yml'",
         "lists/a.yml",
     ] {
-        assert_reports(&imported, part);
+        imported.assert_reports(part);
     }
 }
 
@@ -162,8 +151,8 @@ fn a_list_selects_modules_with_their_own_timeouts() {
     ]);
     assert_eq!(shown.collect::<Value>(), expected);
     assert!(errors.concat().contains("'other'"), "{errors:?}");
-    assert_reports(&imported, "module 'socket'");
-    assert_reports(&imported, "module 'private' is skipped");
+    imported.assert_reports("module 'socket'");
+    imported.assert_reports("module 'private' is skipped");
 }
 
 #[test]
@@ -185,7 +174,7 @@ fn a_module_that_only_the_list_names_is_imported_or_rejected() {
     assert_eq!((names, errors), (json!(["a/b", "a/ping/a"]), vec![]));
     let (targets, errors) = discovered(&config, &list.replace("ping", "ssh"));
     assert_eq!((targets.len(), errors.len()), (1, 1));
-    assert_reports(&imported, "no imported job uses ('ssh')");
+    imported.assert_reports("no imported job uses ('ssh')");
 }
 
 #[test]
@@ -201,7 +190,7 @@ fn the_exporter_is_never_checked_in_place_of_its_target() {
         (1, &json!("a"))
     );
     assert!(errors.concat().contains("'__param_target'"), "{errors:?}");
-    assert_reports(&imported, "module 'icmp': 'icmp.ttl' is not imported");
+    imported.assert_reports("module 'icmp': 'icmp.ttl' is not imported");
 }
 
 #[test]
@@ -255,7 +244,7 @@ fn a_job_for_another_exporter_still_scrapes_that_exporter() {
         let list = discovery::groups::in_yaml("[{ targets: ['a:1'] }]").unwrap();
         let (targets, _) = config.discover.unwrap()[0].define(&list, &|_| None);
         assert_eq!(address(&targets["a/a:1"]), url);
-        assert_reports(&imported, "not recognized as one for blackbox_exporter");
+        imported.assert_reports("not recognized as one for blackbox_exporter");
     }
 }
 
@@ -275,13 +264,9 @@ fn a_job_keeps_its_parameters_credentials_and_tls_settings() {
         "Authorization: Token abc",
         "status: 200",
     ] {
-        assert!(
-            imported.config.contains(part),
-            "{part}\n{}",
-            imported.config
-        );
+        imported.assert_contains(part);
     }
-    assert_reports(&imported, "only the first value of each of 'params'");
+    imported.assert_reports("only the first value of each of 'params'");
 }
 
 #[test]
@@ -290,13 +275,9 @@ fn kubernetes_is_imported_and_other_service_discovery_is_reported() {
         consul_sd_configs: [{ server: a }]";
     let (imported, config) = job(keys, "");
     assert_eq!(config.discover.unwrap().len(), 1);
-    assert!(
-        imported.config.contains("names: [shop]"),
-        "{}",
-        imported.config
-    );
-    assert_reports(&imported, "the role 'node'");
-    assert_reports(&imported, "'consul_sd_configs'");
+    imported.assert_contains("names: [shop]");
+    imported.assert_reports("the role 'node'");
+    imported.assert_reports("'consul_sd_configs'");
 }
 
 #[test]
@@ -362,6 +343,6 @@ fn probers_that_the_installed_exporter_cannot_run_here_are_converted() {
             assert_eq!(probe[key], *value, "{module}");
         }
         assert_eq!(imported.left_out.is_empty(), warning.is_empty(), "{module}");
-        assert_reports(&imported, warning);
+        imported.assert_reports(warning);
     }
 }

@@ -1,122 +1,94 @@
 use super::{assert_contains, imported};
 
+const HTTP: &str = "url: 'http://a/'";
+const UP: &[&str] = &["[CONNECTED] == true"];
+
+/// Asserts that the import of one endpoint contains `part`, and whether it has a warning.
+#[track_caller]
+fn check(keys: &str, conditions: &[&str], part: &str, has_warning: bool) {
+    let endpoint = format!("{{ name: it, {keys}, conditions: {conditions:?} }}");
+    let found = imported(&format!("endpoints: [{endpoint}]"));
+    assert_contains(&found, &[part]);
+    assert!(!found.config.contains("invalid"), "{}", found.config);
+    assert_eq!(!found.left_out.is_empty(), has_warning, "{}", found.config);
+}
+
 #[test]
-fn each_type_of_endpoint_keeps_its_meaning_or_has_a_warning() {
-    const UP: &str = r#"conditions: ["[CONNECTED] == true"]"#;
-    for (keys, conditions, part, has_warning) in [
-        (r#"url: "http://a/""#, UP, r#"status: "100-999""#, false),
+fn each_http_condition_keeps_its_meaning_or_has_a_warning() {
+    for (conditions, part, has_warning) in [
+        (&["[STATUS] == pat(2*)"][..], r#"status: "200-299""#, false),
+        (&["400 > [STATUS]"], "if the connection fails", true),
+        (&["[STATUS] == 301"], "paused: true", true),
+        (&["[CONNECTED] == false"], "paused: true", true),
+        (&["[DOMAIN_EXPIRATION] > 720h"], "paused: true", true),
         (
-            r#"url: "http://a/""#,
-            r#"conditions: ["[STATUS] == pat(2*)"]"#,
-            r#"status: "200-299""#,
-            false,
-        ),
-        (
-            r#"url: "http://a/""#,
-            r#"conditions: ["400 > [STATUS]"]"#,
-            "if the connection fails",
-            true,
-        ),
-        (
-            r#"url: "http://a/""#,
-            r#"conditions: ["[STATUS] == 301"]"#,
-            "paused: true",
-            true,
-        ),
-        (
-            r#"url: "http://a/", client: { ignore-redirect: true }"#,
-            r#"conditions: ["[STATUS] == 301"]"#,
-            "follow_redirects: false expect: { status: 301 }",
-            false,
-        ),
-        (
-            r#"url: "http://a/""#,
-            r#"conditions: ["[CONNECTED] == false"]"#,
-            "paused: true",
-            true,
-        ),
-        (
-            r#"url: "http://a/""#,
-            r#"conditions: ["[DOMAIN_EXPIRATION] > 720h"]"#,
-            "paused: true",
-            true,
-        ),
-        (
-            r#"url: "http://a/""#,
-            r#"conditions: ["[STATUS] == 200", "[BODY].n == [BODY].s"]"#,
+            &["[STATUS] == 200", "[BODY].n == [BODY].s"],
             "[BODY].s is not supported; THE CHECK MAY PASS",
             true,
         ),
         (
-            r#"url: "http://a/""#,
-            r#"conditions: ["[STATUS] == 200", "[RESPONSE_TIME] > 5"]"#,
+            &["[STATUS] == 200", "[RESPONSE_TIME] > 5"],
             "> 5 is not supported",
             true,
         ),
         (
-            r#"url: "https://a/""#,
-            r#"conditions: ["[CERTIFICATE_EXPIRATION] > 14d"]"#,
-            "cert_valid_for: 1ms",
+            &["len([BODY]) > 10000"],
+            "binary body; THE CHECK MAY PASS",
             true,
         ),
+    ] {
+        check(HTTP, conditions, part, has_warning);
+    }
+}
+
+#[test]
+fn each_http_setting_keeps_its_meaning_or_has_a_warning() {
+    for (keys, part, has_warning) in [
+        ("client: { tunnel: jump }", "paused: true", true),
+        ("enabled: false", "paused: true", false),
+        ("enabled: maybe", "'enabled' is not imported", true),
+        ("interval: 5s", "interval: 5s timeout: 5s", true),
         (
-            r#"url: "http://a/", client: { tunnel: jump }"#,
-            UP,
-            "paused: true",
-            true,
-        ),
-        (
-            r#"url: "http://a/", enabled: false"#,
-            UP,
-            "paused: true",
-            false,
-        ),
-        (
-            r#"url: "http://a/", enabled: maybe"#,
-            UP,
-            "'enabled' is not imported",
-            true,
-        ),
-        (
-            r#"url: "http://a/", interval: 5s"#,
-            UP,
-            "interval: 5s timeout: 5s",
-            true,
-        ),
-        (
-            r#"url: "http://a/", graphql: true, body: "{ a }""#,
-            UP,
+            r#"graphql: true, body: "{ a }""#,
             r#"body: "{\"query\":\"{ a }\"}""#,
             false,
         ),
         (
-            r#"url: "http://a/", method: POST, body: "[ENDPOINT_NAME]!""#,
-            UP,
+            r#"method: POST, body: "[ENDPOINT_NAME]!""#,
             r#"body: "it!""#,
             false,
         ),
+        ("headers: { Version: 1.10 }", r#"Version: "1.10""#, false),
         (
-            r#"url: "http://a/", headers: { Version: 1.10 }"#,
-            UP,
-            r#"Version: "1.10""#,
-            false,
-        ),
-        (
-            r#"url: "http://a/", extra-labels: { team: web }"#,
-            UP,
+            "extra-labels: { team: web }",
             "labels: { team: web }",
             false,
         ),
+        ("alerts: [{ type: matrix }]", "NO ALERT IS SENT", true),
         (
-            r#"url: "http://a/", alerts: [{ type: matrix }]"#,
-            UP,
-            "NO ALERT IS SENT",
+            r#"maintenance-windows: [{ start: "01:00" }]"#,
+            "window is left out",
             true,
         ),
+    ] {
+        check(&format!("{HTTP}, {keys}"), UP, part, has_warning);
+    }
+}
+
+#[test]
+fn each_type_of_endpoint_keeps_its_meaning_or_has_a_warning() {
+    for (keys, conditions, part, has_warning) in [
+        (r#"url: "http://a/""#, UP, r#"status: "100-999""#, false),
         (
-            r#"url: "http://a/", maintenance-windows: [{ start: "01:00" }]"#,
-            UP,
-            "window is left out",
+            r#"url: "http://a/", client: { ignore-redirect: true }"#,
+            &["[STATUS] == 301"],
+            "follow_redirects: false expect: { status: 301 }",
+            false,
+        ),
+        (
+            r#"url: "https://a/""#,
+            &["[CERTIFICATE_EXPIRATION] > 14d"],
+            "cert_valid_for: 1ms",
             true,
         ),
         (
@@ -127,26 +99,26 @@ fn each_type_of_endpoint_keeps_its_meaning_or_has_a_warning() {
         ),
         (
             r#"url: "tcp://a:1", body: PING"#,
-            r#"conditions: ["[BODY] == pat(*PONG*)"]"#,
+            &["[BODY] == pat(*PONG*)"],
             "- expect: PONG",
             true,
         ),
         (
             r#"url: "tcp://a:1""#,
-            r#"conditions: ["[BODY] == x"]"#,
+            &["[BODY] == x"],
             "paused: true",
             true,
         ),
         (r#"url: "udp://a:1""#, UP, r#"- send: """#, true),
         (
             r#"url: "icmp://a", client: { network: ip4 }"#,
-            r#"conditions: ["[CONNECTED] == true", "[RESPONSE_TIME] < 100"]"#,
+            &["[CONNECTED] == true", "[RESPONSE_TIME] < 100"],
             "ip: ipv4 } timeout: 100ms",
             false,
         ),
         (
             r#"url: "starttls://a:587", client: { insecure: true }"#,
-            r#"conditions: ["[CERTIFICATE_EXPIRATION] > 48h"]"#,
+            &["[CERTIFICATE_EXPIRATION] > 48h"],
             "cert_valid_for: 48h, starttls: smtp, verify: false",
             false,
         ),
@@ -158,7 +130,7 @@ fn each_type_of_endpoint_keeps_its_meaning_or_has_a_warning() {
         ),
         (
             r#"url: "grpcs://a:1""#,
-            r#"conditions: ["[BODY].status == SERVING"]"#,
+            &["[BODY].status == SERVING"],
             "grpc: { address: a:1, tls: true }",
             false,
         ),
@@ -178,35 +150,24 @@ fn each_type_of_endpoint_keeps_its_meaning_or_has_a_warning() {
         (r#"url: "sctp://a:1""#, UP, "# it: left out", true),
         (
             "url: a, dns: { query-name: b.example, query-type: A }",
-            r#"conditions: ["len([BODY]) == 0"]"#,
+            &["len([BODY]) == 0"],
             "absent: true",
             true,
         ),
         (
             "url: a, dns: { query-name: b.example, query-type: A }",
-            r#"conditions: ["[BODY] == 192.0.2.1"]"#,
+            &["[BODY] == 192.0.2.1"],
             r#"records: ["192.0.2.1"]"#,
             true,
         ),
         (
             "url: a, dns: { query-name: b.example, query-type: MX }",
-            r#"conditions: ["[BODY] == m.example."]"#,
+            &["[BODY] == m.example."],
             r#"matches: "^\\d+ m\\.example\\.$""#,
             true,
         ),
-        (
-            r#"url: "http://a/""#,
-            r#"conditions: ["len([BODY]) > 10000"]"#,
-            "binary body; THE CHECK MAY PASS",
-            true,
-        ),
     ] {
-        let found = imported(&format!(
-            "endpoints: [{{ name: it, {keys}, {conditions} }}]"
-        ));
-        assert_contains(&found, &[part]);
-        assert!(!found.config.contains("invalid"), "{}", found.config);
-        assert_eq!(!found.left_out.is_empty(), has_warning, "{}", found.config);
+        check(keys, conditions, part, has_warning);
     }
 }
 

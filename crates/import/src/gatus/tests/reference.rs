@@ -179,7 +179,7 @@ fn an_imported_condition_has_the_same_verdict_unless_a_warning_describes_the_dif
                 json!({ "name": format!("n{at}"), "url": "http://a/", "conditions": conditions })
             });
         let found = imported(&json!({ "endpoints": Vec::from_iter(endpoints) }).to_string());
-        let targets = config::parse("", &found.config, &|_| None).unwrap().targets;
+        let targets = found.parsed().targets;
         assert_eq!(targets.len(), conditions.len(), "{}", found.config);
         for (target, (left, operator, right)) in targets.iter().zip(&conditions) {
             let Probe::Http(http) = Probe::of(target) else {

@@ -1,16 +1,13 @@
 //! Runs imported modules natively and in the real blackbox_exporter, and compares the verdicts.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpStream};
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::io::{BufRead, BufReader, Write};
 
 use discovery::address::url_query;
 use model::CheckResult;
 use probes::{Shared, prepare, probe_once};
 use serde_json::{Value, json};
+use testkit::fixtures::{Blackbox, TempFile};
 
 use super::servers::{https, name_server, respond, serve};
 use super::{TO_EXPORTER, imported_in};
@@ -169,54 +166,15 @@ const DNS: &[(&str, Differences)] = &[
     ),
 ];
 
-/// A running blackbox_exporter.
-struct Exporter(Child, SocketAddr);
-
-impl Exporter {
-    fn start(program: &Path, config: &Path) -> Self {
-        let address = testkit::free_address();
-        let child = Command::new(program)
-            .arg(format!("--config.file={}", config.display()))
-            .arg(format!("--web.listen-address={address}"))
-            .arg("--log.level=error")
-            .env_clear()
-            .stderr(Stdio::null())
-            .spawn();
-        let (mut exporter, start) = (Self(child.unwrap(), address), Instant::now());
-        while TcpStream::connect(address).is_err() {
-            assert!(
-                exporter.0.try_wait().unwrap().is_none(),
-                "the exporter has exited"
-            );
-            assert!(
-                start.elapsed().as_secs() < 60,
-                "the exporter does not listen"
-            );
-            std::thread::sleep(Duration::from_millis(20));
-        }
-        exporter
-    }
-
-    fn passes(&self, module: &str, target: &str) -> bool {
-        let query = url_query([("module", module), ("target", target)].into_iter());
-        let (mut stream, mut response) = (TcpStream::connect(self.1).unwrap(), String::new());
-        let request = format!("GET /probe{query} HTTP/1.0\r\n\r\n");
-        stream.write_all(request.as_bytes()).unwrap();
-        stream.read_to_string(&mut response).unwrap();
-        assert!(response.contains("\nprobe_success "), "{response}");
-        response.contains("\nprobe_success 1")
-    }
-}
-
-impl Drop for Exporter {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+fn passes(exporter: &Blackbox, module: &str, target: &str) -> bool {
+    let query = url_query([("module", module), ("target", target)].into_iter());
+    let response = exporter.get(&format!("/probe{query}"));
+    assert!(response.contains("\nprobe_success "), "{response}");
+    response.contains("\nprobe_success 1")
 }
 
 /// The names and addresses of the targets of the tables above, and the CA certificate.
-fn targets() -> ([Vec<(&'static str, String)>; 4], String) {
+fn targets() -> ([Vec<(&'static str, String)>; 4], TempFile) {
     let plain = serve(|stream| respond(stream, None));
     let (secure, ca) = https(plain);
     let paths = PATHS
@@ -260,8 +218,6 @@ async fn imported_modules_have_the_verdicts_of_the_exporter_or_a_report() {
     };
     let folder = tempfile::tempdir().unwrap();
     let ([http, tcp, tls, dns], ca) = targets();
-    let (ca_file, all) = (folder.path().join("ca.pem"), folder.path().join("all.yml"));
-    std::fs::write(&ca_file, ca).unwrap();
     let mut cases = Vec::new();
     for (prober, table, targets) in [
         ("http", HTTP, &http),
@@ -271,7 +227,7 @@ async fn imported_modules_have_the_verdicts_of_the_exporter_or_a_report() {
     ] {
         for &(settings, differences) in table {
             let name = format!("m{}", cases.len());
-            let settings = settings.replace("CA", &ca_file.display().to_string());
+            let settings = settings.replace("CA", ca.path());
             let settings = settings.replace("ORIGIN/", &http[0].1);
             let module = format!("  {name}: {{ prober: {prober}, {prober}: {{ {settings} }} }}\n");
             // This server waits for a line, so it is only for the modules that send one.
@@ -282,8 +238,8 @@ async fn imported_modules_have_the_verdicts_of_the_exporter_or_a_report() {
         }
     }
     let modules: String = cases.iter().map(|case| &*case.1).collect();
-    std::fs::write(&all, format!("modules:\n{modules}")).unwrap();
-    let (exporter, shared) = (Exporter::start(&program, &all), Shared::new());
+    let all = TempFile::new(format!("modules:\n{modules}"));
+    let (exporter, shared) = (Blackbox::start(&program, all.path()), Shared::new());
     let (mut errors, mut verdicts) = (Vec::new(), BTreeSet::new());
     for (name, module, targets, differences) in cases {
         let groups = targets.iter();
@@ -304,7 +260,7 @@ async fn imported_modules_have_the_verdicts_of_the_exporter_or_a_report() {
                 .unwrap();
             let prepared = prepare(definition, net::Trust::File, &shared).unwrap();
             let outcome = probe_once(&prepared, &shared, definition.timeout).await;
-            let passes = exporter.passes(&name, target);
+            let passes = passes(&exporter, &name, target);
             verdicts.insert(passes);
             let report = differences.iter().find(|it| [*label, "*"].contains(&it.0));
             let is_reported = report.is_some_and(|it| imported.config.contains(it.1));

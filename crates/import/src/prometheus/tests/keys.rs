@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{assert_reports, imported};
+use super::imported;
 
 /// Mappings whose keys the user chooses. Their values are strings, lists or mappings.
 const OPEN: [&str; 5] = ["labels", "params", "headers", "http_headers", "modules"];
@@ -107,6 +107,6 @@ fn an_unknown_key_is_reported_at_every_mapping() {
     let (planted, _) = import(&trees);
     assert!(keys.len() > 50, "{keys:?}");
     for key in keys {
-        assert_reports(&planted, &key);
+        planted.assert_reports(&key);
     }
 }
