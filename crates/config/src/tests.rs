@@ -34,6 +34,11 @@ fn read(text: &str) -> Result<Config, Vec<ConfigError>> {
     parse("c.yaml", text, &env)
 }
 
+/// Loads a file with this content.
+fn load_bytes(content: impl AsRef<[u8]>) -> Result<Config, Vec<ConfigError>> {
+    load(testkit::fixtures::TempFile::new(content).path().as_ref())
+}
+
 /// Parses a valid config.
 fn valid(text: &str) -> Config {
     read(text).unwrap_or_else(|errors| panic!("{text}\n{errors:#?}"))
@@ -46,6 +51,15 @@ fn errors(text: &str) -> Vec<String> {
     };
     let line = |error: &ConfigError| format!("{}:{}: {}", error.line, error.column, error.message);
     errors.iter().map(line).collect()
+}
+
+/// Asserts that `text` has exactly the listed errors, given as prefixes of their messages.
+#[track_caller]
+fn assert_errors(text: &str, expected: &[impl AsRef<str> + std::fmt::Debug]) {
+    let found = errors(text);
+    let mut pairs = found.iter().zip(expected);
+    let fits = found.len() == expected.len() && pairs.all(|(f, e)| f.starts_with(e.as_ref()));
+    assert!(fits, "{text}\nfound {found:#?}\nexpected {expected:#?}");
 }
 
 /// The only target of a text: `item` is what follows the name.

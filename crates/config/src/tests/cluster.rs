@@ -1,37 +1,21 @@
 //! The `cluster` section.
 
+use testkit::fixtures::TempFile;
 use transport::fresh_key;
 
 use super::*;
 
-fn clustered(text: &str) -> Result<Cluster, Vec<String>> {
-    let line = |error: &ConfigError| format!("{}:{}: {}", error.line, error.column, error.message);
-    parse("c.yaml", text, &env)
-        .map(|config| config.cluster)
-        .map_err(|errors| errors.iter().map(line).collect())
-}
-
-fn check(text: &str, expected: &[&str]) {
-    let found = clustered(text).expect_err(text);
-    let fits =
-        found.len() == expected.len() && found.iter().zip(expected).all(|(f, e)| f.starts_with(e));
-    assert!(fits, "{text}\nfound {found:#?}\nexpected {expected:#?}");
-}
-
-/// A key file with this content, and its path.
-fn key_file(content: &str) -> (tempfile::TempDir, String) {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("key");
-    std::fs::write(&path, content).unwrap();
-    let path = path.to_str().unwrap().to_owned();
-    (dir, path)
+/// Asserts that these keys of `cluster` have exactly one error.
+#[track_caller]
+fn check(keys: &str, expected: &str) {
+    assert_errors(&format!("cluster: {{ {keys} }}"), &[expected]);
 }
 
 #[test]
 fn cluster_section_is_parsed() {
     let key = fresh_key();
-    let (_dir, path) = key_file(&format!("{}\n", key.expose()));
-    let read = clustered(&format!(
+    let path = TempFile::new(format!("{}\n", key.expose()));
+    let config = valid(&format!(
         "cluster: {{ listen: \"10.0.0.1:7718\", advertise: '${{HOST}}:17718', join: [\"10.0.0.2:7718\", '${{HOST}}:7718'], key_file: {path}, label: prod, forget_unlisted_after: 30s }}"
     ));
     let expected = Cluster {
@@ -44,15 +28,15 @@ fn cluster_section_is_parsed() {
         label: "prod".into(),
         forget_unlisted_after: Some(base::Duration::from_secs(30)),
     };
-    assert_eq!(read, Ok(expected));
-    assert_eq!(clustered("cluster: {}"), Ok(Cluster::default()));
-    assert_eq!(clustered("cluster: { join: [] }"), Ok(Cluster::default()));
+    assert_eq!(config.cluster, expected);
+    assert_eq!(valid("cluster: {}").cluster, Cluster::default());
+    assert_eq!(valid("cluster: { join: [] }").cluster, Cluster::default());
 }
 
 #[test]
 fn a_config_with_a_key_does_not_print_it() {
     let key = fresh_key();
-    let (_dir, path) = key_file(key.expose());
+    let path = TempFile::new(key.expose());
     let config = parse("c.yaml", &format!("cluster: {{ key_file: {path} }}"), &env);
     let shown = format!("{config:?}");
     assert!(shown.contains("Keyring(1 keys)"), "{shown}");
@@ -62,14 +46,11 @@ fn a_config_with_a_key_does_not_print_it() {
 #[test]
 fn cluster_errors_have_positions() {
     check(
-        "cluster: { listen: 7718 }",
-        &["1:20: 'listen' must be an IP address and a port"],
+        "listen: 7718",
+        "1:20: 'listen' must be an IP address and a port",
     );
-    check(
-        "cluster: { join: 10.0.0.2:7718 }",
-        &["1:18: 'join' must be a list"],
-    );
-    check(
+    check("join: 10.0.0.2:7718", "1:18: 'join' must be a list");
+    assert_errors(
         "cluster:\n  join:\n  - node-2\n  - node-3:0\n  - '[::1]:7718'\n  - fd00::1:7718",
         &[
             "3:5: the address has no port",
@@ -78,67 +59,53 @@ fn cluster_errors_have_positions() {
         ],
     );
     check(
-        "cluster: { join: ['${NONE}:1'] }",
-        &["1:19: environment variable NONE is not set"],
+        "join: ['${NONE}:1']",
+        "1:19: environment variable NONE is not set",
     );
     check(
-        "cluster: { join: [[a]] }",
-        &["1:19: 'join' must be a single value, not a list"],
+        "join: [[a]]",
+        "1:19: 'join' must be a single value, not a list",
     );
     let many: Vec<String> = (1..=257).map(|n| format!("n{n}:1")).collect();
     check(
-        &format!("cluster: {{ join: [{}] }}", many.join(", ")),
-        &["1:18: 'join' has 257 addresses (limit: 256)"],
+        &format!("join: [{}]", many.join(", ")),
+        "1:18: 'join' has 257 addresses (limit: 256)",
     );
     check(
-        &format!("cluster: {{ label: {} }}", "x".repeat(201)),
-        &["1:19: 'label' must have at most 200 characters"],
+        &format!("label: {}", "x".repeat(201)),
+        "1:19: 'label' must have at most 200 characters",
+    );
+    check("label: \"a\\tb\"", "1:19: 'label' must have at most");
+    check(
+        "labels: a",
+        "1:12: unknown key 'labels'; did you mean 'label'?",
     );
     check(
-        "cluster: { label: \"a\\tb\" }",
-        &["1:19: 'label' must have at most"],
+        "forget_unlisted_after: 1s",
+        "1:35: 'forget_unlisted_after' must be from 5s to 24h",
     );
     check(
-        "cluster: { labels: a }",
-        &["1:12: unknown key 'labels'; did you mean 'label'?"],
-    );
-    check(
-        "cluster: { forget_unlisted_after: 1s }",
-        &["1:35: 'forget_unlisted_after' must be from 5s to 24h"],
-    );
-    check(
-        "cluster: { drain_timeout: 5s }",
-        &["1:12: 'drain_timeout' is not in this version"],
+        "drain_timeout: 5s",
+        "1:12: 'drain_timeout' is not in this version",
     );
 }
 
 #[test]
 fn invalid_key_file_is_reported_without_its_content() {
-    check(
-        "cluster: { key_file: /no/such }",
-        &["1:22: cannot read file '/no/such'"],
-    );
-    check(
-        "cluster: { key_file: / }",
-        &["1:22: '/' is not a regular file"],
-    );
-    let (_dir, path) = key_file("# the key\nhunter2\n");
+    check("key_file: /no/such", "1:22: cannot read file '/no/such'");
+    check("key_file: /", "1:22: '/' is not a regular file");
+    let path = TempFile::new("# the key\nhunter2\n");
     let text = format!("node: {{}}\ncluster:\n  key_file: {path}");
-    check(
+    assert_errors(
         &text,
         &[&format!("3:13: key file '{path}': line 2: not a key")],
     );
-    let output = clustered(&text).unwrap_err().join("");
+    let output = errors(&text).join("");
     assert!(
         output.contains("roundsman keygen") && !output.contains("hunter2"),
         "{output}"
     );
-    let (_dir, path) = key_file("# nothing yet\n");
-    let text = format!("cluster: {{ key_file: {path} }}");
-    check(
-        &text,
-        &[&format!(
-            "1:22: key file '{path}': the file contains no key"
-        )],
-    );
+    let path = TempFile::new("# nothing yet\n");
+    let error = format!("1:22: key file '{path}': the file contains no key");
+    check(&format!("key_file: {path}"), &error);
 }

@@ -48,8 +48,7 @@ fn a_changed_literal_secret_of_a_target_is_located_but_not_shown() {
             "exec.command: [check,***] > [check,***]",
         ),
     ] {
-        let text = format!("targets: [{{ name: t, {probe} }}]");
-        let [old, new] = ["1", "2"].map(|number| valid(&text.replace('#', number)));
+        let [old, new] = versions(&format!("targets: [{{ name: t, {probe} }}]"));
         assert_eq!(
             lines(&diff::target(&old.targets[0], &new.targets[0])),
             expected

@@ -5,12 +5,8 @@ use discovery::ListedTarget;
 use discovery::config::Discovery;
 use probes::Probe;
 
-use crate::{Config, parse};
-
-fn config(discover: &str) -> Config {
-    let parsed = parse("c.yaml", discover, &|_| None);
-    parsed.unwrap_or_else(|errors| panic!("{errors:?}"))
-}
+use super::valid;
+use crate::parse;
 
 fn found(address: &str, labels: &[(&str, &str)]) -> ListedTarget {
     let labels = labels.iter().map(|(k, v)| ((*k).into(), (*v).into()));
@@ -22,9 +18,7 @@ fn found(address: &str, labels: &[(&str, &str)]) -> ListedTarget {
 
 /// The probe's address for each listed address, or the error.
 fn probe_addresses(probe: &str, addresses: &[&str]) -> Vec<String> {
-    let text = format!("discover: [{{ name: d, file_sd: {{ files: [a.json] }}, probe: {probe} }}]");
-    let config = config(&text);
-    let discovery = &config.discover.unwrap()[0];
+    let discovery = only_source(&format!("probe: {probe}")).unwrap();
     let define_one = |address: &&str| {
         let found = BTreeSet::from([found(address, &[])]);
         let (defined, problems) = discovery.define(&found, &|_| None);
@@ -67,7 +61,7 @@ fn listed_address_is_adapted_to_the_probe_kind() {
 
 #[test]
 fn module_label_selects_the_probe_and_internal_labels_are_dropped() {
-    let config = config(
+    let config = valid(
         "discover:\n- name: d\n  file_sd: { files: [\"t/*.yml\"] }\n  interval: 30s\n  \
          labels: { team: web, env: test }\n  probes: { ping: icmp, ssh: { tcp: { port: 22 } } }\n",
     );
@@ -93,7 +87,7 @@ fn module_label_selects_the_probe_and_internal_labels_are_dropped() {
 
 #[test]
 fn relabeling_matches_prometheus() {
-    let config = config(
+    let config = valid(
         "discover:\n- name: d\n  file_sd: { files: [a.json] }\n  probe: { http: { path: /ok } }\n  \
          probes: { ssh: { tcp: { port: 22 } } }\n  relabel_configs:\n  \
          - { source_labels: [env], regex: test, action: drop }\n  \
@@ -155,7 +149,7 @@ fn source_errors_are_reported_at_parse_time() {
 
 #[test]
 fn internal_labels_determine_the_url() {
-    let config = config(
+    let config = valid(
         "discover:\n- name: d\n  file_sd: { files: [a.json] }\n  probe: { http: { path: /ok } }\n  \
          name_from: instance\n  relabel_configs:\n  \
          - { source_labels: [__param_target], regex: .+, target_label: __address__, replacement: 'exporter:9116' }\n",
@@ -260,13 +254,8 @@ fn credentials_reach_the_probe_but_no_name_label_or_error() {
             "probe: tcp",
         ] {
             let source = only_source(&format!("{more}, {rules}")).unwrap();
-            let labels = [("db".to_owned(), "postgres://u:MARKER2@db/".to_owned())].into();
-            let found = [ListedTarget {
-                address: address.to_owned(),
-                labels,
-            }]
-            .into();
-            let (defined, errors) = source.define(&found, &|_| None);
+            let list = [found(address, &[("db", "postgres://u:MARKER2@db/")])].into();
+            let (defined, errors) = source.define(&list, &|_| None);
             let shown: Vec<_> = defined.values().map(|d| (&d.name, &d.labels)).collect();
             let shown = format!("{shown:?} {errors:?}");
             assert!(!shown.contains("MARKER"), "{shown}");
@@ -295,13 +284,10 @@ fn probes_that_an_allow_list_cannot_restrict_are_refused() {
 
 #[test]
 fn addresses_that_differ_only_in_credentials_are_all_checked() {
-    let found = ["http://a:1@h/", "http://b:2@h/"].map(|address| ListedTarget {
-        address: address.to_owned(),
-        ..ListedTarget::default()
-    });
+    let list = ["http://a:1@h/", "http://b:2@h/"].map(|address| found(address, &[]));
     let (defined, _) = only_source("probe: http")
         .unwrap()
-        .define(&found.into(), &|_| None);
+        .define(&list.into(), &|_| None);
     assert_eq!(
         Vec::from_iter(defined.keys().map(|name| &**name)),
         ["d/http://h/", "d/http://h/ (2)"]

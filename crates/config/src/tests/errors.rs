@@ -1,39 +1,25 @@
 //! Invalid configs and the errors that they produce.
 
+use testkit::fixtures::TempFile;
+
 use super::*;
 
 /// Asserts that each text has exactly the listed errors, given as prefixes of their messages.
 fn check(table: &[(&str, &[&str])]) {
-    let mut problems = String::new();
-    for &(text, expected) in table {
-        let found = match read(text) {
-            Ok(_) => Vec::new(),
-            Err(_) => errors(text),
-        };
-        let fits = found.len() == expected.len()
-            && found.iter().zip(expected).all(|(f, e)| f.starts_with(e));
-        if !fits {
-            problems.push_str(&format!(
-                "{text}\n  found {found:#?}\n  expected {expected:#?}\n\n"
-            ));
-        }
+    for (text, expected) in table {
+        assert_errors(text, expected);
     }
-    assert!(problems.is_empty(), "{problems}");
 }
 
 /// Like [`check`], for the keys of one target; its first line is line 1, from column 3.
 fn check_target(table: &[(&str, &[&str])]) {
     for &(item, expected) in table {
         let text = format!("{{targets: [{{ name: t,\n{item} }}]}}");
-        let shifted: Vec<String> = expected
-            .iter()
-            .map(|e| {
-                let (line, rest) = e.split_once(':').unwrap();
-                format!("{}:{rest}", line.parse::<u32>().unwrap() + 1)
-            })
-            .collect();
-        let shifted: Vec<&str> = shifted.iter().map(String::as_str).collect();
-        check(&[(&text, &shifted)]);
+        let shift = |error: &&str| {
+            let (line, rest) = error.split_once(':').unwrap();
+            format!("{}:{rest}", line.parse::<u32>().unwrap() + 1)
+        };
+        assert_errors(&text, &Vec::from_iter(expected.iter().map(shift)));
     }
 }
 
@@ -85,9 +71,7 @@ targets:
 
 #[test]
 fn full_example_is_valid_except_for_reserved_keys() {
-    let dir = tempfile::tempdir().unwrap();
-    let token = dir.path().join("token");
-    std::fs::write(&token, "t").unwrap();
+    let token = TempFile::new("t");
     let targets = "targets:
   - name: shop
     http: { url: \"https://shop.example/healthz\", expect: { status: [\"200-299\"], body: { matches: ok } } }
@@ -99,7 +83,7 @@ fn full_example_is_valid_except_for_reserved_keys() {
 ";
     let today = format!(
         "node: {{ name: a, zone: eu-1, weight: 1 }}
-api: {{ listen: \"127.0.0.1:7717\", token_file: {} }}
+api: {{ listen: \"127.0.0.1:7717\", token_file: {token} }}
 defaults: {{ interval: 10s, timeout: 2s, fall: 3, rise: 2, confirm: 2 }}
 alerts:
   - name: oncall
@@ -112,8 +96,7 @@ discover:
   - name: vms
     file_sd: {{ files: [\"targets/*.json\"] }}
     probe: {{ http: {{ path: /healthz }} }}
-{targets}",
-        token.display()
+{targets}"
     );
     assert_eq!(valid(&today).targets.len(), 2);
     let later = format!(
@@ -248,10 +231,6 @@ fn the_sections_of_a_node_are_checked() {
             &["1:8: unknown key 'port' in 'api'; valid keys: listen, token"],
         ),
         (
-            "cluster: { listen: 7718 }",
-            &["1:20: 'listen' must be an IP address and a port"],
-        ),
-        (
             "cluster: { advertise: 0.0.0.0 }",
             &["1:23: other nodes cannot connect to the wildcard address"],
         ),
@@ -323,71 +302,55 @@ fn target_requires_a_unique_name_and_one_probe() {
 
 #[test]
 fn timing_and_labels_are_validated() {
-    check_target(&[
+    for (keys, error) in [
+        ("interval: 5", "1:23: 'interval': '5' has no unit"),
         (
-            "tcp: 'a:1', interval: 5",
-            &["1:23: 'interval': '5' has no unit"],
+            "interval: -5s",
+            "1:23: 'interval': a duration must not be negative",
         ),
         (
-            "tcp: 'a:1', interval: -5s",
-            &["1:23: 'interval': a duration must not be negative"],
+            "interval: 0s",
+            "1:23: 'interval': a duration must be longer than zero",
         ),
         (
-            "tcp: 'a:1', interval: 0s",
-            &["1:23: 'interval': a duration must be longer than zero"],
+            "interval: 50ms",
+            "1:23: 'interval' must be from 100ms to 24h, not 50ms",
         ),
         (
-            "tcp: 'a:1', interval: 50ms",
-            &["1:23: 'interval' must be from 100ms to 24h, not 50ms"],
+            "interval: 25h",
+            "1:23: 'interval' must be from 100ms to 24h, not 1d1h",
         ),
+        ("interval: fast", "1:23: 'interval': invalid duration; use"),
         (
-            "tcp: 'a:1', interval: 25h",
-            &["1:23: 'interval' must be from 100ms to 24h, not 1d1h"],
+            "timeout: 11s",
+            "1:22: timeout 11s is longer than interval 10s",
         ),
+        ("fall: 0", "1:19: 'fall' must be at least 1"),
         (
-            "tcp: 'a:1', interval: fast",
-            &["1:23: 'interval': invalid duration; use"],
+            "fall: 3 of 65",
+            "1:19: invalid 'fall: 3 of 65'; the second number",
         ),
+        ("fall: often", "1:19: 'fall' must be an integer or a ratio"),
+        ("rise: 0", "1:19: 'rise' must be an integer from 1"),
         (
-            "tcp: 'a:1', timeout: 11s",
-            &["1:22: timeout 11s is longer than interval 10s"],
+            "confirm: 300",
+            "1:22: 'confirm' must be an integer from 0 to 255",
         ),
-        ("tcp: 'a:1', fall: 0", &["1:19: 'fall' must be at least 1"]),
+        ("paused: 1", "1:21: 'paused' must be true or false"),
         (
-            "tcp: 'a:1', fall: 3 of 65",
-            &["1:19: invalid 'fall: 3 of 65'; the second number"],
+            "labels: { a: [b] }",
+            "1:26: 'a' must be a single value, not a list",
         ),
-        (
-            "tcp: 'a:1', fall: often",
-            &["1:19: 'fall' must be an integer or a ratio"],
-        ),
-        (
-            "tcp: 'a:1', rise: 0",
-            &["1:19: 'rise' must be an integer from 1"],
-        ),
-        (
-            "tcp: 'a:1', confirm: 300",
-            &["1:22: 'confirm' must be an integer from 0 to 255"],
-        ),
-        (
-            "tcp: 'a:1', paused: 1",
-            &["1:21: 'paused' must be true or false"],
-        ),
-        (
-            "tcp: 'a:1', labels: { a: [b] }",
-            &["1:26: 'a' must be a single value, not a list"],
-        ),
-        (
-            "tcp: 'a:1', labels: { '': b }",
-            &["1:23: a label name must not be empty"],
-        ),
-        ("tcp: 'a:1', group: null", &["1:20: 'group' has no value"]),
+        ("labels: { '': b }", "1:23: a label name must not be empty"),
+        ("group: null", "1:20: 'group' has no value"),
         // An invalid value does not cause a follow-up error.
         (
-            "tcp: 'a:1', interval: x, timeout: 1h",
-            &["1:23: 'interval': invalid duration"],
+            "interval: x, timeout: 1h",
+            "1:23: 'interval': invalid duration",
         ),
-    ]);
+    ] {
+        check_target(&[(&format!("tcp: 'a:1', {keys}"), &[error])]);
+    }
     check(&[(
         "defaults: { timeout: 5s }\ntargets: [{ name: a, tcp: 'a:1', interval: 1s }]",
         &[
@@ -666,54 +629,41 @@ fn the_expectations_of_a_probe_are_checked() {
         let text = format!(
             "{{targets: [{{ name: t, http: {{ url: 'http://a', expect: {{\n{keys} }} }} }}]}}"
         );
-        let found = errors(&text);
-        assert!(
-            found.len() == 1 && found[0].starts_with(error),
-            "{keys}: {found:#?}"
-        );
+        assert_errors(&text, &[error]);
     }
 }
 
 #[test]
 fn the_dialogue_of_a_probe_is_checked() {
-    check_target(&[
+    check_target(&[(
+        "tcp: {}",
+        &["1:6: 'tcp' is missing the required key 'address'"],
+    )]);
+    for (keys, error) in [
         (
-            "tcp: {}",
-            &["1:6: 'tcp' is missing the required key 'address'"],
+            "cert_valid_for: 1d",
+            "1:40: 'cert_valid_for' requires 'tls: true'",
+        ),
+        ("tls: always", "1:29: 'tls' must be true or false"),
+        ("dialogue: hi", "1:34: 'dialogue' must be a list"),
+        ("dialogue: [{}]", "1:35: a step requires exactly one of"),
+        (
+            "dialogue: [{ send: a, expect: b }]",
+            "1:35: a step requires exactly one of",
+        ),
+        ("dialogue: [{ expect: '(' }]", "1:45: invalid regex"),
+        (
+            "dialogue: [{ send: '${NONE}' }]",
+            "1:43: environment variable NONE",
         ),
         (
-            "tcp: { address: 'a:1', cert_valid_for: 1d }",
-            &["1:40: 'cert_valid_for' requires 'tls: true'"],
+            "url: b",
+            "1:24: unknown key 'url' in 'tcp'; valid keys: address",
         ),
-        (
-            "tcp: { address: 'a:1', tls: always }",
-            &["1:29: 'tls' must be true or false"],
-        ),
-        (
-            "tcp: { address: 'a:1', dialogue: hi }",
-            &["1:34: 'dialogue' must be a list"],
-        ),
-        (
-            "tcp: { address: 'a:1', dialogue: [{}] }",
-            &["1:35: a step requires exactly one of"],
-        ),
-        (
-            "tcp: { address: 'a:1', dialogue: [{ send: a, expect: b }] }",
-            &["1:35: a step requires exactly one of"],
-        ),
-        (
-            "tcp: { address: 'a:1', dialogue: [{ expect: '(' }] }",
-            &["1:45: invalid regex"],
-        ),
-        (
-            "tcp: { address: 'a:1', dialogue: [{ send: '${NONE}' }] }",
-            &["1:43: environment variable NONE"],
-        ),
-        (
-            "tcp: { address: 'a:1', url: b }",
-            &["1:24: unknown key 'url' in 'tcp'; valid keys: address"],
-        ),
-    ]);
+    ] {
+        let item = format!("tcp: {{ address: 'a:1', {keys} }}");
+        check_target(&[(&item, &[error])]);
+    }
 }
 
 #[test]

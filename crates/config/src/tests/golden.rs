@@ -2,13 +2,14 @@
 
 use std::fmt::Write;
 
+use testkit::fixtures::{Identity, hex, params};
+
 use super::*;
 
 #[test]
 fn every_released_probe_tag_keeps_its_bytes() {
     let files = tempfile::tempdir().unwrap();
-    let made = rcgen::generate_simple_self_signed(["a.example".to_owned()]).unwrap();
-    let pem = made.cert.pem() + &made.signing_key.serialize_pem();
+    let pem = Identity::new(&params("a.example"), None).bundle();
     std::fs::write(files.path().join("pem"), pem).unwrap();
     std::fs::write(files.path().join("token"), "t0ken").unwrap();
     let env = |name: &str| match name {
@@ -21,8 +22,7 @@ fn every_released_probe_tag_keeps_its_bytes() {
     for target in &config.targets {
         let bytes = model::encode_definition(target);
         assert_eq!(model::decode_definition(&bytes).unwrap(), **target);
-        let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        writeln!(lines, "{} {hex}", target.name).unwrap();
+        writeln!(lines, "{} {}", target.name, hex(&bytes)).unwrap();
     }
     assert_eq!(lines, include_str!("golden.hex"));
 }

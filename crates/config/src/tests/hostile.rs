@@ -126,10 +126,7 @@ fn errors_before_a_syntax_error_are_reported() {
 
 #[test]
 fn invalid_utf_8_is_reported_at_its_position() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("c.yaml");
-    std::fs::write(&path, b"node:\n  n\xc3\xa4me: \xff\n").unwrap();
-    let errors = load(&path).unwrap_err();
+    let errors = load_bytes(b"node:\n  n\xc3\xa4me: \xff\n").unwrap_err();
     assert_eq!((errors[0].line, errors[0].column), (2, 9));
     assert!(errors[0].message.contains("invalid UTF-8"));
 }

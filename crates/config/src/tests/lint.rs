@@ -2,7 +2,7 @@
 
 use base::Wall;
 
-use crate::parse;
+use super::valid;
 
 #[test]
 fn validate_warns_about_settings_without_effect() {
@@ -14,12 +14,7 @@ alerts:
 maintenance: [{ name: w, cron: '0 3 * * 0', for: 2h, match: { group: dbb } }]
 targets: [{ name: a, tcp: 'x:1', group: db, labels: { team: pay }, depends_on: [gatway] }]
 ";
-    let warnings = |yaml: &str| {
-        parse("c", yaml, &|_| None)
-            .unwrap()
-            .warnings(Wall(0))
-            .join("\n")
-    };
+    let warnings = |yaml: &str| valid(yaml).warnings(Wall(0)).join("\n");
     let output = warnings(yaml);
     for expected in ["'oncall'", "'ups'", "'match' of window 'w'", "'gatway'"] {
         assert!(output.contains(expected), "{expected}\n{output}");
@@ -40,7 +35,7 @@ targets:
   - { name: c, tcp: 'x:1', depends_on: [a] }
   - { name: d, tcp: 'x:1', depends_on: [a] }
 ";
-    let warnings = parse("c", yaml, &|_| None).unwrap().warnings(Wall(0));
+    let warnings = valid(yaml).warnings(Wall(0));
     assert!(
         warnings.join("").contains("cycle: a, b, c;"),
         "{warnings:?}"
@@ -56,7 +51,7 @@ targets:
   - { name: a, tcp: 'x:1', group: web }
   - { name: b, tcp: 'x:1' }
 ";
-    let config = parse("c", yaml, &|_| None).unwrap();
+    let config = valid(yaml);
     let warnings = config.warnings(Wall(1_790_000_000_000));
     assert_eq!(
         warnings[0],
@@ -77,7 +72,7 @@ targets:
   - { name: d, http: { url: 'https://a', http2: true } }
 ";
     assert_eq!(
-        parse("c", yaml, &|_| None).unwrap().warnings(Wall(0)),
+        valid(yaml).warnings(Wall(0)),
         ["'keep_alive' has no effect with 'http2' or 'proxy'; remove it from: a, b"]
     );
 }

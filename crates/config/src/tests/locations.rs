@@ -63,11 +63,8 @@ fn invalid_zones_are_reported_at_their_position() {
         (&long, "4:9: the zone has 65 bytes (limit: 64)"),
         (&many, "4:9: 'from' has 65 zones (limit: 64)"),
     ] {
-        let errors = errors(&format!("targets:\n- name: t\n  tcp: a:1\n  from: {from}"));
-        assert!(
-            errors.len() == 1 && errors[0].starts_with(expected),
-            "{from}: {errors:?}"
-        );
+        let text = format!("targets:\n- name: t\n  tcp: a:1\n  from: {from}");
+        assert_errors(&text, &[expected]);
     }
     let errors = errors("targets:\n- name: t\n  push: { every: 1d }\n  from: eu");
     assert!(
@@ -114,10 +111,7 @@ discover:
 
 #[test]
 fn zones_keep_their_bytes() {
-    let hex = |from| -> String {
-        let bytes = model::encode_definition(&with_from(from));
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-    };
+    let hex = |from| testkit::fixtures::hex(&model::encode_definition(&with_from(from)));
     let forms = [
         "[eu, us]",
         "{ each: [eu, us], down_if: any }",

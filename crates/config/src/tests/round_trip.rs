@@ -19,6 +19,7 @@ use proptest::option::of;
 use proptest::prelude::*;
 use proptest::sample::select;
 use serde_json::json;
+use testkit::fixtures::TempFile;
 
 use super::*;
 
@@ -60,13 +61,7 @@ fn span() -> impl Strategy<Value = Duration> {
 }
 
 fn family() -> impl Strategy<Value = Family> {
-    select(vec![
-        Family::Any,
-        Family::PreferV4,
-        Family::PreferV6,
-        Family::OnlyV4,
-        Family::OnlyV6,
-    ])
+    select(net::FAMILIES.map(|(_, family)| family).to_vec())
 }
 
 fn close() -> impl Strategy<Value = Close> {
@@ -482,12 +477,9 @@ fn put_body_errors_have_positions() {
 /// An error that depends on the file would reveal whether it exists.
 #[test]
 fn a_body_that_names_a_file_is_refused_before_anything_is_opened() {
-    let dir = tempfile::tempdir().unwrap();
-    let there = dir.path().join("secret");
-    std::fs::write(&there, "hunter2").unwrap();
-    let there = there.to_str().unwrap();
+    let file = TempFile::new("hunter2");
     let mut messages = Vec::new();
-    for path in [there, "/no/such", "/"] {
+    for path in [file.path(), "/no/such", "/"] {
         let file =
             json!({ "http": { "url": "https://a", "auth": { "bearer": { "token_file": path } } } });
         let ca = json!({ "http": { "url": "https://a", "tls": { "ca_file": path } } });

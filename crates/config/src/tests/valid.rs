@@ -10,6 +10,7 @@ use probes::http::auth::Auth;
 use probes::http::{BodyRule, Compare, HeaderCondition, HeaderRule, Http, JsonRule};
 use probes::target::target_to_json;
 use probes::tcp::Tcp;
+use testkit::fixtures::{Authority, TempFile};
 
 use super::*;
 
@@ -116,10 +117,8 @@ targets: [ { name: db, tcp: \"10.0.0.9:5432\" } ]
 
 #[test]
 fn token_file_is_read_and_redacted() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("token");
-    std::fs::write(&path, "s3cret\n").unwrap();
-    let config = valid(&format!("api: {{ token_file: '{}' }}", path.display()));
+    let file = TempFile::new("s3cret\n");
+    let config = valid(&format!("api: {{ token_file: '{file}' }}"));
     assert_eq!(config.api.token, Some(Secret::new("s3cret")));
     assert!(!format!("{config:?}").contains("s3cret"));
 }
@@ -326,8 +325,6 @@ fn a_user_or_a_password_may_be_empty_if_that_is_written() {
 
 #[test]
 fn a_file_may_be_in_utf_16() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("c.yaml");
     let units: Vec<u16> = "node: { name: zoë }\r\n".encode_utf16().collect();
     let little: Vec<u8> = units.iter().flat_map(|unit| unit.to_le_bytes()).collect();
     let big: Vec<u8> = units.iter().flat_map(|unit| unit.to_be_bytes()).collect();
@@ -337,15 +334,10 @@ fn a_file_may_be_in_utf_16() {
         little.clone(),
         big,
     ] {
-        std::fs::write(&path, bytes).unwrap();
-        assert_eq!(&*load(&path).unwrap().node.name, "zoë");
+        assert_eq!(&*load_bytes(bytes).unwrap().node.name, "zoë");
     }
-    std::fs::write(&path, [&little[..], &[0, 0xd8]].concat()).unwrap();
-    assert!(
-        load(&path).unwrap_err()[0]
-            .to_string()
-            .contains(":2:1: invalid UTF-16")
-    );
+    let errors = load_bytes([&little[..], &[0, 0xd8]].concat()).unwrap_err();
+    assert!(errors[0].to_string().contains(":2:1: invalid UTF-16"));
 }
 
 #[test]
@@ -385,11 +377,8 @@ fn every_key_of_tcp_is_read() {
 
 #[test]
 fn a_file_of_certificates_is_accepted() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("ca.pem");
-    let made = rcgen::generate_simple_self_signed(["a".to_owned()]).unwrap();
-    std::fs::write(&path, made.cert.pem()).unwrap();
-    let path = path.to_str().unwrap();
+    let authority = Authority::default();
+    let path = authority.file.path();
     let probe = http(&format!(
         "  http: {{ url: 'https://a', tls: {{ ca_file: '{path}' }} }}"
     ));
@@ -415,10 +404,8 @@ fn a_name_may_be_almost_anything() {
 
 #[test]
 fn a_file_on_disk_is_read_with_the_environment_of_the_process() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("c.yaml");
-    std::fs::write(&path, "node: { name: '${ROUNDSMAN_NOT_SET:-zoe}' }").unwrap();
-    assert_eq!(&*load(&path).unwrap().node.name, "zoe");
+    let config = load_bytes("node: { name: '${ROUNDSMAN_NOT_SET:-zoe}' }");
+    assert_eq!(&*config.unwrap().node.name, "zoe");
 }
 
 #[test]
