@@ -1,5 +1,7 @@
 //! Converts HTTP endpoints, and the request settings that other types share with them.
 
+use probes::http::config::is_reserved_header;
+
 use super::body;
 use super::condition::{Bound, Condition, Conditions, Function, Operator, Subject};
 use crate::builder::{Entry, Keys, Node};
@@ -82,18 +84,9 @@ fn oauth2(client: Input<'_>) -> Node {
 
 /// The request headers, with those that Gatus adds unless they are specified.
 pub(super) fn headers(endpoint: Input<'_>, defaults: &[(&str, &str)], entry: &mut Entry) -> Node {
-    const SET_BY_PROBE: [&str; 7] = [
-        "connection",
-        "content-length",
-        "keep-alive",
-        "te",
-        "trailer",
-        "transfer-encoding",
-        "upgrade",
-    ];
     let mut headers = Vec::new();
     for (name, value) in endpoint.get("headers").pairs() {
-        match SET_BY_PROBE.contains(&&*name.to_lowercase()) {
+        match is_reserved_header(&name) {
             true => entry.warn(format!(
                 "the header '{name}' is not imported; the probe sets it"
             )),

@@ -2,19 +2,10 @@
 
 use std::path::Path;
 
+use probes::http::config::is_reserved_header;
+
 use crate::builder::{Entry, Keys, Node};
 use crate::input::Input;
-
-/// Headers that a probe sets itself.
-const RESERVED: [&str; 7] = [
-    "connection",
-    "content-length",
-    "keep-alive",
-    "te",
-    "trailer",
-    "transfer-encoding",
-    "upgrade",
-];
 
 /// The settings of an HTTP client.
 #[derive(Clone)]
@@ -122,7 +113,7 @@ impl Client {
     }
 
     pub(super) fn add_header(&mut self, name: &str, value: Node, report: &mut Entry) {
-        if RESERVED.iter().any(|it| it.eq_ignore_ascii_case(name)) {
+        if is_reserved_header(name) {
             report.warn(format!(
                 "header '{name}' is set by the probe and is not imported"
             ));

@@ -203,8 +203,9 @@ fn file(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Box<str>> {
     path
 }
 
-/// Rejects headers that control message framing or the connection.
-fn not_framing(decoder: &mut Decoder<'_>, name: &str, at: Position) {
+/// Whether a header controls message framing or the connection, so that only the probe may set it.
+#[must_use]
+pub fn is_reserved_header(name: &str) -> bool {
     const RESERVED: [&str; 7] = [
         "connection",
         "content-length",
@@ -214,10 +215,11 @@ fn not_framing(decoder: &mut Decoder<'_>, name: &str, at: Position) {
         "transfer-encoding",
         "upgrade",
     ];
-    if RESERVED
-        .iter()
-        .any(|reserved| reserved.eq_ignore_ascii_case(name))
-    {
+    RESERVED.iter().any(|it| it.eq_ignore_ascii_case(name))
+}
+
+fn not_framing(decoder: &mut Decoder<'_>, name: &str, at: Position) {
+    if is_reserved_header(name) {
         let message = format!(
             "header '{name}' is set by the probe; remove it (see 'keep_alive' for \
                  connection reuse)"

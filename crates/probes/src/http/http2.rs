@@ -17,7 +17,8 @@ use super::request::Request;
 use super::response::{HEAD_MAX, Response};
 use crate::Run;
 
-/// Connection-specific headers, which HTTP/2 forbids (RFC 9113, section 8.2.2).
+/// Connection-specific headers, which HTTP/2 forbids (RFC 9113, section 8.2.2). These differ from
+/// the headers that a config may not set: a `/probe` module can send `te` and `trailer`.
 const CONNECTION_HEADERS: [&str; 6] = [
     "connection",
     "host",
