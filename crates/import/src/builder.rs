@@ -46,6 +46,11 @@ impl Node {
         Self::Map(vec![(key.to_owned(), value)])
     }
 
+    /// One step of a `dialogue`.
+    pub(crate) fn step(key: &str, text: impl Into<String>) -> Self {
+        Self::single(key, Self::text(text))
+    }
+
     pub(crate) fn pairs(pairs: Vec<(String, String)>) -> Self {
         let pairs = pairs.into_iter();
         Self::Map(pairs.map(|(k, v)| (k, Self::Text(v))).collect())
@@ -97,6 +102,24 @@ impl Keys {
         if let Some(value) = value {
             self.put(key, Node::plain(value));
         }
+    }
+
+    /// Adds `tls` with these options, or as `true` if there are none.
+    pub(crate) fn put_tls(&mut self, options: Self) {
+        match options.is_empty() {
+            true => self.put("tls", Node::plain(true)),
+            false => self.put("tls", options.map()),
+        }
+    }
+
+    /// Adds `tls` options that accept any certificate.
+    pub(crate) fn put_unverified_tls(&mut self) {
+        self.put("tls", Node::single("verify", Node::plain(false)));
+    }
+
+    /// Restricts a sink or a maintenance window to these targets.
+    pub(crate) fn put_match(&mut self, targets: Vec<String>) {
+        self.put("match", Node::single("target", Node::texts(targets)));
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -340,8 +363,7 @@ impl Builder {
                 );
                 (sink.keys, sink.warnings) = (Keys::default(), vec![warning]);
             } else if names.len() < targets.len() {
-                sink.keys
-                    .put("match", Node::single("target", Node::texts(names)));
+                sink.keys.put_match(names);
             }
         }
         sinks

@@ -70,9 +70,9 @@ const WEAKER: [(&[&str], &str); 5] = [
 pub(crate) fn import(paths: &[PathBuf]) -> Result<Builder, Vec<ConfigError>> {
     let (document, warnings) = load::load(paths)?;
     let mut builder = crate::convert(&[document], convert)?;
-    warnings
-        .into_iter()
-        .for_each(|warning| builder.skip(warning));
+    for warning in warnings {
+        builder.skip(warning);
+    }
     Ok(builder)
 }
 
@@ -90,7 +90,7 @@ fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError>> {
     let lists = ["endpoints", "external-endpoints", "suites"].map(|key| root.get(key));
     if !lists.iter().any(|list| list.peek().is_array()) {
         let message = "not a Gatus config: the list 'endpoints' is missing";
-        return Err(vec![file_error(file, message)]);
+        return Err(file_error(file, message));
     }
     let mut importer = Importer {
         builder: Builder::with_variables(),
@@ -98,16 +98,12 @@ fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError>> {
         names: HashSet::new(),
         windows: Vec::new(),
     };
-    let [endpoints, external, suites] = lists.map(Input::items);
-    endpoints
-        .into_iter()
-        .for_each(|it| importer.add(it, Importer::endpoint));
-    external
-        .into_iter()
-        .for_each(|it| importer.add(it, Importer::external));
-    suites
-        .into_iter()
-        .for_each(|it| importer.add(it, Importer::suite));
+    let converters = [Importer::endpoint, Importer::external, Importer::suite];
+    for (list, convert) in lists.into_iter().zip(converters) {
+        for input in list.items() {
+            importer.add(input, convert);
+        }
+    }
     let Importer {
         mut builder,
         providers,
@@ -123,9 +119,7 @@ fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError>> {
     for (keys, targets) in windows {
         let mut window = Entry::named("maintenance");
         window.keys = keys;
-        window
-            .keys
-            .put("match", Node::single("target", Node::texts(targets)));
+        window.keys.put_match(targets);
         builder.windows.push(window);
     }
     settings(root, &mut builder);

@@ -164,7 +164,7 @@ fn expand_directories(files: &[PathBuf]) -> Result<Vec<PathBuf>, Vec<ConfigError
             continue;
         }
         let entries = std::fs::read_dir(path);
-        let entries = entries.map_err(|error| vec![file_error(path, &error.to_string())])?;
+        let entries = entries.map_err(|error| file_error(path, &error.to_string()))?;
         let entries = entries.flatten().map(|entry| entry.path());
         let is_config = |path: &PathBuf| {
             let extension = path.extension().unwrap_or_default();
@@ -176,7 +176,7 @@ fn expand_directories(files: &[PathBuf]) -> Result<Vec<PathBuf>, Vec<ConfigError
         let mut inside: Vec<PathBuf> = entries.filter(is_config).collect();
         if inside.is_empty() {
             let message = "this directory contains no .yaml, .yml or .json file";
-            return Err(vec![file_error(path, message)]);
+            return Err(file_error(path, message));
         }
         inside.sort();
         found.append(&mut inside);
@@ -188,7 +188,7 @@ fn expand_directories(files: &[PathBuf]) -> Result<Vec<PathBuf>, Vec<ConfigError
 fn blackbox(files: &[PathBuf]) -> Result<Builder, Vec<ConfigError>> {
     let [file] = files else {
         let message = "only one module file is supported; merge the files";
-        return Err(vec![file_error(&files[1], message)]);
+        return Err(file_error(&files[1], message));
     };
     let path = std::path::absolute(file).unwrap_or_else(|_| file.clone());
     let path = path.display().to_string();
@@ -205,11 +205,11 @@ fn blackbox(files: &[PathBuf]) -> Result<Builder, Vec<ConfigError>> {
     Ok(builder)
 }
 
-fn file_error(file: &Path, message: &str) -> ConfigError {
-    ConfigError {
-        file: file.display().to_string().into(),
-        line: 1,
-        column: 1,
-        message: message.to_owned(),
-    }
+fn file_error(file: &Path, message: &str) -> Vec<ConfigError> {
+    let file = file.display().to_string();
+    vec![ConfigError::new(
+        file,
+        config_reader::Position::START,
+        message,
+    )]
 }

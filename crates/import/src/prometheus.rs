@@ -77,7 +77,7 @@ pub(crate) fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError
     {
         let message =
             "expected a Prometheus config with 'scrape_configs' or a module file with 'modules'";
-        return Err(vec![file_error(first.file(), message)]);
+        return Err(file_error(first.file(), message));
     }
     // The global settings also apply to the files that a config includes.
     let main = configs.iter().find(|it| has(it, "scrape_config_files"));

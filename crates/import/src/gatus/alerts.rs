@@ -279,8 +279,7 @@ fn sink(provider: &str, layers: &Layers<'_>) -> Option<Entry> {
     sink.keys.put(kind, channel);
     let client = Layers(layers.0.iter().map(|layer| layer.get("client")).collect());
     if client.get("insecure", Input::flag) == Some(true) {
-        sink.keys
-            .put("tls", Node::single("verify", Node::plain(false)));
+        sink.keys.put_unverified_tls();
     }
     if *kind != "mail" {
         sink.keys.put_text("proxy", client.text("proxy-url"));

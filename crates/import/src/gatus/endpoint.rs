@@ -265,10 +265,6 @@ fn response(conditions: &mut Conditions, entry: &mut Entry) -> String {
     found.unwrap_or_else(|| ANY_RESPONSE.to_owned())
 }
 
-fn step(key: &str, text: impl Into<String>) -> Node {
-    Node::single(key, Node::text(text))
-}
-
 /// If Gatus sends a body, it counts the endpoint as connected only after a response.
 fn exchange(
     kind: &'static str,
@@ -279,15 +275,15 @@ fn exchange(
 ) -> &'static str {
     let steps = match http::request_body(endpoint, entry) {
         Some(body) => vec![
-            step("send", body),
-            step("expect", response(conditions, entry)),
+            Node::step("send", body),
+            Node::step("expect", response(conditions, entry)),
         ],
         None if kind == "udp" => {
             entry.warn(
                 "Gatus sends nothing and passes if the name resolves; the imported check sends an \
                  empty datagram and fails if it is refused",
             );
-            vec![step("send", "")]
+            vec![Node::step("send", "")]
         }
         None => Vec::new(),
     };
@@ -308,25 +304,17 @@ fn tls(
     if scheme == "starttls" {
         keys.put("starttls", Node::text("smtp"));
     } else if let Some(body) = http::request_body(endpoint, entry) {
-        let mut steps = vec![step("send", body)];
+        let mut steps = vec![Node::step("send", body)];
         // Without a response, `[CONNECTED]` is true but the other placeholders are not set.
         if valid_for.is_some() || !conditions.all().is_empty() {
-            steps.push(step("expect", response(conditions, entry)));
+            steps.push(Node::step("expect", response(conditions, entry)));
         }
-        keys.put("tls", enabled(options));
+        keys.put_tls(options);
         keys.put("dialogue", Node::List(steps));
         return "tcp";
     }
     keys.put_plain("verify", options.has("verify").then_some(false));
     "tls"
-}
-
-fn enabled(tls: Keys) -> Node {
-    if tls.is_empty() {
-        Node::plain(true)
-    } else {
-        tls.map()
-    }
 }
 
 /// Gatus presents the status as the body `{"status":"SERVING"}`.
@@ -338,7 +326,7 @@ fn grpc(
     entry: &mut Entry,
 ) -> &'static str {
     if scheme == "grpcs" {
-        keys.put("tls", enabled(http::tls(client, true)));
+        keys.put_tls(http::tls(client, true));
     }
     let mut requires_serving = false;
     for it in [Subject::Body, Subject::Json]
@@ -402,6 +390,9 @@ fn ssh(address: &str, endpoint: Input<'_>, conditions: &mut Conditions, entry: &
     let port = if address.contains(':') { "" } else { ":22" };
     let mut keys = Keys::default();
     keys.put("address", Node::text(format!("{address}{port}")));
-    keys.put("dialogue", Node::List(vec![step("expect", ANY_RESPONSE)]));
+    keys.put(
+        "dialogue",
+        Node::List(vec![Node::step("expect", ANY_RESPONSE)]),
+    );
     keys
 }

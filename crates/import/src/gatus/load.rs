@@ -45,7 +45,7 @@ pub(crate) fn load(paths: &[PathBuf]) -> Result<(Document, Vec<String>), Vec<Con
         }
         if files.is_empty() {
             let message = "this directory contains no .yaml or .yml file";
-            return Err(vec![file_error(path, message)]);
+            return Err(file_error(path, message));
         }
         for file in files {
             let (mut conflicts, tree) = (Vec::new(), read(&file, &mut warnings)?);
@@ -60,12 +60,7 @@ pub(crate) fn load(paths: &[PathBuf]) -> Result<(Document, Vec<String>), Vec<Con
 }
 
 fn walk(directory: &Path, files: &mut Vec<PathBuf>) -> Result<(), Vec<ConfigError>> {
-    let error = |error| {
-        vec![file_error(
-            directory,
-            &format!("cannot read the directory: {error}"),
-        )]
-    };
+    let error = |error| file_error(directory, &format!("cannot read the directory: {error}"));
     let entries = std::fs::read_dir(directory).and_then(Iterator::collect);
     let mut entries: Vec<std::fs::DirEntry> = entries.map_err(error)?;
     entries.sort_by_key(std::fs::DirEntry::file_name);
@@ -94,10 +89,7 @@ fn read(path: &Path, warnings: &mut Vec<String>) -> Result<Map<String, Value>, V
         None | Some(Value::Null) => Map::new(),
         Some(Value::Object(sections)) => sections,
         Some(_) => {
-            return Err(vec![file_error(
-                path,
-                "not a Gatus config: expected a mapping",
-            )]);
+            return Err(file_error(path, "not a Gatus config: expected a mapping"));
         }
     };
     // A key that only defines anchors is accounted for where the anchors are used.

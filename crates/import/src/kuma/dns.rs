@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use hickory_proto::rr::Name;
+
 use super::monitor::Monitor;
 use super::{address, ignore};
 use crate::builder::{Keys, Node};
@@ -12,8 +14,8 @@ pub(super) fn dns(monitor: &mut Monitor<'_>) -> Option<f64> {
     let kind = monitor.get("dns_resolve_type").text();
     let kind = kind.unwrap_or_else(|| "A".to_owned());
     let name = monitor.get("hostname").text().unwrap_or_default();
-    let name = match (&*kind, name.trim().parse()) {
-        ("PTR", Ok(ip)) => reverse_name(ip),
+    let name = match (&*kind, name.trim().parse::<IpAddr>()) {
+        ("PTR", Ok(ip)) => Name::from(ip).to_ascii().trim_end_matches('.').to_owned(),
         _ => name.trim().to_owned(),
     };
     probe.put("name", Node::text(name));
@@ -102,19 +104,4 @@ fn condition(item: Input<'_>, kind: &str) -> Option<(String, bool)> {
         format!("{start}{before}{value}{after}{end}"),
         positive.is_none(),
     ))
-}
-
-/// The name for a reverse DNS lookup.
-fn reverse_name(ip: IpAddr) -> String {
-    match ip {
-        IpAddr::V4(ip) => {
-            let [a, b, c, d] = ip.octets();
-            format!("{d}.{c}.{b}.{a}.in-addr.arpa")
-        }
-        IpAddr::V6(ip) => {
-            let digits = format!("{:032x}", u128::from(ip));
-            let digits = digits.chars().rev().map(|digit| format!("{digit}."));
-            digits.collect::<String>() + "ip6.arpa"
-        }
-    }
 }

@@ -56,7 +56,7 @@ pub(super) fn http(monitor: &mut Monitor<'_>, tables: Input<'_>) -> Option<f64> 
         Err(reason) => monitor.pause(reason),
     }
     if monitor.get("ignore_tls").is_true() {
-        probe.put("tls", Node::single("verify", Node::plain(false)));
+        probe.put_unverified_tls();
     }
     let family = |text: &str| matches!(text, "" | "ipv4" | "ipv6").then(|| text.to_owned());
     let family = monitor.get("ip_family").parse(family);

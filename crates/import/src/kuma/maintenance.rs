@@ -105,9 +105,7 @@ fn window(
     entry.keys.put("cron", Node::text(cron));
     entry.keys.put("for", seconds(duration));
     entry.keys.put("zone", Node::text(zone_name));
-    entry
-        .keys
-        .put("match", Node::single("target", Node::texts(targets)));
+    entry.keys.put_match(targets);
     Ok(())
 }
 

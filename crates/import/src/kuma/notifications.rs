@@ -119,8 +119,7 @@ fn sink(row: Input<'_>) -> Entry {
     };
     sink.keys.put(kind, channel.map());
     if kind == "mail" && config.get("smtpIgnoreTLSError").is_true() {
-        sink.keys
-            .put("tls", Node::single("verify", Node::plain(false)));
+        sink.keys.put_unverified_tls();
     }
     ignore(config, IRRELEVANT);
     // The form also saves the options that are turned off.

@@ -20,10 +20,6 @@ fn fixed(monitor: &Monitor<'_>, seconds: u64) -> Option<f64> {
     Some(seconds.min(monitor.interval) as f64)
 }
 
-fn step(key: &str, text: impl Into<String>) -> Node {
-    Node::single(key, Node::text(text))
-}
-
 pub(super) fn port(monitor: &mut Monitor<'_>) -> Option<f64> {
     let (address, port) = host_and_port(monitor, 0);
     if monitor
@@ -89,10 +85,10 @@ pub(super) fn smtp(monitor: &mut Monitor<'_>) -> Option<f64> {
     let mut probe = Keys::default();
     probe.put("address", host_and_port(monitor, 25).0);
     let mut dialogue = vec![
-        step("expect", "^220 "),
-        step("send", "EHLO localhost\r\n"),
-        step("expect", "^250 "),
-        step("send", "QUIT\r\n"),
+        Node::step("expect", "^220 "),
+        Node::step("send", "EHLO localhost\r\n"),
+        Node::step("expect", "^250 "),
+        Node::step("send", "QUIT\r\n"),
     ];
     match monitor.get("smtp_security").text().as_deref() {
         Some("secure") => probe.put("tls", Node::plain(true)),
@@ -194,8 +190,8 @@ pub(super) fn redis(monitor: &mut Monitor<'_>) -> Option<f64> {
             request += &format!("${}\r\n{argument}\r\n", argument.len());
         }
         dialogue.extend([
-            step("send", request),
-            step("expect", format!(r"^\+{response}")),
+            Node::step("send", request),
+            Node::step("expect", format!(r"^\+{response}")),
         ]);
     };
     let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
@@ -216,7 +212,7 @@ pub(super) fn redis(monitor: &mut Monitor<'_>) -> Option<f64> {
     );
     probe.put("address", Node::text(address(host, port.into())));
     match (url.scheme(), monitor.get("ignore_tls").is_true()) {
-        ("rediss", true) => probe.put("tls", Node::single("verify", Node::plain(false))),
+        ("rediss", true) => probe.put_unverified_tls(),
         ("rediss", false) => probe.put("tls", Node::plain(true)),
         _ => {}
     }

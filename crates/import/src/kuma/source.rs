@@ -28,12 +28,12 @@ pub(super) fn documents(paths: &[PathBuf]) -> Result<Vec<Document>, Vec<ConfigEr
     for path in paths {
         for file in files(path)? {
             let tree = match database::is_database(&file) {
-                true => database::read(&file).map_err(|error| vec![file_error(&file, &error)])?,
+                true => database::read(&file).map_err(|error| file_error(&file, &error))?,
                 false => crate::tree(&file)?,
             };
             let message = "expected kuma.db, Uptime Kuma's data directory, a JSON backup, or the \
                  table 'monitor' as JSON";
-            let tables = tables(tree).ok_or_else(|| vec![file_error(&file, message)])?;
+            let tables = tables(tree).ok_or_else(|| file_error(&file, message))?;
             documents.push(Document::new(file, tables));
         }
     }
@@ -49,7 +49,7 @@ fn files(path: &Path) -> Result<Vec<PathBuf>, Vec<ConfigError>> {
     if config.is_file() && source::tree(&config)?["type"] != "sqlite" {
         let message = "this installation uses MariaDB, which cannot be read directly; export its \
              tables as one JSON object with a list of rows for each table, and import that file";
-        return Err(vec![file_error(&config, message)]);
+        return Err(file_error(&config, message));
     }
     let database = config.with_file_name(DATABASE);
     match config.is_file() || database.is_file() {

@@ -8,6 +8,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::path::Path;
 
 use config_reader::{pattern, source};
+use probes::blackbox::modules::PROBERS;
 use regex::Regex;
 use serde_json::json;
 
@@ -17,7 +18,6 @@ use crate::input::{Document, Input};
 
 /// The module of a request that names none.
 pub(super) const DEFAULT_MODULE: &str = "http_2xx";
-const PROBERS: [&str; 7] = ["http", "tcp", "icmp", "dns", "grpc", "unix", "websocket"];
 
 /// The modules of all input files.
 #[derive(Default)]
@@ -243,14 +243,7 @@ impl Request<'_> {
         if !tls.has("server_name") {
             tls.put_text("server_name", server_name.map(str::to_owned));
         }
-        keys.put(
-            "tls",
-            if tls.is_empty() {
-                Node::plain(true)
-            } else {
-                tls.map()
-            },
-        );
+        keys.put_tls(tls);
     }
 
     /// Whether the exporter prefers IPv6, as it does by default, and whether it falls back.

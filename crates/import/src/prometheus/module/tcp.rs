@@ -72,7 +72,7 @@ fn dialogue(steps: &[Input<'_>], binary: &BTreeSet<String>, report: &mut Entry) 
         let bytes = bytes.filter(|_| !is_binary);
         let bytes = bytes.map(|bytes| format!(r"\A{}", regex::escape(&bytes)));
         let patterns = expect.into_iter().chain(bytes);
-        dialogue.extend(patterns.map(|it| Node::single("expect", Node::Text(it))));
+        dialogue.extend(patterns.map(|it| Node::step("expect", it)));
         if is_binary || has_groups {
             let feature = if is_binary {
                 "'!!binary'"
@@ -86,7 +86,7 @@ fn dialogue(steps: &[Input<'_>], binary: &BTreeSet<String>, report: &mut Entry) 
             break;
         }
         // The exporter appends a newline to everything that it sends.
-        dialogue.extend(send.map(|it| Node::single("send", Node::text(format!("{it}\n")))));
+        dialogue.extend(send.map(|it| Node::step("send", format!("{it}\n"))));
     }
     dialogue
 }
