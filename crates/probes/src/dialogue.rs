@@ -2,6 +2,7 @@
 
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::{Check, Decoder, Fields, Node, hide_sent, is_empty, sent_text};
+use data_encoding::HEXLOWER_PERMISSIVE;
 use model::redact::{HIDDEN, hide};
 use net::lock;
 use serde_json::{Value, json};
@@ -77,12 +78,7 @@ fn hex_pattern(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<
 fn hex(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Box<[u8]>> {
     let text = decoder.expanded(key, node)?;
     let digits: Vec<u8> = text.bytes().filter(|b| !b.is_ascii_whitespace()).collect();
-    let byte = |pair: &[u8]| {
-        let pair = std::str::from_utf8(pair).ok()?;
-        let is_hex = pair.len() == 2 && pair.bytes().all(|b| b.is_ascii_hexdigit());
-        is_hex.then(|| u8::from_str_radix(pair, 16).ok())?
-    };
-    let bytes: Option<Box<[u8]>> = digits.chunks(2).map(byte).collect();
+    let bytes = HEXLOWER_PERMISSIVE.decode(&digits).ok().map(Box::from);
     let message = || format!("'{key}' must be pairs of hexadecimal digits, such as \"0a ff\"");
     decoder.value(node.at, bytes.ok_or_else(message))
 }
@@ -170,8 +166,7 @@ impl Preparer<'_> {
             Step::Expect(pattern) => {
                 self.hide_variables(pattern);
                 let compiled = lock(&self.shared.patterns).line(pattern, &self.expander());
-                let compiled = compiled.map_err(|error| self.error(error));
-                compiled.ok().map(PreparedStep::Expect)
+                self.value(compiled).map(PreparedStep::Expect)
             }
         }
     }

@@ -14,13 +14,13 @@ use config_reader::secret::{self, Redactor};
 use config_reader::{expand, expand_env, process_env};
 use model::{Definition, SecretSource};
 use net::{
-    Alpn, ConnectOptions, Endpoint, Family, Guard, Host, Tls, TlsOptions, TlsTarget, Trust,
+    Alpn, ConnectOptions, Endpoint, Family, Guard, Host, Tls, TlsOptions, TlsTarget, Trust, lock,
     name_of, parse_address,
 };
 use rustls::pki_types::ServerName;
 use thiserror::Error;
 
-use crate::{PreparedKind, Probe, Shared};
+use crate::{Pattern, PreparedKind, Probe, Shared};
 
 /// A target's probe, ready to run.
 pub struct Prepared {
@@ -240,8 +240,13 @@ impl Preparer<'_> {
     }
 
     pub(crate) fn expanded(&mut self, text: &str) -> Option<String> {
-        let expanded = self.expander()(text);
-        expanded.map_err(|error| self.error(error)).ok()
+        self.value(self.expander()(text))
+    }
+
+    /// Compiles a pattern for a whole text, as opposed to the lines of a dialogue.
+    pub(crate) fn pattern(&mut self, written: &str) -> Option<Pattern> {
+        let compiled = lock(&self.shared.patterns).whole(written, &self.expander());
+        self.value(compiled)
     }
 
     /// Returns a function that expands the variables which this definition may read.
@@ -261,7 +266,11 @@ impl Preparer<'_> {
             SecretSource::File(_) if !self.is_trusted => {
                 self.fail(format!("secret file: {UNTRUSTED}"))
             }
-            SecretSource::File(_) => secret(source).map_err(|error| self.error(error)).ok(),
+            SecretSource::File(_) => {
+                let secret =
+                    secret::resolve(source, &process_env).map_err(|error| error.to_string());
+                Some(self.value(secret)?.expose().to_owned())
+            }
         }
     }
 
@@ -269,14 +278,14 @@ impl Preparer<'_> {
         self.errors.push(message.into());
     }
 
+    /// Returns the value of `result`, or records its error.
+    pub(crate) fn value<T>(&mut self, result: Result<T, String>) -> Option<T> {
+        result.map_err(|error| self.error(error)).ok()
+    }
+
     /// Records an error and returns `None`.
     pub(crate) fn fail<T>(&mut self, message: impl Into<String>) -> Option<T> {
         self.error(message);
         None
     }
-}
-
-fn secret(source: &SecretSource) -> Result<String, String> {
-    let secret = secret::resolve(source, &process_env).map_err(|error| error.to_string())?;
-    Ok(secret.expose().to_owned())
 }

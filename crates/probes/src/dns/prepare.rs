@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use hickory_proto::op::Query;
 use hickory_proto::rr::Name;
-use net::{Alpn, ConnectOptions, Endpoint, Host, lock};
+use net::{Alpn, ConnectOptions, Endpoint, Host};
 
 use super::records::type_named;
 use super::run::PreparedDns;
@@ -54,14 +54,6 @@ impl Preparer<'_> {
     }
 
     fn each_pattern(&mut self, written: &[Box<str>]) -> Box<[Pattern]> {
-        let mut compiled = Vec::with_capacity(written.len());
-        for text in written {
-            let pattern = lock(&self.shared.patterns).whole(text, &self.expander());
-            match pattern {
-                Ok(pattern) => compiled.push(pattern),
-                Err(error) => self.error(error),
-            }
-        }
-        compiled.into()
+        written.iter().filter_map(|it| self.pattern(it)).collect()
     }
 }

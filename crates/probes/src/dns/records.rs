@@ -5,6 +5,7 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use data_encoding::{BASE32HEX_NOPAD, HEXLOWER, HEXUPPER};
 use hickory_proto::rr::{RData, Record, RecordType};
 use hickory_proto::serialize::binary::{BinEncodable, BinEncoder, NameEncoding};
 use net::to_base64;
@@ -133,16 +134,16 @@ impl<'a> Formatter<'a> {
             // The salt and the hashed name of NSEC3.
             'z' => match self.counted()? {
                 [] => "-".to_owned(),
-                salt => hex(salt),
+                salt => HEXUPPER.encode(salt),
             },
-            'h' => base32(self.counted()?),
+            'h' => BASE32HEX_NOPAD.encode(self.counted()?),
             'p' => self.repeat(" ", Self::parameter)?,
             // The rest in Base64, lower-case hex or upper-case hex.
             _ => {
                 let text = match (letter, self.style) {
                     ('b', _) => to_base64(self.all()),
-                    ('x', Style::Go) => hex(self.all()).to_ascii_lowercase(),
-                    _ => hex(self.all()),
+                    ('x', Style::Go) => HEXLOWER.encode(self.all()),
+                    _ => HEXUPPER.encode(self.all()),
                 };
                 let width = match self.style {
                     Style::Go => usize::MAX,
@@ -253,17 +254,4 @@ fn escape(bytes: &[u8], special: &[u8]) -> String {
         _ => format!("\\{byte:03}"),
     };
     bytes.iter().map(one).collect()
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02X}")).collect()
-}
-
-/// Base32 with the extended hex alphabet and without padding (RFC 4648, section 7).
-fn base32(bytes: &[u8]) -> String {
-    let bit = |at: usize| bytes.get(at / 8).map_or(0, |it| (it >> (7 - at % 8)) & 1);
-    let digit = |start: usize| (start..start + 5).fold(0, |sum, at| sum * 2 + u32::from(bit(at)));
-    let digits = (0..bytes.len() * 8).step_by(5).map(digit);
-    let text: String = digits.filter_map(|it| char::from_digit(it, 32)).collect();
-    text.to_ascii_uppercase()
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use model::Reason;
-use net::{ProbeError, lock};
+use net::ProbeError;
 use serde_json::Value;
 
 use super::Capture;
@@ -37,8 +37,7 @@ impl Extractor {
         let (source, place) = match (&capture.json, &capture.header) {
             (Some(written), _) => {
                 let path = Path::parse(&preparer.expanded(written)?);
-                let path = path.map_err(|error| preparer.error(error)).ok()?;
-                (Source::Json(path), format!("at {written}"))
+                (Source::Json(preparer.value(path)?), format!("at {written}"))
             }
             (None, Some(name)) => (
                 Source::Header(preparer.expanded(name)?),
@@ -46,13 +45,14 @@ impl Extractor {
             ),
             (None, None) => (Source::Body, "in the body".to_owned()),
         };
-        let regex = capture.regex.as_deref();
-        let regex = regex.map(|it| lock(&preparer.shared.patterns).whole(it, &preparer.expander()));
-        let regex = regex.transpose().map_err(|error| preparer.error(error));
+        let regex = match &capture.regex {
+            Some(written) => Some(preparer.pattern(written)?),
+            None => None,
+        };
         Some(Self {
             name: capture.name.clone(),
             source,
-            regex: regex.ok()?,
+            regex,
             place,
         })
     }

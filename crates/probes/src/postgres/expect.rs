@@ -2,7 +2,7 @@
 
 use config_reader::{Check, Decoder, Node, Object, put, put_some};
 use model::Reason;
-use net::{ProbeError, lock};
+use net::ProbeError;
 use tokio_postgres::SimpleQueryMessage;
 
 use crate::tcp::run::escaped;
@@ -65,8 +65,7 @@ impl Expect {
             prepared.value = Some(preparer.expanded(written)?.into());
         }
         if let Some(written) = &self.matches {
-            let pattern = lock(&preparer.shared.patterns).whole(written, &preparer.expander());
-            prepared.matches = Some(pattern.map_err(|error| preparer.error(error)).ok()?);
+            prepared.matches = Some(preparer.pattern(written)?);
         }
         Some(prepared)
     }

@@ -18,6 +18,7 @@ use net::{Alpn, Close, ConnectOptions, Family, ProbeError, Tls, TlsOptions};
 use crate::{Discovered, Preparer, ProbeKind, Run};
 use expect::Expect;
 use login::{Login, SslMode};
+pub(crate) use stream::TLS_REQUEST;
 
 const DEFAULT_QUERY: &str = "SELECT 1";
 
@@ -134,8 +135,7 @@ impl ProbeKind for Postgres {
         let expect = self.expect.prepare(preparer);
         preparer.hide_variables(&self.query);
         let query = preparer.expanded(&self.query);
-        let login = Login::of(self, &preparer.expander());
-        let mut login = login.map_err(|error| preparer.error(error)).ok()?;
+        let mut login = preparer.value(Login::of(self, &preparer.expander()))?;
         let mut password_file = None;
         match &self.password {
             Some(SecretSource::File(path)) => password_file = Some(preparer.secret_file(path)?),

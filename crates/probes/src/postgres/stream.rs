@@ -19,7 +19,7 @@ use crate::tcp::run::received;
 /// The most bytes that are read in one session.
 const RESPONSE_MAX: usize = 256 << 10;
 /// The SSLRequest message: a length and a code.
-const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
+pub(crate) const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
 
 /// Connects, and starts TLS if the target has TLS options and the server supports it.
 pub(super) async fn open(

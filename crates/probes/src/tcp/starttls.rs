@@ -10,11 +10,10 @@ use net::{ProbeError, Socket, TlsTarget, connect_and_upgrade, io_error};
 use super::StartTls;
 use super::run::escaped;
 use crate::Run;
+use crate::postgres::TLS_REQUEST;
 
 /// The maximum size of a server's response in bytes.
 const HEARD_MAX: usize = 64 << 10;
-/// PostgreSQL's SSLRequest message: a length and a code.
-const POSTGRES: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
 
 /// Opens a connection and upgrades it to TLS as `protocol` specifies.
 pub(crate) async fn secured(
@@ -43,30 +42,22 @@ async fn negotiate(socket: &mut Socket, protocol: StartTls) -> Result<(), ProbeE
             if !offers.to_ascii_uppercase().contains("STARTTLS") {
                 return Err(not_offered("the server does not offer STARTTLS"));
             }
-            talk.send(b"STARTTLS\r\n").await?;
-            talk.expect(&["220"], "confirmation of the TLS upgrade")
-                .await?;
+            talk.upgrade(b"STARTTLS\r\n", "220").await?;
         }
         StartTls::Imap => {
             talk.expect(&["* OK", "* PREAUTH"], "a greeting").await?;
-            talk.send(b"a STARTTLS\r\n").await?;
-            talk.expect(&["a OK"], "confirmation of the TLS upgrade")
-                .await?;
+            talk.upgrade(b"a STARTTLS\r\n", "a OK").await?;
         }
         StartTls::Pop3 => {
             talk.expect(&["+OK"], "a greeting").await?;
-            talk.send(b"STLS\r\n").await?;
-            talk.expect(&["+OK"], "confirmation of the TLS upgrade")
-                .await?;
+            talk.upgrade(b"STLS\r\n", "+OK").await?;
         }
         StartTls::Ftp => {
             talk.expect(&["220"], "a greeting").await?;
-            talk.send(b"AUTH TLS\r\n").await?;
-            talk.expect(&["234"], "confirmation of the TLS upgrade")
-                .await?;
+            talk.upgrade(b"AUTH TLS\r\n", "234").await?;
         }
         StartTls::Postgres => {
-            talk.send(&POSTGRES).await?;
+            talk.send(&TLS_REQUEST).await?;
             match talk.byte().await? {
                 b'S' => {}
                 b'E' => return Err(talk.complaint().await),
@@ -120,6 +111,13 @@ impl Talk<'_> {
     async fn send(&mut self, bytes: &[u8]) -> Result<(), ProbeError> {
         let sent = self.socket.send(bytes).await;
         sent.map_err(|error| io_error(&error, Phase::Tls))
+    }
+
+    /// Sends the command that starts TLS, and reads its confirmation.
+    async fn upgrade(&mut self, command: &[u8], confirmation: &str) -> Result<String, ProbeError> {
+        self.send(command).await?;
+        self.expect(&[confirmation], "confirmation of the TLS upgrade")
+            .await
     }
 
     async fn more(&mut self) -> Result<(), ProbeError> {

@@ -102,7 +102,7 @@ impl ProbeKind for WebSocket {
         let steps = preparer.dialogue(&self.steps);
         preparer.hide_variables(&self.handshake.url);
         let url = http_url(&preparer.expanded(&self.handshake.url)?);
-        let url = url.map_err(|error| preparer.error(error)).ok()?;
+        let url = preparer.value(url)?;
         let http = Http {
             url: escape(&url).into(),
             // Servers log a connection that ends with a reset as an error.
