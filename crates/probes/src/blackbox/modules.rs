@@ -8,6 +8,7 @@ mod dns;
 mod http;
 mod probers;
 mod proxy;
+mod section;
 mod unsupported;
 mod values;
 
@@ -24,6 +25,7 @@ use regex::bytes::Regex;
 
 use super::cel::Condition;
 pub(crate) use proxy::ProxyModule;
+use section::Parser;
 
 /// The names of the probers.
 pub const PROBERS: [&str; 7] = ["http", "tcp", "dns", "icmp", "grpc", "unix", "websocket"];
@@ -268,34 +270,28 @@ pub fn read(path: &str) -> Result<Modules, Vec<ConfigError>> {
 
 /// Parses `text`, which was read from `file`.
 pub fn parse(file: &str, text: String) -> Result<Modules, Vec<ConfigError>> {
-    let no_variables = |_: &str| None;
-    let mut decoder = Decoder::new(&no_variables);
-    let mut warnings = Vec::new();
-    let by_name = match tree(&text, &mut decoder) {
-        Ok(Some(node)) => all(&mut decoder, node, &mut warnings),
-        Ok(None) => {
-            decoder.error(Position::START, "the file is empty");
-            BTreeMap::new()
-        }
-        Err(broken) => {
-            decoder.error(broken.at, broken.message);
-            BTreeMap::new()
-        }
+    let mut parser = Parser {
+        decoder: Decoder::new(&|_| None),
+        warnings: Vec::new(),
     };
+    let by_name = match tree(&text, &mut parser.decoder) {
+        Ok(Some(node)) => all(&mut parser, node),
+        Ok(None) => parser.decoder.fail(Position::START, "the file is empty"),
+        Err(broken) => parser.decoder.fail(broken.at, broken.message),
+    };
+    let Parser { decoder, warnings } = parser;
     if decoder.errors.count() > 0 {
         return Err(decoder.errors.into_sorted(file));
     }
-    let warning = |(at, text): Warning| ConfigError::new(file, at, format!("warning: {text}"));
+    let warning =
+        |(at, text): (Position, String)| ConfigError::new(file, at, format!("warning: {text}"));
     Ok(Modules {
         warnings: warnings.into_iter().map(warning).collect(),
-        by_name,
+        by_name: by_name.unwrap_or_default(),
         text: text.into(),
         file: file.into(),
     })
 }
-
-/// The position and message of a warning.
-type Warning = (Position, String);
 
 /// The first YAML document. Later ones are ignored, as by the exporter.
 fn tree<'a>(
@@ -310,92 +306,78 @@ fn tree<'a>(
     reader.node(&mut decoder.errors).map(Some)
 }
 
-fn all(
-    decoder: &mut Decoder<'_>,
-    node: Node<'_>,
-    warnings: &mut Vec<Warning>,
-) -> BTreeMap<Box<str>, Arc<Module>> {
-    let mut by_name = BTreeMap::new();
+fn all(parser: &mut Parser, node: Node<'_>) -> Option<BTreeMap<Box<str>, Arc<Module>>> {
     if is_empty(&node) {
-        return by_name;
+        return None;
     }
-    let Some(mut fields) = decoder.fields("a module file", node) else {
-        return by_name;
-    };
+    let mut fields = parser.decoder.fields("a module file", node)?;
     let modules = fields.take("modules").filter(|node| !is_empty(node));
-    fields.finish(decoder, &[]);
-    let modules = modules.and_then(|node| decoder.pairs("'modules'", node));
-    for (key, node) in modules.unwrap_or_default() {
-        if let Some(module) = module(decoder, node, warnings) {
+    fields.finish(&mut parser.decoder, &[]);
+    let mut by_name = BTreeMap::new();
+    for (key, node) in parser.decoder.pairs("'modules'", modules?)? {
+        if let Some(module) = module(parser, node) {
             by_name.insert(key.text.as_ref().into(), Arc::new(module));
         }
     }
-    by_name
+    Some(by_name)
 }
 
-fn module(
-    decoder: &mut Decoder<'_>,
-    mut node: Node<'_>,
-    warnings: &mut Vec<Warning>,
-) -> Option<Module> {
+fn module(parser: &mut Parser, mut node: Node<'_>) -> Option<Module> {
     if is_empty(&node) {
         return Some(Module::default());
     }
     let mut shown = String::new();
     values::show(&node, 0, &mut shown);
     let mut unsupported = unsupported::take(&mut node);
-    let at = node.at;
-    let mut fields = decoder.fields("a module", node)?;
-    let prober = values::text(decoder, &mut fields, "prober");
+    let mut module = parser.open("a module", node)?;
+    let prober = module.text("prober");
     if !PROBERS.contains(&&*prober) {
         let message = format!(
             "unknown prober {}; /probe rejects this module",
             quote(&prober)
         );
-        warnings.push((at, message));
+        module.parser.warn(module.at, message);
     }
-    let timeout = values::duration(decoder, &mut fields, "timeout");
+    let timeout = module.duration("timeout");
     if let Some((timeout, at)) = timeout
         && timeout > Duration::from_millis(9_500)
     {
         let message = format!(
             "the timeout of {timeout:?} is capped at Prometheus' scrape_timeout (default: 10s) minus 0.5s"
         );
-        warnings.push((at, message));
+        module.parser.warn(at, message);
     }
     let mut section = |key| {
-        let node = fields.take(key).filter(|node| !is_empty(node))?;
+        let node = module.fields.take(key).filter(|node| !is_empty(node))?;
         if key != prober && PROBERS.contains(&&*prober) && !is_bare(&node) {
             let message = format!("'{key}' has no effect with the prober {}", quote(&prober));
-            warnings.push((node.at, message));
+            module.parser.warn(node.at, message);
         }
-        Some(node)
+        Some(node.into_owned())
     };
     let (http, tcp, dns) = (section("http"), section("tcp"), section("dns"));
     let (icmp, grpc) = (section("icmp"), section("grpc"));
     let (unix, websocket) = (section("unix"), section("websocket"));
-    fields.finish(decoder, &[]);
-    let mut http = http.map_or_else(HttpModule::default, |n| http::http(decoder, n, warnings));
+    module.finish();
+    let mut http = parser.read("http", http, http::http);
     unsupported.append(&mut http.unsupported);
     let mut lacks = Vec::new();
     for (at, key) in unsupported {
         let message =
             format!("'{key}' is not supported in this version; /probe rejects this module");
-        warnings.push((at, message));
+        parser.warn(at, message);
         lacks.push(key);
     }
     Some(Module {
         prober,
         timeout: timeout.map(|(timeout, _)| timeout),
         http,
-        tcp: tcp.map_or_else(TcpModule::default, |n| probers::tcp(decoder, n, warnings)),
-        dns: dns.map_or_else(DnsModule::default, |n| dns::dns(decoder, n, warnings)),
-        icmp: icmp.map_or_else(IcmpModule::default, |n| probers::icmp(decoder, n, warnings)),
-        grpc: grpc.map_or_else(GrpcModule::default, |n| probers::grpc(decoder, n, warnings)),
-        unix: unix.map_or_else(TcpModule::default, |n| probers::unix(decoder, n, warnings)),
-        websocket: websocket.map_or_else(WebSocketModule::default, |n| {
-            probers::websocket(decoder, n, warnings)
-        }),
+        tcp: parser.read("tcp", tcp, probers::tcp),
+        dns: parser.read("dns", dns, dns::dns),
+        icmp: parser.read("icmp", icmp, probers::icmp),
+        grpc: parser.read("grpc", grpc, probers::grpc),
+        unix: parser.read("unix", unix, probers::stream),
+        websocket: parser.read("websocket", websocket, probers::websocket),
         lacks,
         shown,
     })

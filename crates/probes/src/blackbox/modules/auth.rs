@@ -1,33 +1,22 @@
 //! The OAuth 2.0 settings of the `http` section.
 
-use config_reader::{Decoder, Fields};
-
+use super::OAuth2;
 use super::http::{secret, tls};
 use super::proxy::proxy;
-use super::values::{list, pairs, text, text_of};
-use super::{OAuth2, Warning, is_bare};
+use super::section::Section;
 
-pub(crate) fn oauth(
-    decoder: &mut Decoder<'_>,
-    fields: &mut Fields<'_>,
-    warnings: &mut Vec<Warning>,
-) -> Option<OAuth2> {
-    let node = fields.take("oauth2").filter(|node| !is_bare(node))?;
-    let at = node.at;
-    let mut inner = decoder.fields("'oauth2'", node)?;
-    let client = text(decoder, &mut inner, "client_id");
-    let url = text(decoder, &mut inner, "token_url");
+pub(super) fn oauth(section: &mut Section<'_>) -> Option<OAuth2> {
+    let mut inner = section.nested("oauth2")?;
+    let at = inner.at;
+    let client = inner.text("client_id");
+    let url = inner.text("token_url");
     let keys = ("client_secret", "client_secret_file");
-    let secret = secret(decoder, &mut inner, keys, at);
-    let scopes = list(decoder, &mut inner, "scopes");
-    let scopes = scopes
-        .iter()
-        .filter_map(|scope| text_of(decoder, "scopes", scope))
-        .collect();
-    let parameters = pairs(decoder, &mut inner, "endpoint_params");
-    let tls = tls(decoder, &mut inner);
-    let proxy = proxy(decoder, &mut inner, warnings);
-    inner.finish(decoder, &[]);
+    let secret = secret(&mut inner, keys);
+    let scopes = inner.texts("scopes");
+    let parameters = inner.pairs("endpoint_params");
+    let tls = tls(&mut inner);
+    let proxy = proxy(&mut inner);
+    let decoder = inner.finish();
     let Some(secret) = secret.filter(|_| !client.is_empty() && !url.is_empty()) else {
         return decoder.fail(
             at,

@@ -2,11 +2,11 @@
 
 use std::net::IpAddr;
 
-use config_reader::{Decoder, Fields, Node, is_empty, quote};
+use config_reader::{Node, is_empty, quote};
 
 use super::http::{credentials, header_sources, ip_protocol, tls};
-use super::values::{boolean, bytes, integer, list, multimap, regex, text, text_of};
-use super::{GrpcModule, IcmpModule, QueryResponse, TcpModule, Warning, WebSocketModule, is_bare};
+use super::section::{Parser, Section};
+use super::{GrpcModule, IcmpModule, QueryResponse, TcpModule, WebSocketModule, is_bare};
 
 /// The largest payload of an IPv4 echo request.
 const PAYLOAD_MAX: u32 = 65_507;
@@ -18,148 +18,106 @@ const UNUSED_BY_WEBSOCKET: [&str; 8] = [
     "http_headers", "follow_redirects", "enable_http2",
 ];
 
-pub(crate) fn tcp(
-    decoder: &mut Decoder<'_>,
-    node: Node<'_>,
-    warnings: &mut Vec<Warning>,
-) -> TcpModule {
-    let Some(mut fields) = decoder.fields("'tcp'", node) else {
-        return TcpModule::default();
-    };
+pub(super) fn tcp(mut section: Section<'_>) -> TcpModule {
     TcpModule {
-        ip: ip_protocol(decoder, &mut fields, warnings),
-        source: source(decoder, &mut fields),
-        ..stream(decoder, fields, warnings)
+        ip: ip_protocol(&mut section),
+        source: source(&mut section),
+        ..stream(section)
     }
 }
 
-pub(crate) fn unix(
-    decoder: &mut Decoder<'_>,
-    node: Node<'_>,
-    warnings: &mut Vec<Warning>,
-) -> TcpModule {
-    let fields = decoder.fields("'unix'", node);
-    fields.map_or_else(TcpModule::default, |it| stream(decoder, it, warnings))
-}
-
-/// The keys that `tcp` and `unix` share.
-fn stream(
-    decoder: &mut Decoder<'_>,
-    mut fields: Fields<'_>,
-    warnings: &mut Vec<Warning>,
-) -> TcpModule {
-    let has_tls_config = fields.has("tls_config");
+/// The `unix` section, whose keys `tcp` has too.
+pub(super) fn stream(mut section: Section<'_>) -> TcpModule {
+    let has_tls_config = section.fields.has("tls_config");
     let module = TcpModule {
-        dialogue: dialogue(decoder, &mut fields, warnings),
-        uses_tls: boolean(decoder, &mut fields, "tls").unwrap_or(false),
-        tls: tls(decoder, &mut fields),
+        dialogue: dialogue(&mut section),
+        uses_tls: section.flag("tls"),
+        tls: tls(&mut section),
         ..TcpModule::default()
     };
     if has_tls_config && !module.uses_tls && !module.dialogue.iter().any(|it| it.starts_tls) {
         let message = "'tls_config' has no effect without 'tls: true' or 'starttls'";
-        warnings.push((fields.at, message.to_owned()));
+        section.parser.warn(section.at, message);
     }
-    fields.finish(decoder, &[]);
+    section.finish();
     module
 }
 
-pub(crate) fn websocket(
-    decoder: &mut Decoder<'_>,
-    node: Node<'_>,
-    warnings: &mut Vec<Warning>,
-) -> WebSocketModule {
-    let Some(mut fields) = decoder.fields("'websocket'", node) else {
-        return WebSocketModule::default();
-    };
+pub(super) fn websocket(mut section: Section<'_>) -> WebSocketModule {
     let mut module = WebSocketModule {
-        ip: ip_protocol(decoder, &mut fields, warnings),
-        headers: header_sources(decoder, &mut fields, "headers"),
-        dialogue: dialogue(decoder, &mut fields, warnings),
+        ip: ip_protocol(&mut section),
+        headers: header_sources(&mut section, "headers"),
+        dialogue: dialogue(&mut section),
         ..WebSocketModule::default()
     };
-    let mut unused = |at, key: &str| {
-        let message = format!("'{key}' has no effect on a WebSocket, as in blackbox_exporter");
-        warnings.push((at, message));
-    };
+    let unused =
+        |key: &str| format!("'{key}' has no effect on a WebSocket, as in blackbox_exporter");
     for entry in &module.dialogue {
         let keys = [
             ("expect_bytes", !entry.expect_bytes.is_empty()),
             ("labels", !entry.labels.is_empty()),
             ("starttls", entry.starts_tls),
         ];
-        keys.iter()
-            .filter(|it| it.1)
-            .for_each(|it| unused(fields.at, it.0));
+        for (key, _) in keys.iter().filter(|it| it.1) {
+            section.parser.warn(section.at, unused(key));
+        }
     }
-    let client = fields.take("http_config").filter(|node| !is_bare(node));
-    if let Some(mut client) = client.and_then(|node| decoder.fields("'http_config'", node)) {
-        let at = client.at;
-        module.credentials = credentials(decoder, &mut client, at);
-        module.tls = tls(decoder, &mut client);
+    if let Some(mut client) = section.nested("http_config") {
+        module.credentials = credentials(&mut client);
+        module.tls = tls(&mut client);
         for key in UNUSED_BY_WEBSOCKET {
-            if let Some(node) = client.take(key).filter(|node| !is_bare(node)) {
-                unused(node.at, key);
+            if let Some(node) = client.take(key) {
+                client.parser.warn(node.at, unused(key));
             }
         }
-        client.finish(decoder, &[]);
+        client.finish();
     }
-    fields.finish(decoder, &[]);
+    section.finish();
     module
 }
 
-fn dialogue(
-    decoder: &mut Decoder<'_>,
-    fields: &mut Fields<'_>,
-    warnings: &mut Vec<Warning>,
-) -> Vec<QueryResponse> {
-    let entries = list(decoder, fields, "query_response").into_iter();
+fn dialogue(section: &mut Section<'_>) -> Vec<QueryResponse> {
+    let entries = section.list("query_response").into_iter();
     entries
-        .filter_map(|node| query_response(decoder, node, warnings))
+        .filter_map(|node| query_response(section.parser, node))
         .collect()
 }
 
-fn query_response(
-    decoder: &mut Decoder<'_>,
-    node: Node<'_>,
-    warnings: &mut Vec<Warning>,
-) -> Option<QueryResponse> {
+fn query_response(parser: &mut Parser, node: Node<'_>) -> Option<QueryResponse> {
     if is_bare(&node) {
         return None;
     }
-    let mut fields = decoder.fields("an entry of 'query_response'", node)?;
+    let mut section = parser.open("an entry of 'query_response'", node)?;
     // An empty pattern is set, and waits for any line.
-    let expected = fields.take("expect").filter(|node| !is_empty(node));
+    let expected = section.fields.take("expect").filter(|node| !is_empty(node));
     if let Some(node) = &expected
-        && text_of(decoder, "expect", node)?.starts_with("^+")
+        && section.text_of("expect", node)?.starts_with("^+")
     {
         let message = "'^+' repeats the start of the line instead of matching '+'; use '^\\+'";
-        warnings.push((node.at, message.to_owned()));
+        section.parser.warn(node.at, message);
     }
     let entry = QueryResponse {
-        expect: expected.and_then(|node| regex(decoder, "expect", &node)),
-        expect_bytes: bytes(decoder, &mut fields, "expect_bytes"),
-        labels: labels(decoder, &mut fields),
-        send: bytes(decoder, &mut fields, "send"),
-        starts_tls: boolean(decoder, &mut fields, "starttls").unwrap_or(false),
+        expect: expected.and_then(|node| section.regex("expect", &node)),
+        expect_bytes: section.bytes("expect_bytes"),
+        labels: labels(&mut section),
+        send: section.bytes("send"),
+        starts_tls: section.flag("starttls"),
     };
     if entry.expect.is_some() && !entry.expect_bytes.is_empty() {
-        decoder.error(
-            fields.at,
-            "'expect' and 'expect_bytes' are both set; remove one",
-        );
+        section.error("'expect' and 'expect_bytes' are both set; remove one");
     }
-    fields.finish(decoder, &[]);
+    section.finish();
     Some(entry)
 }
 
 /// An invalid or repeated name would make Prometheus discard the whole scrape.
-fn labels(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Vec<(String, String)> {
+fn labels(section: &mut Section<'_>) -> Vec<(String, String)> {
     let mut labels: Vec<(String, String)> = Vec::new();
-    for node in list(decoder, fields, "labels") {
-        let Some(mut label) = decoder.fields("a label", node) else {
+    for node in section.list("labels") {
+        let Some(mut label) = section.parser.open("a label", node) else {
             continue;
         };
-        let [name, value] = ["name", "value"].map(|key| text(decoder, &mut label, key));
+        let [name, value] = ["name", "value"].map(|key| label.text(key));
         // The exporter's text format replaces these characters too.
         let mut name = name.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
         if name.starts_with(|c: char| c.is_ascii_digit()) {
@@ -170,9 +128,9 @@ fn labels(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Vec<(String, St
                 "the label name {} is empty, reserved or repeated",
                 quote(&name)
             );
-            decoder.error(label.at, message);
+            label.error(message);
         }
-        label.finish(decoder, &[]);
+        label.finish();
         labels.push((name, value));
     }
     labels.sort();
@@ -180,57 +138,45 @@ fn labels(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Vec<(String, St
 }
 
 /// The value of `source_ip_address`. An invalid one has already disabled the module.
-pub(crate) fn source(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<IpAddr> {
-    text(decoder, fields, "source_ip_address").parse().ok()
+pub(super) fn source(section: &mut Section<'_>) -> Option<IpAddr> {
+    section.text("source_ip_address").parse().ok()
 }
 
-pub(crate) fn icmp(
-    decoder: &mut Decoder<'_>,
-    node: Node<'_>,
-    warnings: &mut Vec<Warning>,
-) -> IcmpModule {
-    let at = node.at;
-    let Some(mut fields) = decoder.fields("'icmp'", node) else {
-        return IcmpModule::default();
-    };
+pub(super) fn icmp(mut section: Section<'_>) -> IcmpModule {
     let mut number = |key, most: u32| {
-        let value = fields.take(key).and_then(|n| integer(decoder, key, &n));
+        let value = section
+            .fields
+            .take(key)
+            .and_then(|n| section.integer(key, &n));
         let value = value.unwrap_or_default();
         u32::try_from(value)
             .ok()
             .filter(|&v| v <= most)
             .unwrap_or_else(|| {
-                decoder.error(at, format!("'{key}' must be from 0 to {most}, not {value}"));
+                section.error(format!("'{key}' must be from 0 to {most}, not {value}"));
                 0
             })
     };
     let (payload, ttl) = (number("payload_size", PAYLOAD_MAX), number("ttl", 255));
     let module = IcmpModule {
-        ip: ip_protocol(decoder, &mut fields, warnings),
-        source: source(decoder, &mut fields),
-        dont_fragment: boolean(decoder, &mut fields, "dont_fragment").unwrap_or(false),
+        ip: ip_protocol(&mut section),
+        source: source(&mut section),
+        dont_fragment: section.flag("dont_fragment"),
         payload: usize::try_from(payload).unwrap_or_default(),
         ttl,
     };
-    fields.finish(decoder, &[]);
+    section.finish();
     module
 }
 
-pub(crate) fn grpc(
-    decoder: &mut Decoder<'_>,
-    node: Node<'_>,
-    warnings: &mut Vec<Warning>,
-) -> GrpcModule {
-    let Some(mut fields) = decoder.fields("'grpc'", node) else {
-        return GrpcModule::default();
-    };
+pub(super) fn grpc(mut section: Section<'_>) -> GrpcModule {
     let module = GrpcModule {
-        ip: ip_protocol(decoder, &mut fields, warnings),
-        metadata: multimap(decoder, &mut fields, "metadata"),
-        service: text(decoder, &mut fields, "service"),
-        uses_tls: boolean(decoder, &mut fields, "tls").unwrap_or(false),
-        tls: tls(decoder, &mut fields),
+        ip: ip_protocol(&mut section),
+        metadata: section.multimap("metadata"),
+        service: section.text("service"),
+        uses_tls: section.flag("tls"),
+        tls: tls(&mut section),
     };
-    fields.finish(decoder, &[]);
+    section.finish();
     module
 }

@@ -2,12 +2,10 @@
 
 use std::net::IpAddr;
 
-use config_reader::{Decoder, Fields};
 use ipnet::IpNet;
 use net::{Endpoint, Host};
 
-use super::Warning;
-use super::values::{boolean, multimap, text, text_of};
+use super::section::Section;
 
 /// The proxies between this node and the target.
 pub(crate) struct ProxyModule {
@@ -61,29 +59,33 @@ fn covers(entry: &str, endpoint: &Endpoint) -> bool {
     is_covered && port.is_none_or(|port| port.parse() == Ok(endpoint.port))
 }
 
-pub(crate) fn proxy(
-    decoder: &mut Decoder<'_>,
-    fields: &mut Fields<'_>,
-    warnings: &mut Vec<Warning>,
-) -> Option<ProxyModule> {
-    let node = fields.take("proxy_url");
-    let at = node.as_ref().map_or(fields.at, |node| node.at);
-    let url = node.and_then(|node| text_of(decoder, "proxy_url", &node));
+pub(super) fn proxy(section: &mut Section<'_>) -> Option<ProxyModule> {
+    let node = section.fields.take("proxy_url");
+    let at = node.as_ref().map_or(section.at, |node| node.at);
+    let url = node.and_then(|node| section.text_of("proxy_url", &node));
     let url = url.unwrap_or_default();
-    let no_proxy = text(decoder, fields, "no_proxy");
-    let connect_headers = multimap(decoder, fields, "proxy_connect_header");
-    let resolves = boolean(decoder, fields, "skip_resolve_phase_with_proxy").unwrap_or(false);
-    let uses_environment = boolean(decoder, fields, "proxy_from_environment").unwrap_or(false);
+    let no_proxy = section.text("no_proxy");
+    let connect_headers = section.multimap("proxy_connect_header");
+    let resolves = section.flag("skip_resolve_phase_with_proxy");
+    let uses_environment = section.flag("proxy_from_environment");
     let (urls, exceptions) = match (uses_environment, url.is_empty(), no_proxy.is_empty()) {
         (true, true, true) => from_environment(|name| std::env::var(name).ok()),
         (true, ..) => {
             let message = "'proxy_from_environment' conflicts with 'proxy_url' and 'no_proxy'";
-            return decoder.fail(at, message);
+            return section.parser.decoder.fail(at, message);
         }
-        (false, true, false) => return decoder.fail(at, "'no_proxy' needs a 'proxy_url'"),
+        (false, true, false) => {
+            return section
+                .parser
+                .decoder
+                .fail(at, "'no_proxy' needs a 'proxy_url'");
+        }
         (false, true, true) if connect_headers.is_empty() => return None,
         (false, true, true) => {
-            return decoder.fail(at, "'proxy_connect_header' needs a 'proxy_url'");
+            return section
+                .parser
+                .decoder
+                .fail(at, "'proxy_connect_header' needs a 'proxy_url'");
         }
         (false, false, is_empty) => ([url.clone(), url], (!is_empty).then_some(no_proxy)),
     };
@@ -97,7 +99,7 @@ pub(crate) fn proxy(
     if !urls.iter().all(is_usable) {
         let message = "a 'proxy_url' other than http:// or socks5:// is not supported in this version; \
                  probes with this module fail";
-        warnings.push((at, message.to_owned()));
+        section.parser.warn(at, message);
     }
     Some(ProxyModule {
         urls,

@@ -1,163 +1,190 @@
 //! Reads values as Go's YAML library does: strictly by type, except for `yes` and `no`.
 //!
-//! Each function returns the zero value if the key is missing or invalid.
+//! Each method returns the zero value if the key is missing or invalid.
 
 use std::time::Duration;
 
 use config_reader::yaml::binary;
-use config_reader::{Decoder, Fields, Kind, Node, Position, is_empty, pattern, quote};
+use config_reader::{Key, Kind, Node, Position, is_empty, pattern, quote};
 use model::redact::{self, is_sensitive};
 use regex::bytes::Regex;
 
-use super::is_bare;
+use super::section::Section;
 
-/// A string. Numbers and booleans are taken as written.
-pub(crate) fn text(
-    decoder: &mut Decoder<'_>,
-    fields: &mut Fields<'_>,
-    key: &'static str,
-) -> String {
-    let text = fields
-        .take(key)
-        .and_then(|node| text_of(decoder, key, &node));
-    text.unwrap_or_default()
-}
+impl<'a> Section<'a> {
+    /// A string. Numbers and booleans are taken as written.
+    pub(super) fn text(&mut self, key: &'static str) -> String {
+        let text = self
+            .fields
+            .take(key)
+            .and_then(|node| self.text_of(key, &node));
+        text.unwrap_or_default()
+    }
 
-pub(crate) fn text_of(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<String> {
-    match &node.kind {
-        Kind::Scalar { .. } if is_empty(node) => Some(String::new()),
-        Kind::Scalar { text, .. } => {
-            let Some(bytes) = binary(text) else {
-                return Some(text.to_string());
+    pub(super) fn text_of(&mut self, key: &str, node: &Node<'_>) -> Option<String> {
+        match &node.kind {
+            Kind::Scalar { .. } if is_empty(node) => Some(String::new()),
+            Kind::Scalar { text, .. } => {
+                let Some(bytes) = binary(text) else {
+                    return Some(text.to_string());
+                };
+                let text = String::from_utf8(self.value(node.at, bytes)?);
+                self.value(
+                    node.at,
+                    text.map_err(|_| format!("'{key}' must be UTF-8 text")),
+                )
+            }
+            Kind::List(_) | Kind::Map(_) => self
+                .parser
+                .decoder
+                .fail(node.at, format!("'{key}' must be a single value")),
+            Kind::Refused => None,
+        }
+    }
+
+    /// A string, or any bytes with the tag `!!binary`.
+    pub(super) fn bytes(&mut self, key: &'static str) -> Vec<u8> {
+        let bytes = self.fields.take(key).and_then(|node| {
+            if let Kind::Scalar { text, .. } = &node.kind
+                && let Some(bytes) = binary(text)
+            {
+                return self.value(node.at, bytes);
+            }
+            self.text_of(key, &node).map(String::into_bytes)
+        });
+        bytes.unwrap_or_default()
+    }
+
+    /// A list of strings.
+    pub(super) fn texts(&mut self, key: &'static str) -> Vec<String> {
+        let items = self.list(key);
+        items.iter().filter_map(|n| self.text_of(key, n)).collect()
+    }
+
+    /// A mapping from names to a string or a list of strings, with one pair per string.
+    pub(super) fn multimap(&mut self, key: &'static str) -> Vec<(String, String)> {
+        let mut pairs = Vec::new();
+        for (name, value) in self.entries(key) {
+            let values = match value.kind {
+                Kind::List(values) => values,
+                _ => vec![value],
             };
-            let text = String::from_utf8(decoder.value(node.at, bytes)?);
-            decoder.value(
-                node.at,
-                text.map_err(|_| format!("'{key}' must be UTF-8 text")),
-            )
+            for value in values {
+                let value = self.text_of(&name.text, &value).unwrap_or_default();
+                pairs.push((name.text.to_string(), value));
+            }
         }
-        Kind::List(_) | Kind::Map(_) => {
-            decoder.fail(node.at, format!("'{key}' must be a single value"))
-        }
-        Kind::Refused => None,
+        pairs
     }
-}
 
-/// A string, or any bytes with the tag `!!binary`.
-pub(crate) fn bytes(
-    decoder: &mut Decoder<'_>,
-    fields: &mut Fields<'_>,
-    key: &'static str,
-) -> Vec<u8> {
-    let bytes = fields.take(key).and_then(|node| {
-        if let Kind::Scalar { text, .. } = &node.kind
-            && let Some(bytes) = binary(text)
-        {
-            return decoder.value(node.at, bytes);
-        }
-        text_of(decoder, key, &node).map(String::into_bytes)
-    });
-    bytes.unwrap_or_default()
-}
-
-/// A list of strings.
-pub(crate) fn texts(
-    decoder: &mut Decoder<'_>,
-    fields: &mut Fields<'_>,
-    key: &'static str,
-) -> Vec<String> {
-    let items = list(decoder, fields, key);
-    items
-        .iter()
-        .filter_map(|n| text_of(decoder, key, n))
-        .collect()
-}
-
-/// A mapping from names to a string or a list of strings, with one pair per string.
-pub(crate) fn multimap(
-    decoder: &mut Decoder<'_>,
-    fields: &mut Fields<'_>,
-    key: &'static str,
-) -> Vec<(String, String)> {
-    let node = fields.take(key).filter(|node| !is_bare(node));
-    let mut pairs = Vec::new();
-    for (name, value) in node
-        .and_then(|node| decoder.pairs(key, node))
-        .unwrap_or_default()
-    {
-        let values = match value.kind {
-            Kind::List(values) => values,
-            _ => vec![value],
+    /// `true` or `false`; `yes`, `no`, `on` and `off` may also be quoted.
+    pub(super) fn boolean(&mut self, key: &'static str) -> Option<bool> {
+        let node = self.fields.take(key).filter(|node| !is_empty(node))?;
+        let text = self.text_of(key, &node)?;
+        let is_plain = matches!(node.kind, Kind::Scalar { plain: true, .. });
+        let lower = text.to_ascii_lowercase();
+        // `True`, but not `tRue`.
+        let is_one_case =
+            text == lower || text.get(1..) == lower.get(1..) || text == text.to_ascii_uppercase();
+        let found = match &*lower {
+            _ if !is_one_case => None,
+            "true" if is_plain => Some(true),
+            "false" if is_plain => Some(false),
+            "yes" | "on" | "y" => Some(true),
+            "no" | "off" | "n" => Some(false),
+            _ => None,
         };
-        for value in values {
-            let value = text_of(decoder, &name.text, &value).unwrap_or_default();
-            pairs.push((name.text.to_string(), value));
-        }
+        let message = || {
+            format!(
+                "'{key}' must be true or false without quotes, not {}",
+                quote(&text)
+            )
+        };
+        self.value(node.at, found.ok_or_else(message))
     }
-    pairs
-}
 
-/// `true` or `false`; `yes`, `no`, `on` and `off` may also be quoted.
-pub(crate) fn boolean(
-    decoder: &mut Decoder<'_>,
-    fields: &mut Fields<'_>,
-    key: &'static str,
-) -> Option<bool> {
-    let node = fields.take(key).filter(|node| !is_empty(node))?;
-    let text = text_of(decoder, key, &node)?;
-    let is_plain = matches!(node.kind, Kind::Scalar { plain: true, .. });
-    let lower = text.to_ascii_lowercase();
-    // `True`, but not `tRue`.
-    let is_one_case =
-        text == lower || text.get(1..) == lower.get(1..) || text == text.to_ascii_uppercase();
-    let found = match &*lower {
-        _ if !is_one_case => None,
-        "true" if is_plain => Some(true),
-        "false" if is_plain => Some(false),
-        "yes" | "on" | "y" => Some(true),
-        "no" | "off" | "n" => Some(false),
-        _ => None,
-    };
-    let message = || {
-        format!(
-            "'{key}' must be true or false without quotes, not {}",
-            quote(&text)
-        )
-    };
-    decoder.value(node.at, found.ok_or_else(message))
-}
+    /// A boolean that defaults to false.
+    pub(super) fn flag(&mut self, key: &'static str) -> bool {
+        self.boolean(key).unwrap_or(false)
+    }
 
-/// A number without quotes.
-pub(crate) fn integer(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<i64> {
-    let text = text_of(decoder, key, node)?;
-    let is_plain = matches!(node.kind, Kind::Scalar { plain: true, .. });
-    let digits = text.replace('_', "");
-    let digits = digits.strip_suffix(".0").unwrap_or(&digits);
-    let unsigned = || config_reader::quantity::integer(digits).and_then(|n| i64::try_from(n).ok());
-    let found = digits.parse().ok().or_else(unsigned).filter(|_| is_plain);
-    let message = || {
-        format!(
-            "'{key}' must be a whole number without quotes, not {}",
-            quote(&text)
-        )
-    };
-    decoder.value(node.at, found.ok_or_else(message))
-}
+    /// A number without quotes.
+    pub(super) fn integer(&mut self, key: &str, node: &Node<'_>) -> Option<i64> {
+        let text = self.text_of(key, node)?;
+        let is_plain = matches!(node.kind, Kind::Scalar { plain: true, .. });
+        let digits = text.replace('_', "");
+        let digits = digits.strip_suffix(".0").unwrap_or(&digits);
+        let unsigned =
+            || config_reader::quantity::integer(digits).and_then(|n| i64::try_from(n).ok());
+        let found = digits.parse().ok().or_else(unsigned).filter(|_| is_plain);
+        let message = || {
+            format!(
+                "'{key}' must be a whole number without quotes, not {}",
+                quote(&text)
+            )
+        };
+        self.value(node.at, found.ok_or_else(message))
+    }
 
-/// A positive duration in Go's syntax, and its position.
-pub(crate) fn duration(
-    decoder: &mut Decoder<'_>,
-    fields: &mut Fields<'_>,
-    key: &'static str,
-) -> Option<(Duration, Position)> {
-    let node = fields.take(key).filter(|node| !is_empty(node))?;
-    let text = text_of(decoder, key, &node)?;
-    let message = || {
-        let text = quote(&text);
-        format!("'{key}' must be a duration such as 5s or 1m30s, not {text}")
-    };
-    let span = decoder.value(node.at, go_duration(&text).ok_or_else(message))?;
-    (!span.is_zero()).then_some((span, node.at))
+    /// A positive duration in Go's syntax, and its position.
+    pub(super) fn duration(&mut self, key: &'static str) -> Option<(Duration, Position)> {
+        let node = self.fields.take(key).filter(|node| !is_empty(node))?;
+        let text = self.text_of(key, &node)?;
+        let message = || {
+            let text = quote(&text);
+            format!("'{key}' must be a duration such as 5s or 1m30s, not {text}")
+        };
+        let span = self.value(node.at, go_duration(&text).ok_or_else(message))?;
+        (!span.is_zero()).then_some((span, node.at))
+    }
+
+    /// The items of a list, which may be null.
+    pub(super) fn list(&mut self, key: &'static str) -> Vec<Node<'a>> {
+        let node = self.fields.take(key).filter(|node| !is_empty(node));
+        let items = node.and_then(|node| self.parser.decoder.list(key, node));
+        items.unwrap_or_default()
+    }
+
+    /// The entries of a mapping with arbitrary keys.
+    pub(super) fn entries(&mut self, key: &'static str) -> Vec<(Key<'a>, Node<'a>)> {
+        let node = self.take(key);
+        let pairs = node.and_then(|node| self.parser.decoder.pairs(key, node));
+        pairs.unwrap_or_default()
+    }
+
+    /// A mapping of strings, sorted by key.
+    pub(super) fn pairs(&mut self, key: &'static str) -> Vec<(String, String)> {
+        let pairs = self.entries(key).into_iter();
+        let pair = |(name, node): (Key<'_>, Node<'_>)| {
+            let value = self.text_of(&name.text, &node)?;
+            Some((name.text.into_owned(), value))
+        };
+        let mut pairs: Vec<_> = pairs.filter_map(pair).collect();
+        pairs.sort();
+        pairs
+    }
+
+    /// A pattern in Go's dialect.
+    pub(super) fn regex(&mut self, key: &str, node: &Node<'_>) -> Option<Regex> {
+        let text = self.text_of(key, node)?;
+        let regex = pattern::from_go(&text)
+            .map_err(str::to_owned)
+            .and_then(|ours| {
+                Regex::new(&ours).map_err(|error| {
+                    let error = error.to_string();
+                    let reason = error.lines().last().unwrap_or_default();
+                    reason.strip_prefix("error: ").unwrap_or(reason).to_owned()
+                })
+            });
+        let regex =
+            regex.map_err(|reason| format!("the regex {} is not valid: {reason}", quote(&text)));
+        self.value(node.at, regex)
+    }
+
+    pub(super) fn regexes(&mut self, key: &'static str) -> Vec<Regex> {
+        let items = self.list(key);
+        items.iter().filter_map(|n| self.regex(key, n)).collect()
+    }
 }
 
 /// Parses like Go's `ParseDuration`. A negative duration counts as unset.
@@ -194,65 +221,6 @@ pub(crate) fn sum(text: &str, units: &[(&str, f64)]) -> Option<f64> {
         rest = after;
     }
     Some(sum)
-}
-
-/// The items of a list, which may be null.
-pub(crate) fn list<'a>(
-    decoder: &mut Decoder<'_>,
-    fields: &mut Fields<'a>,
-    key: &'static str,
-) -> Vec<Node<'a>> {
-    let node = fields.take(key).filter(|node| !is_empty(node));
-    let items = node.and_then(|node| decoder.list(key, node));
-    items.unwrap_or_default()
-}
-
-/// A mapping of strings, sorted by key.
-pub(crate) fn pairs(
-    decoder: &mut Decoder<'_>,
-    fields: &mut Fields<'_>,
-    key: &'static str,
-) -> Vec<(String, String)> {
-    let Some(node) = fields.take(key).filter(|node| !is_bare(node)) else {
-        return Vec::new();
-    };
-    let pairs = decoder.pairs(key, node).unwrap_or_default().into_iter();
-    let pair = |(name, node): (config_reader::yaml::Key<'_>, Node<'_>)| {
-        let value = text_of(decoder, &name.text, &node)?;
-        Some((name.text.into_owned(), value))
-    };
-    let mut pairs: Vec<_> = pairs.filter_map(pair).collect();
-    pairs.sort();
-    pairs
-}
-
-/// A pattern in Go's dialect.
-pub(crate) fn regex(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Regex> {
-    let text = text_of(decoder, key, node)?;
-    let regex = pattern::from_go(&text)
-        .map_err(str::to_owned)
-        .and_then(|ours| {
-            Regex::new(&ours).map_err(|error| {
-                let error = error.to_string();
-                let reason = error.lines().last().unwrap_or_default();
-                reason.strip_prefix("error: ").unwrap_or(reason).to_owned()
-            })
-        });
-    let regex =
-        regex.map_err(|reason| format!("the regex {} is not valid: {reason}", quote(&text)));
-    decoder.value(node.at, regex)
-}
-
-pub(crate) fn regexes(
-    decoder: &mut Decoder<'_>,
-    fields: &mut Fields<'_>,
-    key: &'static str,
-) -> Vec<Regex> {
-    let items = list(decoder, fields, key);
-    items
-        .iter()
-        .filter_map(|n| regex(decoder, key, n))
-        .collect()
 }
 
 /// Formats `node` as YAML, with `<secret>` in place of possible secrets.
