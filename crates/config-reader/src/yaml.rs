@@ -5,17 +5,23 @@
 //! they are enabled. Depth and size are limited after alias expansion, because a few lines could
 //! otherwise expand to gigabytes.
 
-use std::borrow::Cow;
-use std::collections::{HashMap, HashSet};
+mod mapping;
+mod node;
+mod size;
 
-use base::hash64;
+use std::collections::HashMap;
+
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, StrInput, Tag};
-use serde_json::Value;
 
+use crate::Position;
 use crate::error::Errors;
-use crate::{Position, quote};
+use mapping::{merge, remove_duplicates};
+use size::Size;
+
+pub use mapping::duplicate_key;
+pub use node::{Key, Kind, Node};
 
 /// The maximum nesting depth of lists and mappings.
 pub(crate) const DEPTH_MAX: usize = 32;
@@ -32,92 +38,6 @@ pub fn binary(text: &str) -> Option<Result<Vec<u8>, String>> {
     let digits: String = text.strip_prefix(BINARY_MARK)?.split_whitespace().collect();
     let bytes = BASE64_STANDARD.decode(digits);
     Some(bytes.map_err(|_| "a '!!binary' value must be Base64".to_owned()))
-}
-
-/// A value and its position.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Node<'a> {
-    /// The start of the value.
-    pub at: Position,
-    /// The value.
-    pub kind: Kind<'a>,
-}
-
-impl Node<'_> {
-    /// A hash of the unexpanded value that ignores quoting, comments and the order of keys.
-    pub fn hash(&self) -> u64 {
-        match &self.kind {
-            Kind::Scalar { text, .. } => hash64(text.as_bytes()),
-            Kind::List(items) => items.iter().fold(2, |hash, item| pair(hash, item.hash())),
-            Kind::Map(fields) => {
-                let fields = fields.iter();
-                let hashes =
-                    fields.map(|(key, node)| pair(hash64(key.text.as_bytes()), node.hash()));
-                hashes.fold(3, u64::wrapping_add)
-            }
-            Kind::Refused => 4,
-        }
-    }
-
-    /// Copies the borrowed text.
-    pub fn into_owned(self) -> Node<'static> {
-        let kind = match self.kind {
-            Kind::Scalar { text, plain } => Kind::Scalar {
-                text: Cow::Owned(text.into_owned()),
-                plain,
-            },
-            Kind::List(items) => Kind::List(items.into_iter().map(Node::into_owned).collect()),
-            Kind::Map(fields) => {
-                let fields = fields.into_iter();
-                let owned = fields.map(|(key, node)| (key.into_owned(), node.into_owned()));
-                Kind::Map(owned.collect())
-            }
-            Kind::Refused => Kind::Refused,
-        };
-        Node { at: self.at, kind }
-    }
-}
-
-impl Key<'_> {
-    /// Copies the borrowed text.
-    pub fn into_owned(self) -> Key<'static> {
-        let text = Cow::Owned(self.text.into_owned());
-        Key { at: self.at, text }
-    }
-}
-
-fn pair(a: u64, b: u64) -> u64 {
-    let mut bytes = [0; 16];
-    bytes[..8].copy_from_slice(&a.to_le_bytes());
-    bytes[8..].copy_from_slice(&b.to_le_bytes());
-    hash64(&bytes)
-}
-
-/// The content of a [`Node`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Kind<'a> {
-    /// A string, number, boolean or null.
-    Scalar {
-        /// The text, not expanded.
-        text: Cow<'a, str>,
-        /// Whether the text is unquoted. Only unquoted text can be a number, boolean or null.
-        plain: bool,
-    },
-    /// A sequence.
-    List(Vec<Node<'a>>),
-    /// A mapping, with duplicate keys removed.
-    Map(Vec<(Key<'a>, Node<'a>)>),
-    /// A value whose error was already reported.
-    Refused,
-}
-
-/// A key of a mapping.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Key<'a> {
-    /// The start of the key.
-    pub at: Position,
-    /// The key's text.
-    pub text: Cow<'a, str>,
 }
 
 /// An error that ends parsing.
@@ -473,102 +393,6 @@ impl<'a> Reader<'a> {
     }
 }
 
-impl Node<'_> {
-    /// Converts the node to JSON. Unquoted numbers and booleans keep their types.
-    pub fn into_value(self) -> Value {
-        match self.kind {
-            Kind::Scalar { text, plain: false } => Value::from(text),
-            Kind::Scalar { text, .. } => match &*text {
-                "" | "~" | "null" => Value::Null,
-                "True" | "TRUE" => Value::Bool(true),
-                "False" | "FALSE" => Value::Bool(false),
-                text => serde_json::from_str(text)
-                    .ok()
-                    .filter(|value: &Value| value.is_number() || value.is_boolean())
-                    .unwrap_or_else(|| Value::from(text)),
-            },
-            Kind::List(items) => items.into_iter().map(Node::into_value).collect(),
-            Kind::Map(pairs) => {
-                let pairs = pairs.into_iter();
-                pairs
-                    .map(|(key, value)| (key.text.into_owned(), value.into_value()))
-                    .collect()
-            }
-            Kind::Refused => Value::Null,
-        }
-    }
-
-    fn size(&self) -> Size {
-        let leaf = |bytes| Size {
-            values: 1,
-            bytes,
-            depth: 0,
-        };
-        let nest = |outer: Size, inner: Size| Size {
-            values: outer.values + inner.values,
-            bytes: outer.bytes + inner.bytes,
-            depth: outer.depth.max(inner.depth + 1),
-        };
-        match &self.kind {
-            Kind::List(items) => items.iter().map(Node::size).fold(leaf(0), nest),
-            Kind::Map(pairs) => pairs
-                .iter()
-                .flat_map(|(key, value)| [leaf(key.text.len()), value.size()])
-                .fold(leaf(0), nest),
-            Kind::Scalar { text, .. } => leaf(text.len()),
-            Kind::Refused => leaf(0),
-        }
-    }
-}
-
-/// The size of a tree with its aliases expanded.
-#[derive(Clone, Copy, Default)]
-struct Size {
-    values: usize,
-    bytes: usize,
-    depth: usize,
-}
-
-impl Size {
-    /// Adds a copy to the total, which may grow in proportion to the `length` of the file.
-    fn charge(&mut self, copy: Self, length: usize, at: Position) -> Result<(), SyntaxError> {
-        self.values += copy.values;
-        self.bytes += copy.bytes;
-        let (values, bytes) = (
-            length.saturating_mul(4).max(1_000_000),
-            length.saturating_mul(32).max(32 << 20),
-        );
-        if self.values > values || self.bytes > bytes {
-            let message = format!(
-                "aliases expand to more than {values} values or {bytes} bytes in this file; use fewer or smaller ones"
-            );
-            return Err(SyntaxError { at, message });
-        }
-        Ok(())
-    }
-}
-
-/// Merges the mappings under `<<` into `pairs`. Existing keys take precedence.
-fn merge<'a>(pairs: &mut Vec<(Key<'a>, Node<'a>)>) {
-    let Some(at) = pairs.iter().position(|(key, _)| key.text == "<<") else {
-        return;
-    };
-    let (_, merged) = pairs.remove(at);
-    let all = match merged.kind {
-        Kind::List(items) => items,
-        _ => vec![merged],
-    };
-    let mut known: HashSet<_> = pairs.iter().map(|(key, _)| key.text.clone()).collect();
-    for node in all {
-        if let Kind::Map(more) = node.kind {
-            pairs.extend(
-                more.into_iter()
-                    .filter(|(key, _)| known.insert(key.text.clone())),
-            );
-        }
-    }
-}
-
 const ANCHORS: &str = "anchors and aliases are not allowed here; use the value itself";
 
 fn too_deep() -> String {
@@ -603,34 +427,4 @@ fn reject_anchor_or_tag(anchor: usize, tag: bool, at: Position, errors: &mut Err
         errors.push(at, message.to_owned());
     }
     anchor > 0 || tag
-}
-
-/// Reports and removes duplicate keys, keeping the first.
-fn remove_duplicates(pairs: &mut Vec<(Key<'_>, Node<'_>)>, errors: &mut Errors) {
-    let mut order: Vec<usize> = (0..pairs.len()).collect();
-    order.sort_by(|&a, &b| pairs[a].0.text.cmp(&pairs[b].0.text));
-    let mut earlier: Vec<Option<Position>> = vec![None; pairs.len()];
-    for run in order.chunk_by(|&a, &b| pairs[a].0.text == pairs[b].0.text) {
-        for &again in &run[1..] {
-            earlier[again] = Some(pairs[run[0]].0.at);
-        }
-    }
-    let mut earlier = earlier.into_iter();
-    pairs.retain(|(key, _)| match earlier.next().flatten() {
-        None => true,
-        Some(first) => {
-            errors.push(key.at, duplicate_key(&key.text, first));
-            false
-        }
-    });
-}
-
-/// The error for a duplicate key.
-pub fn duplicate_key(key: &str, first: Position) -> String {
-    let remedy = match key {
-        "<<" => "list both in one, as in <<: [*a, *b]",
-        _ => "remove one",
-    };
-    let key = quote(key);
-    format!("duplicate key {key} (first defined at {first}); {remedy}")
 }
