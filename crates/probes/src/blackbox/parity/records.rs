@@ -18,7 +18,7 @@ fn serve_record(kind: u16, data: &[u8]) -> String {
     ];
     let record = [head.as_flattened(), data].concat();
     let address = serve_udp("127.0.0.1:0", move |query| {
-        let mut response = [query, &record].concat();
+        let mut response = [query, &record[..]].concat();
         (response[2], response[7]) = (0x81, 1);
         Some(response)
     });
