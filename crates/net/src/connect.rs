@@ -388,6 +388,15 @@ impl Socket {
         .await
     }
 
+    /// Waits for data and appends it to `buffer`. Returns its length, which is 0 if the peer closed.
+    pub async fn receive_into(&mut self, buffer: &mut Vec<u8>) -> io::Result<usize> {
+        let append = |bytes: &[u8]| {
+            buffer.extend_from_slice(bytes);
+            bytes.len()
+        };
+        self.receive(append).await
+    }
+
     fn poll_read(
         &mut self,
         cx: &mut Context<'_>,

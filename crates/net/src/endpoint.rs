@@ -1,6 +1,7 @@
 //! A host and a port, parsed from an address or a URL.
 
-use std::net::IpAddr;
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
 
 use rustls::pki_types::ServerName;
 use url::Url;
@@ -12,6 +13,16 @@ pub struct Endpoint {
     pub host: Host,
     /// The port, which is never 0.
     pub port: u16,
+}
+
+/// `HOST:PORT`, with an IPv6 address in brackets.
+impl fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.host {
+            Host::Ip(ip) => write!(f, "{}", SocketAddr::new(*ip, self.port)),
+            Host::Name(name) => write!(f, "{name}:{}", self.port),
+        }
+    }
 }
 
 /// A host as written: an address, or a name to resolve.

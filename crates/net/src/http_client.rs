@@ -13,8 +13,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 
 use base::Duration;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+
 use hyper::body::{Body as _, Bytes};
 use hyper::client::conn::http1;
 use hyper::header::{self, HeaderName, HeaderValue};
@@ -32,7 +31,7 @@ use tokio_rustls::TlsConnector;
 use url::{Position, Url};
 
 use crate::resolver::lookup_host;
-use crate::{Alpn, Tls, lock, tls};
+use crate::{Alpn, Tls, lock, tls, to_base64};
 
 pub use route::{Proxy, Route};
 
@@ -252,9 +251,17 @@ async fn exchange(
     max: usize,
     body_wait: Duration,
 ) -> Result<(Parts, Vec<u8>), String> {
-    let (head, body) = response(stream, request).await?;
+    let (head, mut body) = response(stream, request).await?;
     let mut bytes = Vec::new();
-    let _ = tokio::time::timeout(body_wait, read(body, max, &mut bytes)).await;
+    let read = async {
+        while bytes.len() < max
+            && let Ok(Some(chunk)) = body.chunk().await
+        {
+            bytes.extend_from_slice(&chunk);
+        }
+    };
+    let _ = tokio::time::timeout(body_wait, read).await;
+    bytes.truncate(max);
     Ok((head, bytes))
 }
 
@@ -321,10 +328,7 @@ fn request(
     };
     let origin = forwarder.map_or("", |_| "http://");
     let path = format!("{origin}{}", &url[from..Position::AfterQuery]);
-    let host = url.host_str().unwrap_or_default();
-    let host = url
-        .port()
-        .map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
+    let host = &url[Position::BeforeHost..Position::AfterPort];
     let agent = concat!("roundsman/", env!("CARGO_PKG_VERSION"));
     let mut request = Request::builder()
         .method(outgoing.method.clone())
@@ -371,19 +375,10 @@ fn login(url: &Url) -> Option<HeaderValue> {
     }
     let plain = |text| percent_decode_str(text).collect::<Vec<u8>>();
     let (user, password) = (plain(url.username()), plain(url.password().unwrap_or("")));
-    let both = STANDARD.encode([&user[..], b":", &password[..]].concat());
+    let both = to_base64(&[&user[..], b":", &password[..]].concat());
     let mut value = HeaderValue::from_str(&format!("Basic {both}")).ok()?;
     value.set_sensitive(true);
     Some(value)
-}
-
-async fn read(mut body: StreamedBody, max: usize, bytes: &mut Vec<u8>) {
-    while bytes.len() < max
-        && let Ok(Some(chunk)) = body.chunk().await
-    {
-        bytes.extend_from_slice(&chunk);
-    }
-    bytes.truncate(max);
 }
 
 impl Default for HttpClient {

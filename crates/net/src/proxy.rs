@@ -5,24 +5,28 @@
 
 use std::borrow::Cow;
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use model::{Phase, Reason};
 use percent_encoding::percent_decode_str;
 use url::Url;
 
 use crate::connect::connect_directly;
 use crate::{
-    Connector, Endpoint, Host, ProbeError, Socket, TlsTarget, connect_and_upgrade, endpoint_of,
-    io_error, socks,
+    Connector, Endpoint, ProbeError, Socket, TlsTarget, connect_and_upgrade, endpoint_of, io_error,
+    socks, to_base64,
 };
 
 /// The header value for basic authentication.
 pub fn basic(user: &str, password: &str) -> String {
-    format!(
-        "Basic {}",
-        BASE64_STANDARD.encode(format!("{user}:{password}"))
-    )
+    let login = format!("{user}:{password}");
+    format!("Basic {}", to_base64(login.as_bytes()))
+}
+
+/// The decoded user name and password in `url`, if it has either.
+#[must_use]
+pub fn credentials(url: &Url) -> Option<(String, String)> {
+    let plain = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
+    let (user, password) = (plain(url.username()), plain(url.password().unwrap_or("")));
+    (!user.is_empty() || !password.is_empty()).then_some((user, password))
 }
 
 /// The maximum size of the proxy's response head.
@@ -48,9 +52,7 @@ enum Protocol {
 impl Proxy {
     /// Parses a proxy URL. `connect_lines` applies only to HTTP proxies.
     pub fn at(url: &Url, connect_lines: String) -> Result<Self, &'static str> {
-        let plain = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
-        let (user, password) = (plain(url.username()), plain(url.password().unwrap_or("")));
-        let login = (!user.is_empty() || !password.is_empty()).then_some((user, password));
+        let login = credentials(url);
         let protocol = match url.scheme() {
             "http" => Protocol::Http {
                 authorization: login.map(|(user, password)| basic(&user, &password).into()),
@@ -97,22 +99,16 @@ impl Proxy {
         target: &Endpoint,
         connect_lines: &str,
     ) -> Result<(), ProbeError> {
-        let place = authority(target);
         let request = format!(
-            "CONNECT {place} HTTP/1.1\r\nHost: {place}\r\n{}{connect_lines}\r\n",
+            "CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{}{connect_lines}\r\n",
             self.header()
         );
-        let classify = |error: &_| io_error(error, Phase::Connect);
-        let sent = socket.send(request.as_bytes()).await;
-        sent.map_err(|error| classify(&error))?;
+        let classify = |error| io_error(&error, Phase::Connect);
+        socket.send(request.as_bytes()).await.map_err(classify)?;
         let mut response = Vec::new();
         // This cannot consume data from the target, because a TLS client sends first.
         while !response.windows(4).any(|end| end == b"\r\n\r\n") {
-            let received = socket.receive(|bytes| {
-                response.extend_from_slice(bytes);
-                bytes.len()
-            });
-            let count = received.await.map_err(|error| classify(&error))?;
+            let count = socket.receive_into(&mut response).await.map_err(classify)?;
             if count == 0 && !response.is_empty() {
                 break;
             }
@@ -126,7 +122,7 @@ impl Proxy {
         match status.starts_with('2') {
             true => Ok(()),
             false => Err(refused(&format!(
-                "the proxy cannot connect to {place}: {}",
+                "the proxy cannot connect to {target}: {}",
                 line.chars().take(100).collect::<String>().escape_debug()
             ))),
         }
@@ -147,14 +143,6 @@ fn refused(detail: &str) -> ProbeError {
     ProbeError::new(Reason::Unreachable, detail)
 }
 
-fn authority(endpoint: &Endpoint) -> String {
-    match &endpoint.host {
-        Host::Ip(std::net::IpAddr::V6(ip)) => format!("[{ip}]:{}", endpoint.port),
-        Host::Ip(ip) => format!("{ip}:{}", endpoint.port),
-        Host::Name(name) => format!("{name}:{}", endpoint.port),
-    }
-}
-
 /// Rewrites a plain request with an absolute URL if an HTTP proxy forwards it.
 pub fn proxied_request<'r>(
     connector: &Connector<'_>,
@@ -168,7 +156,7 @@ pub fn proxied_request<'r>(
         return Cow::Borrowed(request);
     };
     // Proxy rules that match on the URL expect no default port.
-    let authority = authority(target);
+    let authority = target.to_string();
     let place = format!(
         "http://{}",
         authority.strip_suffix(":80").unwrap_or(&authority)

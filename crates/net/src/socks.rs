@@ -88,16 +88,11 @@ async fn exchange(
     request: &[u8],
     least: usize,
 ) -> Result<Vec<u8>, ProbeError> {
-    let classify = |error: &_| io_error(error, Phase::Connect);
-    let sent = socket.send(request).await;
-    sent.map_err(|error| classify(&error))?;
+    let classify = |error| io_error(&error, Phase::Connect);
+    socket.send(request).await.map_err(classify)?;
     let mut response = Vec::new();
     while response.len() < least {
-        let received = socket.receive(|bytes| {
-            response.extend_from_slice(bytes);
-            bytes.len()
-        });
-        if received.await.map_err(|error| classify(&error))? == 0 {
+        if socket.receive_into(&mut response).await.map_err(classify)? == 0 {
             return Err(refused("the proxy closed the connection"));
         }
     }

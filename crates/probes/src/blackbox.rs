@@ -38,6 +38,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::{Run, Shared};
 use gauges::Gauges;
 use modules::{Module, Modules};
+use percent_encoding::percent_decode_str;
 
 /// The timeout if neither the module nor the request specifies one.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -83,7 +84,7 @@ fn decode_again(target: &str) -> String {
     if target.contains([':', '/']) || !lower.contains("%3a") && !lower.contains("%2f") {
         return target.to_owned();
     }
-    http::percent_decode(target)
+    percent_decode_str(target).decode_utf8_lossy().into_owned()
 }
 
 /// The result of a probe.

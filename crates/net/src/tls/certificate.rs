@@ -186,10 +186,8 @@ fn unknown_issuer(
         let detail =
             format!("the certificate's signature does not match the trusted CA named {issuer}");
         (Reason::CertUntrusted, detail)
-    } else if last.subject() == issuer {
-        let detail = format!("the chain ends at {issuer}, which is not trusted; {remedy}");
-        (Reason::CertUntrusted, detail)
-    } else if has_issuer_above(last).unwrap_or(roots.are_custom && last.subject() == leaf.subject())
+    } else if last.subject() != issuer
+        && has_issuer_above(last).unwrap_or(roots.are_custom && last.subject() == leaf.subject())
     {
         let detail = format!(
             "the certificate chain is incomplete: the server did not send the certificate of the issuer {issuer}"

@@ -65,11 +65,7 @@ pub(super) async fn run(probing: &Probing<'_>, module: &HttpModule) -> Result<bo
     }
     request.secrets(&mut gauges.secrets.borrow_mut());
     if let Some(proxy) = &module.proxy {
-        let mut secrets = gauges.secrets.borrow_mut();
-        proxy.urls.iter().for_each(|url| secrets.url(url));
-        for (name, value) in &proxy.connect_headers {
-            secrets.header(name, value);
-        }
+        proxy.secrets(&mut gauges.secrets.borrow_mut());
     }
     let mut client = Prober {
         probing,
@@ -338,19 +334,7 @@ pub(super) fn read_secret(secret: &SecretText) -> Result<String, String> {
 
 /// The `Authorization` header for the credentials in a URL.
 fn login(url: &Url) -> Option<String> {
-    let (user, password) = (url.username(), url.password());
-    let header = || {
-        basic(
-            &percent_decode(user),
-            &percent_decode(password.unwrap_or_default()),
-        )
-    };
-    (!user.is_empty() || password.is_some()).then(header)
-}
-
-pub(super) fn percent_decode(text: &str) -> String {
-    let text = percent_encoding::percent_decode_str(text);
-    text.decode_utf8_lossy().into_owned()
+    net::proxy::credentials(url).map(|(user, password)| basic(&user, &password))
 }
 
 pub(super) fn proxy(

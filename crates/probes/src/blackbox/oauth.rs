@@ -22,11 +22,7 @@ pub(super) async fn fetch(probing: &Probing<'_>, oauth: &OAuth2) -> Result<Strin
     let secure = (grant.url.scheme() == "https").then(secure).transpose()?;
     let proxy = proxy(oauth.proxy.as_ref(), secure.is_some(), &endpoint)?;
     if let Some(proxy) = &oauth.proxy {
-        let mut secrets = probing.gauges.secrets.borrow_mut();
-        proxy.urls.iter().for_each(|url| secrets.url(url));
-        for (name, value) in &proxy.connect_headers {
-            secrets.header(name, value);
-        }
+        proxy.secrets(&mut probing.gauges.secrets.borrow_mut());
     }
     let (mut options, trace) = (probing.options(endpoint, secure), Trace::start());
     options.proxy = proxy;

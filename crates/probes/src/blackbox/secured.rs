@@ -1,6 +1,7 @@
 //! The TLS settings of a module, and the exporter's TLS metrics.
 
 use config_reader::secret::read_bounded;
+use data_encoding::HEXLOWER;
 use net::{Alpn, Socket, TlsOptions, TlsTarget, TlsVersion, Trace};
 use rustls::SupportedCipherSuite;
 use rustls::crypto::ring;
@@ -121,7 +122,7 @@ impl Probing<'_> {
             let labels = [
                 ("fingerprint_sha256", &*sha256(der)),
                 ("issuer", &*distinguished_name(leaf.issuer())),
-                ("serialnumber", &*hex(serial)),
+                ("serialnumber", &*HEXLOWER.encode(serial)),
                 ("subject", &*distinguished_name(leaf.subject())),
                 ("subjectalternative", &*names.join(",")),
             ];
@@ -135,11 +136,7 @@ fn sha256(bytes: &[u8]) -> String {
         SupportedCipherSuite::Tls13(suite) => suite.common.hash_provider.hash(bytes),
         SupportedCipherSuite::Tls12(suite) => suite.common.hash_provider.hash(bytes),
     };
-    hex(hash.as_ref())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER.encode(hash.as_ref())
 }
 
 /// Formats a name according to RFC 2253, with the last attribute first.

@@ -113,11 +113,8 @@ pub(crate) async fn over_stream(run: &Run<'_>, request: &Message) -> Result<Mess
             let wrong = "the response is malformed or does not match the query";
             return response.ok_or_else(|| ProbeError::new(Reason::Unexpected, wrong));
         }
-        let received = socket.receive(|bytes| {
-            buffer.extend_from_slice(bytes);
-            bytes.is_empty()
-        });
-        if received.await.map_err(|error| to_error(&error))? {
+        let count = socket.receive_into(&mut buffer).await;
+        if count.map_err(|error| to_error(&error))? == 0 {
             return Err(ProbeError::new(
                 Reason::ClosedEarly,
                 "connection closed without a response",

@@ -172,13 +172,7 @@ fn origin(run: &Run<'_>, http: &PreparedHttp) -> Option<(Request, Url)> {
     } else {
         "http"
     };
-    let endpoint = &run.options.endpoint;
-    let host = match &endpoint.host {
-        Host::Ip(std::net::IpAddr::V6(ip)) => format!("[{ip}]"),
-        Host::Ip(ip) => ip.to_string(),
-        Host::Name(name) => name.as_ref().to_owned(),
-    };
-    let url = format!("{scheme}://{host}:{}{}", endpoint.port, request.path);
+    let url = format!("{scheme}://{}{}", run.options.endpoint, request.path);
     Some((request, Url::parse(&url).ok()?))
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use config_reader::is_token;
 use model::SecretSource;
-use net::proxy::{Proxy, basic};
+use net::proxy::{Proxy, basic, credentials};
 use net::{Alpn, ConnectOptions, Resolver, Tls, endpoint_of, lock, options};
 use url::Url;
 
@@ -239,14 +239,8 @@ impl Preparer<'_> {
             }
             Some(Auth::Bearer(source)) => format!("Bearer {}", self.secret(source)?),
             None => {
-                let has_user = |url: &&Url| !url.username().is_empty() || url.password().is_some();
-                let url = url.filter(has_user)?;
-                let plain = |text: &str| {
-                    percent_encoding::percent_decode_str(text)
-                        .decode_utf8_lossy()
-                        .into_owned()
-                };
-                basic(&plain(url.username()), &plain(url.password().unwrap_or("")))
+                let (user, password) = credentials(url?)?;
+                basic(&user, &password)
             }
         };
         if value.chars().any(char::is_control) {

@@ -1,7 +1,7 @@
 //! HTTP requests. A target stores only the serialized bytes, which are parsed again for redirects
 //! and HTTP/2.
 
-use url::Url;
+use url::{Position, Url};
 
 /// A parsed request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -130,19 +130,12 @@ fn length(method: &str, body: Option<&str>) -> Option<String> {
 }
 
 pub(crate) fn path_of(url: &Url) -> String {
-    match url.query() {
-        Some(query) => format!("{}?{query}", url.path()),
-        None => url.path().to_owned(),
-    }
+    url[Position::BeforePath..Position::AfterQuery].to_owned()
 }
 
 /// The host, and the port unless it is the scheme's default.
 pub(crate) fn authority(url: &Url) -> String {
-    let host = url.host_str().unwrap_or_default();
-    match url.port() {
-        Some(port) => format!("{host}:{port}"),
-        None => host.to_owned(),
-    }
+    url[Position::BeforeHost..Position::AfterPort].to_owned()
 }
 
 #[cfg(test)]

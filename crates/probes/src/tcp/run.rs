@@ -97,13 +97,8 @@ async fn expect<M: Matcher>(
             let detail = format!("received 64 KiB without a match of {pattern}");
             return Err(ProbeError::new(Reason::TooLarge, detail));
         }
-        let read = socket.receive(|bytes| {
-            buffer.extend_from_slice(bytes);
-            bytes.is_empty()
-        });
-        is_closed = read
-            .await
-            .map_err(|error| io_error(&error, Phase::Processing))?;
+        let count = socket.receive_into(buffer).await;
+        is_closed = count.map_err(|error| io_error(&error, Phase::Processing))? == 0;
         if !is_closed {
             socket.acknowledge();
             run.trace

@@ -121,12 +121,7 @@ impl Talk<'_> {
     }
 
     async fn more(&mut self) -> Result<(), ProbeError> {
-        let heard = &mut self.heard;
-        let received = self.socket.receive(|bytes| {
-            heard.extend_from_slice(bytes);
-            bytes.len()
-        });
-        let count = received.await;
+        let count = self.socket.receive_into(&mut self.heard).await;
         let count = count.map_err(|error| io_error(&error, Phase::Tls))?;
         self.socket.acknowledge();
         match count {

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use config_reader::secret::Redactor;
 use ipnet::IpNet;
 use net::{Endpoint, Host};
 
@@ -20,6 +21,14 @@ pub(crate) struct ProxyModule {
 }
 
 impl ProxyModule {
+    /// Adds the credentials in the URLs and the headers to `secrets`.
+    pub(crate) fn secrets(&self, secrets: &mut Redactor) {
+        self.urls.iter().for_each(|url| secrets.url(url));
+        for (name, value) in &self.connect_headers {
+            secrets.header(name, value);
+        }
+    }
+
     /// The URL of the proxy for a connection to `endpoint`.
     pub(crate) fn url_for(&self, is_tls: bool, endpoint: &Endpoint) -> Option<&str> {
         let is_direct = self.exceptions.as_deref().is_some_and(|list| {
