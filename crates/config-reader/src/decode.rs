@@ -134,6 +134,17 @@ impl<'e> Decoder<'e> {
         self.expanded_among(key, node, &[])
     }
 
+    /// Converts the expanded text with `parse`, and records its error.
+    pub fn parsed<T>(
+        &mut self,
+        key: &str,
+        node: &Node<'_>,
+        parse: impl FnOnce(&str) -> Result<T, String>,
+    ) -> Option<T> {
+        let text = self.expanded(key, node)?;
+        self.value(node.at, parse(&text))
+    }
+
     /// Validates the expanded text and returns it unexpanded, so that secrets stay on this node.
     pub fn text(&mut self, key: &str, node: &Node<'_>, check: Check) -> Option<Box<str>> {
         let written = self.written(key, node)?;

@@ -49,6 +49,14 @@ pub struct SyntaxError {
     pub message: String,
 }
 
+impl SyntaxError {
+    /// An error at `at`.
+    pub fn new(at: Position, message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self { at, message }
+    }
+}
+
 impl From<ScanError> for SyntaxError {
     fn from(error: ScanError) -> Self {
         let at = Position::new(error.marker().line(), error.marker().col() + 1);
@@ -213,7 +221,7 @@ impl<'a> Reader<'a> {
                 _ => {
                     let message = "multiple YAML documents are not supported; remove the '---' or split \
                          the file";
-                    return Err(syntax_error(start.unwrap_or(at), message));
+                    return Err(SyntaxError::new(start.unwrap_or(at), message));
                 }
             }
         }
@@ -250,7 +258,7 @@ impl<'a> Reader<'a> {
             }
             Event::Alias(anchor) => return self.alias(anchor, depth, at, errors),
             _ => {
-                return Err(syntax_error(
+                return Err(SyntaxError::new(
                     at,
                     "unexpected end of input; expected a value",
                 ));
@@ -293,14 +301,14 @@ impl<'a> Reader<'a> {
             return Ok(Node { at, kind });
         };
         let Some(node) = anchors.get(&anchor) else {
-            return Err(syntax_error(
+            return Err(SyntaxError::new(
                 at,
                 "an alias must come after the end of its anchor's value",
             ));
         };
         let size = node.size();
         if depth + size.depth > DEPTH_MAX {
-            return Err(syntax_error(at, &too_deep()));
+            return Err(SyntaxError::new(at, too_deep()));
         }
         self.copied.charge(size, self.length, at)?;
         if size.values > self.budget {
@@ -364,8 +372,7 @@ impl<'a> Reader<'a> {
 
     fn spend(&mut self, depth: usize, at: Position) -> Result<(), SyntaxError> {
         if depth > DEPTH_MAX {
-            let message = too_deep();
-            return Err(SyntaxError { at, message });
+            return Err(SyntaxError::new(at, too_deep()));
         }
         if self.budget == 0 {
             let message = format!(
@@ -397,13 +404,6 @@ const ANCHORS: &str = "anchors and aliases are not allowed here; use the value i
 
 fn too_deep() -> String {
     format!("nested deeper than {DEPTH_MAX} levels; reduce the nesting")
-}
-
-fn syntax_error(at: Position, message: &str) -> SyntaxError {
-    SyntaxError {
-        at,
-        message: message.to_owned(),
-    }
 }
 
 fn refuse_if(refused: bool, kind: Kind<'_>) -> Kind<'_> {

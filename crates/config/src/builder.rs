@@ -349,10 +349,7 @@ impl<'a> Builder<'a> {
             let item = reader.node(&mut self.decoder.errors)?;
             if self.lines.len() >= TARGETS_MAX {
                 let message = format!("too many targets (limit: {TARGETS_MAX})");
-                return Err(SyntaxError {
-                    at: item.at,
-                    message,
-                });
+                return Err(SyntaxError::new(item.at, message));
             }
             self.written = self.written.wrapping_add(item.hash());
             self.target(item, &defaults);

@@ -50,9 +50,9 @@ pub(crate) fn node(decoder: &mut Decoder<'_>, tree: Tree<'_>, node: &mut Node) {
         return;
     };
     let node_name = |r: &mut Decoder<'_>, key: &str, node: &Tree<'_>| -> Option<Arc<str>> {
-        let text = r.expanded(key, node)?;
-        r.value(node.at, check_node_name(&text))?;
-        Some(text.into())
+        r.parsed(key, node, |text| {
+            check_node_name(text).map(|()| text.into())
+        })
     };
     let name = fields.read(decoder, "name", node_name);
     let zone = fields.read(decoder, "zone", node_name);
@@ -74,17 +74,8 @@ const UPLINKS_MAX: usize = 8;
 fn uplink(decoder: &mut Decoder<'_>, tree: Tree<'_>) -> Vec<Arc<str>> {
     let at = tree.at;
     let items = decoder.one_or_more("uplink", tree).unwrap_or_default();
-    if items.len() > UPLINKS_MAX {
-        let count = items.len();
-        decoder.error(
-            at,
-            format!("'uplink' has {count} servers (limit: {UPLINKS_MAX})"),
-        );
-    }
-    let read = |item: &Tree<'_>| {
-        let text = decoder.expanded("uplink", item)?;
-        decoder.value(item.at, uplink_server(&text))
-    };
+    decoder.at_most(at, "uplink", items.len(), "servers", UPLINKS_MAX);
+    let read = |item: &Tree<'_>| decoder.parsed("uplink", item, uplink_server);
     items.iter().filter_map(read).collect()
 }
 
@@ -161,12 +152,10 @@ pub(crate) fn cluster(decoder: &mut Decoder<'_>, tree: Tree<'_>, cluster: &mut C
         return;
     };
     cluster.listen = fields.read(decoder, "listen", |r, k, n| {
-        let text = r.expanded(k, n)?;
-        r.value(n.at, Address::parse_listen(&text))
+        r.parsed(k, n, Address::parse_listen)
     });
     cluster.advertise = fields.read(decoder, "advertise", |r, k, n| {
-        let text = r.expanded(k, n)?;
-        r.value(n.at, Address::parse_advertised(&text))
+        r.parsed(k, n, Address::parse_advertised)
     });
     if let Some(node) = fields.take("join") {
         cluster.join = join(decoder, node);
@@ -188,12 +177,7 @@ fn join(decoder: &mut Decoder<'_>, node: Tree<'_>) -> Vec<Address> {
     let at = node.at;
     let mut found: Vec<Address> = Vec::new();
     for item in decoder.list("join", node).unwrap_or_default() {
-        let Some(text) = decoder.expanded("join", &item) else {
-            continue;
-        };
-        if let Some(address) = decoder.value(item.at, text.parse()) {
-            found.push(address);
-        }
+        found.extend(decoder.parsed("join", &item, str::parse::<Address>));
     }
     if found.len() > JOIN_MAX {
         let message = format!(

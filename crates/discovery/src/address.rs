@@ -2,7 +2,8 @@
 
 use std::borrow::Cow;
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use config_reader::text::{RESERVED, encode_segment};
+use percent_encoding::{AsciiSet, utf8_percent_encode};
 
 use crate::credentials::userinfo;
 use crate::source::ListedTarget;
@@ -10,12 +11,7 @@ use crate::source::ListedTarget;
 /// The internal label that holds blackbox_exporter's `hostname` parameter after relabeling.
 pub(crate) const HOSTNAME: &str = "__hostname__";
 
-const QUERY: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'_')
-    .remove(b'.')
-    .remove(b'~');
-const PATH: &AsciiSet = &QUERY
+const PATH: &AsciiSet = &RESERVED
     .remove(b'$')
     .remove(b'&')
     .remove(b'+')
@@ -51,10 +47,7 @@ fn written_path(path: &str) -> String {
 
 /// The query of a URL with its `?`, or an empty string if there are no parameters.
 pub fn url_query<'a>(parameters: impl Iterator<Item = (&'a str, &'a str)>) -> String {
-    let escape = |text: &str| {
-        let escaped = utf8_percent_encode(text, QUERY).to_string();
-        escaped.replace("%20", "+")
-    };
+    let escape = |text: &str| encode_segment(text).replace("%20", "+");
     let mut query = String::new();
     for (name, value) in parameters {
         query.push(if query.is_empty() { '?' } else { '&' });

@@ -91,10 +91,7 @@ pub fn in_json(text: &str) -> Result<BTreeSet<ListedTarget>, String> {
 const BLANK: &str = "the list is empty; use [] for a list without targets";
 
 fn read_yaml(text: &str, decoder: &mut Decoder<'_>) -> Result<BTreeSet<ListedTarget>, SyntaxError> {
-    let blank = || SyntaxError {
-        at: config_reader::error::Position::START,
-        message: BLANK.to_owned(),
-    };
+    let blank = || SyntaxError::new(config_reader::Position::START, BLANK);
     let text = config_reader::indent::repair(text.to_owned());
     let mut reader = Reader::open(&text)?.ok_or_else(blank)?;
     reader.allow_all();

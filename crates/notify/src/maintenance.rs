@@ -40,10 +40,7 @@ fn window(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<MaintenanceWindow
     let before = decoder.errors.count();
     let mut fields = decoder.fields("an entry of 'maintenance'", node)?;
     let name = fields.read(decoder, "name", name);
-    let cron = fields.read(decoder, "cron", |r, k, n| {
-        let text = r.expanded(k, n)?;
-        r.value(n.at, text.parse())
-    });
+    let cron = fields.read(decoder, "cron", |r, k, n| r.parsed(k, n, str::parse));
     let duration = fields.read(decoder, "for", Decoder::duration);
     let zone = fields.read(decoder, "zone", zone);
     let of = fields.take("match").map(|node| matchers(decoder, node));

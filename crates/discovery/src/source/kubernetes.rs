@@ -253,20 +253,19 @@ fn namespaces(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<(BTreeSet<Str
     let nodes = nodes.unwrap_or_default();
     decoder.at_most(fields.at, "names", nodes.len(), "items", NAMESPACES_MAX);
     fields.finish(decoder, &[]);
-    let names = nodes.iter().filter_map(|node| {
-        let name = decoder.expanded("names", node)?;
-        decoder.value(node.at, checked_namespace(name))
-    });
+    let names = nodes
+        .iter()
+        .filter_map(|node| decoder.parsed("names", node, checked_namespace));
     Some((names.collect(), has_own.unwrap_or(false)))
 }
 
-fn checked_namespace(name: String) -> Result<String, String> {
+fn checked_namespace(name: &str) -> Result<String, String> {
     let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     match (1..=63).contains(&name.len()) && name.chars().all(is_allowed) {
-        true => Ok(name),
+        true => Ok(name.to_owned()),
         false => Err(format!(
             "invalid namespace {}; use 1 to 63 lowercase letters, digits and '-'",
-            quote(&name)
+            quote(name)
         )),
     }
 }

@@ -20,10 +20,7 @@ use crate::{Tls, parse_tls};
 
 /// Reads the keys `proxy` and `tls`; `None` if both are absent.
 pub fn route(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Route> {
-    let proxy = fields.read(decoder, "proxy", |r, k, n| {
-        let text = r.expanded(k, n)?;
-        r.value(n.at, proxy_of(&text))
-    });
+    let proxy = fields.read(decoder, "proxy", |r, k, n| r.parsed(k, n, proxy_of));
     let tls = fields.take("tls");
     let tls = tls.and_then(|node| {
         let at = node.at;

@@ -57,10 +57,7 @@ impl Server {
             decoder.error(fields.at, message);
         }
         let tls = fields.take("tls_config").and_then(|it| tls(decoder, it));
-        let proxy = fields.read(decoder, "proxy_url", |r, k, n| {
-            let text = r.expanded(k, n)?;
-            r.value(n.at, proxy_of(&text))
-        });
+        let proxy = fields.read(decoder, "proxy_url", |r, k, n| r.parsed(k, n, proxy_of));
         if !has_url && (auth.is_some() || tls.is_some() || proxy.is_some()) {
             let message = "credentials, 'tls_config' and 'proxy_url' require 'api_server'";
             decoder.error(fields.at, message);
@@ -99,7 +96,7 @@ fn tls(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Tls> {
 /// The namespace of this process's pod.
 pub(super) fn own_namespace() -> Result<String, String> {
     let name = secret::read_file(&format!("{ACCOUNT}/namespace"));
-    super::checked_namespace(name.map_err(|error| error.to_string())?.expose().to_owned())
+    super::checked_namespace(name.map_err(|error| error.to_string())?.expose())
 }
 
 /// Why a list or a watch ended.
