@@ -54,13 +54,22 @@ impl Server {
         Request { stream, head }
     }
 
+    async fn respond(&self, expected: &str, status: u16, body: &str) {
+        self.request(expected).await.respond(status, body).await;
+    }
+
+    /// Accepts the next request as a watch.
+    async fn watch(&self, expected: &str) -> Request {
+        let mut request = self.request(expected).await;
+        let head = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n";
+        request.write(head).await;
+        request
+    }
+
     /// Serves a list with version 7 and accepts the watch that follows.
     async fn serve(&self, names: &str) -> Request {
-        self.request("limit=")
-            .await
-            .respond(200, &page(names, ""))
-            .await;
-        self.request("resourceVersion=7&").await.accept().await
+        self.respond("limit=", 200, &page(names, "")).await;
+        self.watch("resourceVersion=7&").await
     }
 
     async fn next(&mut self) -> Seen {
@@ -107,12 +116,6 @@ impl Request {
         .await;
     }
 
-    async fn accept(mut self) -> Self {
-        self.write("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n")
-            .await;
-        self
-    }
-
     /// Sends an event in two chunks.
     async fn event(&mut self, kind: &str, object: Value) {
         let line = format!("{}\n", json!({ "type": kind, "object": object }));
@@ -147,16 +150,12 @@ async fn pages_are_combined_and_a_watch_resumes_from_its_bookmark_with_the_curre
     ))
     .await;
     let first = "GET /k/api/v1/services?limit=200&labelSelector=a%3Db&fieldSelector=c ";
-    server
-        .request(first)
-        .await
-        .respond(200, &page("a", "more"))
-        .await;
+    server.respond(first, 200, &page("a", "more")).await;
     let second = server.request("continue=more").await;
     assert!(second.head.contains("Bearer first\r\n"));
     second.respond(200, &page("b", "")).await;
     let query = "allowWatchBookmarks=true&resourceVersion=7&timeoutSeconds=60&labelSelector";
-    let mut watch = server.request(query).await.accept().await;
+    let mut watch = server.watch(query).await;
     server.expect("ab").await;
     watch.event("ADDED", service('c')).await;
     server.expect("abc").await;
@@ -219,16 +218,8 @@ async fn a_failed_or_incomplete_list_is_never_complete() {
         ),
     ] {
         let mut server = Server::start("").await;
-        server
-            .request("limit=")
-            .await
-            .respond(200, &page("a", "more"))
-            .await;
-        server
-            .request("continue=more")
-            .await
-            .respond(status, body)
-            .await;
+        server.respond("limit=", 200, &page("a", "more")).await;
+        server.respond("continue=more", status, body).await;
         server.expect_error(expected).await;
         let _watch = server.serve("ab").await;
         server.expect("ab").await;
@@ -238,12 +229,8 @@ async fn a_failed_or_incomplete_list_is_never_complete() {
 #[tokio::test]
 async fn a_refused_watch_is_an_error_although_the_list_succeeds() {
     let mut server = Server::start("").await;
-    server
-        .request("limit=")
-        .await
-        .respond(200, &page("a", ""))
-        .await;
-    server.request("watch=true").await.respond(403, "").await;
+    server.respond("limit=", 200, &page("a", "")).await;
+    server.respond("watch=true", 403, "").await;
     server.expect_error("status 403").await;
 }
 
@@ -266,11 +253,7 @@ async fn a_failing_namespace_makes_the_list_partial_and_the_others_are_listed() 
     requests.sort_by(|a, b| a.head.cmp(&b.head));
     let [bad, good] = requests;
     good.respond(200, &page("a", "")).await;
-    let _watch = server
-        .request("/namespaces/good/services?watch")
-        .await
-        .accept()
-        .await;
+    let _watch = server.watch("/namespaces/good/services?watch").await;
     bad.respond(403, "").await;
     let error = "cannot read services in namespace 'bad': unexpected HTTP status 403";
     assert_eq!(
