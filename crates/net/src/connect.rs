@@ -323,7 +323,8 @@ pub(crate) fn not_opened(connector: &Connector<'_>, address: SocketAddr, error: 
 }
 
 /// The source address that the system would use for `address`. No packet is sent.
-pub(crate) fn source_towards(address: SocketAddr) -> Option<IpAddr> {
+#[must_use]
+pub fn source_towards(address: SocketAddr) -> Option<IpAddr> {
     let socket = socket2::Socket::new(Domain::for_address(address), Type::DGRAM, None).ok()?;
     socket.connect(&address.into()).ok()?;
     Some(socket.local_addr().ok()?.as_socket()?.ip())

@@ -4,7 +4,7 @@
 use std::cell::{Cell, OnceCell, Ref, RefCell, RefMut};
 use std::future::poll_fn;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,6 +13,7 @@ use base::Wall;
 use model::{CheckResult, InconclusiveReason, Outcome, Phase, Phases, Reason, TlsFallback};
 use rustix::io::Errno;
 
+use crate::connect::source_towards;
 use crate::remarks::Remarks;
 
 /// Why a check did not pass.
@@ -50,7 +51,7 @@ impl ProbeError {
             },
             |errno| classify(errno, phase),
         );
-        let lacks_source = |to: &SocketAddr| to.is_ipv6() && !has_source_for(*to);
+        let lacks_source = |to: &SocketAddr| to.is_ipv6() && source_towards(*to).is_none();
         if result == CheckResult::Inconclusive(InconclusiveReason::Ports)
             && let Some(to) = address.filter(lacks_source)
         {
@@ -120,15 +121,6 @@ fn classify(errno: Errno, phase: Phase) -> CheckResult {
         }
         _ => CheckResult::Failed(Reason::Reset),
     }
-}
-
-/// Whether this machine has a source address for `to`. No packet is sent.
-fn has_source_for(to: SocketAddr) -> bool {
-    let any: IpAddr = match to {
-        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    UdpSocket::bind((any, 0)).is_ok_and(|socket| socket.connect(to).is_ok())
 }
 
 /// The error's message without "(os error 111)".
@@ -361,11 +353,8 @@ impl Trace {
 
     /// Records when a certificate chain expires. The earliest of several chains counts.
     pub(crate) fn certified(&self, expiry: Option<Wall>) {
-        let earliest = match (self.expiry.get(), expiry) {
-            (Some(a), Some(b)) => Some(a.min(b)),
-            (a, b) => a.or(b),
-        };
-        self.expiry.set(earliest);
+        self.expiry
+            .update(|known| known.into_iter().chain(expiry).min());
     }
 
     /// Whether any server presented a certificate.
@@ -479,7 +468,7 @@ mod tests {
                 CheckResult::Inconclusive(InconclusiveReason::Ports)
             );
         }
-        assert!(has_source_for(SocketAddr::from(([127, 0, 0, 1], 9))));
+        assert!(source_towards(SocketAddr::from(([127, 0, 0, 1], 9))).is_some());
         for errno in [
             Errno::HOSTUNREACH,
             Errno::NETUNREACH,

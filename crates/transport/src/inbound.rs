@@ -39,11 +39,10 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(10);
 const DELIVERY_RETRY: Duration = Duration::from_millis(5);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Inbound {
     unauthenticated: Mutex<VecDeque<Unauthenticated>>,
     authenticated: Mutex<HashMap<SocketAddr, usize>>,
-    capacity: Arc<Semaphore>,
 }
 
 #[derive(Debug)]
@@ -55,11 +54,7 @@ struct Unauthenticated {
 
 /// Accepts connections forever.
 pub(crate) async fn accept_connections(sender: &Sender, listener: TcpListener) {
-    let inbound = Arc::new(Inbound {
-        unauthenticated: Mutex::default(),
-        authenticated: Mutex::default(),
-        capacity: Arc::clone(&sender.frames),
-    });
+    let inbound = Arc::new(Inbound::default());
     let mut id = 0;
     loop {
         let Ok((stream, peer)) = listener.accept().await else {
@@ -167,9 +162,7 @@ async fn serve(
                     return duplex::accept(&sender, routing.instance, stream, hello, position)
                         .await;
                 }
-                (Ok(_admission), None) => {
-                    read_messages(port, &inbound, &mut stream, from, position).await
-                }
+                (Ok(_admission), None) => read_messages(&sender, &mut stream, from, position).await,
             }
         }
         Ok(Err(reason)) => Err(reason),
@@ -209,13 +202,12 @@ async fn handshake(
 
 /// Delivers the messages of `from` in order.
 async fn read_messages(
-    port: &Port,
-    inbound: &Arc<Inbound>,
+    sender: &Sender,
     stream: &mut TcpStream,
     from: SocketAddr,
     mut position: Position,
 ) -> Result<(), Reason> {
-    let capacity = Some(&inbound.capacity);
+    let (port, capacity) = (&sender.port, Some(&sender.frames));
     while let Some((mut sealed, _permit)) =
         read_frame(port, stream, FRAME_MAX, capacity, &|| ()).await?
     {
@@ -301,14 +293,6 @@ pub(crate) async fn deliver(port: &Port, mut arrival: Arrival) -> Result<(), Rea
 mod tests {
     use super::*;
 
-    fn inbound() -> Arc<Inbound> {
-        Arc::new(Inbound {
-            unauthenticated: Mutex::default(),
-            authenticated: Mutex::default(),
-            capacity: Arc::new(Semaphore::new(FRAMES_MAX)),
-        })
-    }
-
     fn ip(host: u8) -> IpAddr {
         IpAddr::from([127, 0, 0, host])
     }
@@ -327,7 +311,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_flood_from_one_address_evicts_only_its_own_connections() {
-        let inbound = inbound();
+        let inbound = Arc::new(Inbound::default());
         assert_eq!(arrives(&inbound, 0, 1), None);
         for id in 1..200 {
             let out = arrives(&inbound, id, 2);
@@ -341,7 +325,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_flood_from_many_addresses_evicts_the_oldest() {
-        let inbound = inbound();
+        let inbound = Arc::new(Inbound::default());
         for id in 0..200 {
             let host = u8::try_from(id).unwrap();
             arrives(&inbound, id, host);
@@ -354,7 +338,7 @@ mod tests {
 
     #[test]
     fn admissions_are_bounded_per_peer_and_in_total_and_are_released() {
-        let inbound = inbound();
+        let inbound = Arc::new(Inbound::default());
         let from = |n: usize| {
             let port = u16::try_from(n + 1).unwrap();
             SocketAddr::new(ip(1), port)

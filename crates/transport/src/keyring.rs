@@ -12,6 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 use chacha20poly1305::aead::{AeadInOut, KeyInit};
 use chacha20poly1305::{Tag, XChaCha20Poly1305, XNonce};
 use config_reader::secret::{Secret, SecretError, read_file};
+use data_encoding::HEXLOWER_PERMISSIVE;
 use thiserror::Error;
 
 use crate::entropy;
@@ -215,15 +216,11 @@ pub fn fresh_key() -> Secret {
 
 /// Decodes a key from base64 or hex.
 fn decoded(text: &str) -> Option<[u8; KEY]> {
-    if text.len() == 2 * KEY {
-        let mut bytes = [0; KEY];
-        for (byte, digits) in bytes.iter_mut().zip(text.as_bytes().chunks_exact(2)) {
-            let digit = |at: usize| char::from(digits[at]).to_digit(16);
-            *byte = u8::try_from(digit(0)? * 16 + digit(1)?).expect("two digits");
-        }
-        return Some(bytes);
-    }
-    STANDARD.decode(text).ok()?.try_into().ok()
+    let bytes = match text.len() == 2 * KEY {
+        true => HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok(),
+        false => STANDARD.decode(text).ok(),
+    };
+    bytes?.try_into().ok()
 }
 
 #[cfg(test)]
@@ -235,8 +232,7 @@ mod tests {
     }
 
     fn hex(line: &str) -> String {
-        let bytes = STANDARD.decode(line).unwrap();
-        bytes.iter().map(|b| format!("{b:02x}")).collect()
+        HEXLOWER_PERMISSIVE.encode(&STANDARD.decode(line).unwrap())
     }
 
     #[test]

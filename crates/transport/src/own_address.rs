@@ -138,13 +138,7 @@ fn serves(listen: SocketAddr, ip: IpAddr) -> bool {
 
 /// The source address that the kernel would use for packets to `ip`.
 fn source_towards(ip: IpAddr) -> Option<IpAddr> {
-    let any: IpAddr = match ip {
-        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    let socket = UdpSocket::bind((any, 0)).ok()?;
-    socket.connect((ip, 1)).ok()?;
-    Some(socket.local_addr().ok()?.ip())
+    net::connect::source_towards(SocketAddr::new(ip, 1))
 }
 
 /// Whether `ip` belongs to this machine. Binding alone proves nothing with `ip_nonlocal_bind`.

@@ -45,37 +45,15 @@ pub(crate) fn algorithms() -> WebPkiSupportedAlgorithms {
 
 /// The first entry is P-521 with SHA-512, which is also used in handshakes.
 fn additional() -> Vec<Algorithm> {
+    let p521 = (alg_id::ECDSA_P521, Nid::SECP521R1);
+    let p384 = (alg_id::ECDSA_P384, Nid::SECP384R1);
+    let p256 = (alg_id::ECDSA_P256, Nid::X9_62_PRIME256V1);
     let ecdsa = [
-        (
-            alg_id::ECDSA_P521,
-            Nid::SECP521R1,
-            alg_id::ECDSA_SHA512,
-            Nid::SHA512,
-        ),
-        (
-            alg_id::ECDSA_P521,
-            Nid::SECP521R1,
-            alg_id::ECDSA_SHA384,
-            Nid::SHA384,
-        ),
-        (
-            alg_id::ECDSA_P521,
-            Nid::SECP521R1,
-            alg_id::ECDSA_SHA256,
-            Nid::SHA256,
-        ),
-        (
-            alg_id::ECDSA_P384,
-            Nid::SECP384R1,
-            alg_id::ECDSA_SHA512,
-            Nid::SHA512,
-        ),
-        (
-            alg_id::ECDSA_P256,
-            Nid::X9_62_PRIME256V1,
-            alg_id::ECDSA_SHA512,
-            Nid::SHA512,
-        ),
+        (p521, alg_id::ECDSA_SHA512, Nid::SHA512),
+        (p521, alg_id::ECDSA_SHA384, Nid::SHA384),
+        (p521, alg_id::ECDSA_SHA256, Nid::SHA256),
+        (p384, alg_id::ECDSA_SHA512, Nid::SHA512),
+        (p256, alg_id::ECDSA_SHA512, Nid::SHA512),
     ];
     let mut all = Vec::new();
     let mut add = |key, signature, digest, scheme| {
@@ -86,7 +64,7 @@ fn additional() -> Vec<Algorithm> {
             scheme,
         })
     };
-    for (key, curve, signature, digest) in ecdsa {
+    for ((key, curve), signature, digest) in ecdsa {
         add(key, signature, digest, Scheme::Ecdsa(curve));
     }
     for (signature, digest, size) in [

@@ -6,13 +6,15 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use base::Wall;
 use rustls::NamedGroup;
 use rustls::client::{ClientSessionStore, Tls12ClientSessionValue, Tls13ClientSessionValue};
 use rustls::pki_types::ServerName;
+
+use crate::lock;
 
 /// The maximum number of servers per TLS setup: 100 MiB at about 3 KiB each. Sessions with further
 /// servers are not resumed.
@@ -55,11 +57,6 @@ impl Tickets {
         let tickets = Arc::clone(self);
         Arc::new(TicketsAt { tickets, address })
     }
-
-    fn servers(&self) -> MutexGuard<'_, HashMap<Key, Server>> {
-        // A panic elsewhere leaves at worst a ticket that the server refuses.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl TicketsAt {
@@ -93,8 +90,7 @@ impl TicketsAt {
         name: &ServerName<'_>,
         with_entry: impl FnOnce(&mut Server) -> T,
     ) -> Option<T> {
-        self.tickets
-            .servers()
+        lock(&self.tickets.0)
             .get_mut(&self.key(name))
             .map(with_entry)
     }
@@ -102,7 +98,7 @@ impl TicketsAt {
     /// Updates the entry for `name`, creating it if the cache is not full.
     fn change(&self, name: &ServerName<'_>, change: impl FnOnce(&mut Server)) {
         let key = self.key(name);
-        let mut servers = self.tickets.servers();
+        let mut servers = lock(&self.tickets.0);
         if servers.len() < SERVERS || servers.contains_key(&key) {
             change(servers.entry(key).or_insert_with(Server::new));
         }

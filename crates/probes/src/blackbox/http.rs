@@ -13,6 +13,7 @@ use url::Url;
 
 use super::modules::{Credentials, HttpModule, ProxyModule, SecretText};
 use super::{Failure, Probing, connect, oauth};
+use crate::http::cookie::Jar;
 use crate::http::redirect::{self, Client, is_redirect, location, redacted};
 use crate::http::request::{Request, authority};
 use crate::http::response::{Body, ReadOptions, Response};
@@ -78,7 +79,9 @@ pub(super) async fn run(probing: &Probing<'_>, module: &HttpModule) -> Result<bo
     };
     let mut response = Arc::new(client.send(&request, &url, &endpoint).await?);
     if !client.is_final(&response).await? {
-        response = redirect::follow(&mut client, request, url, response, REDIRECTS_MAX).await?;
+        let jar = &mut Jar::default();
+        response =
+            redirect::follow(&mut client, jar, request, url, response, REDIRECTS_MAX).await?;
     }
     Ok(rules::evaluate(probing, module, &response, &client.last).await)
 }

@@ -28,7 +28,8 @@ pub(crate) async fn check(
         return Ok(());
     }
     let (request, url) = origin(run, http).ok_or_else(unparsable)?;
-    let last = redirect::follow(&mut check, request, url, response, http.redirects);
+    let jar = &mut Jar::default();
+    let last = redirect::follow(&mut check, jar, request, url, response, http.redirects);
     last.await.map(drop)
 }
 
@@ -69,7 +70,7 @@ impl Session {
         let result = match check.is_final(&response).await {
             Ok(false) => {
                 let (jar, limit) = (&mut self.jar, http.redirects);
-                let last = redirect::follow_with(&mut check, jar, request, url, response, limit);
+                let last = redirect::follow(&mut check, jar, request, url, response, limit);
                 last.await.map(drop)
             }
             result => result.map(drop),

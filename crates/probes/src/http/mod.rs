@@ -4,7 +4,7 @@ pub mod auth;
 mod codec;
 pub mod config;
 pub(crate) mod content;
-mod cookie;
+pub(crate) mod cookie;
 mod discard;
 pub(crate) mod dynamic;
 pub(crate) mod exchange;

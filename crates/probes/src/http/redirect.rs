@@ -49,20 +49,8 @@ pub(crate) const fn is_redirect(status: u16) -> bool {
 }
 
 /// Follows the redirect that `request` received from `origin`, and up to `limit` in total.
-/// Returns the final response.
+/// Returns the final response. The cookies of all responses go to `jar`.
 pub(crate) async fn follow<C: Client>(
-    client: &mut C,
-    request: Request,
-    origin: Url,
-    response: Arc<Response>,
-    limit: u8,
-) -> Result<Arc<Response>, C::Error> {
-    let jar = &mut Jar::default();
-    follow_with(client, jar, request, origin, response, limit).await
-}
-
-/// Like [`follow`], with the cookies of earlier requests. The cookies of all responses go to `jar`.
-pub(super) async fn follow_with<C: Client>(
     client: &mut C,
     jar: &mut Jar,
     mut request: Request,
