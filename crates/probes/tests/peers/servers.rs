@@ -108,94 +108,88 @@ fn framings() -> Vec<Server> {
         packed.len()
     );
     let chunked = "Transfer-Encoding: chunked\r\n\r\n";
-    let parts: Vec<(&str, Vec<u8>)> = vec![
+    let texts = [
         (
             "pieces",
-            format!("{chunked}4\r\nall \r\n8\r\nis ready\r\n0\r\n\r\n").into(),
+            format!("{chunked}4\r\nall \r\n8\r\nis ready\r\n0\r\n\r\n"),
         ),
         (
             "extensions",
-            format!("{chunked}c;a=b\r\n{BODY}\r\n0;c\r\n\r\n").into(),
+            format!("{chunked}c;a=b\r\n{BODY}\r\n0;c\r\n\r\n"),
         ),
         (
             "trailers",
-            format!("{chunked}c\r\n{BODY}\r\n0\r\nX-Sum: 1\r\n\r\n").into(),
+            format!("{chunked}c\r\n{BODY}\r\n0\r\nX-Sum: 1\r\n\r\n"),
         ),
         (
             "padded with spaces",
-            format!("{chunked}c   \r\n{BODY}\r\n0  \r\n\r\n").into(),
+            format!("{chunked}c   \r\n{BODY}\r\n0  \r\n\r\n"),
         ),
         (
             "padded with zeros",
-            format!("{chunked}0000000c\r\n{BODY}\r\n000\r\n\r\n").into(),
+            format!("{chunked}0000000c\r\n{BODY}\r\n000\r\n\r\n"),
         ),
         (
             "upper case",
-            format!("Transfer-Encoding: Chunked\r\n\r\nC\r\n{BODY}\r\n0\r\n\r\n").into(),
+            format!("Transfer-Encoding: Chunked\r\n\r\nC\r\n{BODY}\r\n0\r\n\r\n"),
         ),
-        ("no last chunk", format!("{chunked}c\r\n{BODY}\r\n").into()),
-        (
-            "no last line",
-            format!("{chunked}c\r\n{BODY}\r\n0\r\n").into(),
-        ),
-        ("half a chunk", format!("{chunked}20\r\n{BODY}").into()),
+        ("no last chunk", format!("{chunked}c\r\n{BODY}\r\n")),
+        ("no last line", format!("{chunked}c\r\n{BODY}\r\n0\r\n")),
+        ("half a chunk", format!("{chunked}20\r\n{BODY}")),
         (
             "no hexadecimal",
-            format!("{chunked}zz\r\n{BODY}\r\n0\r\n\r\n").into(),
+            format!("{chunked}zz\r\n{BODY}\r\n0\r\n\r\n"),
         ),
         (
             "chunks and a wrong length",
-            format!("Content-Length: 3\r\n{chunked}c\r\n{BODY}\r\n0\r\n\r\n").into(),
+            format!("Content-Length: 3\r\n{chunked}c\r\n{BODY}\r\n0\r\n\r\n"),
         ),
         (
             "chunks and two lengths",
-            format!("Content-Length: 3\r\nContent-Length: 4\r\n{chunked}c\r\n{BODY}\r\n0\r\n\r\n")
-                .into(),
+            format!("Content-Length: 3\r\nContent-Length: 4\r\n{chunked}c\r\n{BODY}\r\n0\r\n\r\n"),
         ),
         (
             "length twice",
-            format!("Content-Length: 12\r\nContent-Length: 12\r\n\r\n{BODY}").into(),
+            format!("Content-Length: 12\r\nContent-Length: 12\r\n\r\n{BODY}"),
         ),
         (
             "length as a list",
-            format!("Content-Length: 12, 12\r\n\r\n{BODY}").into(),
+            format!("Content-Length: 12, 12\r\n\r\n{BODY}"),
         ),
         (
             "two lengths",
-            format!("Content-Length: 12\r\nContent-Length: 13\r\n\r\n{BODY}").into(),
+            format!("Content-Length: 12\r\nContent-Length: 13\r\n\r\n{BODY}"),
         ),
         (
             "length in detail",
-            format!("Content-Length: twelve\r\n\r\n{BODY}").into(),
+            format!("Content-Length: twelve\r\n\r\n{BODY}"),
         ),
         (
             "negative length",
-            format!("Content-Length: -12\r\n\r\n{BODY}").into(),
+            format!("Content-Length: -12\r\n\r\n{BODY}"),
         ),
-        (
-            "empty length",
-            format!("Content-Length:\r\n\r\n{BODY}").into(),
-        ),
+        ("empty length", format!("Content-Length:\r\n\r\n{BODY}")),
         (
             "too long a length",
-            format!("Content-Length: 99\r\n\r\n{BODY}").into(),
+            format!("Content-Length: 99\r\n\r\n{BODY}"),
         ),
         (
             "too short a length",
-            format!("Content-Length: 12\r\n\r\n{BODY} and more").into(),
+            format!("Content-Length: 12\r\n\r\n{BODY} and more"),
         ),
-        ("gzip", [gzip.as_bytes(), &packed].concat()),
         (
             "gzip that is none",
-            format!("Content-Encoding: gzip\r\nContent-Length: 12\r\n\r\n{BODY}").into(),
+            format!("Content-Encoding: gzip\r\nContent-Length: 12\r\n\r\n{BODY}"),
         ),
         (
             "identity",
-            format!("Content-Encoding: identity\r\nContent-Length: 12\r\n\r\n{BODY}").into(),
+            format!("Content-Encoding: identity\r\nContent-Length: 12\r\n\r\n{BODY}"),
         ),
         ("nothing", "\r\n".into()),
         ("length 0", "Content-Length: 0\r\n\r\n".into()),
     ];
+    let mut parts = texts.map(|(name, text)| (name, text.into_bytes())).to_vec();
+    parts.push(("gzip", [gzip.as_bytes(), &packed].concat()));
     let mut all = Vec::new();
     for (name, rest) in parts {
         for end in [End::Close, End::Hold, End::Reset] {
