@@ -20,13 +20,14 @@ use net::guard::{Guard, Trust};
 use net::tls::options::Tls;
 use socket2::SockRef;
 use testkit::fixtures::{
-    Recorder, TempFile, closed_port, header, ok, read_request, respond_with, route, serve,
+    Recorder, TempFile, closed_port, header, ok, read_request, respond_with, response, route, serve,
 };
 
 use super::auth::Auth;
 use super::{BodyRule, Http};
 use crate::tests::servers::{
-    Target, assert_failed, assert_passed, define, get, reason, run_http, run_prepared, run_probe,
+    Target, assert_failed, assert_passed, define, get, prepared, reason, run_http, run_prepared,
+    run_probe,
 };
 use crate::{Probe, Shared, prepare};
 

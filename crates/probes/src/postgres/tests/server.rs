@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use testkit::fixtures::Authority;
 
-use super::{check, check_within, probe};
+use super::{check, check_within};
 use crate::tests::servers::{Target, assert_failed, assert_passed, reason};
 
 /// PostgreSQL does not run as root.
