@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use model::{CheckResult, Reason};
 use net::resolver::fake::FakeDns;
-use testkit::fixtures::{ok, respond_with, serve_at};
+use testkit::fixtures::{ok, respond_ok, respond_with, serve_at};
 
 use crate::http::Http;
 use crate::tests::servers::{assert_failed, parsed, run_http, run_resolving};
