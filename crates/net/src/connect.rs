@@ -323,7 +323,8 @@ pub(crate) fn not_opened(connector: &Connector<'_>, address: SocketAddr, error: 
 }
 
 /// The source address that the system would use for `address`. No packet is sent.
-pub(crate) fn source_towards(address: SocketAddr) -> Option<IpAddr> {
+#[must_use]
+pub fn source_towards(address: SocketAddr) -> Option<IpAddr> {
     let socket = socket2::Socket::new(Domain::for_address(address), Type::DGRAM, None).ok()?;
     socket.connect(&address.into()).ok()?;
     Some(socket.local_addr().ok()?.as_socket()?.ip())
@@ -386,6 +387,15 @@ impl Socket {
             })
         })
         .await
+    }
+
+    /// Waits for data and appends it to `buffer`. Returns its length, which is 0 if the peer closed.
+    pub async fn receive_into(&mut self, buffer: &mut Vec<u8>) -> io::Result<usize> {
+        let append = |bytes: &[u8]| {
+            buffer.extend_from_slice(bytes);
+            bytes.len()
+        };
+        self.receive(append).await
     }
 
     fn poll_read(

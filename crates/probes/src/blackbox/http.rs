@@ -13,6 +13,7 @@ use url::Url;
 
 use super::modules::{Credentials, HttpModule, ProxyModule, SecretText};
 use super::{Failure, Probing, connect, oauth};
+use crate::http::cookie::Jar;
 use crate::http::redirect::{self, Client, is_redirect, location, redacted};
 use crate::http::request::{Request, authority};
 use crate::http::response::{Body, ReadOptions, Response};
@@ -65,11 +66,7 @@ pub(super) async fn run(probing: &Probing<'_>, module: &HttpModule) -> Result<bo
     }
     request.secrets(&mut gauges.secrets.borrow_mut());
     if let Some(proxy) = &module.proxy {
-        let mut secrets = gauges.secrets.borrow_mut();
-        proxy.urls.iter().for_each(|url| secrets.url(url));
-        for (name, value) in &proxy.connect_headers {
-            secrets.header(name, value);
-        }
+        proxy.secrets(&mut gauges.secrets.borrow_mut());
     }
     let mut client = Prober {
         probing,
@@ -82,7 +79,9 @@ pub(super) async fn run(probing: &Probing<'_>, module: &HttpModule) -> Result<bo
     };
     let mut response = Arc::new(client.send(&request, &url, &endpoint).await?);
     if !client.is_final(&response).await? {
-        response = redirect::follow(&mut client, request, url, response, REDIRECTS_MAX).await?;
+        let jar = &mut Jar::default();
+        response =
+            redirect::follow(&mut client, jar, request, url, response, REDIRECTS_MAX).await?;
     }
     Ok(rules::evaluate(probing, module, &response, &client.last).await)
 }
@@ -338,19 +337,7 @@ pub(super) fn read_secret(secret: &SecretText) -> Result<String, String> {
 
 /// The `Authorization` header for the credentials in a URL.
 fn login(url: &Url) -> Option<String> {
-    let (user, password) = (url.username(), url.password());
-    let header = || {
-        basic(
-            &percent_decode(user),
-            &percent_decode(password.unwrap_or_default()),
-        )
-    };
-    (!user.is_empty() || password.is_some()).then(header)
-}
-
-pub(super) fn percent_decode(text: &str) -> String {
-    let text = percent_encoding::percent_decode_str(text);
-    text.decode_utf8_lossy().into_owned()
+    net::proxy::credentials(url).map(|(user, password)| basic(&user, &password))
 }
 
 pub(super) fn proxy(

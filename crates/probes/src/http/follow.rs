@@ -28,7 +28,8 @@ pub(crate) async fn check(
         return Ok(());
     }
     let (request, url) = origin(run, http).ok_or_else(unparsable)?;
-    let last = redirect::follow(&mut check, request, url, response, http.redirects);
+    let jar = &mut Jar::default();
+    let last = redirect::follow(&mut check, jar, request, url, response, http.redirects);
     last.await.map(drop)
 }
 
@@ -69,7 +70,7 @@ impl Session {
         let result = match check.is_final(&response).await {
             Ok(false) => {
                 let (jar, limit) = (&mut self.jar, http.redirects);
-                let last = redirect::follow_with(&mut check, jar, request, url, response, limit);
+                let last = redirect::follow(&mut check, jar, request, url, response, limit);
                 last.await.map(drop)
             }
             result => result.map(drop),
@@ -172,13 +173,7 @@ fn origin(run: &Run<'_>, http: &PreparedHttp) -> Option<(Request, Url)> {
     } else {
         "http"
     };
-    let endpoint = &run.options.endpoint;
-    let host = match &endpoint.host {
-        Host::Ip(std::net::IpAddr::V6(ip)) => format!("[{ip}]"),
-        Host::Ip(ip) => ip.to_string(),
-        Host::Name(name) => name.as_ref().to_owned(),
-    };
-    let url = format!("{scheme}://{host}:{}{}", endpoint.port, request.path);
+    let url = format!("{scheme}://{}{}", run.options.endpoint, request.path);
     Some((request, Url::parse(&url).ok()?))
 }
 

@@ -4,7 +4,7 @@ pub mod auth;
 mod codec;
 pub mod config;
 pub(crate) mod content;
-mod cookie;
+pub(crate) mod cookie;
 mod discard;
 pub(crate) mod dynamic;
 pub(crate) mod exchange;
@@ -23,7 +23,7 @@ pub(crate) mod response;
 pub(crate) mod run;
 pub(crate) mod secret_file;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 
 use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
