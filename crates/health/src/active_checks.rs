@@ -49,7 +49,8 @@ pub(crate) struct ActiveCheck {
     pub(crate) is_routed: bool,
     /// Why this node checks the target.
     pub(crate) role: Role,
-    /// The watermark round in which the target was last checked with no verdict left pending.
+    /// The last round in which the target was checked with no verdict left pending. An owner counts such
+    /// rounds of checks to compute its watermarks.
     pub(crate) stamp: Stamp,
     /// The start time of the last check that had a result (`checked`), and of the last check that passed or
     /// left no verdict pending (`passed`).
@@ -58,7 +59,8 @@ pub(crate) struct ActiveCheck {
 }
 
 impl ActiveCheck {
-    /// Whether the last check had a result and began within two intervals, so not before a long stall.
+    /// Whether the last check had a result and began at most two intervals ago. An older one preceded a
+    /// stall.
     pub(crate) fn has_recent_result(&self, now: Time) -> bool {
         self.has_result && now.since(self.last_start) <= self.interval * 2
     }
@@ -89,8 +91,8 @@ pub(crate) struct ActiveChecks {
     /// For unchecked slots, reads return `empty` and writes go to `discarded`.
     empty: ActiveCheck,
     discarded: ActiveCheck,
-    /// The first ticket of a new entry. It is higher than the ticket of any removed entry, so that a late
-    /// outcome cannot match a reused slot.
+    /// The initial `Ticket` (check number) of a new entry. It is higher than that of any removed entry, so
+    /// that a late result for a removed target cannot match a reused slot.
     last: u32,
     /// The most entries that one call of `part` has covered. Tests use it to verify that work is sliced.
     #[cfg(test)]
@@ -139,12 +141,12 @@ impl ActiveChecks {
         self.part(0, usize::MAX)
     }
 
-    /// The length of `entries`, with free positions. An entry keeps its position until it is deactivated.
+    /// The length of `entries`, including free positions. An entry never moves while it is active.
     pub(crate) const fn positions(&self) -> usize {
         self.entries.len()
     }
 
-    /// The checked targets at up to `count` positions, beginning with `from`.
+    /// The checked targets among the `count` positions of `entries` that begin at `from`.
     pub(crate) fn part(
         &self,
         from: usize,
@@ -221,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn positions_are_reused_and_each_belongs_to_one_slot() {
+    fn new_targets_reuse_the_entries_of_deactivated_ones_without_inheriting_their_counters() {
         let mut active_checks = ActiveChecks::default();
         (0..10).for_each(|n| active_checks.activate(Slot(n), active()));
         (0..10).for_each(|n| active_checks[n].counters.failures = n as u16);

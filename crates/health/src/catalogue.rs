@@ -193,7 +193,7 @@ impl Catalogue {
         (slot, before, after)
     }
 
-    /// How many targets the file defines, without their per-zone checks.
+    /// The number of targets in the config file. A target that is checked from each zone counts once.
     pub(crate) const fn in_file(&self) -> usize {
         self.in_file
     }

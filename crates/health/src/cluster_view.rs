@@ -35,8 +35,8 @@ pub struct MemberView {
     pub wire: u8,
     /// The release that the member runs; empty if unknown, as for releases before 0.2.0.
     pub release: Arc<str>,
-    /// Whether all cluster-wide parts of the member's config file are in effect; `None` if the file has no
-    /// such parts or is unknown.
+    /// Whether the cluster uses this member's version of all shared sections of the config file; `None` if
+    /// its file has no such sections or is unknown.
     pub file: Option<bool>,
 }
 
@@ -109,7 +109,8 @@ impl Carried {
 pub(crate) enum Basis {
     /// The checks left no verdict pending. The ages in API responses come from such watermarks.
     Settled,
-    /// The checks had a result, and no verdict is overdue. This only keeps targets from becoming stale.
+    /// The checks had a result, but a verdict may be pending, as long as it is not overdue. Such a watermark
+    /// only keeps targets from being shown as stale.
     Progress,
 }
 
@@ -126,11 +127,13 @@ pub(crate) struct AcceptedWatermark {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Owned {
     pub(crate) three: [u16; 3],
-    /// No eligible node can probe the target. Its owner keeps trying, but no watermark covers it.
+    /// No eligible node can probe the target. Its owner keeps trying, but its watermarks exclude the target.
     pub(crate) is_fallback: bool,
-    /// The epoch in which the target last changed its owner or interval, or got a status from another node.
+    /// The value of this node's counter of assignment changes when the target last changed its owner or
+    /// interval, or got a status from another node. Watermarks with a lower `epoch` do not cover it.
     pub(crate) epoch: u32,
-    /// When a status that the owner wrote before its restart arrived, in tenths of a second, rounded up.
+    /// When this node last received a status that the owner wrote before restarting, in tenths of a second,
+    /// rounded up.
     pub(crate) since: u32,
     /// When the target was last known to be checked before its owner or definition changed. This keeps the
     /// target from becoming stale until a watermark covers it again.
@@ -138,7 +141,7 @@ pub(crate) struct Owned {
 }
 
 impl Owned {
-    /// Whether the owner's watermark with this epoch and these exceptions covers the target.
+    /// Whether a watermark of the owner applies to the target, given its [`AcceptedWatermark`] fields.
     pub(crate) fn is_covered(self, name: &str, epoch: u32, except: &[u64]) -> bool {
         self.epoch <= epoch && !self.is_fallback && !except.contains(&hash64(name.as_bytes()))
     }
@@ -184,7 +187,7 @@ pub struct ClusterView {
     pub(crate) names: Arc<Vec<Arc<str>>>,
     /// The accepted watermarks, sorted by the owner's index and the check interval.
     pub(crate) watermarks: Vec<((u16, Duration, Basis), AcceptedWatermark)>,
-    /// The time between an owner's watermarks; zero in small clusters.
+    /// The time between two watermarks of one owner; zero in small clusters.
     pub(crate) spacing: Duration,
     pub(crate) seen: Arc<store::Vector>,
     /// The version that this node's API responses carry.
@@ -293,7 +296,9 @@ impl ClusterView {
         holds.then_some(watermark.at)
     }
 
-    /// Like [`Self::covered`], but `None` if the watermark may refer to another status than the one shown.
+    /// The time since which the displayed status is known to be confirmed by a check. Unlike
+    /// [`Self::covered`], returns `None` if the watermark may refer to another status, because the owner has
+    /// restarted.
     pub(crate) fn checked(&self, owned: Owned, name: &str, interval: Duration) -> Option<Time> {
         let at = self
             .covered(owned, name, interval, Basis::Settled)?
@@ -321,7 +326,7 @@ pub(crate) fn is_stale(
     age.is_none_or(|age| age > recent_for(pace) + spacing)
 }
 
-/// How long a result is recent, not counting the spacing of watermarks.
+/// The age up to which a result is not stale. [`is_stale`] adds the time between two watermarks.
 pub(crate) fn recent_for((interval, timeout): (Duration, Duration)) -> Duration {
     interval * 2 + timeout + Duration::from_secs(5)
 }

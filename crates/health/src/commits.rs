@@ -1,4 +1,4 @@
-//! The component that matches the store's flushes to the disk's batches, and holds responses until
+//! The component that tells the replicated store when its writes are on disk, and holds API responses until
 //! their writes are durable.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -21,7 +21,7 @@ pub(crate) enum Reply {
     WhenDurable(Version, Answer),
 }
 
-/// Tracks the store flushes and API responses that wait for a disk.
+/// Tracks what waits for a disk: groups of writes from the replicated store ([`FlushId`]), and API responses.
 #[derive(Debug, Default)]
 pub(crate) struct Commits {
     /// The batches that the disk has not confirmed yet, each with the last store flush in it.
@@ -49,7 +49,7 @@ impl Commits {
         })
     }
 
-    /// Records that the open batch was handed to the disk as `batch`.
+    /// Records that the writes collected so far were handed to the disk as `batch`.
     pub(crate) fn sealed(&mut self, batch: Batch) {
         self.at_disk.extend(self.open.take().map(|it| (batch, it)));
     }
@@ -65,8 +65,8 @@ impl Commits {
         self.open.is_some()
     }
 
-    /// Closes an open batch that has no writes. Its flush completes together with the earlier batches, or is
-    /// returned as complete if no batch is outstanding.
+    /// Like [`Self::sealed`], when there is nothing to write. The store's flush then completes together with
+    /// the earlier batches, or is returned as complete if no batch is outstanding.
     pub(crate) fn seal_empty(&mut self) -> Option<FlushId> {
         let flush = self.open.take()?;
         let Some((_, last)) = self.at_disk.back_mut() else {

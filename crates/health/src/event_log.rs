@@ -123,7 +123,7 @@ impl EventLog {
         if is_first_boot {
             return self.start_ring(cx, events, &saved.statuses);
         }
-        // Early releases with clustering stored a counter that does not match their events, so start over.
+        // Early releases with clustering stored a counter that does not match their events. Drop those.
         let removals = events
             .iter()
             .map(|it| Write::Remove(place(it.transition.seq)));
@@ -203,7 +203,7 @@ impl EventLog {
         }
     }
 
-    /// Emits a closing event if a target is deleted or replaced during an outage.
+    /// Emits an event that ends a target's outage, if the target is deleted or replaced during one.
     pub(crate) fn close_outage(&mut self, cx: &Context<'_>, name: &Arc<str>, status: &Status) {
         if !status.is_outage() {
             return;

@@ -16,24 +16,26 @@ use crate::alerts::after;
 use crate::definition::Definition;
 use crate::outcome::{InconclusiveReason, Reason};
 
-/// The extra wait before a gap becomes an incident: enough for a restart, and for a zone's alert to go first.
+/// The extra wait before a gap becomes an incident. It allows for a node's restart, and lets an alert about a
+/// lost zone be sent before those about the zone's targets.
 const GRACE: Duration = Duration::from_secs(25);
 /// Replaces [`GRACE`] for `push` targets, which have had their own grace period before the gap opens.
 const GRACE_OF_JOBS: Duration = Duration::from_secs(10);
 /// The shortest wait before a gap becomes an incident, in case a restarted node is still connecting.
 pub(crate) const GRACE_OF_RESUMED: Duration = Duration::from_secs(5);
-/// After a restart, a gap that should have become an incident this long ago, but did not, starts over.
+/// After a restart, a stored gap is discarded if it should have become an incident this long ago, but did
+/// not.
 const OVERDUE_MAX: Duration = Duration::from_mins(1);
 /// The longest time that a restarted node needs to notice again that its peers are absent.
 const ABSENCES_FOUND_WITHIN: Duration = Duration::from_secs(10);
 /// The maximum number of characters in a cause's detail.
 const DETAIL_MAX: usize = 200;
 
-/// The key under which a node remembers that its uplink witnesses have responded. A hash of the witness
-/// servers is stored in place of a start time.
+/// The key under which a node stores, along with its gaps, that the servers which it uses to test its uplink
+/// have responded. The value is a hash of those servers instead of a time.
 pub(crate) const SERVERS_RESPONDED: &str = "servers responded";
 
-/// The key that records since when a zone has had no live node.
+/// The key under which a node stores, along with its gaps, since when a zone has had no live node.
 pub(crate) fn zone_loss(zone: &str) -> Arc<str> {
     format!("lost {zone}").into()
 }
@@ -122,7 +124,8 @@ pub(crate) struct Gaps {
     open: BTreeMap<Slot, Gap>,
     timers: BTreeSet<(Time, Slot)>,
     groups: BTreeMap<Arc<str>, Group>,
-    /// The groups that were stored before the restart, each with the time until which new gaps resume it.
+    /// The groups of gaps that were stored before the restart. Until the given time, a new gap with the same
+    /// reason keeps the group's start time.
     inherited: BTreeMap<Arc<str>, (Group, Time)>,
     stored: Vec<u8>,
 }
@@ -160,7 +163,8 @@ impl Gaps {
             group.has_incident |= inherited.is_some_and(|it| it.has_incident);
             let joins_at = match definition.probe.is_push() {
                 true => now + GRACE_OF_JOBS / 2,
-                // Unlike zones, an uplink returns for all targets at once, so group these gaps sooner.
+                // All targets become reachable at once when an uplink returns, so these gaps can be notified
+                // together sooner than those of a lost zone.
                 false if cause.is_no_uplink() => now + GRACE_OF_JOBS,
                 false => now + GRACE,
             };
@@ -188,7 +192,7 @@ impl Gaps {
         self.open.get(&slot)?.returned
     }
 
-    /// Reads the value that the previous process has stored.
+    /// Restores the gaps from the bytes that [`Self::take_change`] returned before the restart.
     pub(crate) fn restore(&mut self, now: Time, value: &[u8]) {
         self.stored = value.to_vec();
         let mut r = Reader::new(value);

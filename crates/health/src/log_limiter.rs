@@ -9,9 +9,9 @@ use crate::cluster::LogEvent;
 use crate::context::Context;
 use crate::verdicts::Verdicts;
 
-/// The most rate-limited events per second.
+/// The maximum number of rate-limited log events per second.
 const EVENTS_MAX: u32 = 20;
-/// The most targets that a summary names.
+/// The maximum number of targets that a log message about ownership changes lists by name.
 const NAMED_MAX: usize = 5;
 
 /// Groups ownership changes: whether this node gained the targets, the other node's name, and the reason.

@@ -2,12 +2,12 @@
 //!
 //! The store identifies a writer only by its *origin*, which is new for each process. So each node publishes:
 //!
-//! - The origins of its data directory. When the node is forgotten, this list becomes a request to
-//!   all nodes to retire them (`docs/internals/store.md`).
+//! - The origins of its data directory. When the node is forgotten, this list becomes a request to all nodes
+//!   to *retire* them: to move their entries to another origin (`docs/internals/store.md`).
 //! - Its last status write under each earlier origin. A watermark names only the current origin, so
 //!   receivers also wait for these writes.
 //!
-//! The store closes retired origins, and `cluster/watermarks.rs` handles watermarks.
+//! The store *closes* a retired origin once it is empty. `cluster/watermarks.rs` handles watermarks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,11 +16,11 @@ use base::{NodeId, Origin, Version};
 use crate::cluster::{Cluster, NodeOrigins, gone_key, origins_key, reading_key};
 use crate::context::Context;
 
-/// How many origins from this node's earlier runs stay open. Beyond that, those with the fewest entries are
-/// retired, and their entries are rewritten under the current origin.
+/// The maximum number of origins from this node's earlier runs that stay in use. Beyond that, those with the
+/// fewest entries are retired: their entries are rewritten under the current origin.
 const EARLIER_MAX: usize = 8;
 
-/// The origins that this node has published, and the pending retirements of forgotten nodes' origins.
+/// The origins that this node has published, and the forgotten nodes whose origins await cleanup.
 #[derive(Debug, Default)]
 pub(crate) struct Origins {
     /// This node's encoded list of origins, as this process last wrote it to the store.
@@ -30,7 +30,7 @@ pub(crate) struct Origins {
     found: BTreeMap<Origin, (u64, bool)>,
     /// The stored entry differs from `written` and must be rewritten.
     is_lost: bool,
-    /// Forgotten nodes whose origins are not all closed yet.
+    /// Forgotten nodes that still have an origin with a writer or with entries in the store.
     gone: BTreeSet<NodeId>,
 }
 
@@ -45,8 +45,8 @@ impl Origins {
         }
     }
 
-    /// The status writes to publish: those whose origin's earlier writes have all arrived here. A missing
-    /// earlier write may never arrive, and receivers of watermarks would then wait for it forever.
+    /// The unpublished writes in `found` for which all earlier writes of the same origin have arrived here. A
+    /// missing write may never arrive, and receivers of watermarks would then wait for it forever.
     fn due(&self, store: &store::Store) -> Vec<Version> {
         let unpublished = self
             .found
@@ -71,8 +71,9 @@ impl Origins {
             .collect()
     }
 
-    /// Publishes this node's origins after its first write, and its last status write under each earlier
-    /// origin once it has caught up. Call this before publishing watermarks, so that they cover the entry.
+    /// Writes this node's list of origins to the store, after its first other write. Once the node has caught
+    /// up, the entry also has its last status write under each earlier origin. Call this before publishing
+    /// watermarks, so that their receivers wait for the entry.
     pub(crate) fn publish(&mut self, cx: &mut Context<'_>, release: &str) {
         let now = cx.now;
         let store = &cx.cluster.store;
@@ -100,7 +101,7 @@ impl Origins {
         }
     }
 
-    /// Retires excess earlier origins on a node that never had peers, and so never publishes its origins.
+    /// Applies [`EARLIER_MAX`] on a node that never had peers, and so never publishes its origins.
     pub(crate) fn retire_earlier(&mut self, cx: &mut Context<'_>) {
         let origin = cx.cluster.store.origin();
         if cx.cluster.is_sole && std::mem::replace(&mut self.origin, origin) != origin {
@@ -125,7 +126,7 @@ impl Origins {
         }
     }
 
-    /// Retires the origins of a node that was forgotten.
+    /// Handles a request from [`request_retirement`], which asks to clean up the origins of a forgotten node.
     pub(crate) fn retirement_stored(&mut self, cx: &mut Context<'_>, node: NodeId, key: &[u8]) {
         let now = cx.now;
         let held = cx.cluster.store.get(key).map(NodeOrigins::decode);
@@ -140,7 +141,7 @@ impl Origins {
         }
     }
 
-    /// Deletes a retirement request once all its origins are closed.
+    /// Deletes each request from [`request_retirement`] once its origins have no writer and no entries.
     pub(crate) fn finish_retirements(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
         if self.gone.is_empty() || !cx.cluster.is_first() {
@@ -160,12 +161,13 @@ impl Origins {
     }
 }
 
-/// Returns the open earlier origins of this data directory, and retires those over the limit.
+/// Returns the origins from this node's earlier runs that stay in use, and retires any beyond
+/// [`EARLIER_MAX`].
 fn earlier_origins(cx: &mut Context<'_>) -> Vec<Origin> {
     let store = &cx.cluster.store;
     let mut earlier = store.own_origins();
     earlier.retain(|(other, _)| Some(*other) != store.origin());
-    // Largest first: retiring the smallest origins rewrites the fewest entries.
+    // Keep the origins with the most entries, because the entries of all others must be rewritten.
     earlier.sort_by_key(|(other, entries)| (std::cmp::Reverse(*entries), *other));
     for (surplus, _) in earlier.iter().skip(EARLIER_MAX) {
         cx.cluster.retire(cx.now, *surplus);
@@ -173,8 +175,8 @@ fn earlier_origins(cx: &mut Context<'_>) -> Vec<Origin> {
     earlier.into_iter().map(|(other, _)| other).collect()
 }
 
-/// Deletes the store entries of the node IDs that this node had earlier. The cluster's first live node also
-/// forgets all members that have been replaced under a new ID.
+/// Deletes the store entries of the node IDs that this node had earlier. The live node whose name sorts first
+/// also forgets all members that have been replaced under a new ID.
 pub(crate) fn delete_former_identities(cx: &mut Context<'_>) {
     let now = cx.now;
     if !cx.cluster.is_ready() {
@@ -193,7 +195,7 @@ pub(crate) fn delete_former_identities(cx: &mut Context<'_>) {
     }
 }
 
-/// Requests that all nodes retire the origins of `node`.
+/// Asks all nodes, through the store, to retire the origins of `node`, which is permanently gone.
 pub(crate) fn request_retirement(cx: &mut Context<'_>, node: NodeId) {
     let now = cx.now;
     let key = origins_key(node);

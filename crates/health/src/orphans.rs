@@ -98,7 +98,7 @@ impl Orphans {
         deleted
     }
 
-    /// Deletes statuses that have had no definition for too long, if this node is the one that cleans up.
+    /// Deletes statuses that have had no definition for [`ORPHAN_TTL`]. Only one node does this.
     pub(crate) fn sweep_statuses(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
         if self.statuses.is_empty() || !cx.cluster.may_sweep() {
@@ -114,7 +114,8 @@ impl Orphans {
         }
     }
 
-    /// Records whether a name has [`unneeded`] entries.
+    /// Records whether a target name has heartbeat or warning entries that no definition needs
+    /// ([`unneeded`]).
     pub(crate) fn track_entries(&mut self, now: Time, name: &Arc<str>, has_any: bool) {
         track(&mut self.entries, now, name, has_any);
     }

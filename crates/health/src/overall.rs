@@ -49,7 +49,8 @@ pub(crate) fn by_fresh(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State
     apply(down_if, count(State::Up), count(State::Down))
 }
 
-/// The overall state if every awaited zone keeps its last state. A zone without a state counts as up.
+/// The overall state if every [`Data::Awaited`] zone keeps its last state. A zone without a state counts as
+/// up.
 fn by_last(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
     let counted = zones
         .iter()
@@ -91,7 +92,8 @@ pub(crate) fn describe(zones: &[ZoneState<'_>]) -> Option<Arc<str>> {
         State::Up => "up",
         State::Unknown | State::Paused => "no data",
     };
-    // A zone without data counts if it was last down, or its loss would read like a recovery.
+    // Include a zone that was down before its data went missing. Otherwise, losing it would look like a
+    // recovery.
     if !zones
         .iter()
         .any(|it| it.state == State::Down || it.is_unconfirmed())

@@ -66,7 +66,7 @@ pub struct RecentResults {
     pub http_status: Option<u16>,
     /// When the certificate expires.
     pub cert_expiry: Option<Wall>,
-    /// Set if the last check needed the OpenSSL fallback.
+    /// The TLS parameters, if the last check could connect only after falling back to OpenSSL.
     pub tls_fallback: Option<Arc<TlsFallback>>,
 }
 

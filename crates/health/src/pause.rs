@@ -15,14 +15,14 @@ use crate::row::Row;
 /// The targets that a pause applies to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Selector {
-    /// Every present and future target that has all these labels. `group` also matches the group.
+    /// Every present and future target that has all these labels. The key `group` also matches its group.
     Labels(BTreeMap<Arc<str>, Arc<str>>),
     /// The target with this name.
     Name(Arc<str>),
 }
 
 impl Selector {
-    /// Whether this selects the row's target. A per-zone check is selected together with its target.
+    /// Whether this selects the row's target. A target's per-zone checks are selected along with it.
     #[must_use]
     pub fn selects(&self, row: &Row) -> bool {
         match self {

@@ -88,8 +88,8 @@ impl PauseStore {
         self.edit_pauses(cx, edits.collect())
     }
 
-    /// Ends the pauses that cover only targets which the selectors match. A target that is resumed by name
-    /// also becomes an exception to the pauses by label that select it.
+    /// Resumes the selected targets. A pause is deleted if `selectors` match all of its targets. A target
+    /// that is resumed by name is also added to the exceptions of any pause that selects it by label.
     pub(crate) fn resume(&mut self, cx: &mut Context<'_>, selectors: &[Selector]) -> Reply {
         let pauses = &self.pauses;
         let row_of = |name: &str| cx.known(name).map(|entry| cx.row(entry.slot));
@@ -197,8 +197,9 @@ impl PauseStore {
         }
     }
 
-    /// Whether a pause has expired. Expiry affects all nodes, so the wall clock counts only if this node set
-    /// the pause or the node that did is gone. The monotonic clock always counts, but restarts at boot.
+    /// Whether a pause has expired. Expiry affects all nodes, so this node trusts its wall clock only if it
+    /// set the pause, or if the node that did is gone. It always trusts its monotonic clock, which restarts
+    /// at boot.
     fn has_expired(&self, cx: &Context<'_>, selector: &Selector) -> bool {
         let Some(received) = self.received.get(selector) else {
             return false;

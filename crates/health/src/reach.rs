@@ -34,7 +34,7 @@ impl View {
             return Reach::Shown;
         }
         let Some(cluster_view) = self.cluster() else {
-            // A view built directly from rows, without cluster state.
+            // A view that was built directly from rows has no cluster state, so use its own version.
             let own = self.version;
             return match own.origin == write.origin {
                 true if write.seq <= own.seq => Reach::Shown,
@@ -83,7 +83,7 @@ mod tests {
         Version { origin, seq }
     }
 
-    /// A view with Ann's writes 1 to 4 and 7, and with Bob's origin retired after write 5.
+    /// A view that has Ann's writes 1 to 4 and 7, and Bob's writes 1 to 5. Bob's origin is no longer in use.
     fn view() -> View {
         let mut anns = store::Seen::up_to(4);
         anns.add(7, 7);
@@ -98,14 +98,14 @@ mod tests {
     }
 
     #[test]
-    fn a_received_write_is_shown_even_if_it_is_out_of_order_or_its_origin_is_retired() {
+    fn a_view_includes_a_received_write_even_if_it_is_out_of_order_or_its_origin_is_gone() {
         for (origin, seq) in [(ANN, 0), (ANN, 1), (ANN, 4), (ANN, 7), (BOB, 5), (EVE, 0)] {
             assert_eq!(view().reach(write(origin, seq)), Reach::Shown, "{seq}");
         }
     }
 
     #[test]
-    fn a_later_write_of_the_same_origin_does_not_imply_an_earlier_one() {
+    fn a_view_does_not_include_a_missing_write_even_if_it_has_a_later_one_of_the_same_origin() {
         let behind = Reach::Behind { upto: 4, last: 7 };
         for seq in [5, 6, 8, u64::MAX] {
             assert_eq!(view().reach(write(ANN, seq)), behind, "{seq}");
@@ -113,14 +113,14 @@ mod tests {
     }
 
     #[test]
-    fn writes_after_an_origins_retirement_or_from_an_unknown_origin_are_not_shown() {
+    fn a_view_does_not_include_writes_beyond_an_origins_final_one_or_from_an_unknown_origin() {
         let behind = Reach::Behind { upto: 5, last: 5 };
         assert_eq!(view().reach(write(BOB, 6)), behind);
         assert_eq!(view().reach(write(EVE, 1)), Reach::Unknown);
     }
 
     #[test]
-    fn a_write_by_a_standalone_node_of_an_older_release_is_shown() {
+    fn a_view_includes_a_write_by_a_standalone_node_of_an_older_release() {
         let cluster_view = ClusterView {
             own: write(BOB, 3),
             ..ClusterView::default()

@@ -108,7 +108,8 @@ impl Recorder {
         self.notes.push(Note::Seen(slot, seen));
     }
 
-    /// Starts or stops recording the targets whose owner has changed. Their next check may be hours away.
+    /// Starts or stops recording uptime for the targets that this node has gained or lost. This cannot wait
+    /// for their next check, which may be hours away.
     pub fn follow_owners(&mut self, node: &Node, now: Wall, is_maintained: impl Fn(&Row) -> bool) {
         let view = node.view();
         let members = view
@@ -154,7 +155,8 @@ impl Recorder {
                 since: row.since(),
                 is_excused: is_maintained(row) || row.awaits_first_heartbeat(),
             });
-            // Mark the gap here: a target that nodes keep yielding moves too fast for any to notice one.
+            // Record the gap now. If nodes keep yielding a target, none owns it for long enough to notice a
+            // gap.
             if node.is_passed_around(row) && !is_maintained(row) {
                 self.notes.push(Note::Unchecked(slot));
             }

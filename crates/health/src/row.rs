@@ -173,7 +173,7 @@ impl Row {
         self.at & SHADOWED != 0
     }
 
-    /// The definition's bytes.
+    /// The encoded definition.
     pub(crate) fn packed(&self) -> &[u8] {
         &self.definition
     }

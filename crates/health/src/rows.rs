@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chunk_is_shared_until_one_side_changes_it() {
+    fn two_copies_share_a_chunk_of_rows_until_one_of_them_changes_it() {
         let (mut mine, mut theirs) = (Rows::default(), Rows::default());
         mine.set(Slot(0), row(0, "a"));
         mine.set(Slot(40), row(40, "b"));

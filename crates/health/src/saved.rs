@@ -23,7 +23,7 @@ pub(crate) struct Saved {
     store: Vec<store::Record>,
     pub(crate) event_counter: Option<Version>,
     pub(crate) events: Vec<Event>,
-    /// Whether the ring buffer holds all recent events. Older releases kept some only in the statuses.
+    /// Whether `events` holds all recent events. Older releases kept some only in the statuses.
     pub(crate) is_ring_whole: bool,
     /// Each target's saved streak counters and save time. Older releases also kept the status only here.
     pub(crate) statuses: BTreeMap<Arc<str>, (Status, Counters, Option<Wall>)>,
@@ -81,7 +81,7 @@ impl Saved {
             .take()
             .unwrap_or_else(|| Known::nobody(config.fresh_id));
         if config.is_alone {
-            // Keep the stored address, and with it the identity, in case the node rejoins later.
+            // Keep the stored address, because a new one would give the node a new ID when it rejoins.
             config.address = known
                 .home
                 .as_ref()

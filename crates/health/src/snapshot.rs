@@ -14,19 +14,19 @@ use crate::defect::Defect;
 use crate::rows::Rows;
 use crate::staging::Staging;
 
-/// The least time between two snapshots, unless an API response is waiting for the next one.
+/// The minimum time between two rebuilds of the [`ClusterView`], unless an API response is waiting.
 const EVERY: Duration = Duration::from_millis(200);
-/// The least time between views, per row. A view copies a pointer per chunk, so large views cost more.
+/// The minimum time between two views, per target. Publishing a view takes longer with more targets.
 const VIEW_PER_ROW: Duration = Duration::from_nanos(200);
 
-/// The timers for views and snapshots, and the cached parts of the last snapshot.
+/// The timers for publishing views and rebuilding the [`ClusterView`], and the cached parts of the last one.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     view_every: Duration,
     view_at: Time,
     is_old: bool,
     are_members_old: bool,
-    /// The earliest time for the next snapshot.
+    /// The earliest time at which the [`ClusterView`] is rebuilt again.
     due: Time,
     members: Arc<[MemberView]>,
     watermarks: BTreeMap<(u16, Duration, Basis), (NodeId, AcceptedWatermark)>,
@@ -66,7 +66,7 @@ impl Snapshot {
         is_due
     }
 
-    /// When the next snapshot is due.
+    /// When the [`ClusterView`] must be rebuilt next.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.is_old.then_some(self.due)
     }
@@ -120,7 +120,7 @@ impl Snapshot {
         }
     }
 
-    /// Requests a new snapshot, because something in it has changed.
+    /// Requests a new [`ClusterView`], because something in it has changed.
     pub(crate) const fn invalidate(&mut self) {
         self.is_old = true;
     }
@@ -130,7 +130,7 @@ impl Snapshot {
         self.are_members_old = true;
     }
 
-    /// A new snapshot, if one is due. `own` is the number of this node's latest event.
+    /// Builds a new [`ClusterView`], if one is due. `own` is the number of this node's latest event.
     pub(crate) fn update(
         &mut self,
         cx: &mut Context<'_>,
@@ -138,7 +138,7 @@ impl Snapshot {
         own: Version,
     ) -> Option<Arc<ClusterView>> {
         let now = cx.now;
-        // A superseded write changes no row, but a reader may be waiting for its version.
+        // A write that is already overwritten changes no row, but a reader may be waiting for its version.
         let growths = cx.cluster.store.growths();
         self.is_old |= std::mem::replace(&mut self.growths, growths) != growths;
         if !self.is_old || now < self.due && !cx.staging.open.is_awaited() {

@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn the_view_shares_a_chunk_once_it_has_no_pending_changes() {
+    fn the_view_shares_a_chunk_of_rows_with_the_node_once_all_its_changes_are_on_disk() {
         let (mut staging, mut rows) = (Staging::new(), Rows::default());
         let mut change = |staging: &mut Staging, slot, name| {
             let (origin, status) = ((Source::File, false), Status::new(Wall(0)));

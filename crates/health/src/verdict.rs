@@ -77,7 +77,8 @@ impl Counters {
             || windowed && self.window.count_ones() >= u32::from(rule.fall);
         match (self.state, passed) {
             (State::Unknown, true) => Some(State::Up),
-            // The previous owner's window may already be full, but a verdict needs a failure on this node.
+            // The failures inherited from a previous owner may already reach `fall`, but a verdict also needs
+            // a failure on this node.
             (_, false) if fell => Some(State::Down),
             _ => None,
         }

@@ -30,54 +30,53 @@ pub(crate) use truth::{Truth, recovery_time, verdict_time};
 
 /// A property that must hold in every run.
 ///
-/// The letters A to G are the groups in `docs/internals/simulator.md`. T, the alert deadline, is the time
-/// that a target's `interval`, `timeout` and `fall` need for a verdict, plus 60 s.
+/// The letters A to G are the groups in `docs/internals/simulator.md`. The alert deadline is the time that a
+/// target's `interval`, `timeout` and `fall` need for a verdict, plus 60 s.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Invariant {
-    /// A: if a target fails, or no running node can check it, for T, every matching sink that a
-    /// running node reaches has an open alert that covers it. The same holds for a node's own
-    /// fault.
+    /// Group A: if a target fails or cannot be checked for longer than the alert deadline, every matching
+    /// sink that a running node reaches has an open alert about it. The same holds for a node's own fault.
     NoSilence,
-    /// A: the dead man's switch is not called while any sink lacks an alert that [`Self::NoSilence`]
+    /// Group A: the dead man's switch is not called while any sink lacks an alert that [`Self::NoSilence`]
     /// requires.
     HonestSwitch,
-    /// B: no sink receives an alert about a problem that does not exist.
+    /// Group B: no sink receives an alert about a problem that does not exist.
     NoFalsePage,
-    /// B: a target's downtime does not grow while it passes for every node with a working path.
+    /// Group B: a target's downtime does not grow while it passes for every node with a working network path.
     NoFalseDowntime,
-    /// C: a sink receives a recovery only after the problem with the same key.
+    /// Group C: a sink receives a recovery only after a problem notification with the same alert key.
     RecoveryFollowsProblem,
-    /// C: a recovery needs a passed check or an operator's action.
+    /// Group C: a recovery is sent only after a passed check or an operator's action.
     RecoveryHasEvidence,
-    /// C: an alert ends within T of the recovery.
+    /// Group C: after a target recovers, its alert is resolved within the alert deadline.
     RecoveryIsSent,
-    /// C: a sink receives an alert twice only after a fault of a node, the network or the sink.
+    /// Group C: a sink receives an alert twice only after a fault of a node, the network or the sink.
     NoDuplicate,
-    /// D: the public page shows "up" only if a check has passed recently.
+    /// Group D: the public page shows "up" only if a check has passed recently.
     NoFalseUp,
-    /// D: uptime with unchecked time is marked as partial.
+    /// Group D: a target's uptime is marked as partial if it includes time without checks.
     HonestUptime,
-    /// E: an unrelated target or a short restart changes no notification about another subject.
+    /// Group E: adding a target or briefly restarting a node changes no notification about anything else.
     Independence,
-    /// F: targets appear and disappear only as the operator specified.
+    /// Group F: targets appear and disappear only as the operator specified.
     OperatorOwnsConfig,
-    /// G: nodes send at most a fixed multiple of the changed bytes.
+    /// Group G: the traffic between nodes is at most a fixed multiple of the size of the changed data.
     BoundedTraffic,
-    /// G: connected nodes soon show the same targets in the same states.
+    /// Group G: connected nodes soon show the same targets in the same states.
     Convergence,
 
-    /// A sink receives only the targets that it matches and that are not silenced.
+    /// A sink receives alerts only about targets that it matches and that are not silenced.
     AlertsAreRouted,
-    /// An alert about a target with `each` names every failing zone.
+    /// An alert about a target that is checked from each zone names every zone in which it fails.
     ZonesAreNamed,
     /// The API lists every silence until it ends, and no working sink as failing.
     AlertStatusIsCurrent,
-    /// The API shows a target's true state within the time to a verdict.
+    /// The API shows a target's true state within the time that its check settings need for a verdict.
     TimelyState,
     /// A target whose checks pass is not shown as stale.
     NoFalseStale,
-    /// `down` needs failures from most of the voters, and a quorum.
+    /// A target is shown as `down` only if a quorum of nodes has voted, and most of them saw it fail.
     NoFalseDown,
     /// A healthy target does not change its state, and a standalone node follows `fall` and `rise`.
     NoInventedTransition,
@@ -99,7 +98,8 @@ pub enum Invariant {
     MessagesArriveOnce,
     /// Each pair of nodes uses the most direct transport that works, and logs a fallback once.
     BestRoute,
-    /// A flat network has no two-way connections, and a fixed budget of link probes.
+    /// If all nodes reach each other by UDP, they open no two-way TCP connections, and the number of packets
+    /// that test their links stays within a fixed budget.
     FlatNetworkIsCheap,
     /// If two nodes have the same address, the one that joins later is rejected, and no other node is.
     UniqueAddress,

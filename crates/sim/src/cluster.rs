@@ -35,7 +35,7 @@ use machine::Machine;
 use network::Network;
 use process::Message;
 
-/// The datagrams that a socket holds while its process is suspended.
+/// The number of datagrams that a socket can buffer while its process is suspended.
 const SOCKET_BUFFER: u32 = 256;
 
 #[derive(Debug)]
@@ -111,7 +111,7 @@ impl Cluster {
         cluster
     }
 
-    /// Plants a bug in every node.
+    /// Injects a bug into every node, to test that the checkers detect it.
     #[must_use]
     pub const fn with_defect(mut self, defect: Option<Defect>) -> Self {
         self.defect = defect;
@@ -210,7 +210,6 @@ impl Cluster {
         self.agenda.push(at, Event::Process(node, boot, message));
     }
 
-    /// A random duration below `most`.
     fn up_to(&mut self, most: Duration) -> Duration {
         up_to(&mut self.rng, most)
     }

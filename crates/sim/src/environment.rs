@@ -12,12 +12,12 @@ use base::{Duration, Time};
 
 use crate::scenario::{Access, Action, Names, Node, Scenario, Site, Step, Subject, Target};
 
-/// A scenario with its names resolved.
+/// A scenario in which the names of sites, nodes, targets and sinks are resolved to indexes.
 #[derive(Debug)]
 pub struct Environment {
     /// The scenario.
     pub scenario: Scenario,
-    /// The unnamed site, and then those of the scenario.
+    /// The default site, for everything that names no site, followed by the sites of the scenario.
     pub sites: Vec<Site>,
     /// Every node, with its site.
     pub nodes: Vec<(Node, usize)>,
@@ -32,7 +32,7 @@ pub struct Environment {
     effects_on: [Vec<Vec<usize>>; 4],
 }
 
-/// The server or job behind a target's name, which all editions of the target share.
+/// The server or job behind a target's name, which stays the same when the target's definition changes.
 #[derive(Debug)]
 pub struct Server {
     /// The name.
@@ -43,7 +43,7 @@ pub struct Server {
     entries: Vec<usize>,
 }
 
-/// A step with its names resolved.
+/// A [`Step`] in which all names are resolved to indexes.
 #[derive(Debug)]
 pub struct Effect {
     /// The step.
@@ -52,7 +52,7 @@ pub struct Effect {
     pub from: Time,
     /// Its end.
     pub until: Time,
-    /// Its subjects, sorted.
+    /// The indexes of the sites, nodes, targets or sinks that it happens to, sorted.
     pub on: Vec<usize>,
     /// The nodes of [`Step::by`], sorted.
     pub by: Vec<usize>,
@@ -226,7 +226,7 @@ impl Environment {
         self.nodes.iter().position(|(node, _)| node.name == name)
     }
 
-    /// Every edition of a target.
+    /// Every edition of a target, that is, every version of its definition.
     pub fn editions(&self, target: usize) -> impl Iterator<Item = &Target> + Clone {
         let entries = self.targets[target].entries.iter();
         entries.map(|&entry| &self.scenario.targets[entry])
@@ -246,7 +246,7 @@ impl Environment {
         older.max_by_key(|it| it.edition)
     }
 
-    /// The target names and the edition of the config file on a node's disk.
+    /// The config file on a node's disk at `at`: the names of its targets, and its [`Target::edition`].
     #[must_use]
     pub fn file(&self, node: usize, at: Time) -> (&Names, u32) {
         let is_written = |it: &&Effect| matches!(it.step.action, Action::Deploy | Action::Reload);
@@ -274,7 +274,7 @@ impl Environment {
         effects.filter(move |it| actions.contains(&it.step.action))
     }
 
-    /// All steps that happen to one subject.
+    /// All steps that happen to the given site, node, target or sink.
     pub fn effects_on(&self, subject: Subject, index: usize) -> impl Iterator<Item = &Effect> {
         let effects = self.effects_on[subject as usize][index].iter();
         effects.map(|&effect| &self.effects[effect])

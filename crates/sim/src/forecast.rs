@@ -19,7 +19,7 @@ pub use measure::{Bounds, Fate, Forecast, Gap, Healed, Share, Spread, Summary};
 
 /// Outages begin only after this time plus one interval and one timeout.
 const START: Duration = Duration::from_secs(10);
-/// The margin between the last recovery deadline and the end of the run.
+/// The time from the deadline for showing the last recovery to the end of the run.
 const MARGIN: Duration = Duration::from_secs(5);
 
 /// A cluster and what happens to it. Nodes are `n1`, `n2` and so on, and targets `t1`, `t2`.
@@ -84,7 +84,7 @@ pub struct Zones {
     pub of_node: Vec<Arc<str>>,
     /// The round-trip time between zones.
     pub rtt: Duration,
-    /// The zones that check the targets; none for all.
+    /// The zones that check the targets; empty for all zones.
     pub from: Vec<Arc<str>>,
     /// If set, each zone of `from` checks every target. Every second outage then affects only one zone.
     pub each: Option<DownIf>,
@@ -280,7 +280,7 @@ impl Simulation {
         steps
     }
 
-    /// Each of the drawn targets fails once, for long enough that every node must show it.
+    /// Picks targets at random, and lets each fail once, for long enough that every node must show it.
     fn draw_outages(&self, zones: &Zones) -> Vec<Step> {
         let (rng, checking) = (&mut Rng::new(self.seed ^ 0x0f0_7ece), zones.checking());
         let slack = self.span.saturating_sub(self.least_span_of_outages());

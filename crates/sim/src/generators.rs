@@ -178,8 +178,8 @@ pub fn lone(seed: u64) -> Scenario {
     draw.finish()
 }
 
-/// Thousands of targets that arrive at once, over slow links or on slow machines, and a node that
-/// joins with a sample file.
+/// Thousands of targets that are added at once, over slow links or on slow machines. A node then joins whose
+/// config file has only an example target.
 #[must_use]
 pub fn bulk(seed: u64) -> Scenario {
     let mut draw = Draw::new("bulk", seed, (65, 70), 110);

@@ -105,7 +105,7 @@ impl KnownFailure {
         self.invariants.contains(&violation.invariant)
             && conditions.iter().all(|has| !has(own) || has(other))
             && features.iter().all(|feature| !has(own, feature) || has(other, feature))
-            // A heartbeat and a probe fail for different reasons.
+            // A known failure of a job does not explain one of a probed target, or the reverse.
             && (own.targets.is_empty() || violation.target.is_none_or(is_same_kind))
             // A known failure without steps is caused by the startup, so it explains only early violations.
             && (!own.steps.is_empty() || violation.at.since(base::Time::ZERO) <= own.end + AFTERMATH)
@@ -116,7 +116,7 @@ impl KnownFailure {
 
 fn is_counterpart(effect: &Effect, step: &Step, env: &Environment, violation: &Violation) -> bool {
     let is_about_target = effect.step.action.subject() == Subject::Target;
-    // An uptime or a history is read at the end, long after the step that spoiled it.
+    // Uptime and history are read only at the end of the run, long after the step that made them wrong.
     let is_recent = violation.at <= effect.until + AFTERMATH || violation.at == env.end();
     includes(effect.step.action, step.action)
         && effect.from <= violation.at

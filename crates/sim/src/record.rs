@@ -26,7 +26,8 @@ pub struct Record {
     pub alive_calls: Vec<Time>,
     /// Operators' requests to the API.
     pub writes: Vec<Write>,
-    /// How often each message of a `ping` step arrived, by sender, receiver, size and second.
+    /// How often each test message of [`Action::Ping`](crate::scenario::Action::Ping) arrived, by sender,
+    /// receiver, size class and second of sending.
     pub pings: BTreeMap<(usize, usize, usize, u8), u32>,
     /// The log, if it was requested.
     pub log: Vec<LogLine>,
@@ -41,13 +42,13 @@ pub struct NodeRecord {
     pub statuses: Vec<Series<Option<Status>>>,
     /// Its event stream.
     pub events: Vec<Event>,
-    /// A sample of the check times that the API reported for fresh targets.
+    /// A sample of the times of last check that the API reported for targets that were not stale.
     pub ages: Vec<Age>,
     /// The other nodes that `/v1/members` listed as alive or suspect.
     pub live_members: Series<BTreeSet<usize>>,
     /// The nodes that it logged as dead.
     pub deaths: Vec<(Time, usize)>,
-    /// The route changes that its last process logged, by peer.
+    /// The route changes that its last process logged, each as the peer and the new transport.
     pub reroutes: Vec<(usize, &'static str)>,
     /// At the end, by peer: the transport and the round-trip time.
     pub links: BTreeMap<usize, (&'static str, Option<Duration>)>,
@@ -173,7 +174,7 @@ pub struct Status {
     pub is_stale: bool,
     /// The number of the last transition.
     pub number: u32,
-    /// The value of the label `edition`.
+    /// The version of the target's definition, which the simulator puts in the label `edition`.
     pub edition: u32,
 }
 
@@ -287,12 +288,12 @@ pub struct Write {
     pub effect: usize,
     /// The target.
     pub target: usize,
-    /// The edition that the node showed just before.
+    /// The version of the target's definition that the node showed just before the request.
     pub replaced: Option<u32>,
     /// When a successful response arrived.
     pub acknowledged: Option<Time>,
-    /// For each node, the time and the edition of the response to a read that waited for this write's version
-    /// token.
+    /// For each node, the result of a read that waited for this write: when the response arrived, and which
+    /// version of the target's definition it showed.
     pub reads: BTreeMap<usize, (Time, Option<u32>)>,
 }
 

@@ -155,7 +155,7 @@ pub struct Node {
     pub join: Names,
     /// The mean time that its disk takes for a commit.
     pub disk: Duration,
-    /// How many times slower its CPU is than that of the calibration.
+    /// The factor by which its CPU is slower than that of the real machine on which the costs were measured.
     pub slowness: u32,
     /// The most checks that it runs at once.
     pub concurrency: u32,
@@ -192,8 +192,8 @@ pub struct Target {
     pub name: String,
     /// If above 0, the entry stands for this many targets, with a number from 1 after the name.
     pub count: u32,
-    /// The edition of this entry. A config file or an API request of edition N uses the target's latest entry
-    /// with an edition of at most N.
+    /// The version of the target's definition that this entry describes. A config file or an API request of
+    /// edition N uses the target's latest entry with an edition of at most N.
     pub edition: u32,
     /// The target is created through the API or by discovery, and is in no config file.
     pub api: bool,
@@ -239,7 +239,7 @@ pub struct Target {
     pub depends_on: Names,
     /// The target has thresholds for latency and certificate warnings.
     pub warn: bool,
-    /// Marks a target whose removal must not change the notifications about other subjects.
+    /// The run is repeated without this target, and the notifications about everything else must be the same.
     pub unrelated: bool,
 }
 
@@ -342,15 +342,15 @@ pub struct Step {
     pub by: Names,
     /// The targets that it concerns.
     pub targets: Names,
-    /// An edition of targets, or a wire version.
+    /// The [`Target::edition`] to deploy or write; for [`Action::Older`], the version of the wire protocol.
     pub edition: u32,
-    /// A delay or an offset.
+    /// The added delay, or the offset of a wrong clock.
     pub delay: Duration,
     /// How many of a thousand packets are affected.
     pub permille: u64,
-    /// The new setting of a router.
+    /// For [`Action::Filter`], what the site's router lets through during the step.
     pub access: Access,
-    /// Marks a step whose removal must not change the notifications about other subjects.
+    /// The run is repeated without this step, and the notifications about everything else must be the same.
     pub unrelated: bool,
 }
 

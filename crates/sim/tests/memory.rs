@@ -61,7 +61,7 @@ fn cluster(nodes: u32, targets: u32, is_rich: bool) -> f64 {
     (after.0 - before.0) as f64 + (after.1 - before.1) as f64 * PIECE
 }
 
-/// The bytes per additional target on each node, which owns one target in `nodes`.
+/// The bytes that one more target costs on each node, averaged over its owner and the other nodes.
 fn more(targets: u32, nodes: u32, is_rich: bool) -> f64 {
     let few = cluster(nodes, targets, is_rich);
     let many = cluster(nodes, 2 * targets, is_rich);

@@ -23,9 +23,9 @@ pub(super) const WARNINGS: [(&str, Action); 2] = [
     ("TargetSlow", Action::Slow),
     ("CertificateEndsSoon", Action::Expiring),
 ];
-/// The alert deadline (T in [`Invariant`]) for nodes, zones and sinks.
+/// The time within which a problem of a node, zone or sink must be notified.
 pub(super) const LIMIT: Duration = Duration::from_secs(70);
-/// The longest downtime of a node after which an outage's deadline does not restart.
+/// A node that is stopped for at most this long must still meet the original deadline for an alert.
 const RESTART_MAX: Duration = Duration::from_secs(10);
 
 impl Truth<'_> {
@@ -68,7 +68,7 @@ impl Truth<'_> {
         effects.map(|it| (it.from, it.until)).collect()
     }
 
-    /// When a sink rejects alerts about a target. `action` selects problems or recoveries.
+    /// When a sink rejects alerts about a target. `action` is `RejectProblems` or `RejectRecoveries`.
     pub(super) fn rejects(&self, action: Action, sink: usize, name: &str) -> Spans {
         let effects = self.env.effects_on(Subject::Sink, sink);
         let effects =
@@ -157,19 +157,19 @@ fn covered(truth: &Truth<'_>, incidents: &[Incident<'_>], sink: usize, target: u
         causes.extend(more.filter(|it| !causes.contains(it)).collect::<Vec<_>>());
     }
     let is_cause = |name: &str| causes[1..].iter().any(|&it| truth.name(it) == name);
-    // If an alert ends while its target is down again, the next alert may take 2 s to follow.
+    // If an alert is resolved while its target is down again, the next alert may take 2 s to follow.
     let replaced = truth.alerts().filter(|(request, it)| {
         request.sink == sink && *it.name == *truth.name(target) && it.state == State::Down
     });
     let replaced = replaced.filter(|it| it.1.end.is_some()).map(|it| it.0.at);
     open(incidents, sink, TARGET_DOWN, |name| name == truth.name(target))
         | &Spans::after(replaced, SECOND * 2)
-        // A dependent target has up to five minutes to recover after its cause.
+        // After a dependency recovers, the targets that depend on it get five minutes to recover too.
         | &open(incidents, sink, TARGET_DOWN, is_cause).recently(SECOND * 300)
 }
 
-/// When a sink has an alert about one of a target's zones. Such an alert covers the target's missing results,
-/// but not a failure that the other zones see.
+/// When a sink has an alert that one of a target's zones is unreachable. That alert replaces one about the
+/// target's missing results, but not one about a failure that the other zones see.
 fn zone_is_notified(incidents: &[Incident<'_>], sink: usize, edition: &Target) -> Spans {
     let is_needed = |zone: &str| {
         edition.from.selects(zone) || edition.each.is_some() && edition.from.is_empty()
@@ -227,8 +227,8 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                 let lasting = truth.across_restarts(node, &(seen.clone() & &sends)) - &can_pass;
                 let lasting = overdue(&lasting.held(RESTART_MAX)) & &sends.held(SECOND * 30);
                 due.push(("an outage, and the node a short restart,", lasting - &zone));
-                // The manual allows one more interval for this warning, because the other zones may be about
-                // to fail too.
+                // The manual allows one more interval for the warning that a target is down from some zones,
+                // because the other zones may be about to fail too.
                 let partial =
                     (sees(Verdict::Partial) & &sends).held(limit + edition.interval) - &covered;
                 due.push(("a failing zone", partial - &of(PARTIAL)));

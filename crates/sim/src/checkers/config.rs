@@ -85,8 +85,8 @@ fn rolled_out(truth: &Truth<'_>, steady: &Spans) -> Spans {
         .held(ROLLOUT + truth.transfer_time() + truth.env.poll_period())
 }
 
-/// Adds a violation and returns `false` if, at one of `times`, a node of the current release does not list
-/// `edition` of a target. `None` means that the target must be absent.
+/// Checks that all nodes of the current release list this `edition` (version of the definition) of a target
+/// at `times`, or omit it for `None`. Adds a violation and returns `false` if one does not.
 fn require_listed(
     truth: &Truth<'_>,
     times: &Spans,
@@ -276,7 +276,7 @@ pub(super) fn read_your_writes(truth: &Truth<'_>, violations: &mut Violations) {
 }
 
 pub(super) fn replication(truth: &Truth<'_>, violations: &mut Violations) {
-    // Concurrent reloads take as long to reconcile as a fault.
+    // Treat a reload like a fault, because concurrent reloads take as long to reconcile.
     let reloads = truth.env.effects_of(&[Action::Reload]);
     let changes = truth
         .changes
@@ -343,8 +343,8 @@ pub(super) fn replication(truth: &Truth<'_>, violations: &mut Violations) {
     bounded_traffic(truth, violations);
 }
 
-/// When the running nodes show different states, transition numbers or editions of a target. Nodes of older
-/// releases are ignored for targets with `from` or `each`.
+/// When the running nodes show different states, transition numbers or definitions of a target. Nodes of
+/// older releases are ignored for targets whose checks depend on zones.
 pub(crate) fn disagreement(truth: &Truth<'_>, target: usize) -> Spans {
     let is_restricted = truth.env.editions(target).any(Target::is_restricted);
     let key = |it: Option<Status>| it.map(|it| (it.state, it.number, it.edition));

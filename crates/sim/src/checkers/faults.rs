@@ -65,7 +65,8 @@ fn can_notify(truth: &Truth<'_>, node: usize, sink: usize) -> Spans {
         - &truth.during(|it| it == Action::Older)
 }
 
-/// Checks the start and the end of one warning against the times at which its fault may exist.
+/// Checks that the warning about a node's fault starts and ends in line with `possible`, the times at which
+/// the fault may exist.
 fn follows_fault(
     truth: &Truth<'_>,
     incident: &Incident<'_>,
@@ -87,7 +88,7 @@ fn follows_fault(
             let message = format!("{sender} sent {sink} a false {what}");
             violations.add(Invariant::NoFalsePage, at, about, message);
         }
-        // A slow disk works between its hangs, so its warning may end at any time.
+        // A slow disk completes some writes between hangs, so its warning may end at any time.
         let has_worked =
             (works.clone() | &truth.spans(Action::SlowDisk, node)).meets(since + SECOND, at);
         if alert.end.is_some() && !has_worked && !removals.meets(Time::ZERO, at) {

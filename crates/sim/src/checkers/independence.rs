@@ -60,8 +60,8 @@ pub fn check_independence(
         .iter()
         .flatten()
         .map(|it| (it.sink, it.alertname, it.name));
-    // A zone has incidents only if a target needs it, so an unrelated target may cause alerts about its
-    // zones.
+    // A lost zone is notified only if some target is checked from it, so adding a target may cause alerts
+    // about its zones.
     let unrelated = || env.scenario.targets.iter().filter(|it| it.unrelated);
     let is_added = |zone: &str| unrelated().any(|it| it.from.selects(zone));
     let subjects: BTreeSet<_> = subjects
@@ -95,8 +95,8 @@ pub fn check_independence(
             continue;
         }
         let [with, without] = all.each_ref().map(|all| {
-            // If an unrelated target needs a zone, the alert about that zone replaces the alerts about its
-            // nodes.
+            // If the added target is checked from a zone, an alert about that zone replaces the alerts about
+            // the zone's nodes.
             let node = env.node(name).filter(|_| alertname == NODE_DOWN);
             let zone = node.map(|node| (ZONE_UNREACHABLE, truths[0].zone(node)));
             let zone = zone.filter(|it| is_added(it.1));
@@ -117,7 +117,7 @@ pub fn check_independence(
             - &scarce.unwrap_or_default()
             - &congested
             - &lost.map(Spans::since).unwrap_or_default();
-        // Which side of a partition a heartbeat or a `forget` goes to is a matter of chance too.
+        // It is also a matter of chance which side of a partition receives a heartbeat or a `forget` command.
         let silenced = silenced.clone() & &without;
         let differs = match target.is_some_and(|it| env.original(it).is_job()) {
             true => differs - &truths[0].united.complement().recently(limit),
@@ -130,8 +130,8 @@ pub fn check_independence(
         if is_named && loses_addresses {
             continue;
         }
-        // An alert about a target that never fails must occur in both runs or in neither, even close to a
-        // step.
+        // An alert about a target that never fails must occur in both runs or in neither, even while the
+        // cluster is still adapting to a fault.
         let never_fails = target.is_some_and(|it| truths[0].failing(it).first().is_none());
         let is_in_one = with.first().is_some() != without.first().is_some();
         let differs = if never_fails && is_in_one {

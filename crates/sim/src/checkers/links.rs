@@ -8,13 +8,12 @@ use crate::record::Exit;
 use crate::scenario::{Access, Action};
 use crate::spans::Spans;
 
-/// The time within which earlier suspicions must have expired, and a returning node must be listed as alive
-/// again.
+/// How long after a network fault the nodes may still suspect a running node, or list it as dead.
 const MEMBERSHIP: Duration = Duration::from_secs(30);
 
 pub(super) fn membership(truth: &Truth<'_>, violations: &mut Violations) {
     let good = truth.united.clone() - &truth.rough - &truth.lossy;
-    // A new cluster has no earlier suspicions, so the first period counts without the `MEMBERSHIP` delay.
+    // A new cluster has no earlier faults to recover from, so it gets no `MEMBERSHIP` delay at the start.
     let reachable = |node: usize| {
         let spans = good.clone() & &truth.runs[node];
         let first = spans.around(Time::ZERO).into_iter().collect::<Spans>();
@@ -72,8 +71,8 @@ const fn transports(from: Access, to: Access) -> &'static [&'static str] {
     }
 }
 
-/// Checks the delivery of messages and the choice of routes. Routes are chosen on demand, so this needs a
-/// `ping` step that lasts to the end.
+/// Checks that messages between nodes arrive, and take the best route. Nodes choose routes only when they
+/// have traffic, so the scenario needs an [`Action::Ping`] step that lasts to the end.
 pub(super) fn transport(truth: &Truth<'_>, violations: &mut Violations) {
     let (env, end) = (truth.env, truth.env.end());
     let Some(ping) = env.effects.iter().find(|it| it.step.action == Action::Ping) else {
@@ -117,10 +116,11 @@ pub(super) fn transport(truth: &Truth<'_>, violations: &mut Violations) {
         }
     }
     for (node, record) in truth.nodes().filter(|_| is_flat) {
-        // A router has two rate limits for link probes. Each allows a burst of up to 17, and then one probe
-        // per 10 s or per second. Every probe also causes a response.
+        // `links::Router` has two rate limits for the probes that test its links. Each allows a burst of up
+        // to 17, and then one probe per 10 s or per second. Every probe also causes a response.
         let budget = 2 * (2 * 17 + env.scenario.end.as_secs() * 11 / 10);
-        // On a long link, the first probe times out, because it takes two round trips.
+        // With a high latency, the first link probe times out, because it takes two round trips. Ignore the
+        // TCP connections that this causes in the first 5 s.
         let dials = record
             .dials
             .iter()
@@ -154,7 +154,7 @@ fn route_problem(truth: &Truth<'_>, (from, to): (usize, usize), is_flat: bool) -
         * 2
         * u32::from(source != destination);
     let plausible = least..=least * 6 + Duration::from_millis(300);
-    // In a large cluster, the rate limit of link probes delays the first measurements.
+    // In a large cluster, the round-trip time may not be measured yet, because link probes are rate-limited.
     let is_measured =
         rtt.is_some_and(|it| plausible.contains(&it)) || is_older(to) || env.nodes.len() > 12;
     let logged: Vec<&str> = record

@@ -104,14 +104,15 @@ fn may_be_lost(truth: &Truth<'_>, sink: usize) -> Spans {
     let side = |node, at| truth.moment(at).side(node).count();
     let interruptions = truth.nodes().map(|(node, record)| {
         let exits = Spans::after(record.boots.iter().map(|it| it.until), SECOND);
-        // If a node loses a peer while its request is failing, the peer cannot learn the result.
+        // If a node is cut off from a peer while its request to the sink is failing, the peer cannot learn
+        // whether the request succeeded.
         let failing = (truth.runs[node].clone() - &truth.reaches(node, sink)).held(SECOND);
         let changes = truth.changes.windows(2);
         let is_split = |it: &&[Time]| side(node, it[1]) < side(node, it[0]);
         let splits = changes.filter(is_split).map(|it| it[1]);
         let splits = Spans::after(splits.filter(|at| failing.contains(*at)), SECOND);
-        // A node stops its requests once it has found that the sink's server does not respond, so an
-        // interruption loses nothing then.
+        // A node stops sending to a sink that it has found to be unreachable, so no request is in flight that
+        // an exit or a partition could interrupt.
         let has_no_path =
             |_: &_, at| !matches!(truth.env.path_to_sink(node, sink, at), Path::Open(..));
         let is_idle = truth.when(None, has_no_path).held(SECOND * 30);
@@ -126,7 +127,7 @@ fn may_be_lost(truth: &Truth<'_>, sink: usize) -> Spans {
     Spans::from_iter(faults) | &interruptions.collect() | &links | &truth.data_losses()
 }
 
-/// Whether something justifies a recovery.
+/// Whether a recovery notification is justified, for example by a passed check or an operator's action.
 fn has_evidence(
     truth: &Truth<'_>,
     incident: &Incident<'_>,
@@ -154,7 +155,7 @@ fn has_evidence(
                 && (has_happened(truth.retirements(node))
                     || alert.alertname == NODE_DOWN && stops.meets(since - LIMIT, request.at))
         };
-        // A zone has no incident once no target needs it.
+        // An alert about a zone may end because the targets that were checked from it have been changed.
         let is_unneeded = |(target, it): (usize, &crate::scenario::Target)| {
             alert.alertname == ZONE_UNREACHABLE
                 && (it.each.is_some() || it.from.selects(&alert.name))
@@ -194,7 +195,7 @@ fn has_evidence(
         it.response == Response::Good
             && !warned.as_ref().is_some_and(|warned| warned.contains(it.at))
     };
-    // With `each`, the check must pass in a zone where it has failed.
+    // For a target that is checked from each zone, the check must pass in a zone where it has failed.
     let group = |it: &Probe| truth.group(original, it.node.into());
     let failed: BTreeSet<&str> = probes
         .clone()
@@ -258,7 +259,8 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
                 .unwrap_or_default();
             let listed = truth.any_shows(target, |it| it.state != State::Paused);
             let reported = truth.has_reported(target, truth.env.original(target));
-            // A gap goes on while the nodes lack the descriptors to check the target.
+            // An alert that a target cannot be checked stays open while the nodes are out of file
+            // descriptors.
             let is_gap = incident.alerts[0].1.state == State::Unchecked;
             let unable = is_gap.then(|| truth.lacks_descriptors(target));
             let problem = truth.failing(target) | &warned | &unable.unwrap_or_default();
@@ -312,7 +314,8 @@ fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
         let faults = changes.clone()
             | &truth.sink_faults(request.sink)
             | &target.map(|it| truth.removals_of(it)).unwrap_or_default();
-        // Each side of a partition may have opened the incident, and has a group to close.
+        // Each side of a partition may have sent the alert, and then sends its own recovery. So look for
+        // faults since the alert was opened.
         let since = alert.end.map_or(then, |_| opened[&alert.key]);
         if !faults.meets(since - LIMIT, request.at) {
             let sink = truth.sink_name(request.sink);

@@ -13,11 +13,12 @@ use crate::spans::Spans;
 
 /// How far a check may be from its scheduled time, including the errors of wall clocks.
 const JITTER: Duration = Duration::from_millis(240);
-/// A node that has started, resumed or taken over checks catches up for this long.
+/// How long a node may take to run its overdue checks after a start, a stall or a takeover.
 const CATCH_UP: Duration = Duration::from_secs(4);
 
 impl Truth<'_> {
-    /// The scheduled checks of a target, without votes, keyed by [`Truth::group`].
+    /// The scheduled checks of a target, without votes. They are keyed by zone if each zone checks the
+    /// target, and otherwise all have the key `""`.
     fn checks(&self, target: usize, edition: &Target) -> BTreeMap<&str, Vec<&Probe>> {
         let mut groups: BTreeMap<&str, Vec<&Probe>> = BTreeMap::new();
         for probe in self.record.probes[target].iter().filter(|it| !it.is_vote) {
@@ -90,7 +91,8 @@ pub(super) fn none_unchecked(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// The start of the first gap within `span` that is too long, and when it became too long.
+/// Finds the first gap between two checks that is too long, from `from` to `until`. Returns its start, and
+/// the time at which it became too long.
 fn overdue(
     truth: &Truth<'_>,
     (edition, starts): (&Target, &[Time]),
@@ -140,8 +142,8 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
     let edits = Spans::after(edits(truth).into_iter().chain(pauses), CATCH_UP)
         .extended_by(&truth.disturbed.recently(CATCH_UP * 3));
     let split = truth.during(|it| matches!(it, Action::Congest | Action::Partition));
-    // A node that suspects its router of resetting connections yields its targets, until the sink accepts
-    // connections again.
+    // A node that suspects its site's router of resetting connections yields its targets, until a sink
+    // accepts connections again.
     let sinks_down = truth.during(|it| it == Action::SinkDown);
     let yields = truth
         .looks_reset()
@@ -169,12 +171,12 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
     {
         let (name, interval) = (truth.name(target), edition.interval);
         let least = (interval * 45 / 100).min(SECOND * 49 / 10);
-        // While an outage waits for the nodes that saw it, all other nodes yield the target and keep checking
-        // it.
+        // If the nodes that saw an outage are absent, no other node may end it. All of them then yield the
+        // target and keep checking it.
         let waits = truth.nodes().map(|it| truth.lacks_witness(it.0, target));
         let healthy = truth.healthy(target) - &waits.collect();
-        // While the owner fails to reach a target, another node may take it over and overlap.
-        // A node that takes a target back before it has recovered elsewhere yields it once more.
+        // While the owner fails to reach a target, another node may take it over, so that both check it. A
+        // node that takes a target back before it has recovered elsewhere yields it once more.
         let unsettled = yields.recently(interval) | &unsettled;
         let steady = ((healthy.clone() & &truth.united) - &truth.imperfect() - &unsettled)
             .held(interval * 2 + CATCH_UP);
@@ -257,7 +259,7 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
     catching_up_is_paced(truth, violations);
 }
 
-/// In the second after a stall, a node checks at most about 1.5 times the scheduled rate.
+/// Checks that a node probes at no more than about 1.5 times the usual rate in the second after a stall.
 fn catching_up_is_paced(truth: &Truth<'_>, violations: &mut Violations) {
     let rate: f64 = truth
         .editions()

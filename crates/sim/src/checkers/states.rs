@@ -10,7 +10,7 @@ use crate::record::{Event, NodeRecord, Probe, Response, State, Status};
 use crate::scenario::{Action, Target};
 use crate::spans::{NEVER, Spans};
 
-/// The error of wall clocks and the delay on a local network.
+/// The tolerance for the error of wall clocks plus the delay on a local network.
 const CLOCK_ERROR: Duration = Duration::from_millis(60);
 
 type Predicate = fn(&Status) -> bool;
@@ -62,7 +62,7 @@ impl Truth<'_> {
         received.map(valid).collect()
     }
 
-    /// When a node has seen a partial outage of a target, and has since lost the results of some zones.
+    /// When a node has seen a target fail from only some zones, and has since lost the results of some zones.
     pub(super) fn lost_support(&self, node: usize, target: usize, edition: &Target) -> Spans {
         let verdicts = self.verdicts(target, edition);
         let partial = verdicts[node].when(|it| *it == Some(Verdict::Partial));
@@ -70,7 +70,7 @@ impl Truth<'_> {
         partial.recently(SECOND).extended_by(&apart) & &apart
     }
 
-    /// When a node may have no results from some zone, or from a node without a working path.
+    /// When a node may lack results for a target, because a zone or a peer's network path is lost.
     fn lacks_results(&self, node: usize, target: usize, edition: &Target) -> Spans {
         self.verdicts(target, edition)[node].when(|it| *it == Some(Verdict::Undefined))
             | &self.lacks_zone(node, edition)
@@ -172,7 +172,7 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         let (name, about) = (truth.name(target), (Some(node), Some(target)));
         let down = truth.downtime(target).length(Time::ZERO, end);
         // Both sides of a partition count the same downtime. The history caps their sum at the elapsed time
-        // of a period, but the first period began before the run, so that cap is too high.
+        // of each five-minute period, but the first period began before the run, so its cap is too high.
         let down =
             down + (truth.failing(target) - &truth.united).length(Time::ZERO, FIRST_PERIOD_END);
         if uptime.down > down + clock_error * u32::from(!down.is_zero()) {
@@ -262,7 +262,7 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
     let edits = Spans::after(edits(truth), SECOND * 3 + truth.transfer_time());
     for (target, edition) in truth.editions() {
         let verdicts = truth.verdicts(target, edition);
-        // With `each`, the overall state waits until every zone has a result or is stale.
+        // If each zone checks the target, its overall state waits until every zone has a result or is stale.
         let extra = if edition.each.is_some() {
             stale_age(edition)
         } else {
@@ -295,7 +295,7 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
                 None => held.clone(),
             } | &truth.lacks_witness(node, target);
             let can_confirm = has_quorum(truth, node, edition) - &truth.lossy.recently(SECOND * 15);
-            // A partial outage does not become a full one when the other zones are lost.
+            // A target that fails from only some zones need not become `down` when the other zones are lost.
             let fails =
                 sees(Verdict::Down) - &truth.lost_support(node, target, edition) - &looks_lost;
             let rules: [(Spans, &str, Predicate); 5] = [
@@ -391,8 +391,8 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
         };
         let probes = &truth.record.probes[target];
         let probes = &probes[..probes.partition_point(|it| it.at <= at)];
-        // Votes count from the first failure after the node's last pass. A suspended node decides late, so
-        // the window grows by its stalls.
+        // Only failures since the node's last passed check count as votes. A suspended node decides late, so
+        // look further back by the length of its stalls.
         let last_pass = probes
             .iter()
             .rfind(|it| usize::from(it.node) == node && it.response == Response::Good);

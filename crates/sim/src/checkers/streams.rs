@@ -41,7 +41,8 @@ pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violati
         }
     }
     if let [node] = &truth.record.nodes[..] {
-        // A crash may lose unsaved counters, and results during the other faults are inconclusive.
+        // Exclude crashes, which may lose an unsaved streak, and other faults, which make results
+        // inconclusive.
         let crashes = node
             .boots
             .iter()
@@ -88,7 +89,7 @@ fn follows_thresholds(
         });
         let shown = node.shows(target, |it| it.state == state);
         let mut due = streaks.map(|streak| end(&streak[streak.len() - 1]));
-        // The API is first read a second after the start.
+        // The simulator first polls the API a second after a node starts.
         let is_polled = |at: &Time| node.status(target, *at).is_some();
         if let Some(at) =
             due.find(|at| is_polled(at) && !shown.meets(*at - SECOND, *at + SHOWN_WITHIN))

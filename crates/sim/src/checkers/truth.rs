@@ -24,7 +24,7 @@ pub(super) use observations::Verdict;
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 /// Faults that only make some packets between nodes late or lost.
 const LOSSY: [Action; 3] = [Action::Lose, Action::Delay, Action::Duplicate];
-/// Faults for which the manual states no time limit below the general alert deadline.
+/// Faults during which the manual promises timely alerts, but none of its shorter time limits.
 const ROUGH: [Action; 7] = [
     Action::Congest,
     Action::NoDns,
@@ -188,7 +188,7 @@ impl<'a> Truth<'a> {
             .map(|(node, _)| node)
     }
 
-    /// Every target with each of its editions.
+    /// Every target's index with each of its editions (the versions of its definition).
     pub(super) fn editions(&self) -> impl Iterator<Item = (usize, &'a Target)> + use<'a> {
         let env = self.env;
         (0..env.targets.len()).flat_map(|target| env.editions(target).map(move |it| (target, it)))
@@ -227,7 +227,8 @@ impl<'a> Truth<'a> {
         spans(self.env, action, index)
     }
 
-    /// The instants at which anything about the nodes or about `subject` changes.
+    /// The instants at which a process or a fault starts or ends, or the given site, node, target or sink
+    /// changes.
     fn instants(&self, subject: Option<(Subject, usize)>) -> Vec<Time> {
         let effects = subject
             .into_iter()
@@ -246,7 +247,7 @@ impl<'a> Truth<'a> {
         instants
     }
 
-    /// The times at which a condition about the nodes and `subject` holds.
+    /// The times at which a condition holds. It may depend only on the nodes and on `subject`.
     pub(crate) fn when(
         &self,
         subject: Option<(Subject, usize)>,
@@ -306,7 +307,7 @@ fn spans(env: &Environment, action: Action, index: usize) -> Spans {
     effects.map(extent).collect()
 }
 
-/// The start and the end of a step. An instant lasts a millisecond.
+/// The start and the end of a step. A step without a duration counts as one millisecond.
 fn extent(effect: &Effect) -> (Time, Time) {
     (
         effect.from,

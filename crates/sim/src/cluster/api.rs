@@ -16,7 +16,7 @@ use crate::scenario::Detail;
 
 /// The minimum time between two samples of the check times that the API reports ([`Age`]).
 const AGES_EVERY: Duration = Duration::from_millis(200);
-/// The number of rows in each sample, summed over all nodes.
+/// The number of targets whose check times are read in each sample, summed over all nodes.
 const AGES: usize = 320;
 
 /// The state of the periodic reads of one process's API.
@@ -26,9 +26,9 @@ pub(super) struct Polls {
     /// The members as last read.
     members: Arc<[health::MemberView]>,
     ages_at: Time,
-    /// The last target of the previous sample of ages.
+    /// The last target in the previous sample of check times. The next sample continues after it.
     ages_after: Option<Arc<str>>,
-    /// The last recorded age of each target.
+    /// The check time and status that were last recorded for each target.
     ages: BTreeMap<usize, (Time, Status)>,
 }
 
@@ -220,7 +220,7 @@ impl Cluster {
         self.record.nodes[node].ages.extend(ages);
     }
 
-    /// Responds to the reads whose version token the node has reached.
+    /// Responds to the reads that wait for a write which the node's view now includes.
     pub(super) fn serve_readers(&mut self, node: usize) {
         let machine = &mut self.machines[node];
         let Some(process) = machine
@@ -262,7 +262,7 @@ impl Cluster {
         let record = &mut self.record.nodes[node];
         match status {
             Some(status) => record.statuses[target].set(self.now, status),
-            // With `Detail::Minimal`, skip these events, because there is one for every target on every node.
+            // With `Detail::Minimal`, skip transitions to `up`: there is one for every target on every node.
             None if to == Some(State::Up) => return,
             None => {}
         }

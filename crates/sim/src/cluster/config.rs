@@ -48,7 +48,7 @@ fn locations(target: &Target) -> Option<Locations> {
     Some(Locations::Each(zones, rule))
 }
 
-/// The definition of a target. A label shows `edition` to readers of the API.
+/// Builds a target's definition. `edition` becomes a label, so that the API shows which version is in effect.
 #[must_use]
 pub fn definition(name: &Arc<str>, target: &Target, edition: u32) -> Definition {
     let edition = (edition > 0).then(|| ("edition".into(), edition.to_string().into()));

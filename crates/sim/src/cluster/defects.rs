@@ -24,7 +24,7 @@ impl Defect {
     }
 }
 
-/// A bug that alters the inputs or outputs of a node or a router.
+/// A bug that alters the inputs or outputs of a node or of its [`links::Router`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EdgeDefect {
     /// Probes do not report that the process was suspended.
@@ -35,7 +35,7 @@ pub enum EdgeDefect {
     ConfirmEarly,
     /// One batch in ten is confirmed, and never reaches the disk.
     LosePersist,
-    /// Every check that was missed during a stall is made up for.
+    /// After a stall, all the checks that were missed are run.
     Burst,
     /// The counters for `fall` and `rise` are not saved.
     ForgetCounters,
@@ -53,25 +53,25 @@ pub enum EdgeDefect {
     LeakCapacity,
     /// One target is never probed.
     SkipSlot,
-    /// After a fallback, no connection is dialed.
+    /// Once a route has fallen back from UDP, no TCP connection is opened.
     NoRedial,
     /// No node offers to relay.
     NoRelay,
-    /// Link probes are not padded.
+    /// The datagrams that test a link are not padded to full size, so a small MTU goes unnoticed.
     NoPadding,
-    /// After a fallback, all link probes fail.
+    /// Once a route has fallen back from UDP, all datagrams that test a link are dropped.
     NoRecovery,
-    /// Every datagram is accompanied by a link probe.
+    /// Every datagram is accompanied by another one that tests the link.
     AlwaysProbe,
-    /// Frames are sent twice.
+    /// Every frame on a two-way TCP connection is sent twice.
     DoubleFrames,
     /// A node ignores that its address is taken.
     NoRejection,
-    /// Every fallback is logged twice.
+    /// Every change of the route to a peer is logged twice.
     LogTwice,
     /// An inconclusive check counts as a recent result.
     InconclusiveIsResult,
-    /// The history does not learn that a node has taken over a target.
+    /// The uptime history does not learn that a node has taken over a target.
     ForgetDowntime,
     /// The node does not learn of its own faults.
     HideFault,

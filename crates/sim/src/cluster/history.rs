@@ -58,7 +58,7 @@ impl Pages for HistoryFile {
 pub(super) struct Uptimes {
     history: History,
     recorder: Recorder,
-    /// The periods that are being read.
+    /// The time range of the uptime query that is in progress.
     read: Option<Slice>,
 }
 
@@ -137,8 +137,8 @@ impl Cluster {
         }
     }
 
-    /// Passes the recorder's pending notes and the current set of replicas to the history, if `is_due` is set
-    /// or a note is urgent.
+    /// If `is_due` is set or the recorder has an urgent note, passes two things to the uptime history: the
+    /// recorder's pending notes, and which nodes keep each target's history.
     pub(super) fn update_history(&mut self, node: usize, is_due: bool) {
         if self.process(node).uptimes.is_none() {
             return;

@@ -16,7 +16,7 @@ use crate::spans::NEVER;
 
 /// The agent treats a disk that confirms nothing for this long as failing.
 const DISK_TIMEOUT: Duration = Duration::from_secs(2);
-/// The longest handover after SIGTERM.
+/// The maximum time that a process gets to hand its targets over after SIGTERM.
 const DRAIN: Duration = Duration::from_secs(6);
 
 #[derive(Debug)]
@@ -35,8 +35,8 @@ pub(super) struct Machine {
     /// Set if the next process gets a new address: the address of the given node, or an unused one for
     /// `Some(None)`.
     pub(super) moves_to: Option<Option<usize>>,
-    /// The reads that wait on this node, each as an index in `Record::writes` and the version token of that
-    /// write.
+    /// The API reads that wait for a write to become visible on this node: the write's index in
+    /// `Record::writes`, and its version.
     pub(super) awaited: Vec<(usize, Version)>,
 }
 

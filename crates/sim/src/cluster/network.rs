@@ -32,9 +32,9 @@ const BUFFER: Duration = Duration::from_millis(200);
 /// Something that arrives at a node.
 #[derive(Debug)]
 pub(super) enum Packet {
-    /// A control datagram or an event of a connection.
+    /// An input for the node's [`links::Router`]: a control datagram, or an event of a TCP connection.
     Router(Input),
-    /// A message for the node; the flag is set if the sender has no router.
+    /// A message for the node. The flag is set if the sender's release has no fallback routes.
     Message(SocketAddr, Way, Vec<u8>, bool),
 }
 
@@ -51,7 +51,7 @@ impl Packet {
 struct Host {
     address: SocketAddr,
     moves: u8,
-    /// The id of the listening process, and whether that process is of an older release without a router.
+    /// The id of the listening process, and whether it runs an older release that has no fallback routes.
     listener: Option<(u64, bool)>,
     /// The source port that the site's NAT uses for this host.
     mapped_port: u16,
@@ -80,7 +80,8 @@ pub(super) struct Network {
     env: Rc<Environment>,
     rng: Rng,
     hosts: Vec<Host>,
-    /// The node that an address leads to inside a site, and from other sites.
+    /// The node that an address leads to from within a given site (`inside`), and from other sites
+    /// (`outside`).
     inside: BTreeMap<(usize, SocketAddr), usize>,
     outside: BTreeMap<IpAddr, usize>,
     /// When one node last sent a datagram to another.
@@ -336,7 +337,7 @@ impl Network {
                 true => Packet::Router(Input::Control(source, bytes)),
                 false => Packet::Message(source, Way::Datagram, bytes, is_older),
             };
-            // The first contact costs a round trip to learn the receiver's session.
+            // The first datagram to a peer needs an extra round trip, to set up the encrypted session.
             let delay = self
                 .hop(now, link)
                 .map(|it| it * if is_new { 3 } else { 1 });
@@ -360,8 +361,8 @@ impl Network {
             .locate(now, from, to)
             .filter(is_dialable)
             .ok_or(now + timeout)?;
-        // A connection takes five segments: three for the TCP handshake, then the listener's greeting and the
-        // dialer's hello. A refusal takes two.
+        // Opening a connection takes five segments: three for the TCP handshake, then one greeting from each
+        // side. A refusal takes two.
         let is_listening = self.hosts[to].listener.is_some();
         let at = self.exchange(now, (from, to), if is_listening { 5 } else { 2 }, timeout);
         let at = at.ok_or(now + timeout)?;

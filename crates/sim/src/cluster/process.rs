@@ -28,7 +28,7 @@ const FLUSH: Duration = Duration::from_secs(2);
 /// The outputs of a turn that is shorter than this take effect at once, which saves one simulator event per
 /// input.
 const NOTICEABLE: Duration = Duration::from_millis(1);
-/// This many ticks in a row without an output or a later deadline are a busy loop.
+/// The number of consecutive ticks without an output or a later deadline that count as a busy loop.
 const SPINS: u32 = 250;
 
 /// Something that happens to a process.
@@ -52,9 +52,9 @@ pub(super) enum Message {
     Committed,
     /// The disk may be hanging.
     CheckDisk,
-    /// The API requests of this step arrive.
+    /// The API requests of the scenario step with this index arrive.
     Requests(usize),
-    /// Send the messages of a `ping` step, given the step's index and the number of seconds since its start.
+    /// Send the test messages of [`Action::Ping`], given the step's index and the seconds since its start.
     Ping(usize, u8),
     /// SIGTERM.
     Terminate,
@@ -93,7 +93,8 @@ pub(super) struct Process {
     faults: BTreeMap<Fault, bool>,
     /// When the dead man's switch is called next.
     pub(super) alive_at: Time,
-    /// The queued API requests, each as a step and a target, and the number of requests in progress.
+    /// The queued API requests, each as the indexes of a step and a target, and the number of requests in
+    /// progress.
     pub(super) requests: (VecDeque<(usize, usize)>, usize),
     pub(super) polls: super::api::Polls,
     pub(super) stalled_until: Time,
@@ -107,7 +108,7 @@ pub(super) struct Process {
     /// The outputs of the turn in progress; `Some` while a [`Message::Idle`] is scheduled.
     turn: Option<Vec<Output>>,
     queue: VecDeque<Input>,
-    /// How many inputs at the front of the queue are urgent packets.
+    /// The number of membership packets at the front of `queue`, where they overtake other inputs.
     urgent: usize,
     wake_at: Option<Time>,
     idle_ticks: u32,
@@ -236,7 +237,7 @@ impl Cluster {
     }
 
     fn finish_turn(&mut self, node: usize) {
-        // The turn stays open meanwhile, so that the inputs which the outputs cause are queued.
+        // Keep `turn` set while the outputs are executed, so that any inputs which they cause are queued.
         let outputs = self.process(node).turn.replace(Vec::new());
         self.execute_all(node, outputs.unwrap_or_default());
         let process = self.process(node);

@@ -27,7 +27,7 @@ const SINK_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a job waits for a response to its heartbeat.
 const JOB_TIMEOUT: Duration = Duration::from_secs(10);
 const ALIVE_EVERY: Duration = Duration::from_secs(10);
-/// Tickets from this number on belong to votes.
+/// A check whose `Ticket` is at least this number is a vote, not a scheduled check.
 const VOTE_TICKETS: u32 = 1 << 31;
 const DAY_MS: i64 = 86_400_000;
 
@@ -99,8 +99,8 @@ impl Cluster {
         self.send_at(now + took, node, Message::Probed(now + took, probed));
     }
 
-    /// The IP address of a target. The targets of one scenario entry share an address, which is private
-    /// behind a VPN, or behind the NAT or firewall of the node's own site.
+    /// The IP address of a target as `node` sees it. Targets that are declared together share an address. It
+    /// is private if the target is behind a VPN, or behind the same NAT or firewall as the node.
     fn address_of_target(&self, node: usize, target: usize) -> IpAddr {
         let (env, site) = (&self.env, self.env.targets[target].site);
         let name = &env.original(target).name;
@@ -384,7 +384,7 @@ impl Cluster {
         }
     }
 
-    /// Calls the dead man's switch under the conditions of the agent's dispatcher.
+    /// Calls the dead man's switch if the real agent would do so now.
     pub(super) fn call_switch(&mut self, node: usize) {
         let (now, env) = (self.now, Rc::clone(&self.env));
         let Some(sink) = env.scenario.sinks.iter().position(|it| it.alive) else {

@@ -11,8 +11,8 @@ use super::network::Packet;
 use super::process::Message;
 use crate::record::Exit;
 
-/// The prefix of each message of a `ping` step. It is followed by an index in [`PINGS`] and the number of
-/// seconds since the step began.
+/// The prefix of the test messages that a scenario's `ping` step sends between nodes. It is followed by an
+/// index in [`PINGS`] and the number of seconds since the step began.
 const PING: &[u8] = b"test message";
 /// How each message of a `ping` step is sent, and its length.
 const PINGS: [(Way, usize); 3] = [
@@ -128,7 +128,7 @@ impl Cluster {
         }
     }
 
-    /// Schedules the arrival of what was sent.
+    /// Schedules the arrival of the packets that the network has accepted since the last call.
     pub(super) fn deliver_packets(&mut self) {
         let mut arrivals = std::mem::take(&mut self.network.arrivals);
         for (at, node, packet) in arrivals.drain(..) {

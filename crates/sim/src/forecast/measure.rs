@@ -50,13 +50,13 @@ pub struct Bounds {
     pub outage: Duration,
     /// The limit from the end of an outage until every node shows the target as up.
     pub recovery: Duration,
-    /// The time that a kill, a restart or a partition adds to `outage` and `recovery`.
+    /// The extra time that `outage` and `recovery` get after a kill, a restart or a partition.
     pub detection: Duration,
     /// The limit from one check of a target to the next.
     pub gap: Duration,
     /// The limit from the end of a partition until all nodes agree.
     pub equal: Duration,
-    /// The most checks of a target, as a percentage of the scheduled ones.
+    /// The maximum number of checks of a target, as a percentage of the number that its interval calls for.
     pub checks_percent: u64,
 }
 
@@ -71,7 +71,7 @@ pub struct Gap {
     pub until: Time,
 }
 
-/// What followed a kill.
+/// How the cluster reacted after a node was killed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fate {
     /// The kill.
@@ -84,7 +84,7 @@ pub struct Fate {
     pub taken_over: Spread,
 }
 
-/// What followed a partition.
+/// How the cluster recovered after a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Healed {
     /// The partition.
@@ -132,7 +132,7 @@ pub struct Summary {
 /// The results of a simulation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Forecast {
-    /// The limits.
+    /// The time limits that the measurements are compared with.
     pub bounds: Bounds,
     /// The times from the start of an outage until every node showed it. The first entry covers outages far
     /// from any fault. The second covers those near a fault, and counts from the last fault.

@@ -5,7 +5,7 @@ use base::Duration;
 use super::{Draw, seconds};
 use crate::scenario::{Action, FOREVER, Names, Subject, Target};
 
-/// A kind of episode, which may consist of several steps.
+/// A kind of event, such as a power cut, which may consist of several scenario steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Family {
     Blackout,
@@ -103,7 +103,7 @@ impl Draw {
         self.pick(&sites)
     }
 
-    /// An entry of the config file, and the name of one or all of its targets.
+    /// Picks a target entry of the config file. Also returns a name that selects one or all of its targets.
     fn target(&mut self) -> (Target, String) {
         let entries = self
             .scenario
@@ -119,7 +119,7 @@ impl Draw {
         (entry, name)
     }
 
-    /// Adds `count` episodes from a few of the families, or from all of them.
+    /// Adds `count` random events, drawn from a few of `families` or from all of them.
     pub(super) fn faults(&mut self, families: &[&[Family]], count: u64) {
         let (families, kinds) = (families.concat(), self.pick(&[1, 2, 3, 30]));
         let chosen: Vec<Family> = (0..kinds).map(|_| self.pick(&families)).collect();
@@ -310,7 +310,7 @@ impl Draw {
             && self.scenario.targets.iter().all(is_plain)
     }
 
-    /// A new edition of the config file: one entry changes, and perhaps another is removed or added.
+    /// Draws a new version of the config file: one entry changes, and perhaps another is removed or added.
     fn edit(&mut self) -> (Names, u32) {
         self.edition += 1;
         let (mut changed, edition) = (self.target().0, self.edition);

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What a step does.
+/// What a step does. Names in backticks, such as `by` and `delay`, are fields of [`super::Step`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Action {
@@ -14,7 +14,7 @@ pub enum Action {
     Congest,
     /// A site's name server does not respond.
     NoDns,
-    /// A site's router changes to `access`.
+    /// A site's router lets through only what the step's `access` allows.
     Filter,
     /// A site's router loses its NAT table, so connections die silently.
     Flush,
@@ -58,7 +58,7 @@ pub enum Action {
 
     /// A node that starts during the step has no `cluster` section.
     Standalone,
-    /// A node that starts during the step is a release with the wire version `edition`.
+    /// A node that starts during the step runs an older release, whose wire protocol version is `edition`.
     Older,
     /// A node gets a new address at its next start. If `by` names a stopped node, the two swap addresses.
     Move,
@@ -66,13 +66,13 @@ pub enum Action {
     Rename,
     /// A node's disk is copied.
     Backup,
-    /// A node's config file is replaced by one with `targets` of `edition`.
+    /// A node's config file is replaced by one that defines the step's `targets`, in the version `edition`.
     Deploy,
     /// Like [`Self::Deploy`], followed by `roundsman reload`.
     Reload,
     /// `roundsman drain`.
     Drain,
-    /// `roundsman forget` of these nodes, sent to `by`.
+    /// `roundsman forget` is run for these nodes, through the API of the nodes in `by`.
     Forget,
     /// These nodes send each other a short datagram, a long one and a stream message every second.
     Ping,
@@ -83,33 +83,34 @@ pub enum Action {
     /// A node's last reload has failed.
     BadReload,
 
-    /// A target refuses connections from `by`.
+    /// A target refuses connections from the nodes in `by`.
     Refuse,
-    /// A target does not respond to `by`. A job does not run.
+    /// A target does not respond to the nodes in `by`. A job does not run.
     Drop,
-    /// A target accepts connections from `by`, but sends no response.
+    /// A target accepts connections from the nodes in `by`, but sends no response.
     Hang,
-    /// A target responds to `by` with status 503. A job reports failures.
+    /// A target responds to the nodes in `by` with status 503. A job reports failures.
     Error,
     /// A target responds slower than its warning threshold.
     Slow,
     /// A target's certificate expires in ten days.
     Expiring,
-    /// A job reports a success to `by`.
+    /// A job reports a success to a node in `by`.
     Succeed,
-    /// A job reports a failure to `by`.
+    /// A job reports a failure to a node in `by`.
     Fail,
 
-    /// Targets of `edition` are created or replaced through the API of `by`, as discovery does.
+    /// Targets are created or replaced with their version `edition`, through the API of a node in `by`, as
+    /// discovery does.
     Put,
-    /// Targets are deleted through the API of `by`.
+    /// Targets are deleted through the API of a node in `by`.
     Delete,
-    /// Targets are paused through `by` until the end of the step.
+    /// Targets are paused until the end of the step, through the API of a node in `by`.
     Pause,
-    /// Targets are silenced through `by` until the end of the step.
+    /// Targets are silenced until the end of the step, through the API of a node in `by`.
     Silence,
 
-    /// A sink refuses connections from `by`.
+    /// A sink refuses connections from the nodes in `by`.
     SinkDown,
     /// A sink accepts connections, but reads nothing.
     SinkHang,
@@ -119,7 +120,8 @@ pub enum Action {
     RespondLate,
     /// A sink responds with status 429.
     Throttle,
-    /// A sink rejects problems of `targets`: with status 400, or with 500 after a `delay`.
+    /// A sink rejects problem notifications about `targets`: at once with status 400, or, if `delay` is set,
+    /// after that time with status 500.
     RejectProblems,
     /// Like [`Self::RejectProblems`], for the recoveries of `targets`.
     RejectRecoveries,

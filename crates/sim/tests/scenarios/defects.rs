@@ -40,7 +40,7 @@ fn every_planted_defect_is_detected() {
 }
 
 #[test]
-fn the_list_has_every_defect_of_the_node() {
+fn the_defect_list_has_every_variant_of_the_defect_enum_in_health() {
     let source = include_str!("../../../health/src/defect.rs");
     let variants = source
         .lines()

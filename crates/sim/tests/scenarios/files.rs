@@ -96,7 +96,7 @@ impl Rollout {
     }
 }
 
-/// Longer than a cluster's first minute, in which its config is still easily replaced.
+/// The seconds after which a cluster is established. In its first minute, its config is easily replaced.
 const SETTLED: u64 = 75;
 
 /// An established cluster whose nodes all have this file.
@@ -284,7 +284,7 @@ fn restarting_a_node_with_a_divergent_file_never_changes_the_config() {
 }
 
 #[test]
-fn one_divergent_file_among_five_new_nodes_is_outvoted() {
+fn five_new_nodes_use_the_config_file_of_the_majority_if_one_has_a_different_file() {
     for odd in 0..5 {
         let mut rollout = Rollout::new(70 + u64::from(odd), 5);
         rollout.start(odd, "x");

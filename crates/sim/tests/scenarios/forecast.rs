@@ -228,7 +228,7 @@ fn a_cluster_that_relays_its_watermarks_violates_no_invariant() {
 }
 
 #[test]
-fn a_run_too_short_for_an_outage_has_none() {
+fn no_outage_is_simulated_if_the_run_is_too_short_for_one() {
     let simulation = Simulation {
         span: Duration::from_secs(20),
         outages: None,
@@ -240,7 +240,7 @@ fn a_run_too_short_for_an_outage_has_none() {
 
 /// `defects.rs` tests every defect. This test shows that a [`Simulation`] plants one and reports it.
 #[test]
-fn a_minority_marking_down_without_votes_is_detected_as_a_false_alarm() {
+fn a_target_marked_down_by_a_minority_without_votes_is_reported_as_a_false_alarm() {
     let mut invariants = Vec::new();
     for seed in 0..8 {
         let mut simulation = small(seed);
@@ -285,7 +285,7 @@ fn the_simulation_of_the_readme_violates_no_invariant_on_other_seeds() {
 }
 
 #[test]
-fn a_spread_has_the_median_the_99th_percentile_and_the_maximum() {
+fn durations_are_summarized_by_their_median_99th_percentile_and_maximum() {
     let seconds = Duration::from_secs;
     let spread = Spread::of((1..=200).rev().map(seconds).collect());
     assert_eq!((spread.count, spread.median), (200, seconds(100)));

@@ -20,7 +20,7 @@ fn mixed_scenarios_have_no_new_failure() {
 }
 
 #[test]
-fn disasters_have_no_new_failure() {
+fn disaster_scenarios_have_no_new_failure() {
     has_no_new_failures(generators::disaster, 100);
 }
 

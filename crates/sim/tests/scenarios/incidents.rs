@@ -91,7 +91,7 @@ fn a_target_that_many_nodes_yield_before_one_can_check_it_causes_no_alert() {
 }
 
 #[test]
-fn a_rolling_restart_does_not_postpone_an_outage() {
+fn a_rolling_restart_does_not_delay_the_alert_about_an_outage() {
     let first = |restarts: &str| {
         let run = holds(&format!(
             "end 500s\nnode a count=3\ntarget web count=6 interval=60s fall=5\nsink hook\n\
@@ -108,7 +108,7 @@ fn a_rolling_restart_does_not_postpone_an_outage() {
 }
 
 #[test]
-fn a_restart_of_all_nodes_at_once_does_not_postpone_an_outage() {
+fn a_restart_of_all_nodes_at_once_does_not_delay_the_alert_about_an_outage() {
     for (nodes, action) in [(2, "stop"), (3, "stop"), (3, "kill"), (5, "kill")] {
         let run = holds(&format!(
             "end 1300s\nnode n count={nodes} zone=a\nnode far zone=far\nsink hook\n\
@@ -169,7 +169,7 @@ fn a_restart_neither_delays_the_warning_of_a_partial_outage_nor_reports_a_gap() 
 }
 
 #[test]
-fn a_reconnection_causes_no_stale_alert_at_long_intervals() {
+fn a_node_that_reconnects_sends_no_outdated_alert_about_targets_with_long_intervals() {
     holds(
         "end 450s\nnode n1\nnode n3\ntarget db1 interval=60s\nsink hook\n142.6s..409.9s stall n3",
     );
@@ -201,9 +201,9 @@ fn an_alert_group_is_closed_although_each_side_of_a_partition_has_resolved_only_
 }
 
 #[test]
-fn an_uplink_that_returns_during_a_check_is_no_outage_with_fall_1() {
-    // Whenever the target's checks are scheduled, some of these uplink losses end during its first lost
-    // check.
+fn an_uplink_that_returns_during_a_check_marks_no_target_down_even_with_fall_1() {
+    // Try many end times, so that some uplink outage ends during the first check that it affects, whatever
+    // the schedule is.
     for until in (103..170).step_by(3) {
         let run = holds(&format!(
             "end 300s\nsite a\nnode a site=a\ntarget web interval=60s timeout=10s fall=1\n\
@@ -233,7 +233,7 @@ fn the_loss_of_its_zone_does_not_postpone_the_alert_about_a_failing_target() {
 }
 
 #[test]
-fn an_outage_that_follows_a_gap_does_not_restart_the_delay_of_a_sink() {
+fn a_sinks_alert_delay_does_not_restart_when_an_unchecked_target_turns_out_to_be_down() {
     let run = holds(
         "end 800s\nnode a zone=a\nnode b zone=b\ntarget db from=a interval=10s team=pay\n\
          sink pager team=pay after=300s\n100s.. refuse db\n101s..350s kill a",
@@ -260,7 +260,7 @@ fn an_outage_that_has_ended_in_a_disconnected_site_is_not_notified_when_the_site
 }
 
 #[test]
-fn a_network_that_returns_shortly_after_a_sleep_is_no_outage_with_fall_1() {
+fn a_laptop_that_wakes_before_its_network_marks_no_target_down_even_with_fall_1() {
     for until in (150..180).step_by(3) {
         let run = holds(&format!(
             "end 260s\nsite home\nnode vps zone=vps\nnode laptop site=home zone=home\n\
@@ -273,7 +273,7 @@ fn a_network_that_returns_shortly_after_a_sleep_is_no_outage_with_fall_1() {
 }
 
 #[test]
-fn the_past_loss_of_a_zone_does_not_shorten_the_delay_of_a_sink() {
+fn an_earlier_loss_of_a_zone_does_not_count_towards_a_sinks_alert_delay() {
     let passed = ("a", "100s..115s kill a\n240s..530s refuse db*");
     let covered = ("a,b", "100s..600s kill a\n601s..860s refuse db*");
     for (zones, steps) in [passed, covered] {
@@ -286,7 +286,7 @@ fn the_past_loss_of_a_zone_does_not_shorten_the_delay_of_a_sink() {
 }
 
 #[test]
-fn a_recovery_is_not_held_up_by_six_others_that_the_sink_rejects() {
+fn a_recovery_is_delivered_in_time_although_the_sink_rejects_six_other_recoveries() {
     crate::script::has_no_new_failure(&sim::generators::mixed(2977));
 }
 
@@ -301,7 +301,7 @@ fn one_failed_check_after_a_power_cut_is_not_notified() {
 }
 
 #[test]
-fn a_restart_of_the_only_node_of_a_zone_does_not_postpone_an_outage() {
+fn a_restart_of_the_only_node_of_a_zone_does_not_delay_the_alert_about_an_outage() {
     for action in ["stop", "kill"] {
         let run = holds(&format!(
             "end 400s\nnode a zone=a\nnode b zone=b\ntarget db1 from=a interval=60s fall=4\nsink hook\n\
@@ -322,7 +322,7 @@ fn seeds_of_the_slow_generator_that_once_failed_have_no_new_failure() {
 }
 
 #[test]
-fn an_outage_that_a_node_learns_of_after_a_partition_is_not_held_back() {
+fn an_outage_that_a_node_learns_of_after_a_partition_is_notified_in_time() {
     let run = holds(
         "seed 1\nend 1500s\nsite office\nnode n1 site=office\nnode n2\nnode n3\n\
          target db count=8 interval=300s fall=1 rise=2\nsink mail private=true site=office\n\
@@ -333,7 +333,7 @@ fn an_outage_that_a_node_learns_of_after_a_partition_is_not_held_back() {
 }
 
 #[test]
-fn storing_the_delivery_to_one_sink_does_not_delay_the_recovery_for_another() {
+fn recording_a_delivery_to_one_sink_does_not_delay_the_recovery_notification_to_another() {
     holds(
         "end 90s\nnode n1\nnode n2\ntarget t1 interval=0.5s timeout=0.2s\ntarget t5\nsink hook\nsink pager\n\
          48.302s..49.061s pause t5\n50.548s..55.372s refuse t1\n79s..84.408s refuse t1",
@@ -341,7 +341,7 @@ fn storing_the_delivery_to_one_sink_does_not_delay_the_recovery_for_another() {
 }
 
 #[test]
-fn a_short_step_of_the_clock_skips_no_check() {
+fn a_small_forward_jump_of_the_wall_clock_skips_no_check() {
     let run = holds("end 105s\nnode n\ntarget web count=40 interval=60s\n70s.. ahead n delay=20s");
     for probes in &run.record.probes {
         assert!(probes.iter().any(|it| it.at.0 > 45_000_000), "{probes:?}");
@@ -358,7 +358,7 @@ fn zones_that_are_stopped_and_started_one_after_the_other_cause_no_alert() {
 }
 
 #[test]
-fn a_gap_that_follows_a_check_result_does_not_inherit_the_start_of_an_earlier_gap() {
+fn a_second_gap_does_not_keep_the_start_time_of_the_first_if_a_check_completed_in_between() {
     let run = holds(
         "end 160s\nsite home\nnode n1 site=home\ntarget web by_name=true interval=5s\n\
          sink mail private=true site=home\n0s..20s no-dns home\n15s..80s kill n1\n\
@@ -368,7 +368,7 @@ fn a_gap_that_follows_a_check_result_does_not_inherit_the_start_of_an_earlier_ga
 }
 
 #[test]
-fn an_alert_that_is_cancelled_by_a_shutdown_has_no_recovery() {
+fn no_recovery_is_sent_for_an_alert_whose_delivery_a_shutdown_cancelled() {
     // One of these shutdowns happens during the first attempt to connect to the sink.
     for (nodes, at) in [1, 3]
         .into_iter()
@@ -393,7 +393,7 @@ fn a_restart_does_not_end_an_outage_that_only_a_stopped_zone_has_seen() {
 }
 
 #[test]
-fn a_restart_of_the_sender_does_not_end_the_alert_about_overdue_checks() {
+fn an_alert_about_overdue_checks_stays_open_when_the_node_that_sent_it_restarts() {
     for restart in ["400s kill n2", "400s stop n2", "410s..412s kill n2"] {
         let text = format!(
             "end 520s\nnode n1 concurrency=1\nnode n2\n\
@@ -435,7 +435,7 @@ fn a_sink_that_refuses_connections_does_not_hide_an_outage() {
 }
 
 #[test]
-fn a_lost_uplink_is_no_outage_of_a_plugin_or_of_a_target_behind_a_vpn() {
+fn a_lost_uplink_does_not_mark_plugin_targets_or_targets_behind_a_vpn_down() {
     for (kind, nodes) in [("plugin", 1), ("plugin", 2), ("vpn", 1), ("vpn", 2)] {
         let run = holds(&format!(
             "end 260s\nsite home access=nat\nnode n count={nodes} site=home\n\
@@ -448,7 +448,7 @@ fn a_lost_uplink_is_no_outage_of_a_plugin_or_of_a_target_behind_a_vpn() {
 }
 
 #[test]
-fn a_lost_uplink_is_no_outage_of_a_plugin_after_a_restart_or_with_only_peers_as_witnesses() {
+fn a_lost_uplink_marks_no_plugin_target_down_after_a_restart_or_with_only_peers_as_witnesses() {
     let zones = "node far count=2 zone=far\n";
     for rest in [
         "sink hook\n45s kill n1",
@@ -467,7 +467,7 @@ fn a_lost_uplink_is_no_outage_of_a_plugin_after_a_restart_or_with_only_peers_as_
 }
 
 #[test]
-fn a_plugin_that_fails_along_with_the_only_peer_or_public_host_is_notified() {
+fn a_plugin_target_is_notified_even_if_the_only_peer_or_public_host_fails_at_the_same_time() {
     // Without its partner, a node cannot rule out that it has lost its uplink.
     for (nodes, fault, state) in [
         (2, "30s.. kill n2", State::Unchecked),
@@ -512,7 +512,7 @@ fn a_node_that_never_reached_the_private_targets_of_a_lost_site_reports_a_gap_an
 }
 
 #[test]
-fn an_outvoted_public_target_does_not_hide_the_outage_of_a_private_one() {
+fn a_public_target_that_fails_for_one_node_at_a_time_does_not_hide_the_outage_of_a_private_one() {
     let run = holds(
         "end 150s\nnode n count=3\ntarget erp count=12 vpn=true interval=30s\n\
          target web count=9 interval=2s\nsink hook\n0s.. drop erp*\n2s..10s drop web* by=n3\n\
@@ -543,7 +543,7 @@ fn a_dependency_that_cannot_be_checked_hides_no_outage() {
 }
 
 #[test]
-fn an_uplink_that_keeps_failing_does_not_hold_back_an_outage() {
+fn an_outage_is_notified_although_the_uplink_keeps_failing() {
     let mut text = "end 200s\nsite home\nnode n1 site=home\ntarget web interval=2s timeout=1s\n\
                     target shop interval=2s timeout=1s\nsink hook\n21s.. error shop\n"
         .to_owned();
@@ -689,7 +689,7 @@ fn a_node_that_starts_behind_a_router_that_resets_connections_sees_no_outage() {
 }
 
 #[test]
-fn a_lost_uplink_is_no_outage_of_a_restricted_target_behind_a_vpn() {
+fn a_lost_uplink_does_not_mark_a_vpn_target_down_that_only_one_zone_checks() {
     let run = holds(
         "end 260s\nsite home access=nat\nnode n site=home zone=home\nnode vps zone=vps\n\
          target erp vpn=true from=home interval=5s\nsink mail private=true site=home\n\
@@ -755,7 +755,7 @@ fn a_job_that_became_late_between_two_checks_is_notified_despite_a_restart() {
 }
 
 #[test]
-fn a_lost_uplink_is_no_outage_with_fall_1_if_there_is_a_second_host() {
+fn a_lost_uplink_marks_no_target_down_with_fall_1_if_a_second_host_is_checked() {
     for (start, hosts) in [(100, 1), (107, 1), (113, 1), (121, 1), (100, 3)] {
         let text = format!(
             "end 600s\nsite home access=nat\nnode n site=home\nsink mail private=true site=home\n\

@@ -107,7 +107,7 @@ fn a_job_is_not_down_while_the_node_that_it_reports_to_is_stopped() {
 }
 
 #[test]
-fn a_dead_node_that_a_job_has_never_used_does_not_hide_its_outage() {
+fn a_silent_job_goes_down_although_a_node_that_it_never_reported_to_is_dead() {
     let mut script = script(3, 20);
     for run in 0..7 {
         script.step("succeed job by=n1");
@@ -160,7 +160,7 @@ fn repeated_restarts_extend_a_jobs_deadline_only_once() {
 }
 
 #[test]
-fn restarts_at_the_period_of_a_job_do_not_hide_its_outage() {
+fn a_silent_job_goes_down_although_the_node_restarts_whenever_a_heartbeat_is_due() {
     let [mut script, _] = scripts();
     script.wait(4);
     for _ in 0..2 {
@@ -224,7 +224,7 @@ fn a_jobs_deadline_survives_the_replacement_of_all_nodes_although_one_clock_is_w
 }
 
 #[test]
-fn warnings_end_with_passing_checks_only() {
+fn only_a_passed_check_ends_a_warning() {
     let mut script =
         Script::new("node n1\ntarget site warn=true interval=1s fall=2 rise=1\nsink oncall");
     let mut sent = Vec::new();
@@ -267,7 +267,7 @@ fn an_old_heartbeat_from_a_partitioned_node_ends_no_outage() {
 }
 
 #[test]
-fn the_later_of_two_unreplicated_results_wins_despite_a_wrong_clock() {
+fn the_later_of_two_job_results_sent_to_different_nodes_wins_despite_a_wrong_clock() {
     for (first, second, state) in [
         ("succeed", "fail", State::Down),
         ("fail", "succeed", State::Up),
@@ -309,7 +309,7 @@ fn a_long_partition_or_stall_of_another_node_does_not_move_a_jobs_deadline() {
 }
 
 #[test]
-fn the_last_survivor_reports_a_silent_job() {
+fn the_last_running_node_alerts_about_a_job_that_sends_no_heartbeat() {
     let [_, mut script] = scripts();
     script.wait(1);
     script.begin("kill n1,n2");

@@ -11,8 +11,8 @@ fn sites(accesses: &str) -> String {
     (1..).zip(accesses.split(' ')).map(site).collect()
 }
 
-/// Runs for a minute with round trips of 2 to 300 ms and up to 2% loss. Until the last seconds only
-/// the nodes' own traffic flows, so the routers must detect failures from that alone.
+/// Runs a cluster for a minute with round trips of 2 to 300 ms and up to 2% loss. Test messages start only in
+/// the last seconds, so the nodes must detect broken links from their ordinary traffic.
 #[track_caller]
 fn links_work(declarations: &str, steps: &str) {
     for seed in world::seeds(3) {
@@ -74,13 +74,13 @@ fn a_connection_that_dies_silently_is_replaced_in_time() {
 }
 
 #[test]
-fn sites_that_reach_only_a_hub_use_it_as_a_relay() {
+fn sites_that_cannot_reach_each_other_relay_through_a_node_that_both_reach() {
     links_work(&sites("open nat nat"), "");
     links_work(&sites("open firewall firewall nat"), "");
 }
 
 #[test]
-fn a_second_hub_takes_over_the_relay() {
+fn nodes_behind_nat_switch_to_another_relay_when_theirs_fails() {
     links_work(&sites("open open nat nat"), "20s.. blackout s1");
     links_work(&sites("open open nat nat"), "20s.. blackout s2");
 }
@@ -99,7 +99,8 @@ fn a_second_node_with_the_same_address_is_rejected_but_a_restarted_one_is_not() 
 fn a_neighbour_that_listens_at_the_address_of_a_remote_member_does_not_replace_it() {
     let neighbour = "node n4 site=s3 join=n1 alias_of=n2\n";
     links_work(&(sites("open nat nat") + neighbour), "");
-    // Neither n2 nor n3 has a failure that would make it seek a relay to the other.
+    // Now n2 and n3 both reach the wrong node at each other's address, so neither sees a failure that would
+    // make it look for a relay.
     links_work(
         &(sites("open nat nat") + neighbour + "node n5 site=s2 join=n1 alias_of=n3"),
         "",
@@ -107,7 +108,7 @@ fn a_neighbour_that_listens_at_the_address_of_a_remote_member_does_not_replace_i
 }
 
 #[test]
-fn a_hub_that_reaches_itself_at_the_address_of_a_member_does_not_reject_it() {
+fn a_member_behind_nat_is_not_rejected_by_a_node_that_reaches_itself_at_the_members_address() {
     links_work(
         &sites("open nat nat").replace("node n1", "node n1 alias_of=n2"),
         "",

@@ -24,7 +24,7 @@ fn every_known_failure_still_fails() {
 }
 
 #[test]
-fn no_regression_has_returned() {
+fn scenarios_that_once_failed_still_pass() {
     let scenarios = parse_all(include_str!("../data/regressions.txt")).expect("a valid list");
     assert!(!scenarios.is_empty());
     scenarios.iter().for_each(has_no_new_failure);

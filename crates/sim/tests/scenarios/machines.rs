@@ -1,4 +1,4 @@
-//! One node on a machine with problems, at the sizes that the manual names.
+//! A standalone node with clock jumps, stalls, crashes and overload, at the sizes that the manual gives.
 
 use sim::{Invariant, Run, State};
 
@@ -88,7 +88,7 @@ fn a_starved_process_causes_no_outage() {
 }
 
 #[test]
-fn a_hundred_crashes_lose_nothing_that_was_shown_or_acknowledged() {
+fn a_hundred_crashes_lose_no_published_transition_and_no_acknowledged_write() {
     let mut rng = base::Rng::new(42);
     let mut steps = "target api count=5 api=true\n".to_owned();
     for nth in 1..=100 {

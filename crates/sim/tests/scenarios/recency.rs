@@ -53,7 +53,7 @@ fn a_quick_restart_or_a_takeover_changes_nothing_that_readers_see() {
 }
 
 #[test]
-fn a_takeover_leaves_no_stale_target_while_a_pending_verdict_holds_the_watermark_back() {
+fn healthy_targets_do_not_become_stale_in_a_takeover_while_other_targets_await_a_verdict() {
     for tenths in (0..50).step_by(2) {
         let at = 20.0 + f64::from(tenths) / 10.0;
         let run = holds(&format!(
@@ -83,7 +83,7 @@ fn the_long_absence_of_one_node_leaves_no_gap() {
 }
 
 #[test]
-fn a_zone_without_nodes_leaves_a_gap_even_if_its_disk_is_replaced() {
+fn uptime_is_partial_after_the_only_node_of_a_zone_was_away_even_if_its_disk_is_replaced() {
     for step in ["kill n1", "stall n1", "wipe n1"] {
         let nodes = "node n1 zone=a\nnode n2 zone=b\nnode n3 zone=b";
         let run = holds(&format!(

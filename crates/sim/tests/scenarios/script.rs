@@ -95,7 +95,7 @@ impl Script {
         }
     }
 
-    /// The cluster just before the steps of this second.
+    /// Runs the script so far, and returns the cluster as it is just before the steps of the current second.
     pub(crate) fn cluster(&self) -> Cluster {
         let open = self
             .open

@@ -14,7 +14,7 @@ fn assert_no_outage(text: &str) {
 }
 
 #[test]
-fn a_standby_that_was_down_during_the_pass_does_not_use_its_saved_streak() {
+fn a_standby_does_not_use_its_saved_streak_if_a_check_passed_while_it_was_stopped() {
     assert_no_outage(
         "end 430s
         node n count=3

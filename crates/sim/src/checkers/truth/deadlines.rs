@@ -8,7 +8,7 @@ use crate::spans::Spans;
 
 /// The bytes of a target's definition, apart from its URL's path.
 const TARGET_BYTES: u64 = 128;
-/// Each node may be sent this multiple of the changed bytes.
+/// The traffic that each node may receive, as a multiple of the size of the changed data.
 pub(crate) const AMPLIFICATION: u64 = 4;
 
 /// The time from the start of an outage until every node must show it.
@@ -27,13 +27,13 @@ pub(crate) fn stale_age(target: &Target) -> Duration {
 }
 
 impl Truth<'_> {
-    /// The largest value of a time limit among the editions of a target.
+    /// The largest value of `limit` among all versions of a target's definition.
     pub(crate) fn longest(&self, target: usize, limit: impl Fn(&Target) -> Duration) -> Duration {
         let limits = self.env.editions(target).map(limit);
         limits.max().unwrap_or_default()
     }
 
-    /// The alert deadline (the time to a verdict plus 60 s) for the slowest edition of a target.
+    /// The alert deadline of a target: the time to a verdict plus 60 s, with the slowest of its definitions.
     pub(crate) fn limit(&self, target: usize) -> Duration {
         self.longest(target, |it| verdict_time(it).max(recovery_time(it))) + SECOND * 60
     }
@@ -77,8 +77,7 @@ impl Truth<'_> {
         changes.collect::<Spans>() | &self.rough.recently(lossy)
     }
 
-    /// The time after the return of an uplink in which the nodes' connection tests may not have detected the
-    /// return yet.
+    /// When an uplink has returned, but the nodes' connection tests may not have detected that yet.
     pub(crate) fn reconnecting(&self) -> Spans {
         let times = [
             (Action::Offline, SECOND * 12),
@@ -90,14 +89,14 @@ impl Truth<'_> {
         times.into_iter().map(after).collect()
     }
 
-    /// The bytes of all definitions.
+    /// The total size of all target definitions, in bytes.
     pub(crate) fn config_bytes(&self) -> u64 {
         let of = |it: &Target| u64::from(it.count.max(1)) * (TARGET_BYTES + u64::from(it.path));
         self.env.scenario.targets.iter().map(of).sum()
     }
 
-    /// The time that the slowest link and the slowest node may need for all targets, in whole
-    /// seconds. It is zero in all but large scenarios.
+    /// The time that the slowest link and the slowest node may need to transfer and apply all definitions, in
+    /// whole seconds. It is zero in all but large scenarios.
     pub(crate) fn transfer_time(&self) -> Duration {
         // Each definition has a status of about the same size.
         let bits = self.config_bytes() * 2 * 8 * AMPLIFICATION * self.runs.len() as u64;

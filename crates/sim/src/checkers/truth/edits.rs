@@ -1,4 +1,4 @@
-//! When operators changed a target, and when a node lists an edition of it.
+//! When operators changed a target, and when a node lists a given version of its definition.
 
 use std::collections::BTreeSet;
 
@@ -18,8 +18,9 @@ impl Truth<'_> {
         self.edits_by(target, |_| 0)
     }
 
-    /// When a step writes this target through the API, or writes a file after the target has differed between
-    /// files. `version` maps an edition to the value that is compared.
+    /// When a step changes this target, through the API or in a config file. Once two files have differed in
+    /// the target, every later file counts as a change. Two editions differ if `version` maps them to
+    /// different values.
     fn edits_by(&self, target: usize, version: fn(u32) -> u32) -> Spans {
         let env = self.env;
         let in_file = |(names, edition): (&Names, u32)| {

@@ -54,8 +54,7 @@ impl Truth<'_> {
         let may_be_late = overdue
             .chain(failures.map(|it| (it.0, it.1 + Duration::from_millis(1))))
             .collect();
-        // These steps start a new period, because a deadline is lost with its definition or its
-        // disk.
+        // After an edit, a pause or the loss of a disk, the job's deadline is lost and a new period starts.
         let resets = self.edits_of(job) | &self.spans(Action::Pause, job) | &self.data_losses();
         let offline = self.during(|it| it == Action::Offline);
         let unreachable = self.disturbed.recently(SECOND * 3) | &offline | &self.reconnecting();
@@ -76,7 +75,8 @@ impl Truth<'_> {
                 } else {
                     (from, from + every)
                 };
-                // The heartbeat may have been sent while no node listened, so one more run is awaited.
+                // The heartbeat may have been sent while no node was reachable, so the nodes wait for the
+                // job's next run.
                 let missed = unreachable
                     .iter()
                     .filter(|it| it.0 <= due + grace && sent <= it.1);

@@ -125,9 +125,9 @@ impl<'a> Truth<'a> {
         }
     }
 
-    /// Whether the uplink returns too early for a node to blame it for a lost check, so that a target with
-    /// `fall: 1` may go down. The node tests its uplink one second into the check, or at the timeout if that
-    /// is below 2 s. The test may start up to a second late.
+    /// Whether an uplink outage ends before the node can detect it, so that a timed-out check takes a target
+    /// with `fall: 1` down. The node tests its uplink one second into the check, or at the timeout if that is
+    /// below 2 s. The test may start up to a second late.
     fn is_blip(&self, target: usize, node: usize, at: Time) -> bool {
         if self.env.editions(target).all(|it| it.fall > 1) {
             return false;
@@ -150,7 +150,7 @@ impl<'a> Truth<'a> {
         first.is_some_and(|it| it.at + Duration::from_millis(wait(it).into()) + SECOND > until)
     }
 
-    /// Whether the config lets a node check an edition of a target.
+    /// Whether this definition of a target allows `node` to check it at `at`.
     pub(crate) fn is_eligible(&self, edition: &Target, node: usize, at: Time) -> bool {
         let is_inside = edition.from.is_empty() || edition.from.selects(self.zone(node));
         !edition.is_restricted() || is_inside && !self.is_older(node, at)
