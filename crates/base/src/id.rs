@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// A target's index in a node's dense arrays; reused after the target is removed.
+/// A target's index in one node's per-target arrays; reused after the target is removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Slot(pub u32);
 
@@ -24,12 +24,12 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// Identifies one run of a check; an outcome with an older ticket is dropped.
+/// Identifies one run of a check, so that a late result of an earlier run can be recognized and dropped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u32);
 
-/// Identifies a writer of the store, and a node's event counter. Generated randomly by each
-/// process.
+/// Identifies a process as a writer of the replicated store or of its event log. Generated randomly
+/// by each process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Origin(pub u64);
 

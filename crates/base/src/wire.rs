@@ -14,7 +14,7 @@ pub enum DecodeError {
     Truncated {
         /// How many bytes were left.
         got: usize,
-        /// How many the next value needs.
+        /// How many bytes the next value needs.
         need: usize,
     },
     /// A number has more than 64 bits.
@@ -47,7 +47,7 @@ impl Writer {
         Self(Vec::new())
     }
 
-    /// A number, 1 to 10 bytes (LEB128).
+    /// Appends a number in 1 to 10 bytes (LEB128).
     pub fn number(&mut self, mut n: u64) {
         while n >= 0x80 {
             self.0
@@ -85,18 +85,18 @@ impl Writer {
         self.0.extend_from_slice(bytes);
     }
 
-    /// A field holding a number.
+    /// Appends a field (tag, length and content) that holds a number.
     pub fn field_number(&mut self, tag: u64, n: u64) {
         self.field(tag, |w| w.number(n));
     }
 
-    /// A field holding text or bytes.
+    /// Appends a field (tag, length and content) that holds text or bytes.
     pub fn field_bytes(&mut self, tag: u64, bytes: &[u8]) {
         self.number(tag);
         self.bytes(bytes);
     }
 
-    /// A field whose content `fill` writes.
+    /// Appends a field (tag, length and content) whose content `fill` writes.
     pub fn field(&mut self, tag: u64, fill: impl FnOnce(&mut Self)) {
         let mut inner = Self::new();
         fill(&mut inner);

@@ -7,7 +7,8 @@ use base::{Duration, Way};
 /// A two-way TCP connection. The driver assigns the number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Connection {
-    /// The address that was dialed, or the cluster address in the hello of an accepted connection.
+    /// The address that was dialed or, for an accepted connection, the cluster address that the
+    /// peer announced.
     pub peer: SocketAddr,
     /// Unique within this process.
     pub number: u64,
@@ -16,17 +17,16 @@ pub struct Connection {
 /// An event that the driver reports. All received bytes are already authenticated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// The node sends a message.
+    /// The local node wants to send these bytes to a peer.
     Send(SocketAddr, Way, Vec<u8>),
-    /// A datagram for the node arrived. The router sees only its source, as evidence that UDP
-    /// works.
+    /// A datagram for the local node arrived. The router is told only its source, as evidence that UDP works.
     Heard {
         /// The source address.
         from: SocketAddr,
-        /// The sender runs a release without a router.
+        /// The sender runs an older release, which supports neither two-way connections nor relays.
         is_legacy: bool,
     },
-    /// A control datagram arrived from this source address.
+    /// A datagram with a [`Message`](crate::Message) from another router arrived from this source address.
     Control(SocketAddr, Vec<u8>),
     /// The connection for an [`Output::Stream`] could not be opened; the message is returned.
     StreamFailed(SocketAddr, Vec<u8>),
@@ -58,11 +58,11 @@ pub enum Input {
 /// An action for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Send a message of the node as a datagram.
+    /// Send the payload of an [`Input::Send`] as a datagram.
     Datagram(SocketAddr, Vec<u8>),
-    /// Send a message of the node on a one-way stream.
+    /// Send the payload of an [`Input::Send`] on a one-way TCP connection.
     Stream(SocketAddr, Vec<u8>),
-    /// Send a control datagram.
+    /// Send an encoded [`Message`](crate::Message) to another router as a datagram.
     Control(SocketAddr, Vec<u8>),
     /// Open a connection, then report [`Input::Opened`] or [`Input::DialFailed`].
     Dial {
@@ -81,13 +81,13 @@ pub enum Output {
     Unreachable(SocketAddr),
     /// Log that the route to this peer has changed.
     Rerouted(SocketAddr, Route),
-    /// Two running nodes use this cluster address; one of them was rejected.
+    /// Two running nodes use this cluster address, and this node has closed its connection to one of them.
     Duplicate(SocketAddr),
     /// This peer rejected this node, because another running node has the same cluster address.
     Rejected(SocketAddr),
 }
 
-/// How datagram messages reach a peer.
+/// How messages that would normally be sent as UDP datagrams reach a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
     /// As datagrams.

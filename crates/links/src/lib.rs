@@ -20,18 +20,18 @@ pub use io::{Connection, Input, Link, Output, Route};
 pub use message::{Echo, Message, OVERHEAD_MAX};
 use peer::{Budget, Peer, RETENTION};
 
-/// The most peers with an entry. Further peers are sent plain datagrams and streams.
+/// The maximum number of peers whose routes are tracked. Others get no TCP or relay fallback.
 const PEERS_MAX: usize = 8_192;
 /// No connection is dialed while this many are open or being dialed.
 pub const CONNECTIONS_MAX: usize = 192;
-/// The limits for messages that wait for a route, across all peers.
+/// Limits on the number, total size and age of the messages that wait for a route, across all peers.
 const HELD_MAX: usize = 256;
 const HELD_BYTES: usize = 8 << 20;
 const HELD_TIMEOUT: Duration = Duration::from_secs(3);
 /// The resolution of all timers. There are no ticks while UDP works.
 const TICK: Duration = Duration::from_millis(50);
 
-/// The routes of one node.
+/// Chooses the route (UDP, TCP or a relay) from this node to each of its peers.
 #[derive(Debug)]
 pub struct Router {
     address: SocketAddr,
@@ -45,7 +45,7 @@ pub struct Router {
     connections: usize,
     /// The number of connections opened so far. A change prompts a new search for relays.
     topology: u64,
-    /// The probe budgets do not apply until then, because some peer recently needed a fallback.
+    /// Until this time, UDP probes are not rate-limited, because UDP to some peer has recently failed.
     unbudgeted_until: Time,
     small_probes: Budget,
     large_probes: Budget,
@@ -70,7 +70,7 @@ impl Held {
 }
 
 impl Router {
-    /// Creates the router of the node with this cluster address. `instance` must be random.
+    /// Creates the router of the node with this cluster address. `instance` is a random id for this process.
     #[must_use]
     pub const fn new(address: SocketAddr, instance: u64) -> Self {
         Self {
@@ -153,8 +153,8 @@ impl Router {
         Some(Link { route, ..link })
     }
 
-    /// Reports a relay under its cluster address. If the relay is the peer itself, dialed at
-    /// another address, the route is a direct connection.
+    /// Replaces the address at which a relay was dialed with its cluster address. If the relay
+    /// turns out to be `peer` itself, the route is a direct connection.
     fn resolve(&self, peer: SocketAddr, route: Route) -> Route {
         let Route::Relay(via) = route else {
             return route;
@@ -187,7 +187,7 @@ impl Router {
         } else {
             self.active.remove(&address);
         }
-        // The driver limits the connections, and thereby these additional entries.
+        // A peer with a connection is kept even beyond `PEERS_MAX`; the driver limits the connections.
         if fits || peer.tcp.is_pinned() {
             self.peers.insert(address, peer);
         }
@@ -202,7 +202,8 @@ impl Router {
                     router.datagram_diverted(peer, len);
                 }
                 Way::Datagram => {
-                    // Probing continues, to detect when the peer itself listens at its address.
+                    // If another node listens at this address, prefer TCP or a relay. UDP is still
+                    // probed, to detect when the peer itself listens there.
                     if peer.listener.is_none() || !router.divert(to, peer, way, &bytes) {
                         router.outputs.push_back(Output::Datagram(to, bytes));
                     }
@@ -211,7 +212,8 @@ impl Router {
                     }
                 }
                 Way::Stream => {
-                    // On its own stream, a long message does not delay the pings.
+                    // A long message gets its own stream, so that it does not delay pings on the
+                    // shared connection.
                     let is_bulk =
                         len > udp::PING_MAX && peer.tcp.has_dialed() && !peer.udp.is_narrow;
                     if !is_routed || is_bulk || !router.divert(to, peer, way, &bytes) {
@@ -228,8 +230,8 @@ impl Router {
     /// Sends a message on a connection or through a relay. Returns `false` if there is neither.
     fn divert(&mut self, to: SocketAddr, peer: &mut Peer, way: Way, bytes: &[u8]) -> bool {
         let data = || Message::Data(way, bytes).encode();
-        // As a last resort, use a stale connection, which may only be slow, or one to another node
-        // that listens at the peer's address.
+        // As a last resort, use a connection that has gone silent, which may only be slow, or one
+        // to another node that listens at the peer's address.
         let is_usable = peer.needs_fallback(self.now) || peer.tcp.healthy().is_some();
         let last_resort = peer.tcp.any().filter(|_| is_usable);
         match (peer.tcp.verified(), peer.next_relay(self.now), last_resort) {
@@ -318,7 +320,7 @@ impl Router {
         }
     }
 
-    /// Closes all connections, because peers know each by the address in its hello.
+    /// Adopts a new cluster address. Closes all connections, because peers associate them with the old one.
     fn moved(&mut self, address: SocketAddr) {
         if std::mem::replace(&mut self.address, address) != address {
             for peer in self.active.clone() {

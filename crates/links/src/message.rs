@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use base::wire::{Reader, Writer};
 use base::{Time, Way};
 
-/// The most bytes that a router adds to a message of the node.
+/// The maximum number of bytes that a router adds to the payload of an [`Input::Send`](crate::Input::Send).
 pub const OVERHEAD_MAX: usize = 128;
 
 /// A message between routers.
@@ -36,11 +36,11 @@ pub enum Message<'a> {
         /// The random id of the responder's process.
         instance: u64,
     },
-    /// Keeps a connection alive and measures it. The flag is set if the sender depends on it.
+    /// Keeps a connection alive and measures its round-trip time. The flag means that the sender needs it.
     Ping(Time, bool),
     /// The response to a ping.
     Pong(Time),
-    /// A message of the node.
+    /// The payload of an [`Input::Send`](crate::Input::Send), and the transport that was requested for it.
     Data(Way, &'a [u8]),
     /// The node at the first address seeks a relay to the second.
     Find(SocketAddr, SocketAddr),
@@ -50,7 +50,7 @@ pub enum Message<'a> {
     Forward(SocketAddr, &'a [u8]),
     /// An encoded message that is relayed from this address.
     Forwarded(SocketAddr, &'a [u8]),
-    /// Another running node has the receiver's cluster address.
+    /// The sender closes the connection, because another running node has the receiver's cluster address.
     Reject,
 }
 

@@ -9,11 +9,11 @@ use crate::relay::Relay;
 use crate::tcp::Tcp;
 use crate::udp::Udp;
 
-/// How long after the last message to a peer a connection or relay to it is still sought.
+/// How long after the last message to a peer this node keeps looking for a connection or relay to it.
 const DEMAND: Duration = Duration::from_secs(5);
-/// How long after its last message a peer keeps its connection and its entry.
+/// How long a peer's connection and routing state are kept after the last message to it.
 pub(crate) const RETENTION: Duration = Duration::from_secs(600);
-/// A fallback is logged once it has lasted this long, so that a peer's restart is not logged.
+/// A switch from UDP to TCP or a relay is logged only after this long, so that peer restarts are not.
 const LOG_AFTER: Duration = Duration::from_secs(3);
 const LOG_INTERVAL: Duration = Duration::from_secs(3_600);
 
@@ -21,26 +21,26 @@ const LOG_INTERVAL: Duration = Duration::from_secs(3_600);
 pub(crate) struct Peer {
     /// When the node last sent the peer a message.
     pub(crate) used: Time,
-    /// Whether the peer's last datagram came from a release without a router.
+    /// Whether the peer's last datagram came from an older release, without two-way connections or relays.
     pub(crate) is_legacy: bool,
-    /// The cluster address of the node that listens at the peer's address, if that is a different
-    /// one. The peer's address is then an alias of that node, such as a join address, or it
-    /// belongs to a node in another private network. The listener therefore receives messages only
-    /// while there is no route to a node that has the peer's address as its cluster address.
+    /// The cluster address of the node that answers at this peer's address, if the two differ.
+    /// Either the peer's address is an alias of that node, such as a join address, or the peer is
+    /// in another private network that reuses the address. The answering node therefore gets the
+    /// peer's messages only while there is no route to the peer itself.
     pub(crate) listener: Option<SocketAddr>,
     pub(crate) udp: Udp,
     pub(crate) tcp: Tcp,
     pub(crate) relay: Relay,
     /// Since when messages have taken a route other than UDP.
     fallback_since: Option<Time>,
-    /// The last logged route was a fallback.
+    /// The last logged route was TCP or a relay, so a return to UDP must be logged too.
     is_logged: bool,
     /// Until when a fallback to TCP, and to a relay, is not logged again.
     quiet_until: [Time; 2],
 }
 
 impl Peer {
-    /// The working route other than UDP and one-way streams.
+    /// The route over a two-way connection or else through a relay, if either works.
     pub(crate) fn fallback(&self) -> Option<Link> {
         let tcp = self.tcp.verified().map(|_| Link {
             route: Route::Tcp,
@@ -52,8 +52,8 @@ impl Peer {
         }))
     }
 
-    /// The relay for the next message. One that has just timed out may only be late, so it is
-    /// preferred to another node that listens at the peer's address.
+    /// The relay for the next message. If a different node answers at the peer's address, a relay
+    /// that has just timed out is still used: it may only be slow, and it leads to the right node.
     pub(crate) fn next_relay(&self, now: Time) -> Option<SocketAddr> {
         let stale = self.relay.stale.filter(|&(_, until)| now < until);
         let stale = self.listener.and(stale).map(|(via, _)| via);
@@ -70,7 +70,7 @@ impl Peer {
         })
     }
 
-    /// Whether the node has messages that neither UDP nor a one-way stream can carry.
+    /// Whether this node has recently sent the peer messages that UDP or one-way streams cannot deliver.
     pub(crate) fn needs_fallback(&self, now: Time) -> bool {
         let limit = match self.tcp.healthy() {
             Some(_) => RETENTION,
@@ -81,7 +81,7 @@ impl Peer {
             && now.since(self.used) < limit
     }
 
-    /// Whether the node has messages for which there is no direct route to the peer itself.
+    /// Whether this node has recently sent the peer messages, and has no direct route to it.
     pub(crate) fn needs_relay(&self, now: Time) -> bool {
         !self.is_direct() && self.tcp.verified().is_none() && now.since(self.used) < DEMAND
     }
@@ -91,7 +91,7 @@ impl Peer {
         !self.udp.has_failed && !self.tcp.is_undialable && self.listener.is_none()
     }
 
-    /// Whether the fallback has lasted long enough to be more than a restart or a stall.
+    /// Whether TCP or a relay has replaced UDP for longer than a restart or a stall of the peer explains.
     pub(crate) fn is_settled(&self, now: Time) -> bool {
         self.fallback_since
             .is_some_and(|since| now.since(since) >= LOG_AFTER)
@@ -136,8 +136,8 @@ impl Rtt {
         }
     }
 
-    /// Replaces the estimate, for infrequent samples. Returns whether it is close to the previous
-    /// one.
+    /// Replaces the estimate instead of smoothing it, which suits infrequent samples. Returns
+    /// whether the new estimate is close to the old one.
     pub(crate) fn replace(&mut self, sample: Duration) -> bool {
         let before = self.0.replace(sample.min(Self::MAX));
         before.is_some_and(|it| it.abs_diff(sample) <= it / 4 + Duration::from_millis(1))

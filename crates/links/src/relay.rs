@@ -12,16 +12,16 @@ use crate::message::Message;
 use crate::peer::{Peer, Rtt};
 use crate::{Output, Router};
 
-/// How many peers receive one request for a relay: those with a connection, and others.
+/// Each search for a relay asks up to this many peers with a connection, and as many without one.
 const CANDIDATES: usize = 4;
 /// The interval between searches, for the first [`QUICK_SEARCHES`] and afterwards.
 const SEARCH: [Duration; 2] = [Duration::from_millis(400), Duration::from_secs(10)];
 const QUICK_SEARCHES: u8 = 8;
 /// The interval between pings through a relay that is in use.
 const PING: Duration = Duration::from_secs(1);
-/// Added to the timeout of such a ping, for retransmissions on either hop.
+/// Added to the timeout of a ping through a relay, to allow for retransmissions on either hop.
 const GRACE: Duration = Duration::from_secs(1);
-/// How long a relay that has timed out remains the last resort.
+/// How long a relay that has timed out may still be used if there is no other route.
 const STALE: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
@@ -31,13 +31,13 @@ pub(crate) struct Relay {
     pub(crate) stale: Option<(SocketAddr, Time)>,
     pub(crate) rtt: Rtt,
     pinged: Time,
-    /// The time by which a message must arrive through the relay.
+    /// The relay times out unless it returns the response to a ping by this time.
     expires: Option<Time>,
     searches: u8,
     searched: Time,
     /// The value of [`Router::topology`] at the last search.
     topology: u64,
-    /// The last candidate of each kind; the next search continues after it.
+    /// The last connected and the last unconnected peer asked to relay; the next search starts after them.
     cursors: [Option<SocketAddr>; 2],
 }
 
@@ -64,7 +64,8 @@ impl Router {
             peer.tcp.want_for_relay(router.now);
             match peer.tcp.any() {
                 Some(connection) => router.write(peer, connection, frame),
-                // Drop a datagram rather than delay it, because some messages carry their own age.
+                // Drop a datagram rather than queue it: some state their own age, which a delay
+                // would falsify.
                 None if carries_datagram(&frame) => {}
                 None => router.hold(to, crate::Held::Frame(frame)),
             }
@@ -80,8 +81,9 @@ impl Router {
         });
     }
 
-    /// Offers to relay if this node has a connection to `target`, and otherwise tries to open one
-    /// for the next request. A node that was dialed at another address offers to reach itself.
+    /// Handles a request from `from` for a relay to `target`. Offers to relay if this node is
+    /// connected to `target`, or is `target` itself, dialed at another address. Otherwise tries to
+    /// connect, to be ready for the next request.
     pub(crate) fn relay_requested(&mut self, from: SocketAddr, target: SocketAddr) {
         let peer = self.peers.get(&target);
         if target == self.address || peer.is_some_and(|peer| peer.tcp.verified().is_some()) {
@@ -109,8 +111,8 @@ impl Router {
         }
     }
 
-    /// Handles a message from `from` that came through `via`, or that `from` forwarded to this node
-    /// itself.
+    /// Handles a message that `from` sent through the relay `via`. `via` is `None` if `from` used
+    /// this node as its relay without knowing that it is also the destination.
     pub(crate) fn relayed(&mut self, via: Option<SocketAddr>, from: SocketAddr, inner: &[u8]) {
         let (now, message) = (self.now, Message::decode(inner));
         match (message, via) {
@@ -172,7 +174,7 @@ impl Router {
     }
 
     fn search(&mut self, target: SocketAddr, relay: &mut Relay) {
-        // A new connection may lead to a relay.
+        // A connection opened since the last search may lead to a relay, so search frequently again.
         if std::mem::replace(&mut relay.topology, self.topology) != self.topology {
             relay.searches = relay.searches.min(QUICK_SEARCHES / 2);
         }
@@ -201,7 +203,7 @@ impl Router {
     }
 }
 
-/// Whether a peer has a router and is reachable by UDP.
+/// Whether a peer can be asked to relay: its release supports relaying, and it is reachable by UDP.
 fn is_candidate(peer: &Peer) -> bool {
     !peer.is_legacy && !peer.udp.has_failed && peer.udp.last_received.is_some()
 }

@@ -15,7 +15,7 @@ use crate::{CONNECTIONS_MAX, Connection, Output, Router};
 const KEEPALIVE: Duration = Duration::from_millis(500);
 /// The interval between round-trip measurements on a busy connection.
 const MEASURE: Duration = Duration::from_secs(3);
-/// Added to the expected gap between frames before a connection is stale and a new one is dialed.
+/// How overdue a frame may be before its connection counts as stale and a new one is dialed.
 const GRACE: Duration = Duration::from_millis(300);
 /// A connection that is silent for this long is closed.
 const DEAD: Duration = Duration::from_secs(10);
@@ -25,10 +25,10 @@ const LINGER: Duration = Duration::from_secs(10);
 const BACKOFF: [Duration; 2] = [Duration::from_millis(125), Duration::from_secs(2)];
 /// The interval between attempts to dial a peer that has connected to this node instead.
 const REDIAL: Duration = Duration::from_secs(60);
-/// The interval between requests that the peer dial.
+/// The interval between datagrams that ask a peer to connect to this node, when dialing it fails.
 const REQUEST: Duration = Duration::from_secs(1);
-/// If a process still responds this long after a second one appeared at its address, the two share
-/// the address; it was not a restart.
+/// If a process still responds this long after a second one appeared at its address, both are
+/// running; the second is not a restart of the first.
 const OVERLAP: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
@@ -41,13 +41,13 @@ pub(crate) struct Tcp {
     /// A connection is wanted until then, because the peer or a relayed message needs it.
     wanted_until: Time,
     relaying_until: Time,
-    /// The last connection that stalled did so soon after it opened, as in an MTU black hole.
+    /// The last connection that went silent did so soon after opening, as when a path drops large packets.
     has_stalled_early: bool,
     is_dialing: bool,
     dial_at: Time,
     request_at: Time,
     backoff: Duration,
-    /// The process that responded to the last UDP probe, and when.
+    /// The random id of the process that responded to the last UDP probe, and when that probe was sent.
     pub(crate) responder: Option<(u64, Time)>,
 }
 
@@ -66,14 +66,14 @@ pub(crate) struct Open {
 }
 
 impl Tcp {
-    /// The oldest working connection to a node that has the peer's address as its cluster address,
-    /// so that a second node with that address receives nothing.
+    /// The oldest working connection to the peer itself, rather than to a node with a different cluster
+    /// address. Choosing the oldest means that a second node with the peer's address receives nothing.
     pub(crate) fn verified(&self) -> Option<Connection> {
         let open = self.open.iter().find(|it| !it.is_stale && !it.is_alias);
         open.map(|open| open.connection)
     }
 
-    /// The newest connection to such a node, even if it is stale.
+    /// The newest connection to the peer itself, even if it has gone silent.
     pub(crate) fn last_verified(&self) -> Option<Connection> {
         let open = self.open.iter().rfind(|open| !open.is_alias);
         open.map(|open| open.connection)
@@ -94,7 +94,7 @@ impl Tcp {
                 .any(|open| open.is_dialed && !open.is_stale && !open.is_alias)
     }
 
-    /// A connection that may work.
+    /// The best open connection, even one that has gone silent or leads to a different node.
     pub(crate) fn any(&self) -> Option<Connection> {
         let newest = self.open.last().map(|open| open.connection);
         self.verified().or(self.last_verified()).or(newest)
@@ -104,7 +104,7 @@ impl Tcp {
         !self.open.is_empty() || now < self.wanted_until
     }
 
-    /// Whether the router's count of connections includes this peer.
+    /// Whether a connection is open or being dialed, in which case the peer's state must not be evicted.
     pub(crate) fn is_pinned(&self) -> bool {
         self.is_dialing || !self.open.is_empty()
     }
@@ -167,7 +167,7 @@ impl Router {
         if connection.peer == self.address && !is_dialed {
             return self.reject(peer, connection);
         }
-        // The dialing end opens a connection only to replace its previous one.
+        // Each end dials again only to replace its previous connection, so close that one.
         self.close_if(peer, |open| {
             open.is_dialed == is_dialed && (is_dialed || open.instance == instance)
         });
@@ -233,7 +233,7 @@ impl Router {
         };
         let mut others = peer.tcp.open.iter().filter(|it| !it.is_alias);
         let newer = others.find(|it| !it.is_stale && overlaps(it.instance, it.opened));
-        // A process that this node reached by dialing the address is its legitimate owner.
+        // Of two processes with one address, keep the one that this node reached by dialing it.
         let loser = match newer {
             Some(newer) if !newer.is_dialed => Some(newer.connection),
             Some(_) => Some(connection),
@@ -263,8 +263,8 @@ impl Router {
             peer.tcp.want(now);
         }
         let is_wanted = is_needed || now < peer.tcp.wanted_until || peer.udp.is_likely_failing();
-        // Frames from another node at the peer's address count as the peer's, which is wrong once
-        // the peer itself is found.
+        // Frames from a different node that answers at the peer's address are attributed to the
+        // peer, so close such a connection once there is a route to the peer itself.
         let is_found = peer.fallback().is_some();
         self.close_if(peer, |open| {
             let is_unused = !is_wanted && open.is_dialed && now.since(open.opened) > LINGER;
@@ -298,7 +298,7 @@ impl Router {
         let due = match tcp.healthy() {
             None if is_shadowed => tcp.dial_at + REDIAL,
             None => tcp.dial_at,
-            // A successful dial shows that one-way streams work again, which ends the fallback.
+            // Keep dialing occasionally: a success shows that one-way streams work again.
             Some(_) if tcp.is_undialable && !peer.udp.has_failed => tcp.dial_at + REDIAL,
             Some(_) => return,
         };

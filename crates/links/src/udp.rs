@@ -14,22 +14,22 @@ use crate::{Output, Router};
 
 /// The longest message whose datagram fits the 576 bytes that every IPv4 path carries.
 const SMALL: u16 = 477;
-/// The longest stream message that may be a membership ping.
+/// The maximum length of a membership ping. A longer stream message is treated as bulk data.
 pub(crate) const PING_MAX: usize = 1_400;
-/// How long after a successful probe large datagrams need no further one.
+/// After a large probe succeeds, large datagrams trigger no further probe for this long.
 const LARGE_VALID: Duration = Duration::from_secs(3);
-/// The same for small datagrams.
+/// After a probe succeeds, small datagrams trigger no further probe for this long.
 const SMALL_VALID: Duration = Duration::from_secs(20);
 /// A round-trip time that is new or has changed much is measured again this soon, because it may
 /// include a handshake or a stall.
 const REMEASURE: Duration = Duration::from_secs(2);
-/// How long the budgets do not apply after a fallback was used.
+/// How long probes are exempt from their rate limits after a message was rerouted because UDP failed.
 const UNBUDGETED_PERIOD: Duration = Duration::from_secs(60);
-/// A datagram that is sent this soon after one was received may be a response, and expects none.
+/// A datagram sent this soon after one was received may be a response, so no reply to it is expected.
 const RESPONSE_WINDOW: Duration = Duration::from_secs(1);
-/// The interval between probes after a failure, at first and once the fallback has settled.
+/// The interval between probes after UDP has failed: at first, and once the failure has persisted.
 const RETRY: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(5)];
-/// How many probes in a row must succeed to end a settled fallback.
+/// How many probes in a row must succeed to return to UDP after a lasting failure.
 const RECOVERY: u8 = 3;
 
 #[derive(Debug, Default)]
@@ -41,12 +41,12 @@ pub(crate) struct Udp {
     is_rtt_steady: bool,
     /// When the last datagram arrived from the peer.
     pub(crate) last_received: Option<Time>,
-    /// Whether a datagram was sent to the peer after that.
+    /// Whether a datagram was sent to the peer after `last_received`.
     is_unanswered: bool,
     /// When a probe last succeeded, and when a large one did.
     confirmed: Option<Time>,
     large_confirmed: Option<Time>,
-    /// The longest message so far. Probes after a failure are this long.
+    /// The length of the longest datagram message to the peer so far. Probes after a failure are this long.
     largest: u16,
     test: Test,
     retry_at: Time,
@@ -55,7 +55,7 @@ pub(crate) struct Udp {
     is_awaited: bool,
 }
 
-/// The progress of a test of a path that has not failed.
+/// The progress of a test of whether UDP to the peer still works.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Test {
     #[default]
@@ -78,7 +78,7 @@ impl Udp {
         matches!(self.test, Test::Last(..))
     }
 
-    /// Whether a working fallback is preferred: UDP has failed, or its running test is likely to.
+    /// Whether to prefer TCP or a relay: UDP has failed, has just lost a probe, or is in its first test.
     pub(crate) fn is_avoided(&self) -> bool {
         self.has_failed || self.is_likely_failing() || self.is_testing() && self.confirmed.is_none()
     }
@@ -103,7 +103,7 @@ fn is_older(time: Option<Time>, now: Time, limit: Duration) -> bool {
 }
 
 impl Router {
-    /// Starts a test if a datagram of `len` bytes that was just sent gives a reason for one.
+    /// Records a sent datagram of `len` bytes, and tests UDP if it was large or the last test is outdated.
     pub(crate) fn datagram_sent(&mut self, to: SocketAddr, peer: &mut Peer, len: usize) {
         let (now, udp) = (self.now, &mut peer.udp);
         let len = u16::try_from(len).unwrap_or(u16::MAX);
@@ -141,9 +141,10 @@ impl Router {
         }
     }
 
-    /// Membership repeats an unanswered ping on a stream, so a short stream message that follows an
-    /// unanswered datagram is the earliest sign of a failure. A node also joins on a stream, and
-    /// must learn quickly whether the response can reach it.
+    /// Records a sent stream message of `len` bytes, and tests UDP in two cases. A short message
+    /// after an unanswered datagram is probably a repeated membership ping, the earliest sign of a
+    /// failure. A message to a peer that has never sent a datagram may be a join, whose sender must
+    /// learn quickly whether responses can reach it.
     pub(crate) fn stream_sent(&mut self, to: SocketAddr, peer: &mut Peer, len: usize) {
         let (now, udp) = (self.now, &peer.udp);
         if udp.is_probing() || !is_older(udp.confirmed, now, RESPONSE_WINDOW) {
@@ -244,7 +245,7 @@ impl Router {
         }
     }
 
-    /// Records that the datagram path was not used for a message of `len` bytes.
+    /// Records that a datagram message of `len` bytes was sent over TCP or a relay instead of UDP.
     pub(crate) fn datagram_diverted(&mut self, peer: &mut Peer, len: usize) {
         let len = u16::try_from(len).unwrap_or(u16::MAX);
         peer.udp.largest = peer.udp.largest.max(len);

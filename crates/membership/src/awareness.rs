@@ -6,7 +6,7 @@
 /// The worst score, at which probe intervals and timeouts are nine times as long.
 const WORST: u8 = 8;
 
-/// The local health score, from 0 (healthy) to 8.
+/// How likely it is that this node itself is slow or cut off, from 0 (healthy) to 8.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Awareness {
     score: u8,

@@ -9,7 +9,7 @@ use crate::message::{Claim, Message, encode};
 use crate::testing::{TestCluster, address, member, seconds};
 use crate::{Config, Defect, Incarnation, Input, Member, Meta, Output, Packet, Standing, State};
 
-/// Node `id`, started in this incarnation.
+/// Node `id` with the given incarnation number.
 fn booted(id: u64, incarnation: u64) -> Member {
     let incarnation = Incarnation(incarnation);
     Member {
@@ -35,7 +35,7 @@ fn nodes_that_join_at_once_converge() {
 }
 
 #[test]
-fn one_live_seed_among_nine_is_found_by_the_third_attempt() {
+fn one_live_seed_address_among_nine_is_found_by_the_third_join_attempt() {
     for seed in 0..60 {
         let mut cluster = TestCluster::new(seed);
         cluster.start(Config::lan(member(1), seed));
@@ -71,8 +71,8 @@ fn every_node_detects_a_crash_within_seven_seconds() {
     );
 }
 
-/// Fails if a node keeps its long probe interval, or its poor local health, after the partition has
-/// healed.
+/// Fails if a node keeps the longer probe interval and timeouts that its failed probes caused
+/// during the partition.
 #[test]
 fn a_crash_just_after_a_partition_heals_is_detected_as_fast_as_usual() {
     let mut worst = Vec::new();
@@ -102,8 +102,8 @@ fn a_crash_just_after_a_partition_heals_is_detected_as_fast_as_usual() {
 
 /// A sole survivor waits longest, because it may be the faulty node itself.
 ///
-/// Fails if helpers that sent no nack are not probed at once, or if a suspicion waits for
-/// confirmations from members that are suspects themselves.
+/// Fails if members that ignore a request for an indirect probe are not probed at once themselves,
+/// or if a suspicion waits for confirmations from members that are suspects too.
 #[test]
 fn survivors_soon_detect_a_simultaneous_crash_of_most_nodes() {
     let alone = [(3, 1, 17), (4, 1, 17), (5, 1, 18)];
@@ -254,7 +254,7 @@ fn metadata_and_address_changes_reach_every_node() {
 }
 
 #[test]
-fn a_forgotten_member_is_removed_on_every_node_until_it_rejoins() {
+fn forgetting_a_dead_member_removes_it_on_every_node_until_it_rejoins() {
     let mut cluster = TestCluster::of(6, 1);
     cluster.crash(2);
     cluster.run(seconds(15));
@@ -290,7 +290,7 @@ fn replace_dead_member(seed: u64, seeds: &[u64]) -> TestCluster {
     cluster
 }
 
-/// Fails if a node ignores the sender of a ping meant for its address's previous node.
+/// Fails if the new node does not join through a member that still pings the dead node at that address.
 #[test]
 fn a_node_at_a_dead_members_address_joins_despite_outdated_seeds() {
     for seed in 0..20 {
@@ -301,7 +301,7 @@ fn a_node_at_a_dead_members_address_joins_despite_outdated_seeds() {
 }
 
 #[test]
-fn a_node_without_seeds_does_not_join_the_cluster_that_used_its_address() {
+fn a_node_without_seeds_does_not_join_a_cluster_that_pings_a_dead_member_at_its_address() {
     let cluster = replace_dead_member(1, &[]);
     assert_eq!(cluster.node(3).living(), 1);
 }
@@ -314,7 +314,7 @@ fn refused(cluster: &TestCluster) -> Vec<NodeId> {
 }
 
 #[test]
-fn a_node_with_a_live_members_name_is_refused_regardless_of_its_clock() {
+fn a_node_with_a_live_members_name_is_refused_even_if_it_seems_to_have_started_first() {
     for (seed, boot) in [(1, 5), (2, 1_000), (3, 90_000)] {
         let mut cluster = TestCluster::of(6, seed);
         cluster.run(seconds(5));
@@ -360,7 +360,7 @@ fn exactly_one_of_two_nodes_joining_under_the_same_name_remains() {
 }
 
 #[test]
-fn a_mass_loss_is_reported_once() {
+fn the_death_of_many_members_at_once_emits_one_mass_loss_event() {
     let mut cluster = TestCluster::of(12, 1);
     for id in 7..=12 {
         cluster.crash(id);
@@ -457,7 +457,7 @@ fn without_stall_detection_a_stalled_node_declares_healthy_peers_dead() {
 }
 
 #[test]
-fn a_refused_node_cannot_join_again() {
+fn a_node_refused_for_a_duplicate_name_cannot_join_again() {
     let mut cluster = TestCluster::of(4, 1);
     cluster.run(seconds(5));
     cluster.join(Config::lan(namesake(1_000), 1), [1]);
@@ -469,7 +469,7 @@ fn a_refused_node_cannot_join_again() {
     assert!(cluster.is_converged());
 }
 
-/// A gossip packet from node `sender` with one claim.
+/// A gossip packet from node `sender` with one update, about `member`.
 fn gossip(sender: u64, member: Member) -> Input {
     let claim = Claim::About {
         member,
@@ -486,7 +486,7 @@ fn gossip(sender: u64, member: Member) -> Input {
 }
 
 #[test]
-fn a_claim_with_an_incarnation_too_high_to_refute_is_ignored() {
+fn a_node_ignores_a_report_of_its_death_whose_incarnation_is_too_high_to_refute() {
     let mut cluster = TestCluster::of(3, 1);
     let mut claimed = booted(2, 1 << 62);
     claimed.state = State::Dead;
@@ -538,7 +538,7 @@ fn time_to_refute(mut cluster: TestCluster, id: u64) -> Duration {
 }
 
 #[test]
-fn a_suspect_whose_acks_are_always_late_has_time_to_reconnect() {
+fn a_suspect_with_a_long_round_trip_gets_extra_time_before_it_is_declared_dead() {
     let time = time_to_refute(distant_pair(), 2);
     assert!(time >= seconds(4), "{time:?}");
 }

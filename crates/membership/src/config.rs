@@ -23,7 +23,7 @@ pub struct Config {
     /// The probe interval (SWIM's protocol period). Default 1 s; 10 ms to 60 s. The protocol's
     /// other intervals and timeouts scale with it.
     pub probe_every: Duration,
-    /// How long dead members, departed members and tombstones are retained. Default one day.
+    /// How long dead and departed members, and the tombstones of removed ones, are kept. Default one day.
     pub remember_dead: Duration,
     /// The maximum number of retained dead members and tombstones; the oldest are evicted first.
     /// Default 4,096.
@@ -43,11 +43,11 @@ pub enum Defect {
     /// No defect.
     #[default]
     None,
-    /// The node never refutes claims about itself.
+    /// The node never refutes reports that it is suspect or dead.
     NoRefutation,
     /// The suspicion timeout is always its minimum, even without confirmations.
     FixedSuspicion,
-    /// No nacks are sent, and the local health score stays 0.
+    /// A failed indirect probe is not reported with a nack, and a slow node never extends its timeouts.
     NoNacks,
     /// Pings do not notify a suspect of the suspicion.
     NoBuddy,

@@ -15,7 +15,7 @@ pub struct Counters {
     pub probes: u64,
     /// Probes that got no ack in time, directly or indirectly.
     pub probes_failed: u64,
-    /// Probes that succeeded only through an indirect probe or the stream fallback.
+    /// Probes that succeeded only after the direct UDP ping timed out, through another member or over TCP.
     pub probes_rescued: u64,
     /// Probes skipped because too many were in flight.
     pub probes_skipped: u64,
@@ -25,13 +25,13 @@ pub struct Counters {
     pub suspicions: u64,
     /// Suspicions that this node's own probes raised or confirmed.
     pub accusations: u64,
-    /// Claims about this node that it has refuted.
+    /// Reports that this node is suspect, dead or gone, which it has refuted.
     pub refutations: u64,
     /// Members declared dead by this node's own timer.
     pub deaths: u64,
-    /// Stalls of this process.
+    /// Times that this process was paused or starved of CPU for 250 ms or more.
     pub stalls: u64,
-    /// Digest pulls that found a difference.
+    /// Acks whose digest showed that the peer's member table differs from this node's.
     pub differences: u64,
     /// Members rejected because a live member has their name.
     pub names_refused: u64,

@@ -11,11 +11,11 @@ use crate::{Membership, Output};
 
 /// The number of members that receive gossip in each round.
 const FAN_OUT: usize = 3;
-/// The number of queued updates considered per packet; more than fit into 1,200 bytes.
+/// The maximum number of queued updates considered for one packet; more than fit into 1,200 bytes.
 const MAX_CANDIDATES: usize = 48;
 
-/// Transmissions of an update that arrived in a large table sync; pulls spread the rest. Otherwise
-/// each of 1,000 nodes that start together would send 1,000 updates 16 times.
+/// How often an update is gossiped if it arrived in a large table sync; periodic table comparisons spread it
+/// further. Otherwise each of 1,000 nodes that start together would send 1,000 updates 16 times.
 const BULK_TRANSMISSIONS: u32 = 2;
 
 /// The gossip queue and its schedule.
@@ -92,7 +92,7 @@ impl Membership {
         }
     }
 
-    /// Sends a packet with the `required` claims, and fills the remaining space with queued updates.
+    /// Sends `message` with the `required` updates, and fills the rest of the packet from the gossip queue.
     pub(crate) fn send(
         &mut self,
         now: Time,
@@ -103,7 +103,7 @@ impl Membership {
     ) {
         let mut packet = Builder::new(self.config.me.id, message, self.config.packet_size);
         for claim in required {
-            // Name and zone are bounded so that two claims always fit.
+            // The lengths of a name and a zone are limited so that two updates always fit.
             assert!(packet.add(&claim.encode()), "a required claim does not fit");
         }
         let limit = gossip_queue::limit(self.table.size());
@@ -130,7 +130,7 @@ impl Membership {
             .push_back(Output::Send(to, way, packet.finish()));
     }
 
-    /// This node's current claim about `id`, if it has one.
+    /// The update that describes this node's current view of member `id`, if it knows the member.
     pub(crate) fn claim_on(&self, now: Time, id: NodeId) -> Option<Claim> {
         if let Some(record) = self.table.get(id) {
             return Some(record.claim(self.age_s(now, record.forget_at)));
@@ -144,7 +144,7 @@ impl Membership {
         })
     }
 
-    /// The age in seconds of an entry that expires at `end`, rounded up.
+    /// How many seconds ago a member died or was removed, given that its entry expires at `end`. Rounded up.
     pub(crate) fn age_s(&self, now: Time, end: Option<Time>) -> u64 {
         let left = end.map_or(self.config.remember_dead, |end| end.since(now));
         let age = self.config.remember_dead.saturating_sub(left);

@@ -1,7 +1,7 @@
 //! The gossip queue: each update is sent a bounded number of times, the least sent first.
 //!
-//! SWIM's infection-style dissemination. Only member ids are queued and the claim is built when the
-//! packet is, so a newer update replaces an older one.
+//! SWIM's infection-style dissemination. Only member ids are queued, and the update is built when a
+//! packet is sent, so a newer update replaces an older one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ pub(crate) struct GossipQueue {
 }
 
 impl GossipQueue {
-    /// Queues an update about `id`, replacing any earlier one. Its count starts at `times`.
+    /// Queues an update about `id`, replacing any earlier one, as if it had already been sent `times` times.
     pub(crate) fn add(&mut self, id: NodeId, times: u32) {
         self.remove(id);
         self.count += 1;
@@ -29,7 +29,6 @@ impl GossipQueue {
         self.order.insert((times, newest, id));
     }
 
-    /// Removes the pending update about `id`.
     pub(crate) fn remove(&mut self, id: NodeId) {
         if let Some((times, stamp)) = self.pending.remove(&id) {
             self.order.remove(&(times, stamp, id));
@@ -40,8 +39,8 @@ impl GossipQueue {
         self.pending.is_empty()
     }
 
-    /// Offers up to `max` ids to `transmit`, the least transmitted first. `Some(true)` counts as a
-    /// transmission, and `None` stops the iteration.
+    /// Calls `transmit` for up to `max` queued ids, the least transmitted first. It returns whether it sent
+    /// the update, or `None` to stop. An update leaves the queue after `limit` transmissions.
     pub(crate) fn transmit(
         &mut self,
         limit: u32,
@@ -69,7 +68,7 @@ impl GossipQueue {
 }
 
 /// How often each node transmits an update in a cluster of `n`: 4 below 10, 8 below 100, 12 below
-/// 1,000. Gossip misses about n^-6 of the nodes; digest pulls cover those.
+/// 1,000. Gossip misses about n^-6 of the nodes, which catch up by comparing member tables.
 pub(crate) fn limit(n: usize) -> u32 {
     // The number of decimal digits equals the ceiling of log10(n + 1).
     LAMBDA * n.checked_ilog10().map_or(1, |digits| digits + 1)
@@ -80,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_limit_follows_the_papers_formula() {
+    fn the_transmission_limit_grows_by_four_per_decimal_digit_of_the_cluster_size() {
         let limits: Vec<u32> = [1, 9, 10, 99, 100, 999, 1_000].map(limit).to_vec();
         assert_eq!(limits, [4, 4, 8, 8, 12, 12, 16]);
     }

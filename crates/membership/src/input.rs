@@ -47,7 +47,7 @@ pub enum Output {
     },
     /// Enough members have acknowledged the leave, or none could be reached.
     Left,
-    /// `by` suspects `member`. Emitted once for each accuser that is counted.
+    /// `by` suspects that `member` has failed. Emitted once per accuser, up to four per suspicion.
     Accused {
         /// The suspect.
         member: NodeId,

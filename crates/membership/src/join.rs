@@ -13,7 +13,7 @@ use crate::timers::Timer;
 /// The maximum number of seed addresses, and how many are tried per attempt.
 const MAX_SEEDS: usize = 256;
 const SEEDS_PER_ATTEMPT: usize = 3;
-/// After this many failed attempts, about a second, a node considers itself alone.
+/// After this many failed join attempts, which take about a second, a node considers itself alone.
 const ATTEMPTS_UNTIL_ALONE: u32 = 3;
 /// The backoff stops growing after this many attempts.
 const MAX_BACKOFF_EXPONENT: u32 = 5;
@@ -22,7 +22,7 @@ const MAX_BACKOFF_EXPONENT: u32 = 5;
 #[derive(Debug, Default)]
 pub(crate) struct Seeds {
     unanswered: Vec<SocketAddr>,
-    /// The index at which the next attempt starts; random for the first.
+    /// The index in `unanswered` at which the next join attempt starts; the first starts at random.
     next: Option<usize>,
     attempts: u32,
     one_answered: bool,
@@ -52,7 +52,7 @@ impl Membership {
                 continue;
             }
             if self.seeds.unanswered.len() >= MAX_SEEDS {
-                // Addresses that never responded must not keep a new one out.
+                // Evict the oldest address that never responded, so that the new one can be tried.
                 self.counters.over_bounds += 1;
                 self.seeds.unanswered.remove(0);
             }
@@ -114,9 +114,9 @@ impl Membership {
         self.timers.set(due, Timer::Join);
     }
 
-    /// Handles a ping meant for this address's previous node. A node that has failed to join uses
-    /// the sender as a seed, since its own list may be outdated. A node with peers does not: the
-    /// sender may belong to another cluster.
+    /// Handles a ping meant for a node that used to have this address. A node that has failed to
+    /// join uses the sender as a seed, since its own list may be outdated. A node with peers does
+    /// not: the sender may belong to another cluster.
     pub(crate) fn on_misdirected_ping(&mut self, now: Time, from: SocketAddr, sender: NodeId) {
         let is_unknown = self.table.get(sender).is_none();
         let is_alone = self.table.size() == 1 && self.seeds.attempts >= ATTEMPTS_UNTIL_ALONE;
@@ -125,7 +125,7 @@ impl Membership {
         }
     }
 
-    /// Answers a peer's bucket hashes with all claims in the buckets that differ.
+    /// Compares a peer's hashes of the member table's buckets, and sends it the members in those that differ.
     pub(crate) fn on_compare(&mut self, now: Time, from: SocketAddr, theirs: &[u32; BUCKETS]) {
         let ours = self.table.buckets();
         let mut mask = 0;
@@ -138,8 +138,8 @@ impl Membership {
         }
     }
 
-    /// Merges a peer's claims for the buckets in `mask`. If `reply` is set, sends back the claims
-    /// that the peer lacks.
+    /// Merges the part of a peer's member table that `mask` selects, one bit per hash bucket. If
+    /// `reply` is set, sends back the updates that the peer lacks.
     pub(crate) fn on_sync(
         &mut self,
         now: Time,
@@ -162,7 +162,7 @@ impl Membership {
         );
         if !reply {
             if mask == u64::MAX {
-                // The answer to a join would have revealed any other holder of this name.
+                // This full table answers a join, so it would have revealed any name conflict.
                 self.settle();
             }
             return;
@@ -176,9 +176,10 @@ impl Membership {
         self.send_table(now, from, mask, false, &lacks);
     }
 
-    /// Sends the `wanted` claims in the buckets of `mask`, in a datagram if they fit.
+    /// Sends the `wanted` entries of the member table from the hash buckets in `mask`, by datagram
+    /// if they fit.
     ///
-    /// A join and its answer always go by stream, even if there are no claims.
+    /// A join and its answer, which select all buckets, always go by stream, even if there are no entries.
     fn send_table(
         &mut self,
         now: Time,

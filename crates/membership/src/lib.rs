@@ -65,9 +65,9 @@ pub struct Membership {
     awareness: Awareness,
     /// The round-trip estimate over all members; the default for a member without samples.
     rtt: Rtt,
-    /// The earliest time at which another pull (a digest comparison) can improve local health.
+    /// The earliest time at which an answered [`probe::Purpose::Pull`] may improve `awareness` again.
     next_health_gain_at: Time,
-    /// Consecutive pulls that were acknowledged in time.
+    /// The number of consecutive [`probe::Purpose::Pull`] pings that were acknowledged in time.
     pulls_answered: u8,
     gossip: GossipState,
     probe_order: Ring,
@@ -80,7 +80,7 @@ pub struct Membership {
     next_seq: u32,
     probes: BTreeMap<u32, Probe>,
     indirect_probes: BTreeMap<u32, IndirectProbe>,
-    /// Indirect probe helpers that sent no nack, and when each was last probed for that reason.
+    /// Members that ignored a request for an indirect probe, and when each was last probed because of that.
     silent_helpers: BTreeMap<NodeId, Time>,
     seeds: Seeds,
     is_settled: bool,
@@ -166,7 +166,7 @@ impl Membership {
         self.outputs.pop_front()
     }
 
-    /// When [`Input::Tick`] is next due; immediately before the first [`Self::handle`].
+    /// When [`Input::Tick`] is next due. Until the first [`Self::handle`], it is due at once.
     ///
     /// Call [`Self::handle`] promptly: a delay of 250 ms or more counts as a stall of the process,
     /// and all pending timeouts are extended accordingly.
@@ -189,7 +189,7 @@ impl Membership {
         self.table.get(id).map(|record| &record.member)
     }
 
-    /// Whether a member has a tombstone, as opposed to having expired after being dead for long.
+    /// Whether a member was removed explicitly, by an operator or a name conflict, rather than by expiry.
     #[must_use]
     pub fn is_forgotten(&self, id: NodeId) -> bool {
         self.table.tombstone(id).is_some()

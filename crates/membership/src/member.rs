@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use base::NodeId;
 
-/// SWIM's incarnation number, raised only by the node itself. It starts at the boot's wall time in
-/// milliseconds, so a restarted node is ahead without stored state.
+/// SWIM's incarnation number: a version of a member's state that only the member itself raises. It starts at
+/// the wall time of the boot in milliseconds, so it grows across restarts without being stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation(pub u64);
 

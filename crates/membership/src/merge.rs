@@ -13,10 +13,10 @@ use crate::table::{Record, Tombstone};
 use crate::timers::Timer;
 use crate::{Defect, Incarnation, Member, Membership, Meta, Output, State};
 
-/// A sync with more claims than this is assumed to carry what most members know already.
+/// A table sync with more updates than this is assumed to be old news to most members, and is gossiped less.
 const BULK: usize = 16;
 
-/// The kind of message that carried the claims.
+/// The kind of message in which a [`Claim`] arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
     /// Gossip or piggybacked updates, which are recent.
@@ -28,12 +28,12 @@ pub(crate) enum Source {
 }
 
 impl Membership {
-    /// Merges claims that arrived as gossip or piggybacked on another message.
+    /// Merges membership updates that arrived as gossip or piggybacked on another message.
     pub(crate) fn merge_gossip(&mut self, now: Time, sender: NodeId, claims: Vec<Claim>) {
         self.merge(now, sender, claims, Source::Gossip);
     }
 
-    /// Merges claims received from `by`.
+    /// Merges membership updates received from `by`.
     pub(crate) fn merge(&mut self, now: Time, by: NodeId, mut claims: Vec<Claim>, source: Source) {
         self.gossip.in_bulk = source == Source::Sync && claims.len() > BULK;
         // Deaths first, so that a name freed in this packet is available to its new holder.
@@ -43,7 +43,7 @@ impl Membership {
                 self.refute(&claim);
                 continue;
             }
-            // Only a later incarnation may bring a forgotten member back.
+            // A removed member may return only with a higher incarnation than its tombstone.
             if self.table.tombstone(claim.id()).is_some_and(|tombstone| {
                 claim.rank() < (tombstone.incarnation, crate::message::FORGOTTEN)
             }) {
@@ -121,8 +121,8 @@ impl Membership {
         }
     }
 
-    /// Merges a claim of no higher rank. At equal rank it may add accusers or an earlier time of
-    /// death.
+    /// Merges an update that is no newer than the local record. If its incarnation and state are
+    /// the same, it may still add accusers or an earlier time of death.
     fn merge_duplicate(&mut self, now: Time, record: &Record, accusers: &[NodeId], age_s: u64) {
         let id = record.member.id;
         if self.table.get(id).map(Record::rank) != Some(record.rank()) {
@@ -236,7 +236,7 @@ impl Membership {
         }
     }
 
-    /// Declares a suspect dead, unless the timer is outdated.
+    /// Declares a suspect dead, unless the suspicion was refuted or extended after the timer was set.
     pub(crate) fn suspicion_timed_out(&mut self, now: Time, id: NodeId) {
         let Some(record) = self.table.get(id) else {
             return;
@@ -368,7 +368,7 @@ impl Membership {
         }
     }
 
-    /// Refutes a wrong claim about this node by raising its incarnation above the claim's.
+    /// Refutes a wrong update about this node by announcing a higher incarnation than the update's.
     fn refute(&mut self, claim: &Claim) {
         if Defect::NoRefutation.is_in(self.config.defect) || !self.phase.is_running() {
             return;
@@ -403,12 +403,12 @@ impl Membership {
         self.table.get(me.id).map_or(me.incarnation, |own| own.born)
     }
 
-    /// Gossips this node's entry with `incarnation`, or with the next one if that is higher.
+    /// Raises this node's incarnation to `incarnation`, and by at least one, then gossips its entry.
     pub(crate) fn announce(&mut self, incarnation: Incarnation) {
         let me = &mut self.config.me;
         me.incarnation = incarnation.max(Incarnation(me.incarnation.0 + 1));
         let record = Record::new(me.clone(), self.born());
-        // A refutation needs its full number of transmissions, even during a bulk sync.
+        // Gossip a refutation the full number of times, even while a large table sync is being merged.
         let in_bulk = std::mem::take(&mut self.gossip.in_bulk);
         self.update(record, true);
         self.gossip.in_bulk = in_bulk;

@@ -24,7 +24,7 @@ pub const MAX_ACCUSERS: usize = 4;
 /// The number of hash buckets in the member table. A sync carries only the buckets that differ.
 pub const BUCKETS: usize = 64;
 
-/// The highest valid incarnation. The bound leaves room to refute any plausible claim.
+/// The highest valid incarnation. Far above real values, so a node can always refute with a higher one.
 pub(crate) const MAX_INCARNATION: u64 = 1 << 62;
 const PREFIX: usize = 5;
 
@@ -44,7 +44,7 @@ pub enum PacketError {
     Malformed(#[from] DecodeError),
 }
 
-/// A message with its sender and piggybacked claims.
+/// A message with its sender and piggybacked membership updates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packet {
     /// The sending node.
@@ -74,7 +74,8 @@ pub enum Message {
         seq: u32,
         /// The digest of the probed member's table.
         digest: u64,
-        /// Whether the probed member has already verified that its name is unique: see `names.rs`.
+        /// Whether the probed member has verified that its name is unique, which favors it in a
+        /// name conflict.
         settled: bool,
     },
     /// SWIM's ping-req: the receiver pings `target` on the sender's behalf.
@@ -93,18 +94,19 @@ pub enum Message {
         /// The sequence number of the request.
         seq: u32,
     },
-    /// Carries only claims.
+    /// Has no content of its own; the packet is sent only for its [`Packet::claims`].
     Gossip,
-    /// The sender's bucket hashes. The receiver sends a [`Message::Sync`] for those that differ.
+    /// Hashes of the sender's member table. The receiver sends a [`Message::Sync`] of the buckets
+    /// that differ.
     Compare {
         /// One hash per bucket.
         buckets: Box<[u32; BUCKETS]>,
     },
-    /// A table sync: the packet carries the sender's claims for the buckets in `mask`.
+    /// A table sync: [`Packet::claims`] holds the sender's members from the hash buckets in `mask`.
     Sync {
         /// One bit per bucket.
         mask: u64,
-        /// Whether the receiver should respond with the claims that the sender lacks.
+        /// Whether the receiver should respond with the updates that the sender lacks.
         reply: bool,
     },
 }
@@ -116,12 +118,12 @@ pub enum Claim {
     About {
         /// The member.
         member: Member,
-        /// The first incarnation since it started; breaks ties in name conflicts.
+        /// The member's incarnation when its process started; breaks ties in name conflicts.
         born: Incarnation,
         /// For a suspect, the members whose probes failed. At most [`MAX_ACCUSERS`].
         accusers: Vec<NodeId>,
-        /// For a dead or departed member, the seconds since then. Rounded up, so that forwarding
-        /// never reduces it.
+        /// For a dead or departed member, the seconds since it died or left. Rounded up, so that
+        /// forwarding never reduces it.
         age_s: u64,
     },
     /// A tombstone: forget the member unless it has a later incarnation.
@@ -195,9 +197,9 @@ impl Claim {
     }
 }
 
-/// The incarnation, then the state; see [`Claim::rank`].
+/// The precedence of a [`Claim`]: its incarnation, then its [`State`] as a number. The higher rank wins.
 pub type Rank = (Incarnation, u8);
-/// The rank of a tombstone, above [`State::Left`].
+/// The state number in the [`Rank`] of a tombstone, which overrides even [`State::Left`].
 pub(crate) const FORGOTTEN: u8 = 4;
 
 /// Builds a packet up to a size limit.
@@ -207,7 +209,8 @@ pub(crate) struct Builder {
 }
 
 impl Builder {
-    /// A packet without claims, of `limit` bytes at most.
+    /// Starts a packet with `message`. Membership updates ([`Claim`]s) can then be added, up to
+    /// `limit` bytes in total.
     pub(crate) fn new(sender: NodeId, message: &Message, limit: usize) -> Self {
         let mut w = Writer::new();
         w.number(kind(message));
@@ -218,7 +221,7 @@ impl Builder {
         Self { bytes, limit }
     }
 
-    /// Adds a claim if it fits.
+    /// Appends an encoded [`Claim`] if it fits, and returns whether it did.
     pub(crate) fn add(&mut self, claim: &[u8]) -> bool {
         let mut w = Writer::new();
         w.bytes(claim);
@@ -230,7 +233,7 @@ impl Builder {
         fits
     }
 
-    /// Whether no further claim can fit.
+    /// Whether even the smallest [`Claim`] would exceed the size limit.
     pub(crate) const fn is_full(&self) -> bool {
         self.bytes.len() + MIN_CLAIM > self.limit
     }
@@ -243,7 +246,7 @@ impl Builder {
     }
 }
 
-/// The approximate size of a claim with a one-byte name.
+/// The approximate encoded size of a [`Claim`] about a member with a one-byte name.
 const MIN_CLAIM: usize = 40;
 
 /// Encodes a packet without a size limit; the inverse of [`decode`].

@@ -14,7 +14,7 @@ use crate::table::Record;
 use crate::{Defect, Incarnation, Membership, Output, State};
 
 impl Membership {
-    /// Whether a live `newcomer` may use its name. If so, other holders are forgotten.
+    /// Whether a live `newcomer` may use its name. If so, other members with that name are removed.
     pub(crate) fn admit_name(&mut self, now: Time, newcomer: &Record, joins: bool) -> bool {
         let member = &newcomer.member;
         if Defect::SharedNames.is_in(self.config.defect) {
@@ -28,7 +28,7 @@ impl Membership {
                 self.on_name_conflict(now, newcomer, is_senior);
                 return false;
             }
-            // A joining node never displaces the holder, whatever its clock says.
+            // A joining node never displaces a live member with its name, even if it seems to be older.
             if !is_senior || joins {
                 self.counters.names_refused += 1;
                 return false;
@@ -46,7 +46,7 @@ impl Membership {
         let member = &other.member;
         let (id, address, incarnation) = (member.id, member.address, member.incarnation);
         if address == self.config.me.address {
-            // This node has its address now, so it cannot be running.
+            // The other member's address now belongs to this node, so that member cannot be running.
             self.name_is_free(now, id, incarnation);
             return;
         }
@@ -65,10 +65,10 @@ impl Membership {
         }
     }
 
-    /// Decides a name conflict after the other holder has answered.
+    /// Decides which of two nodes with the same name exits, after the other one has answered a probe.
     ///
-    /// A settled node beats an unsettled one; otherwise the senior stays. The loser stops
-    /// answering, so the two never both exit.
+    /// A node that has already found its name free (is settled) beats one that has not; otherwise
+    /// the one that started first stays. The loser stops answering, so the two never both exit.
     pub(crate) fn resolve_name_conflict(&mut self, now: Time, probe: &Probe, settled: bool) {
         let me = &self.config.me;
 
@@ -96,7 +96,7 @@ impl Membership {
         self.gossip.add(self.config.me.id, self.table.size());
     }
 
-    /// Marks this node as settled, unless a name conflict is being probed.
+    /// Records that this node's name is unique, unless another node with that name is still being probed.
     pub(crate) fn settle(&mut self) {
         self.is_settled |= !self.is_resolving_name_conflict();
     }

@@ -12,19 +12,19 @@ use crate::table::Record;
 use crate::timers::Timer;
 use crate::{Defect, Incarnation, Membership, State};
 
-/// The number of helpers: members that receive a ping-req (SWIM's k).
+/// The number of helpers: members asked to ping a target that missed a direct ping (SWIM's k).
 const HELPERS: usize = 3;
 /// The limit on probes in flight, and separately on pings for other nodes.
 const MAX_PROBES: usize = 256;
 /// The expected number of members that probe a new suspect, regardless of cluster size.
 const CONFIRMERS: u64 = 10;
-/// A helper that sent no nack is probed at most once in this many probe intervals.
+/// A helper that did not respond at all is probed at most once in this many probe intervals.
 const SILENT_HELPER_INTERVALS: u32 = 60;
-/// Helpers that sent no nack are not probed while this many probes are in flight.
+/// Helpers that did not respond are not probed while this many probes are in flight.
 const MAX_PROBES_FOR_SILENT_HELPERS: usize = 16;
-/// After this many consecutive timely pulls, each one improves local health.
+/// Once this many [`Purpose::Pull`] pings in a row are answered in time, each improves local health.
 const PULLS_IN_A_ROW: u8 = 3;
-/// The number of peers to pull from immediately after a stall.
+/// The number of peers with which to compare member tables right after this process was stalled.
 const PULLS_AFTER_STALL: usize = 3;
 
 /// Why a member is probed.
@@ -32,8 +32,8 @@ const PULLS_AFTER_STALL: usize = 3;
 pub(crate) enum Purpose {
     /// SWIM's regular round-robin probe.
     Periodic,
-    /// A pull: a ping whose purpose is to compare table digests. After a timeout it continues as a
-    /// periodic probe, if this node is healthy.
+    /// To compare digests of the member tables, and sync them if they differ. After a timeout it
+    /// continues as a periodic probe, if this node is healthy.
     Pull,
     /// To confirm another node's suspicion.
     Confirm,
@@ -52,12 +52,12 @@ pub(crate) struct Probe {
     pub(crate) address: SocketAddr,
     purpose: Purpose,
     incarnation: Incarnation,
-    /// The target's first incarnation, which breaks ties in name conflicts.
+    /// The target's incarnation when its process started, which breaks ties in name conflicts.
     pub(crate) born: Incarnation,
     sent: Time,
     timeout: Duration,
-    /// The number of helpers, once the direct ping has failed. `silent` lists those that have sent
-    /// no nack.
+    /// The number of members asked to probe indirectly, once the direct ping has failed. `silent`
+    /// lists those that have not responded.
     helpers: Option<usize>,
     silent: [Option<NodeId>; HELPERS],
 }
@@ -95,7 +95,7 @@ impl Membership {
         if now < self.next_probe_at {
             return;
         }
-        // The interval scales with local health, as the timeouts do, so probes never overlap.
+        // A node that may be slow itself stretches the interval like its timeouts, so probes never overlap.
         (self.last_probe_at, self.next_probe_at) =
             (now, now + self.config.probe_every * self.awareness.scale());
         self.timers.set(self.next_probe_at, Timer::Probe);
@@ -122,7 +122,8 @@ impl Membership {
         }
     }
 
-    /// Improves local health, and moves the next probe forward to match.
+    /// Lowers the local health score (0 is best) by `by`, and reschedules the next probe for the
+    /// shorter interval.
     fn improve_health(&mut self, now: Time, by: usize) {
         for _ in 0..by {
             self.awareness.better();
@@ -136,13 +137,13 @@ impl Membership {
         }
     }
 
-    /// A dead member is back, so the nacks that were missing at its death were lost by the network.
-    /// Undoes their effect on local health.
+    /// Called when a dead member turns out to be alive. The failed probes before its death were then the
+    /// network's fault, so this undoes the penalty that they added to the local health score.
     pub(crate) fn on_member_recovered(&mut self, now: Time) {
         self.improve_health(now, HELPERS);
     }
 
-    /// Moves the next pull to within a quarter interval, after digests have differed.
+    /// Schedules the next comparison of member tables within a quarter of the probe interval.
     pub(crate) fn pull_soon(&mut self, now: Time) {
         let soon = now + self.config.probe_every / 4;
         if soon < self.pull_at {
@@ -173,7 +174,7 @@ impl Membership {
             return;
         };
         let scale = match purpose {
-            // Unscaled, so that an answered pull is evidence of good local health.
+            // Not extended for poor local health, so that a timely ack shows that this node has recovered.
             Purpose::Pull => 1,
             _ => self.awareness.scale(),
         };
@@ -181,8 +182,8 @@ impl Membership {
         self.begin(Probe::new(record, purpose, now, timeout));
     }
 
-    /// Lets timely pulls improve local health. Regular probes slow down as health gets worse, so
-    /// with them alone recovery after a partition would take 44 s.
+    /// Improves the local health score after timely acks to [`Purpose::Pull`] pings. Regular probes slow down
+    /// as the score gets worse, so with them alone recovery after a partition would take 44 s.
     fn pull_answered(&mut self, now: Time) {
         if now < self.next_health_gain_at {
             return;
@@ -238,7 +239,7 @@ impl Membership {
         self.send(now, address, way, &message, &required);
     }
 
-    /// The claim that `id` should get a chance to refute: that it is suspect, dead or gone.
+    /// The update to send to `id` so that it can refute it, if this node considers it suspect, dead or gone.
     fn claim_to_refute(&self, now: Time, id: NodeId) -> Option<Claim> {
         let record = self.table.get(id);
         let is_alive = record.is_some_and(|record| record.member.state == State::Alive);
@@ -258,11 +259,11 @@ impl Membership {
     ) {
         let me = self.config.me.id;
         if to != me {
-            // The address was reused. An ack would keep its previous node alive.
+            // The ping is for a node that used to have this address. An ack would make it seem alive.
             self.on_misdirected_ping(now, from, sender);
             return;
         }
-        // If the ping carries a claim about this node, the ack must carry the refutation.
+        // If the ping carries an update about this node, the ack must carry the refutation.
         let mentioned = claims.iter().any(|claim| claim.id() == me);
         self.merge_gossip(now, sender, claims);
         let mut required = Vec::new();
@@ -303,8 +304,8 @@ impl Membership {
             return;
         };
         let is_direct = sender == probe.target;
-        // Only the first ping is a datagram. A late ack counts too, or a distant peer would never be
-        // measured, but only up to the timeout, because the peer may have stalled.
+        // Sample the round trip only from the direct UDP ping. A late ack counts too, or a distant peer would
+        // never be measured, but it is capped at the timeout, because the peer may have stalled.
         if is_direct
             && way == Way::Datagram
             && let Some(rtt) = self.table.rtt(sender)
@@ -344,7 +345,7 @@ impl Membership {
         }
         match probe.purpose {
             Purpose::Recontact | Purpose::Leave => return,
-            // With poor local health, the missed ack may be this node's own fault.
+            // This node has been slow or cut off lately, so the missed ack may be its own fault.
             Purpose::Pull if self.awareness.score() > 0 => {
                 self.pulls_answered = 0;
                 return;
@@ -354,7 +355,7 @@ impl Membership {
         }
         let scale = self.awareness.scale();
         let every = self.config.probe_every;
-        // Both waits together must fit the probe interval, or probes would overlap.
+        // The direct and the indirect timeout together must fit the probe interval, or probes would overlap.
         let rest = (every * scale).saturating_sub(probe.timeout);
         let wait = (probe.timeout * 4).max(every * scale * 2 / 5).min(rest);
         let helpers = self.send_ping_reqs(now, seq, &probe, wait);
@@ -376,7 +377,7 @@ impl Membership {
         wait: Duration,
     ) -> Vec<NodeId> {
         let helpers = self.table.random(&mut self.rng, HELPERS, probe.target);
-        // Half the wait, so that a nack has time to come back.
+        // Helpers get half of this node's timeout, so that their nacks have time to come back.
         let patience_ms = u32::try_from((wait / 2).as_millis()).unwrap_or(u32::MAX);
         let (target, address) = (probe.target, probe.address);
         let message = Message::Ask {
@@ -399,15 +400,15 @@ impl Membership {
             self.name_is_free(now, probe.target, probe.incarnation);
             return;
         }
-        // Helpers send nacks even for a dead target, so missing nacks point to a local fault.
+        // Indirect probes get a nack even for a dead target, so no response suggests a local fault.
         let helpers = probe.helpers.unwrap_or(0);
         self.awareness.worse(if helpers == 0 {
             1
         } else {
             probe.silent.iter().flatten().count()
         });
-        // The helpers may be dead too, and worse local health has just delayed their regular
-        // probes.
+        // The silent members may be dead too. Probe them now, because the worse health score has
+        // just delayed their regular probes.
         for helper in probe.silent.into_iter().flatten() {
             self.probe_silent_helper(now, helper);
         }
@@ -464,8 +465,8 @@ impl Membership {
         }
     }
 
-    /// Probes a helper that sent no nack. Rate-limited, so that a member which is unreachable only
-    /// from this node is not suspected repeatedly.
+    /// Probes a member that ignored a request for an indirect probe. Rate-limited, so that a member
+    /// which is unreachable only from this node is not suspected repeatedly.
     fn probe_silent_helper(&mut self, now: Time, id: NodeId) {
         let is_alive = self
             .table

@@ -8,9 +8,9 @@ use base::{Duration, NodeId, Time};
 
 use crate::message::MAX_ACCUSERS;
 
-/// Confirmations that bring the timer to its minimum.
+/// The number of confirmations by other members that reduces the timeout to its minimum.
 const WANTED: usize = MAX_ACCUSERS - 1;
-/// The maximum timeout as a multiple of the minimum; memberlist's LAN default.
+/// The maximum timeout as a multiple of the minimum; the LAN default of the memberlist library.
 const MAX_MULTIPLIER: u32 = 6;
 
 /// The suspicion timeout of one member.
@@ -83,9 +83,9 @@ const fn reduction(confirmed: usize, wanted: usize) -> u32 {
 /// times it above 20 nodes (2.2 s at 30, 3 s at 100, 4.5 s at 1,000).
 ///
 /// The accusation must reach the suspect, and its refutation all members, within this time. Gossip
-/// takes about log2(n) hops, and a node that it misses pulls within a second. Serf needs 6 s at 30
-/// and 12 s at 1,000, because its confirmations wait for regular probes and its full sync runs
-/// every half minute.
+/// takes about log2(n) hops, and a node that it misses compares tables within a second. HashiCorp's
+/// Serf needs 6 s at 30 and 12 s at 1,000, because its confirmations wait for regular probes and
+/// its full sync runs every half minute.
 fn min_timeout(n: usize, probe_every: Duration) -> Duration {
     let by_size = probe_every * log2_sixteenths(n + 1) * 45 / 1_600;
     by_size.max(probe_every * 2)
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn the_timeout_is_minimal_once_all_unsuspected_peers_confirm_but_not_for_a_sole_survivor() {
+    fn the_timeout_is_minimal_once_all_unsuspected_peers_have_confirmed_the_suspicion() {
         let mut suspicion = Suspicion::new(Time::ZERO, 7, SECOND, false);
         suspicion.accuse(NodeId(1));
         suspicion.set_confirmers(1);

@@ -17,13 +17,13 @@ use crate::{Incarnation, Member, State};
 #[derive(Clone, Debug)]
 pub(crate) struct Record {
     pub(crate) member: Member,
-    /// The first incarnation since the member started.
+    /// The member's incarnation when its process started.
     pub(crate) born: Incarnation,
     pub(crate) rtt: Rtt,
     pub(crate) suspicion: Option<Suspicion>,
     /// When the record of a dead or departed member expires.
     pub(crate) forget_at: Option<Time>,
-    /// Its index in `living` or `dead`.
+    /// The member's index in [`Table::living`] or [`Table::dead`].
     index: usize,
 }
 
@@ -48,7 +48,7 @@ impl Record {
         self.member.state <= State::Suspect
     }
 
-    /// The claim that describes this record. `age_s` applies to dead and departed members.
+    /// This record as an update for peers. `age_s` is the time since a dead or departed member went away.
     pub(crate) fn claim(&self, age_s: u64) -> Claim {
         let accusers = self
             .suspicion
@@ -63,7 +63,7 @@ impl Record {
     }
 }
 
-/// Marks a forgotten member, so that stale gossip cannot restore it.
+/// Marks a member that was removed from the table, so that stale gossip cannot restore it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tombstone {
     pub(crate) incarnation: Incarnation,
@@ -148,11 +148,10 @@ impl Table {
         self.records.len()
     }
 
-    /// Adds or replaces a member's record.
     pub(crate) fn put(&mut self, mut record: Record) {
         let id = record.member.id;
         if let Some(old) = self.take(id) {
-            // The round-trip estimate is local knowledge, which no claim carries.
+            // Keep the round-trip estimate, which is measured locally and is not part of any update.
             record.rtt = old.rtt;
         }
         self.names.insert((Arc::clone(&record.member.name), id));
@@ -167,7 +166,6 @@ impl Table {
         self.records.insert(id, record);
     }
 
-    /// The round-trip estimate for `id`.
     pub(crate) fn rtt(&mut self, id: NodeId) -> Option<&mut Rtt> {
         self.records.get_mut(&id).map(|record| &mut record.rtt)
     }
@@ -216,7 +214,6 @@ impl Table {
         Some(record)
     }
 
-    /// Adds or replaces a tombstone.
     pub(crate) fn put_tombstone(&mut self, id: NodeId, tombstone: Tombstone) {
         self.remove_tombstone(id);
         self.toggle(id, (tombstone.incarnation, FORGOTTEN), true);
@@ -224,7 +221,6 @@ impl Table {
         self.tombstones.insert(id, tombstone);
     }
 
-    /// Removes a tombstone.
     pub(crate) fn remove_tombstone(&mut self, id: NodeId) {
         if let Some(tombstone) = self.tombstones.remove(&id) {
             self.toggle(id, (tombstone.incarnation, FORGOTTEN), false);
@@ -232,7 +228,7 @@ impl Table {
         }
     }
 
-    /// The earliest expiry and its member.
+    /// The dead, departed or removed member whose entry expires first, and when.
     pub(crate) fn first_expiry(&self) -> Option<(Time, NodeId)> {
         self.expiries.first().copied()
     }
@@ -359,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn an_update_changes_only_one_bucket() {
+    fn updating_a_member_changes_the_digest_of_only_one_bucket() {
         let mut table = Table::new(member(1));
         let before = table.buckets();
         table.put(record(2, State::Alive));

@@ -19,7 +19,7 @@ pub(crate) enum Timer {
     Gossip,
     /// The next periodic probe.
     Probe,
-    /// The next digest pull.
+    /// The next ping that compares member tables with a peer.
     Pull,
     /// The next ping to a dead member, in case it is reachable again.
     Recontact,

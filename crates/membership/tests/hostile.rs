@@ -53,7 +53,7 @@ fn members() -> impl Strategy<Value = Member> {
         any::<(u8, u8)>(),
         any::<bool>(),
     );
-    // Few ids and incarnations, so that claims often conflict.
+    // Few ids and incarnations, so that updates about the same member often conflict.
     (
         0..9_u64,
         "[a-d]{1,2}",
@@ -223,7 +223,7 @@ proptest! {
 
     /// Merging is commutative.
     #[test]
-    fn nodes_that_receive_the_same_claims_in_any_order_converge(
+    fn nodes_that_receive_the_same_updates_in_any_order_converge(
         updates in vec(members(), 1..12),
         rotation in any::<prop::sample::Index>(),
     ) {
@@ -280,7 +280,7 @@ fn every_kind_of_bad_packet_has_its_counter() {
 }
 
 #[test]
-fn the_longest_member_fits_into_the_smallest_packet() {
+fn updates_with_the_longest_allowed_names_fit_into_the_smallest_allowed_packet() {
     let mut config = Config::lan(alice(), 1);
     config.packet_size = 512;
     config.me.name = "n".repeat(128).into();

@@ -72,7 +72,7 @@ impl Script {
     /// Like [`Self::new`] without a defect, once Alice is idle.
     fn with_others() -> Self {
         let mut script = Self::new(Defect::None);
-        // Let the gossip round about them end, so that the next one can start immediately.
+        // Let the gossip about the three peers end, so that the next update is gossiped immediately.
         script.advance(50);
         script
     }
@@ -166,12 +166,12 @@ fn a_new_suspect_is_pinged_immediately() {
         *to == at(BOB) && matches!(packet.message, Message::Ping { to: BOB, .. })
     });
     let (_, _, packet) = pinged.expect("Bob is pinged");
-    // Lifeguard's buddy system: the ping's first claim notifies Bob of the suspicion.
+    // Lifeguard's buddy system: the first update in the ping tells Bob that he is suspected.
     assert_eq!(packet.claims[0].id(), BOB);
 }
 
 #[test]
-fn a_node_refutes_a_wrong_claim_about_itself_with_a_higher_incarnation() {
+fn a_node_refutes_wrong_gossip_about_itself_with_a_higher_incarnation() {
     for (state, incarnation, higher) in [
         (State::Suspect, 100, 101),
         (State::Dead, 100, 101),
@@ -192,7 +192,7 @@ fn a_node_refutes_a_wrong_claim_about_itself_with_a_higher_incarnation() {
 }
 
 #[test]
-fn a_node_refutes_a_claim_with_a_wrong_address_for_itself() {
+fn a_node_refutes_gossip_that_lists_it_at_a_wrong_address() {
     let mut script = Script::with_others();
     let mut claim = about(ALICE, State::Alive, 100, &[]);
     if let Claim::About { member, .. } = &mut claim {
@@ -203,7 +203,7 @@ fn a_node_refutes_a_claim_with_a_wrong_address_for_itself() {
 }
 
 #[test]
-fn a_correct_or_outdated_alive_claim_is_not_refuted() {
+fn a_node_does_not_refute_correct_or_outdated_gossip_that_it_is_alive() {
     let mut script = Script::with_others();
     let (events, _) = script.gossip(BOB, &[about(ALICE, State::Alive, 100, &[])]);
     assert_eq!(events, []);
@@ -212,7 +212,7 @@ fn a_correct_or_outdated_alive_claim_is_not_refuted() {
 }
 
 #[test]
-fn the_ack_to_a_dead_member_carries_the_claim_that_it_is_dead() {
+fn the_ack_to_a_member_considered_dead_tells_it_so() {
     let mut script = Script::with_others();
     script.gossip(CAROL, &[about(BOB, State::Dead, 100, &[])]);
     let ping = Message::Ping {
@@ -284,14 +284,14 @@ fn local_health_recovers_within_seconds_once_acks_arrive_in_time() {
 }
 
 #[test]
-fn without_nacks_local_health_never_worsens() {
+fn with_the_no_nacks_defect_the_local_health_score_stays_zero() {
     let mut script = Script::new(Defect::NoNacks);
     script.advance(5_000);
     assert_eq!(script.alice.health(), 0);
 }
 
 #[test]
-fn a_ping_req_pings_the_target_and_is_nacked_on_timeout() {
+fn an_indirect_probe_request_pings_the_target_and_gets_a_nack_on_timeout() {
     let mut script = Script::with_others();
 
     let indirect = Message::Ask {
@@ -339,7 +339,7 @@ fn stale_gossip_does_not_restore_a_member_that_left() {
 }
 
 #[test]
-fn a_death_in_a_table_sync_only_makes_a_live_member_suspect() {
+fn a_live_member_listed_as_dead_in_a_peers_table_only_becomes_a_suspect() {
     let mut script = Script::with_others();
     let exchange = Message::Sync {
         mask: u64::MAX,
@@ -372,7 +372,7 @@ fn a_stall_is_detected_and_extends_the_suspicion_timeout() {
 }
 
 #[test]
-fn the_first_tick_is_due_immediately_and_is_never_a_stall() {
+fn the_first_tick_is_due_immediately_and_a_late_one_is_not_counted_as_a_stall() {
     let config = Config::lan(member(ALICE, State::Alive, 100), 1);
     let mut alice = Membership::new(config).expect("settings within their bounds");
     assert_eq!(alice.deadline(), Some(Time::ZERO));

@@ -28,13 +28,14 @@ pub enum Input {
     AllJoined(Vec<Member>),
     /// The member with this name left.
     Left(Arc<str>),
-    /// A target was added. A different hash in an occupied slot replaces the target, and clears the
-    /// old target's [`Input::Unable`] reports.
+    /// A target was added. If the slot held a target with a different hash, that target is replaced
+    /// and its [`Input::Unable`] reports are cleared.
     Defined(Slot, KeyHash),
     /// A target was removed.
     Undefined(Slot),
     /// A member reports whether it is unable to probe a target (`true`), for lack of a secret or a
-    /// route. It is skipped unless no eligible member is able. Cleared when either is removed.
+    /// route. It then owns the target only if no eligible member is able. Cleared when the member
+    /// or the target is removed.
     Unable(Slot, Arc<str>, bool),
     /// Only members of these zones may own the target; `None` lifts the restriction. Give it
     /// before [`Input::Defined`], so that no other member owns the target even briefly.
@@ -67,7 +68,7 @@ type TopThree = [u16; TOP];
 struct Entry {
     member: Member,
     owned: u32,
-    /// `false` after the member has left. Undrained changes may still need its name.
+    /// `false` after the member has left. The entry stays because changes not yet polled need its name.
     is_present: bool,
 }
 
@@ -95,12 +96,13 @@ pub struct Ownership {
     /// Members that can't probe a target.
     unable: BTreeMap<(Slot, u16), ()>,
     restricted: BTreeMap<Slot, Zones>,
-    /// The changes from inputs about one target.
+    /// Changes not yet polled that an input about a single target caused: slot, old and new owners,
+    /// `is_fallback`.
     changed: VecDeque<(Slot, TopThree, TopThree, bool)>,
     /// Targets affected by membership changes, each with its last reported owners.
     moved: BTreeMap<Slot, (TopThree, bool)>,
     pass: Pass,
-    /// Targets are being ranked because members have changed.
+    /// Set while targets are re-ranked after a change of members, so that their changes go to `moved`.
     is_moving: bool,
     /// The number of members in each zone.
     zones: BTreeMap<Arc<str>, usize>,
@@ -132,8 +134,8 @@ impl Ownership {
         }
     }
 
-    /// Returns the next change; drain until `None` while [`Self::has_moves`]. Membership changes are
-    /// coalesced into at most one change per target; every other input yields at most one.
+    /// Returns the next change of owners. `None` is final only once [`Self::has_moves`] is false. Membership
+    /// changes are coalesced into at most one change per target; every other input yields at most one.
     pub fn poll(&mut self) -> Option<Output> {
         self.poll_targets().or_else(|| {
             if self.moved.is_empty() {
@@ -162,7 +164,7 @@ impl Ownership {
         !self.moved.is_empty() || self.pass.is_running()
     }
 
-    /// Whether the next [`Self::poll`] ranks a slice of targets, which takes a few milliseconds.
+    /// Whether the next [`Self::poll`] re-ranks a batch of targets, which takes a few milliseconds.
     #[must_use]
     pub fn is_ranking_next(&self) -> bool {
         self.moved.is_empty() && self.pass.is_running()
@@ -201,12 +203,12 @@ impl Ownership {
         self.restricted.get(&slot)
     }
 
-    /// All restricted targets.
+    /// All targets that are restricted to certain zones.
     pub fn restricted(&self) -> impl Iterator<Item = Slot> {
         self.restricted_from(Slot(0))
     }
 
-    /// The restricted targets, beginning at a slot.
+    /// Like [`Self::restricted`], starting at the slot `first`.
     pub fn restricted_from(&self, first: Slot) -> impl Iterator<Item = Slot> {
         self.restricted.range(first..).map(|(slot, _)| *slot)
     }
@@ -313,7 +315,7 @@ impl Ownership {
             self.scorers[usize::from(at)] = scorer;
             return Some(at);
         }
-        // An undrained change may still refer to the index of a member that left.
+        // A change that has not been polled yet may still refer to the index of a member that left.
         let is_drained = self.changed.is_empty() && !self.has_moves();
         let free = self.departed.pop_if(|_| is_drained);
         if free.is_none() && self.members.len() == MEMBERS_MAX {

@@ -49,7 +49,7 @@ pub struct Member {
 pub type Zones = Arc<[Arc<str>]>;
 
 impl Member {
-    /// A usable member of weight 1 without a zone.
+    /// A member that accepts work, with weight 1 and no zone.
     #[must_use]
     pub fn new(name: &str) -> Self {
         Self {
@@ -61,7 +61,7 @@ impl Member {
         }
     }
 
-    /// Whether it may own or vote on a target that is restricted to `zones`, or to none.
+    /// Whether it may own or vote on a target that is restricted to `zones`; `None` means unrestricted.
     #[must_use]
     pub fn is_eligible(&self, zones: Option<&Zones>) -> bool {
         zones.is_none_or(|zones| self.supports_zones && zones.binary_search(&self.zone).is_ok())

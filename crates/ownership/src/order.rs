@@ -25,7 +25,7 @@ pub fn order<'a>(target: &str, members: &'a [Member]) -> Vec<&'a Member> {
     ordered
 }
 
-/// Appends `part`, with the first member of each zone moved to the front.
+/// Appends `part` to `ordered`: first the best member of each zone, then the rest.
 fn spread<'a>(part: Vec<&'a Member>, ordered: &mut Vec<&'a Member>) {
     let mut zones: Vec<&str> = Vec::new();
     let mut rest = Vec::with_capacity(part.len());

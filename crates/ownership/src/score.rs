@@ -55,8 +55,9 @@ impl Scorer {
         cost.filter(|cost| *cost <= max)
     }
 
-    /// A cheap test that the cost exceeds `max`; may return false negatives. It rejects most
-    /// members without a logarithm, because −log2(u) > 1 − u, in this approximation too.
+    /// A cheap test that the cost exceeds `max`; may return false negatives. The cost is −log2(u) /
+    /// weight for a hash u in (0, 1], and −log2(u) > 1 − u, also as approximated here. That bound
+    /// rejects most members without a logarithm.
     pub(crate) const fn is_surely_above(&self, key: KeyHash, max: u64) -> bool {
         let bits = mix(key.0, self.hash, self.scrambled);
         bits.wrapping_neg() >> 8 > max.saturating_mul(self.weight)
@@ -176,9 +177,9 @@ mod tests {
         assert_eq!(minus_log2(0), 64 << FRACTION);
     }
 
-    /// Fails if the bound 1 − u is doubled, which exceeds −log2(u) for the lowest costs.
+    /// Fails if the lower bound that `is_surely_above` uses is doubled, which would reject the lowest costs.
     #[test]
-    fn the_fast_rejection_agrees_with_the_exact_cost() {
+    fn the_cheap_cost_bound_never_rejects_a_member_that_the_exact_cost_accepts() {
         let mut rng = base::Rng::new(3);
         for round in 0..300_000_u64 {
             let key = KeyHash(rng.word());

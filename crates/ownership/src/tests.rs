@@ -76,8 +76,8 @@ proptest! {
         for target in targets() {
             let before = owner(&target, &all);
             if before.as_ref() != Some(&leaver) {
-                // A draining member owns a target only if none is usable, and a leave cannot change
-                // that.
+                // A draining member owns a target only if all members are draining, and a leave
+                // cannot change that.
                 prop_assert_eq!(before, owner(&target, &rest));
             }
         }
@@ -100,7 +100,7 @@ proptest! {
 
     /// Fails if members are sorted by score alone.
     #[test]
-    fn draining_members_rank_after_usable_ones(all in members()) {
+    fn draining_members_rank_after_all_others(all in members()) {
         for target in targets() {
             let standings: Vec<Standing> =
                 order(&target, &all).iter().map(|m| m.standing).collect();
@@ -108,10 +108,11 @@ proptest! {
         }
     }
 
-    /// Known to catch these bugs: comparing a newcomer with the best of the top three instead of
-    /// the worst; not admitting a new zone; re-scoring only the leaver's own targets; ranking
-    /// draining members among usable ones; choosing unable members; never releasing owned targets;
-    /// and, with one zone, keeping a member whose rank dropped or admitting unable members.
+    /// Known to catch these bugs: comparing a new member with the best of the top three instead of
+    /// the worst; not admitting a new zone; re-scoring only the targets that a departed member
+    /// owned; ranking draining members among the others; choosing members that cannot probe the
+    /// target; never lowering the count of owned targets; and, with one zone, keeping a member
+    /// whose rank dropped or admitting one that cannot probe.
     #[test]
     fn incremental_results_equal_a_full_recomputation(
         steps in prop::collection::vec((step(), any::<bool>()), 1..60),
@@ -125,7 +126,7 @@ proptest! {
             }
             model.take(&step);
             ownership.handle(Time::ZERO, step);
-            // Without draining, the next input arrives in the middle of a pass.
+            // If the changes are not polled, the next input arrives while targets are still being re-ranked.
             if drains {
                 while next_change(&mut ownership).is_some() {}
                 model.compare(&ownership)?;
@@ -134,7 +135,7 @@ proptest! {
     }
 
     /// Fails if a swap of the standbys is not reported, or if a departed member's index is reused
-    /// before the changes that refer to it are drained.
+    /// before the changes that refer to it are polled.
     #[test]
     fn every_owner_change_is_reported_with_the_previous_owners(
         steps in prop::collection::vec((step(), any::<bool>()), 1..60),
@@ -193,7 +194,7 @@ fn next_change(ownership: &mut Ownership) -> Option<crate::Change> {
 }
 
 #[test]
-fn one_call_ranks_a_limited_number_of_targets() {
+fn after_a_join_each_call_reassigns_only_a_limited_number_of_targets() {
     let mut ownership = Ownership::new();
     for n in 0..1_000 {
         let key = KeyHash::of(&format!("t{n}"));
@@ -327,7 +328,7 @@ impl Model {
 
 /// Fails if the hash is divided by the weight before the logarithm is taken.
 #[test]
-fn shares_follow_the_weights() {
+fn members_own_targets_in_proportion_to_their_weights() {
     let weights = [1, 1, 2, 3, 5];
     let all: Vec<Member> = (0..)
         .zip(weights)
@@ -349,7 +350,7 @@ fn shares_follow_the_weights() {
 }
 
 #[test]
-fn a_fifth_node_takes_a_fifth_and_nothing_else_moves() {
+fn a_fifth_node_takes_a_fifth_of_the_targets_and_no_other_target_moves() {
     let all: Vec<Member> = (0..5).map(|n| Member::new(&format!("n{n}"))).collect();
     let mut moved = 0;
     for n in 0..10_000 {
@@ -405,7 +406,7 @@ fn a_target_that_reuses_a_slot_is_rescored() {
 
 /// Fails if the old target's `Unable` reports apply to the new one.
 #[test]
-fn an_unable_report_is_cleared_when_another_target_reuses_the_slot() {
+fn a_members_inability_to_probe_a_target_is_forgotten_when_another_target_reuses_the_slot() {
     let mut ownership = Ownership::new();
     ownership.handle(Time::ZERO, Input::Joined(Member::new("alice")));
     ownership.handle(Time::ZERO, Input::Defined(Slot(0), KeyHash::of("web")));

@@ -9,16 +9,16 @@ use std::sync::Arc;
 
 use crate::{Seen, Slot};
 
-/// The peer claims nothing for this slot.
+/// Marks an origin of which the peer has reported no writes.
 const NO_CLAIM: u8 = u8::MAX - 1;
-/// The claim is stored separately: it is too far from the baseline, or has gaps.
+/// Marks an origin whose dots are stored in full: they have gaps, or are too far from the [`Baseline`].
 const OUTLIER: u8 = u8::MAX;
-/// The headroom of a new baseline above the claims that it is built from.
+/// How far a new [`Baseline`] lies above the sequence numbers that it is built from, so that they can grow.
 const HEADROOM: u64 = 64;
-/// A new baseline is tried when more than about one claim in this many is stored separately.
+/// A new [`Baseline`] is tried when more than about one origin in this many is an [`OUTLIER`].
 const OUTLIER_RATIO: usize = 16;
 
-/// The baseline, by slot.
+/// A reference sequence number per origin. Each peer's progress is stored as its distance below that.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Baseline(Arc<[u64]>);
 
@@ -32,26 +32,26 @@ impl Baseline {
     }
 }
 
-/// One peer's claims.
+/// The dots that one peer has reported to have on disk, by origin.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Claims {
-    /// The last full vector; `None` until one arrives.
+    /// The peer's last complete report; `None` until one arrives.
     vector: Option<Arc<EncodedVector>>,
-    /// Later updates, which take precedence.
+    /// Later reports about single origins, which take precedence over `vector`.
     updates: BTreeMap<Slot, Seen>,
 }
 
-/// One encoded vector.
+/// A peer's version vector, compressed to one byte for most origins.
 #[derive(Clone, Debug, Default)]
 struct EncodedVector {
     baseline: Baseline,
-    /// The distance below the baseline, by slot.
+    /// For each origin, how far the peer is below `baseline`, or [`NO_CLAIM`] or [`OUTLIER`].
     below: Box<[u8]>,
     outliers: BTreeMap<Slot, Seen>,
 }
 
 impl Claims {
-    /// Encodes a vector against `baseline`, replacing `baseline` if it no longer fits.
+    /// Compresses a peer's version vector. Replaces `baseline` if too many origins are far from it.
     pub(crate) fn of(seen: &BTreeMap<Slot, Seen>, baseline: &mut Baseline) -> Self {
         let mut vector = EncodedVector::of(seen, baseline);
         if vector.outliers.len() * OUTLIER_RATIO > seen.len() + OUTLIER_RATIO * OUTLIER_RATIO {
@@ -67,13 +67,13 @@ impl Claims {
         }
     }
 
-    /// The claim for an origin; `None` if the peer reported none.
+    /// The dots of an origin that the peer has on disk; `None` if it reported none.
     pub(crate) fn get(&self, slot: Slot) -> Option<Seen> {
         let updates = self.updates.get(&slot).cloned();
         updates.or_else(|| self.vector.as_ref()?.get(slot))
     }
 
-    /// The contiguous prefix of the claim for an origin; 0 if the peer reported none.
+    /// The number up to which the peer has all of an origin's writes on disk; 0 if it reported none.
     pub(crate) fn prefix(&self, slot: Slot) -> u64 {
         if let Some(seen) = self.updates.get(&slot) {
             return seen.prefix();
@@ -85,7 +85,7 @@ impl Claims {
         self.updates.insert(slot, seen);
     }
 
-    /// Whether the peer has claimed nothing at all.
+    /// Whether the peer has reported no origin at all.
     pub(crate) fn is_empty(&self) -> bool {
         self.updates.is_empty()
             && self
@@ -94,7 +94,7 @@ impl Claims {
                 .is_none_or(|vector| vector.below.is_empty())
     }
 
-    /// Whether both are equal by pointer. May be false for equal claims.
+    /// A cheap equality test: whether both share one allocation. May be false for equal contents.
     pub(crate) fn is_shared_with(&self, other: &Self) -> bool {
         let are_same = match (&self.vector, &other.vector) {
             (Some(one), Some(two)) => Arc::ptr_eq(one, two),
@@ -103,7 +103,7 @@ impl Claims {
         are_same && self.updates.is_empty() && other.updates.is_empty()
     }
 
-    /// One past the last slot that has a claim.
+    /// One past the highest origin index that the peer has reported on.
     pub(crate) fn end(&self) -> usize {
         let vector = self.vector.as_ref().map_or(0, |vector| vector.below.len());
         vector.max(end_of(&self.updates))
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_claim_differs_from_an_empty_claim() {
+    fn an_unreported_origin_differs_from_one_reported_without_dots() {
         let vector = BTreeMap::from([(1, Seen::default())]);
         let claims = Claims::of(&vector, &mut Baseline::default());
         assert_eq!(
@@ -197,9 +197,9 @@ mod tests {
         assert!(!claims.is_empty() && Claims::default().is_empty());
     }
 
-    /// Regression test: an empty claim beyond the end of the baseline could not be stored.
+    /// Regression test: an origin without dots could not be stored if the `Baseline` did not include it.
     #[test]
-    fn encoding_preserves_arbitrary_claims() {
+    fn encoding_preserves_arbitrary_version_vectors() {
         for seed in 0..300 {
             let mut rng = Rng::new(seed);
             let mut baseline = Baseline::default();
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn claims_near_the_baseline_take_one_byte_per_origin() {
+    fn similar_version_vectors_take_one_byte_per_origin() {
         let mut baseline = Baseline::default();
         for step in 0..500_u64 {
             let near = |slot: Slot| Seen::up_to(1_000 + u64::from(slot % 7) * 20 + step);

@@ -16,11 +16,11 @@ pub struct Config {
     pub origin: Origin,
     /// The seed for all randomness, including fresh origins. Must differ between boots.
     pub seed: u64,
-    /// The store has never had a peer, so closed origins need not be remembered. Default false.
+    /// The store has never had a peer, so it may forget origins that have no entries left. Default false.
     pub is_sole: bool,
     /// The maximum size of a store datagram in bytes. Default 1,200; 200 to 65,000.
     pub packet_size: usize,
-    /// The anti-entropy interval; each pull goes to one peer. Default 1 s; 50 ms to 1 h.
+    /// The interval at which the store compares its state with one peer's. Default 1 s; 50 ms to 1 h.
     pub pull_every: Duration,
     /// Whether new entries are pushed; otherwise only anti-entropy spreads them. Default true.
     pub push: bool,
@@ -28,7 +28,7 @@ pub struct Config {
     pub fan_out: usize,
     /// The minimum time between push rounds. Default 100 ms; 5 ms to 10 s.
     pub round: Duration,
-    /// The maximum transmissions of an entry per node; 0 means 7 + ⌈log10(n + 1)⌉. Default 0.
+    /// How often a node pushes each entry at most; 0 means 7 + ⌈log10(n + 1)⌉ for n nodes. Default 0.
     pub transmissions: usize,
     /// A deliberately injected bug, to verify that the tests detect it.
     #[doc(hidden)]
@@ -88,22 +88,22 @@ fn check<T: Debug + PartialOrd>(
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Defect {
-    /// An exchange is truncated and the vector advances to the last entry sent (Scuttlebutt's
-    /// rule).
+    /// A sync stops early, and the receiver advances its version vector to the last entry sent, as
+    /// in the Scuttlebutt protocol.
     TruncateAndAdvance,
-    /// Causal contexts are ignored, so siblings never collapse.
+    /// Causal contexts are ignored, so a write never replaces another origin's entry under its key.
     NoCollapse,
-    /// A peer that missed garbage-collected writes is not reset.
+    /// A peer that missed writes which were since garbage-collected does not get a full resync.
     FloorIgnored,
-    /// Contexts are cleared at once.
+    /// An entry's causal context is dropped at once, before every peer has the entry.
     ContextClearedEarly,
     /// A restarted store reuses the origin and the counter on its disk.
     CounterRolledBack,
     /// A delete removes the local entry without writing a tombstone.
     DeletesWithoutDots,
-    /// Digests include writes that are not on disk yet.
+    /// The node tells peers that it has writes which are not on its disk yet.
     ClaimsBeforeDisk,
-    /// An origin is closed while a peer may still lack its writes, and never reopens.
+    /// An origin is declared finished while a peer may still lack its writes, and later ones are ignored.
     RetireEarly,
 }
 

@@ -27,12 +27,12 @@ use sender::Transfer;
 
 /// The receiver confirms this many parts at a time. Released versions depend on the value.
 const CONFIRM_EVERY: u32 = 4;
-/// Part numbers from here on are probes, which a stalled receiver echoes. Released versions never
-/// send one, and ignore it.
+/// Part numbers from here on mark probes: empty parts that a stalled receiver echoes, so that the
+/// sender can tell lost parts from slow ones. Released versions never send a probe, and ignore it.
 const PROBE: u32 = 1 << 31;
-/// The part number that signals that the sender has no such exchange.
+/// A special part number, which tells the receiver that the sender cannot continue the exchange.
 const UNKNOWN: u32 = u32::MAX;
-/// The largest part that a transport has to carry. Tests use less, to reach it quickly.
+/// The maximum size of one message of an exchange, in bytes. Smaller in tests, to reach it quickly.
 pub(crate) const PART_MAX: usize = if cfg!(test) {
     140_000
 } else {
@@ -41,32 +41,33 @@ pub(crate) const PART_MAX: usize = if cfg!(test) {
 /// The state of an exchange is dropped after this long without a message.
 const EXPIRY: Duration = Duration::from_mins(1);
 
-/// The entries of a part, by origin.
+/// The entries in one message of an exchange, grouped by origin.
 pub(crate) type Entries = Vec<(Origin, Vec<Sent>)>;
 
 /// The replication state of one peer.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Peer {
-    /// The dots that it claims to have on disk, by slot.
+    /// The dots that the peer has reported to have on disk.
     pub(crate) claims: Claims,
     /// This node has caught up with the peer at least once since it became live.
     pub(crate) is_synced: bool,
-    /// The last flush that may contain a part of that first sync.
+    /// The last disk transaction that may contain entries from that first sync.
     synced_in: FlushId,
     transfer: Option<Box<Transfer>>,
     requests: Requests,
 }
 
-/// The state of garbage collection that every push carries.
+/// How far this node's garbage collection has got. Sent with each push, so that receivers can tell
+/// whether they need a sync first.
 #[derive(Debug)]
 pub(crate) struct GcState {
-    /// A hash of all closed origins; 0 for none.
+    /// A hash of all [closed](Store::is_closed) origins; 0 for none.
     pub(crate) closings: u64,
-    /// The floors of the open origins.
+    /// The [`Store::floor`] of each origin that is not closed.
     pub(crate) floors: Vec<(Origin, u64)>,
 }
 
-/// A peer's vector, indexed by local slots.
+/// A peer's version vector, with each origin replaced by its local index.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PeerVector {
     pub(crate) seen: BTreeMap<Slot, Seen>,
@@ -74,7 +75,7 @@ pub(crate) struct PeerVector {
 }
 
 impl PeerVector {
-    /// The sequence number up to which the peer has missed no write.
+    /// The sequence number up to which the peer has missed no write of the origin at `slot`.
     fn reach(&self, slot: Slot) -> u64 {
         let is_closed = self.closed.contains(&slot);
         let seen = self.seen.get(&slot);
@@ -114,8 +115,8 @@ impl Store {
         }
     }
 
-    /// Pulls from the next peer in a shuffled round robin, which bounds the time between two syncs
-    /// of any pair.
+    /// Starts anti-entropy with the next peer in a shuffled round robin, which bounds the time
+    /// between two syncs of any pair.
     pub(crate) fn pull_one(&mut self) {
         let mut next = None;
         while let Some(peer) = self.pull_order.pop() {
@@ -154,7 +155,8 @@ impl Store {
             .push_back(Output::Send(to, way, message.encode()));
     }
 
-    /// The hash of all claims, updated incrementally.
+    /// A hash of all dots on this node's disk, which peers compare to detect differences. Updated
+    /// incrementally.
     pub(crate) fn hash(&mut self) -> u64 {
         if Defect::ClaimsBeforeDisk.is_in(self.config.defect) {
             for slot in 0..self.known.len() {
@@ -172,7 +174,7 @@ impl Store {
         self.hashed
     }
 
-    /// Marks an origin's term in the hash as stale, because its claim has grown or is new.
+    /// Marks an origin for rehashing by [`Self::hash`], because it is new or more of its writes are on disk.
     pub(crate) fn claim_changed(&mut self, slot: Slot) {
         let known = &mut self.known[usize::from(slot)];
         if !std::mem::replace(&mut known.is_unhashed, true) {
@@ -195,7 +197,7 @@ impl Store {
         hash64(&w.finish())
     }
 
-    /// The floors and closed origins, cached until they change.
+    /// The progress of garbage collection, cached until it changes.
     pub(crate) fn gc_state(&mut self) -> Arc<GcState> {
         if let Some(gc_state) = &self.gc_state {
             return Arc::clone(gc_state);
@@ -281,9 +283,9 @@ impl Store {
         }
     }
 
-    /// Handles a peer whose claims equal this node's.
+    /// Handles a peer whose `hash` matched this node's, which means that both have the same dots on disk.
     fn on_same(&mut self, from: NodeId, hash: u64) {
-        // This node's claims may have grown since it sent the pull.
+        // More writes may have reached this node's disk since it sent the hash.
         if hash != self.hash() {
             return;
         }
@@ -318,8 +320,7 @@ impl Store {
         peer.is_some_and(|peer| unwritten.is_none_or(|flush| flush > peer.synced_in))
     }
 
-    /// Whether a large reset, or the first exchange with some live peer, has begun and is not on disk
-    /// yet.
+    /// Whether a large full resync, or the first sync with some live peer, has begun and is not on disk yet.
     #[must_use]
     pub fn is_catching_up(&self) -> bool {
         self.is_resetting()
@@ -329,15 +330,16 @@ impl Store {
             })
     }
 
-    /// Directs the next regular pull to this peer.
+    /// Makes this peer the next one that periodic anti-entropy syncs with.
     pub fn pull_next_from(&mut self, id: NodeId) {
         self.pull_order.retain(|other| *other != id);
         self.pull_order.push(id);
     }
 
-    /// This node's claims, built once and shared by all peers that report `hash`.
+    /// The dots on this node's disk as [`Claims`], built once and shared by all peers that report
+    /// the same `hash`.
     fn claims_now(&mut self, hash: u64) -> Claims {
-        // Origins with an empty claim are not in the hash.
+        // An origin without dots does not change the hash, so the cache key includes the number of origins.
         let key = (hash, self.slots.len());
         if let Some((_, claims)) = self.cached_claims.as_ref().filter(|(of, _)| *of == key) {
             return claims.clone();
@@ -360,7 +362,7 @@ impl Store {
         }
     }
 
-    /// Compares a peer's vector with the local one, then sends or requests the missing entries.
+    /// Compares a peer's version vector with the local one, then sends or requests the missing entries.
     fn compare(&mut self, from: NodeId, exchange: u32, answer: bool, vector: &Vector) {
         let has = self.by_slot(vector);
         let empty = Seen::default();
@@ -371,7 +373,7 @@ impl Store {
             let theirs = theirs.map_or(&empty, |(_, theirs)| theirs);
             let (covers, is_covered) = (known.seen.covers(theirs), theirs.covers(&known.seen));
             let (here, there) = (known.is_closed(), has.closed.contains(&slot));
-            // With equal dots, a closing that only one side knows still has to be exchanged.
+            // Even with equal dots, a sync is needed if only one side knows that the origin is closed.
             lacks |= !is_covered || (covers && here && !there);
             knows_more |= !covers || (is_covered && there && !here);
         }
@@ -421,7 +423,7 @@ impl Store {
         some.map(|known| (known.origin, known.floor)).collect()
     }
 
-    /// Records a peer's claims, and confirms the local writes that they cover.
+    /// Records which dots a peer has on disk, and confirms the local writes among them.
     pub(crate) fn peer_claims(&mut self, from: NodeId, claims: Claims) {
         if let Some(seen) = self.mine.and_then(|mine| claims.get(mine)) {
             self.confirm_seen(&seen);

@@ -30,13 +30,14 @@ pub enum Input {
     Peers {
         /// The reachable peers.
         live: Vec<NodeId>,
-        /// Peers that must have a write before its metadata is collected: the live and the recently
-        /// dead.
+        /// The peers that garbage collection waits for, live or recently dead. A write's tombstone
+        /// or causal context is kept until all of them have the write.
         frontier: Vec<NodeId>,
     },
-    /// All flushes up to this one are on disk. The store never claims a write before then.
+    /// All transactions up to this one are on disk. Only now does the store tell peers that it has them.
     Persisted(FlushId),
-    /// This origin's node is permanently gone: move its entries to a live origin, then close it.
+    /// This origin's node is permanently gone: rewrite its entries under a live origin, then
+    /// [close](crate::Store::is_closed) it.
     Retire(Origin),
 }
 

@@ -66,9 +66,9 @@ pub struct Held<'a> {
     pub version: Version,
     /// `None` for a delete.
     pub value: Option<&'a [u8]>,
-    /// The number of other origins' dots that remain in its causal context.
+    /// The size of its causal context: the number of other origins whose writes it is recorded to replace.
     pub context: usize,
-    /// For a copy, the original write and the number of times that it was moved.
+    /// If the entry was moved here from a former origin: the original write, and the number of moves.
     pub copy_of: Option<(Version, u64)>,
 }
 
@@ -85,13 +85,13 @@ pub struct Counters {
     pub known: u64,
     /// Received entries that were new.
     pub new: u64,
-    /// Times that the push backlog was dropped in favour of exchanges.
+    /// Times that the queue of entries to push was dropped, leaving them to anti-entropy.
     pub backlogs: u64,
-    /// Pushes that were ignored because this node needed an exchange first.
+    /// Pushes that were ignored because this node had to sync with their sender first.
     pub late: u64,
-    /// Completed exchanges.
+    /// Completed exchanges, in which a peer sent all entries that this node lacked.
     pub exchanges: u64,
-    /// Exchanges that reset this node.
+    /// Exchanges that were full resyncs, because this node had missed garbage-collected writes.
     pub resets: u64,
     /// Messages dropped because they would exceed the limit on origins.
     pub crowded: u64,
@@ -100,7 +100,7 @@ pub struct Counters {
 /// An origin's index in the per-origin arrays.
 type Slot = u16;
 
-/// Cached claims, keyed by their hash and the number of origins.
+/// The dots on this node's disk, with the cache key: their hash and the number of origins.
 type CachedClaims = ((u64, usize), Claims);
 
 /// The local state of one origin.
@@ -110,28 +110,28 @@ struct OriginState {
     seen: Seen,
     /// The part of `seen` that is on disk.
     durable: Seen,
-    /// The prefix that was last submitted to the disk.
+    /// The value of `seen.prefix()` that was last submitted to the disk.
     written: u64,
-    /// Seen dots beyond the prefix that have no entry on disk.
+    /// Dots above `seen.prefix()` that were seen but have no entry on disk, and so need their own record.
     gone: Seen,
     /// Whether the current `gone` has been submitted to the disk.
     gone_written: bool,
-    /// The highest number whose context or tombstone has been collected.
+    /// The highest sequence number whose causal context or tombstone has been garbage-collected.
     floor: u64,
-    /// The prefix that all frontier members had claimed at the last scan.
+    /// Every node in `Store::frontier` had all writes up to this number on disk, when last computed.
     stable: u64,
-    /// The frontier member with the shortest prefix at that scan.
+    /// The node that was furthest behind when `stable` was computed.
     laggard: NodeId,
-    /// This origin's contribution to the hash of all claims; stale while `is_unhashed`.
+    /// This origin's contribution to `Store::hashed`; stale while `is_unhashed`.
     hash: u64,
     is_unhashed: bool,
-    /// The dots seen when it was closed. A further write, brought by a returning node, reopens it.
+    /// The dots seen when the origin was [closed](Store::is_closed). A further write of it reopens it.
     retired: Option<Seen>,
     /// The value of `retired` that is on disk.
     closed: Option<Seen>,
     /// The origin is to be closed once it has no entries.
     retiring: bool,
-    /// Its entries are moved to a live origin. Otherwise they stay until they are overwritten.
+    /// Whether to rewrite its entries under a live origin. Otherwise they stay until they are overwritten.
     moves: bool,
     /// This node wrote under it before a restart.
     was_mine: bool,
@@ -159,9 +159,9 @@ pub struct Store {
     now: Time,
     table: Table,
     contexts: BTreeMap<EntryId, Context>,
-    /// Tombstones and entries with a context that await collection, and since when.
+    /// Tombstones and entries with a causal context, which await garbage collection, and since when.
     waiting: BTreeMap<(Slot, u64), (EntryId, Time)>,
-    /// The batch that is collected next.
+    /// The entries to garbage-collect next, and the writes that must arrive first.
     barrier: Option<Barrier>,
     known: Vec<OriginState>,
     slots: BTreeMap<Origin, Slot>,
@@ -175,21 +175,21 @@ pub struct Store {
     pending_flushes: VecDeque<(FlushId, Batch)>,
     /// The last flush that the disk has confirmed.
     on_disk: FlushId,
-    /// The reset that is being applied.
+    /// The full resync that is being applied, a slice per tick.
     reset: Option<Box<Reset>>,
-    /// The flush of a reset that took several slices, until its changes have been reported.
+    /// The disk transaction of a `reset` that took several slices, until its changes have been reported.
     reset_flush: Option<FlushId>,
-    /// When the next slice of a reset is applied or reported.
+    /// When the next slice of a `reset` is applied, or its changes are reported.
     next_slice: Time,
-    /// Final parts of exchanges that wait for a flush, at most two per peer.
+    /// Final messages of syncs, held until a disk transaction completes; at most two per peer.
     deferred_markers: VecDeque<(FlushId, NodeId, Way, Vec<u8>)>,
     unconfirmed: BTreeSet<u64>,
     peers: BTreeMap<NodeId, Peer>,
-    /// A cache of this node's claims, shared by all peers that report the same hash.
+    /// The dots on this node's disk, shared as the [`Claims`] of every peer that reports the same hash.
     cached_claims: Option<CachedClaims>,
-    /// The baseline that peers' claims are encoded against.
+    /// The reference against which the peers' version vectors are compressed.
     baseline: Baseline,
-    /// The hash of all claims; the terms of `unhashed` origins are stale.
+    /// The hash of all dots on disk, as a sum over origins. The terms of the `unhashed` origins are stale.
     hashed: u64,
     unhashed: Vec<Slot>,
     gc_state: Option<Arc<GcState>>,
@@ -197,16 +197,16 @@ pub struct Store {
     /// `live` as a set.
     alive: BTreeSet<NodeId>,
     frontier: BTreeSet<NodeId>,
-    /// A member of the frontier that may have claimed nothing yet.
+    /// The first peer in `frontier` that may not have reported any dots yet.
     maybe_without_claims: Option<NodeId>,
-    /// Whether the stable prefixes were already computed in this sweep.
+    /// Whether [`OriginState::stable`] was already computed in this round of garbage collection.
     is_settled: bool,
-    /// The peers left in this round of pulls, taken from the end.
+    /// The peers left in this round of anti-entropy, taken from the end.
     pull_order: Vec<NodeId>,
     push_queue: PushQueue,
     next_pull: Time,
     next_sweep: Time,
-    /// The number of times that the local claims have grown.
+    /// The number of times that the set of dots on disk has grown.
     growths: u64,
     outputs: VecDeque<Output>,
     counters: Counters,
@@ -269,8 +269,8 @@ impl Store {
         self.now = self.now.max(now);
         match input {
             Input::Tick => self.next_slice(),
-            // Dropping a message is safe, because peers repeat their requests and pushes are
-            // repaired by exchanges.
+            // Messages are dropped during a full resync. That is safe, because peers repeat their
+            // requests and anti-entropy repairs lost pushes.
             Input::Received(..) if self.reset.is_some() => {}
             Input::Received(from, _, bytes) => self.receive(from, &bytes),
             Input::Put(key, value) => self.write(key, Some(value)),
@@ -278,8 +278,8 @@ impl Store {
             Input::Peers { live, frontier } => self.set_peers(live, frontier),
             Input::Persisted(flush) => {
                 self.on_disk = self.on_disk.max(flush).min(FlushId(self.flush));
-                // During a reset, a copy must keep waiting, because the reset may supersede its
-                // original.
+                // Wait until a full resync ends: it may supersede an entry that a pending write is
+                // moving to this node's origin.
                 if self.reset.is_none() {
                     self.apply_persisted();
                 }
@@ -355,22 +355,22 @@ impl Store {
         self.counters
     }
 
-    /// The value under a key. Among siblings a value beats a tombstone, then the greater version
-    /// wins.
+    /// The value under a key. Among concurrent writes a value beats a tombstone, then the greater
+    /// version wins.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<&[u8]> {
         self.table.value(self.winner(key)?)
     }
 
-    /// Like [`Self::get`], but shares the bytes and returns the value's offset in them. Later
-    /// writes do not change them.
+    /// Like [`Self::get`], but returns a shared buffer and the value's offset in it. Later writes
+    /// do not change the buffer.
     pub fn share(&mut self, key: &[u8]) -> Option<(Arc<[u8]>, usize)> {
         let winner = self.winner(key)?;
         self.table.value(winner)?;
         Some(self.table.share(winner))
     }
 
-    /// Like [`Self::share`], for the sibling with this version.
+    /// Like [`Self::share`], but for the entry with this version, even if a concurrent write wins over it.
     pub fn share_write(&mut self, key: &[u8], version: Version) -> Option<(Arc<[u8]>, usize)> {
         let is_it = |at: &EntryId| self.version_of(*at) == version;
         let at = self.table.under(key).find(is_it)?;
@@ -403,7 +403,7 @@ impl Store {
         self.len() == 0
     }
 
-    /// A clone of this store with its staged writes applied.
+    /// A clone of this store in which local writes that still wait for the disk are already visible.
     #[must_use]
     pub fn ahead(&self) -> Self {
         let mut ahead = self.clone();
@@ -439,7 +439,7 @@ impl Store {
         self.vector_of(|known| &known.seen, |known| known.retired.as_ref())
     }
 
-    /// The dots that this node claims: the part of [`Self::vector`] that is on disk.
+    /// The part of [`Self::vector`] that is on disk, which is what this node reports to its peers.
     #[must_use]
     pub fn claimed(&self) -> Vector {
         self.vector_of(|known| self.claim(known), |known| known.closed.as_ref())
@@ -451,7 +451,8 @@ impl Store {
         self.growths
     }
 
-    /// The highest number of an origin whose metadata has been collected here.
+    /// An origin's floor: the highest sequence number whose tombstone or causal context was
+    /// garbage-collected.
     #[must_use]
     pub fn floor(&self, origin: Origin) -> u64 {
         self.slots
@@ -473,7 +474,7 @@ impl Store {
         Some(self.known[usize::from(self.mine?)].origin)
     }
 
-    /// The open origins of this data directory, including the current one, with their entry counts.
+    /// The origins that this node has written under and that are not closed, with their entry counts.
     #[must_use]
     pub fn own_origins(&self) -> Vec<(Origin, usize)> {
         let slots = self.slots.iter();
@@ -553,7 +554,7 @@ impl Store {
         Version { origin, seq }
     }
 
-    /// Converts a dot from its local slot to its origin.
+    /// Converts a dot from the origin's local index to its cluster-wide id.
     fn global_dot(&self, (slot, seq): (Slot, u64)) -> (Origin, u64) {
         (self.known[usize::from(slot)].origin, seq)
     }
@@ -576,7 +577,7 @@ impl Store {
         vector
     }
 
-    /// The dots of an origin that this node may claim.
+    /// The dots of an origin that this node may report to peers: those on disk.
     fn claim<'a>(&self, known: &'a OriginState) -> &'a Seen {
         if Defect::ClaimsBeforeDisk.is_in(self.config.defect) {
             &known.seen
@@ -585,7 +586,7 @@ impl Store {
         }
     }
 
-    /// The slot of an origin, allocated on first use.
+    /// The local index of an origin, allocated on first use.
     fn slot(&mut self, origin: Origin) -> Slot {
         if let Some(&slot) = self.slots.get(&origin) {
             return slot;

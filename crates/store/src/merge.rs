@@ -14,16 +14,16 @@ use crate::reset::{PAUSE, SLICE};
 use crate::table::EntryId;
 use crate::{Defect, FlushId, KEY_MAX, Output, Record, Seen, Slot, Store, VALUE_MAX, record};
 
-/// An entry's causal context, with origins as local slots.
+/// An entry's causal context: the earlier writes that it replaces. Origins are given by local index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Context {
-    /// At most one dot per origin; it includes all lower numbers under the same key.
+    /// At most one dot per origin. Each also stands for that origin's earlier writes to the same key.
     pub(crate) over: Vec<(Slot, u64)>,
-    /// The original, if this entry is a copy. Never collected.
+    /// The original write, if this entry was moved here from another origin. Never garbage-collected.
     pub(crate) copy_of: Option<Copied>,
 }
 
-/// The original of a copied entry.
+/// The original write of an entry that was moved to another origin, and the number of moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Copied {
     pub(crate) original: (Slot, u64),
@@ -39,7 +39,7 @@ pub(crate) struct Staged {
     pub(crate) key: Vec<u8>,
     pub(crate) value: Option<Vec<u8>>,
     pub(crate) context: Context,
-    /// Set for a copy whose original was superseded meanwhile; it only consumes a sequence number.
+    /// The write moves an entry that was superseded meanwhile, so it only uses up a sequence number.
     pub(crate) is_void: bool,
 }
 
@@ -47,18 +47,18 @@ pub(crate) struct Staged {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Batch {
     pub(crate) writes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
-    /// Newly seen ranges of dots, as (slot, first, last).
+    /// Newly seen ranges of dots, as (origin index, first, last).
     pub(crate) learned: Vec<(Slot, u64, u64)>,
     pub(crate) changed: BTreeSet<Vec<u8>>,
     /// Origins whose metadata must be written.
     pub(crate) touched: BTreeSet<Slot>,
     /// New entries to push, each with the peer that sent it.
     pub(crate) fresh: Vec<(Slot, u64, Option<NodeId>)>,
-    /// Origins that are closed.
+    /// The origins that this transaction [closes](Store::is_closed), each with all its dots.
     pub(crate) closed: Vec<(Slot, Seen)>,
     /// Peers that are owed an ack once the transaction is durable.
     pub(crate) acks: BTreeSet<(NodeId, Slot)>,
-    /// Whether `fresh` belongs to a large exchange, and is too much to push.
+    /// Whether `fresh` came from a large sync with a peer, and is too much to push.
     pub(crate) is_bulk: bool,
 }
 
@@ -101,7 +101,7 @@ impl Store {
         let mut over = old.over;
         raise(&mut over, slot, seq);
         if self.config.is_sole {
-            // Without peers there can be no concurrent write over the original.
+            // Without peers, no concurrent write can replace the original, so it need not be recorded.
             return Context {
                 over,
                 copy_of: None,
@@ -143,16 +143,17 @@ impl Store {
         });
     }
 
-    /// The causal context for a new write under `key`, including that of staged writes.
+    /// The causal context for a new write under `key`: all that it replaces, also through pending
+    /// local writes.
     fn context_over(&self, key: &[u8]) -> Context {
         let mut over = Vec::new();
         for at in self.table.under(key) {
             let (slot, seq) = self.table.dot(at);
             raise(&mut over, slot, seq);
             if let Some(context) = self.contexts.get(&at) {
-                // Inherit its context: a peer may get this write without ever seeing that entry.
+                // Also replace what this entry replaced: a peer may get the new write but never this entry.
                 join(&mut over, context);
-                // Other copies of the same write may be in flight.
+                // Other nodes may have moved the same original to their origins; replace those copies too.
                 if let Some(copy) = context.copy_of {
                     raise(&mut over, copy.original.0, copy.original.1);
                 }
@@ -229,8 +230,8 @@ impl Store {
         true
     }
 
-    /// Whether this is a copy of a write that was seen here and has no live entry left. That write
-    /// was superseded, even if the context that recorded this has been collected.
+    /// Whether `context` belongs to a moved copy of a write that was seen here and has no entry left. That
+    /// write was superseded, even if the record of what superseded it has been garbage-collected.
     fn is_outdated(&self, key: &[u8], context: &Context) -> bool {
         let Some(copy) = context.copy_of else {
             return false;
@@ -286,8 +287,8 @@ impl Store {
         true
     }
 
-    /// Records seen dots beyond the prefix that have no entry, which a restart would otherwise
-    /// lose.
+    /// Records dots that were seen but have no entry. Those after a gap in the origin's sequence
+    /// need their own disk record, or a restart would forget them.
     pub(crate) fn note_gone(&mut self, slot: Slot, first: u64, last: u64) {
         let known = &mut self.known[usize::from(slot)];
         let first = first.max(known.seen.prefix() + 1);
@@ -358,7 +359,7 @@ impl Store {
         Context { over, copy_of }
     }
 
-    /// Submits the changes of this step to the disk as one transaction, after `records`.
+    /// Submits `records`, followed by the changes in `self.batch`, to the disk as one transaction.
     pub(crate) fn submit_batch(&mut self, mut records: Vec<Record>) {
         self.void_outdated_copies();
         let learned = std::mem::take(&mut self.batch.learned);
@@ -373,7 +374,7 @@ impl Store {
                 known.written = known.seen.prefix();
                 let (record_key, content) = record::prefix(known.origin, known.written);
                 self.batch.writes.insert(record_key, Some(content));
-                // Dots that the prefix now covers need no separate record.
+                // Dots within the gapless prefix that was just written need no separate record.
                 if known.gone.last() > 0 {
                     known.gone.add(1, known.written);
                     known.gone_written = false;
@@ -404,7 +405,8 @@ impl Store {
         self.outputs.push_back(Output::Persist(flush, records));
     }
 
-    /// Voids staged copies whose original was superseded, so that a restart does not revive them.
+    /// Cancels pending writes that move an entry which has since been superseded, so that a restart
+    /// does not revive it.
     fn void_outdated_copies(&mut self) {
         if !self.staged.has_copies() {
             return;
@@ -427,8 +429,8 @@ impl Store {
         first.is_some_and(|(flush, _)| *flush <= self.on_disk)
     }
 
-    /// Applies the batches that are on disk, whose writes may now be claimed, read and sent. Stops
-    /// after one slice of a reset.
+    /// Applies the batches that are on disk, whose writes may now be read, sent and reported to
+    /// peers. A large batch from a full resync is reported over several calls.
     pub(crate) fn apply_persisted(&mut self) {
         let (mut flush, mut acks) = (self.on_disk, BTreeSet::new());
         while let Some((id, mut batch)) = self
@@ -538,8 +540,8 @@ impl Store {
         let Some(copy) = theirs.copy_of else {
             return is_over(other);
         };
-        // Copies of one write are ordered by move count, then by dot, so all nodes keep the same
-        // one.
+        // Of two moved copies of one write, the higher move count wins, then the higher dot, so all
+        // nodes keep the same one.
         match context
             .copy_of
             .filter(|mine| mine.original == copy.original)
@@ -550,7 +552,7 @@ impl Store {
     }
 }
 
-/// Extends `over` to cover the dots of `slot` up to `seq`.
+/// Extends the causal context `over` to cover the writes of the origin at `slot` up to `seq`.
 pub(crate) fn raise(over: &mut Vec<(Slot, u64)>, slot: Slot, seq: u64) {
     match over.iter_mut().find(|(other, _)| *other == slot) {
         Some((_, max)) => *max = seq.max(*max),

@@ -14,10 +14,10 @@ use crate::{KEY_MAX, VALUE_MAX};
 
 /// The version that this code writes, and the newest that it reads.
 pub const WIRE_VERSION: u8 = 1;
-/// The maximum ranges beyond the prefix that are sent per origin. Omitting the rest only causes
+/// The maximum number of [`Seen::beyond`] ranges sent per origin. Omitting the rest only causes
 /// redundant transfers.
 pub(crate) const RANGES_MAX: usize = 64;
-/// Bytes before the kind: version and checksum.
+/// The length of the header that precedes the message kind: version and checksum.
 const HEAD: usize = 5;
 
 /// A message that cannot be decoded. State is unchanged.
@@ -49,7 +49,7 @@ pub enum DecodeError {
 /// A version vector: the dots that a node has seen, by origin.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Vector {
-    /// The open origins, sorted.
+    /// The dots of each origin that is not in `retired`, sorted by origin.
     pub seen: Vec<(Origin, Seen)>,
     /// The closed origins, which have no writer and no entries, with all their dots.
     pub retired: Vec<(Origin, Seen)>,
@@ -64,13 +64,14 @@ pub struct Sent {
     pub key: Vec<u8>,
     /// `None` for a delete.
     pub value: Option<Vec<u8>>,
-    /// The dots of other origins that it overrides, with all smaller numbers under this key.
+    /// The writes of other origins that it replaces. Each dot includes that origin's earlier writes
+    /// to this key.
     pub over: Vec<(Origin, u64)>,
     /// The original, if this entry was only moved to another origin.
     pub copy_of: Option<CopyOf>,
 }
 
-/// The original of a copy. A write that supersedes the original also supersedes the copy.
+/// The original of an entry that was moved to another origin. Whatever supersedes it supersedes the copy too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CopyOf {
     /// The dot of the original write.
@@ -79,65 +80,66 @@ pub struct CopyOf {
     pub times: u64,
 }
 
-/// The end of an exchange.
+/// The sender's state, sent in the last [`Message::Part`] after all entries that the receiver lacked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Marker {
-    /// The sender's vector. The receiver adopts it, because it now has all entries that it covers.
+    /// The sender's version vector. The receiver adopts it, because it now has all entries that it covers.
     pub vector: Vector,
-    /// Per origin, the highest number whose metadata the sender has collected.
+    /// Per origin, the highest sequence number whose tombstone or causal context the sender has discarded.
     pub floors: Vec<(Origin, u64)>,
-    /// The sender's live dots; present only in a reset.
+    /// The dots of all the sender's entries, so that the receiver can drop others. Only in a full resync.
     pub live: Option<Live>,
 }
 
-/// A node's live dots, grouped by origin and sorted by sequence number.
+/// The dots of the entries that a node currently holds, grouped by origin and sorted by sequence number.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Live {
     /// The dots of all entries.
     pub entries: Vec<(Origin, Vec<u64>)>,
-    /// The dots of the originals of copied entries.
+    /// For entries that were moved to another origin, the dots of the original writes.
     pub originals: Vec<(Origin, Vec<u64>)>,
 }
 
 /// A message between stores.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// Starts anti-entropy with the hash of the sender's claims. Equal hashes need no exchange.
+    /// Starts anti-entropy with a hash of the dots on the sender's disk. Equal hashes mean nothing to sync.
     Pull(u64),
     /// The response to a pull whose hash equals the responder's.
     Same(u64),
-    /// Requests an exchange of the entries that the sender's vector does not cover.
+    /// Requests an exchange: a transfer of all entries that the sender's version vector does not cover.
     Vector {
         /// The id of the exchange.
         exchange: u32,
         /// The receiver should respond with its own vector if it lacks any of these dots.
         answer: bool,
-        /// The sender's claims.
+        /// The dots that the sender has on disk.
         vector: Vector,
     },
-    /// A part of an exchange; the last one has the marker.
+    /// One message of the response to a [`Message::Vector`]. The last one carries a [`Marker`].
     Part {
         /// The id from the receiver's request.
         exchange: u32,
-        /// The part number, from 0. From 2³¹ on, the part is an empty signal about a stalled
-        /// exchange.
+        /// The part number, from 0. Numbers from 2³¹ mark empty control messages, which resume or
+        /// abort a stalled transfer.
         number: u32,
-        /// This is a reset: the receiver buffers all parts until the marker.
+        /// This is a full resync: the receiver buffers all parts until the last one.
         whole: bool,
         /// Entries, by origin.
         entries: Vec<(Origin, Vec<Sent>)>,
         /// Present in the last part.
         marker: Option<Box<Marker>>,
     },
-    /// Confirms the parts of an exchange below this number, or echoes a probe.
+    /// An exchange id and a part number: confirms the parts below it or, from 2³¹, echoes a control message.
     More(u32, u32),
     /// A push of new entries.
     News {
-        /// Requests a [`Message::Ack`] once the first group is on the receiver's disk.
+        /// Requests a [`Message::Ack`] once the first origin's `entries` are on the receiver's disk.
         ack: bool,
-        /// A hash of the sender's closed origins, 0 for none. The receiver's must match.
+        /// A hash of the sender's [closed](crate::Store::is_closed) origins, 0 for none. A receiver
+        /// with a different hash ignores the push.
         closings: u64,
-        /// The sender's floors. The receiver must have seen everything up to them.
+        /// The sender's [floors](crate::Store::floor). The receiver must have seen all writes up to them.
         floors: Vec<(Origin, u64)>,
         /// Entries, by origin.
         entries: Vec<(Origin, Vec<Sent>)>,
@@ -147,7 +149,7 @@ pub enum Message {
 }
 
 impl Marker {
-    /// Whether this is only a piece: live dots that do not fit into the real marker, which follows.
+    /// A partial marker, which carries only some of a `live` list that is too long for one message.
     pub(crate) fn piece(live: Live) -> Self {
         Self {
             live: Some(live),
@@ -155,7 +157,7 @@ impl Marker {
         }
     }
 
-    /// The real marker of a reset always has a floor.
+    /// Whether this came from [`Self::piece`]. A complete marker with `live` always has `floors` too.
     pub(crate) fn is_piece(&self) -> bool {
         self.live.is_some() && self.floors.is_empty()
     }
@@ -182,7 +184,7 @@ impl Live {
         entries.chain(originals).collect()
     }
 
-    /// Adds the next piece.
+    /// Appends a piece that [`Self::pieces`] produced.
     pub(crate) fn append(&mut self, mut piece: Self) {
         self.entries.append(&mut piece.entries);
         self.originals.append(&mut piece.originals);
@@ -213,8 +215,8 @@ impl Message {
                 entries,
                 marker,
             } => {
-                // An older version must not take a piece for the marker. It cannot decode this
-                // kind, and then rejects the marker because a part is missing.
+                // A partial marker gets its own message kind, so that an older version cannot take it for a
+                // complete one. That version fails to decode it, and then rejects the transfer as incomplete.
                 let is_piece = marker.as_ref().is_some_and(|it| it.is_piece());
                 kind(&mut w, if is_piece { 7 } else { 3 }).number(u64::from(*exchange));
                 w.number(u64::from(*number));
@@ -320,7 +322,7 @@ impl Message {
     }
 }
 
-/// An upper bound on the encoded size of an entry within its group.
+/// An upper bound on the encoded size of an entry, without its origin.
 pub(crate) fn size_of(seq: u64, key_len: usize, value: Option<&[u8]>, over: usize) -> usize {
     let value = value.map_or(0, |v| number_size(v.len() as u64) + v.len());
     let head = number_size(seq) + number_size((key_len as u64) << 2);
@@ -729,7 +731,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pull_and_its_response_take_at_most_sixteen_bytes_each() {
+    fn the_pull_and_same_messages_take_at_most_sixteen_bytes_each() {
         assert!(Message::Pull(u64::MAX).encode().len() <= 16);
         assert!(Message::Same(u64::MAX).encode().len() <= 16);
     }

@@ -11,7 +11,8 @@ use base::Origin;
 use crate::message::{Live, Marker, Message, Sent, Vector};
 use crate::{Slot, Store};
 
-/// The most origins accepted from peers. The remaining slots are reserved for this node's restarts.
+/// The maximum number of origins accepted from peers. The other indexes are reserved for this
+/// node's restarts.
 pub(crate) const ORIGINS_MAX: usize = Slot::MAX as usize - 535;
 
 impl Store {
@@ -26,7 +27,7 @@ impl Store {
         fresh.is_empty() || self.known.len() + fresh.len() <= ORIGINS_MAX
     }
 
-    /// Whether this origin has a slot or can get one.
+    /// Whether this origin is already known, or there is room for another one.
     pub(crate) fn can_admit_origin(&self, origin: Origin) -> bool {
         self.known.len() < ORIGINS_MAX || self.slots.contains_key(&origin)
     }
@@ -135,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn origins_are_collected_from_every_field_of_a_message() {
+    fn origins_in_every_field_of_a_message_count_towards_the_limit() {
         let sent = Sent {
             seq: 1,
             key: b"k".to_vec(),

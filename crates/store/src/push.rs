@@ -13,17 +13,17 @@ use crate::message::{Message, Sent, size_of};
 use crate::table::EntryId;
 use crate::{Seen, Slot, Store};
 
-/// A larger backlog is left to exchanges.
+/// If the push queue exceeds this size, it is dropped and anti-entropy delivers the entries.
 const BACKLOG_BYTES: usize = 32 << 10;
-/// An older backlog is left to exchanges.
+/// If an entry has waited this long, the push queue is dropped and anti-entropy delivers the entries.
 const BACKLOG_AGE: Duration = Duration::from_secs(2);
 /// The maximum size of the header of one origin's group of entries.
 const GROUP_BYTES: usize = 11;
-/// The maximum encoded size of a floor below 2³⁵.
+/// The maximum encoded size of an origin and its [`Store::floor`], if that is below 2³⁵.
 const FLOOR_BYTES: usize = 13;
 /// The maximum datagrams per peer and round.
 const DATAGRAMS: usize = 4;
-/// With at most this many peers, one copy for each costs less than the usual transmissions.
+/// With at most this many peers, sending an entry once to each costs less than gossiping it.
 const FEW_PEERS: usize = 7;
 
 /// The entries that are waiting to be pushed.
@@ -32,7 +32,7 @@ pub(crate) struct PushQueue {
     waiting: BTreeMap<(Slot, u64), QueuedEntry>,
     bytes: usize,
     next_round: Time,
-    /// The number of further rounds that send pulls, to prompt peers to start exchanges.
+    /// The number of further rounds that also send a [`Message::Pull`], to prompt peers to sync.
     pull_rounds: u32,
 }
 
@@ -105,14 +105,14 @@ impl Store {
         }
     }
 
-    /// A peer's bit in [`QueuedEntry::holders`]. When the peers change, a few pushes may be repeated or
-    /// left to an exchange.
+    /// A peer's bit in [`QueuedEntry::holders`]. Bits shift when the peers change, so a few pushes
+    /// may then be repeated, or skipped and left to anti-entropy.
     fn bit_of(&self, peer: NodeId) -> u8 {
         let at = self.live.iter().take(FEW_PEERS).position(|id| *id == peer);
         at.map_or(0, |at| 1 << at)
     }
 
-    /// Whether each entry goes to every peer just once, and exchanges repair the losses.
+    /// Whether each entry is pushed to every peer just once, leaving lost packets to anti-entropy.
     const fn sends_once(&self) -> bool {
         self.live.len() <= FEW_PEERS && self.push_queue.bytes > self.config.packet_size
     }
@@ -123,7 +123,7 @@ impl Store {
             .filter(|&at| self.table.is(at, slot, seq))
     }
 
-    /// Drops the backlog and prompts peers to start exchanges instead.
+    /// Drops the push queue, and prompts peers to fetch the entries by anti-entropy instead.
     fn fall_back(&mut self) {
         self.counters.backlogs += 1;
         self.push_queue.clear();
@@ -157,7 +157,7 @@ impl Store {
         let gc_state = self.gc_state();
         let (closings, floors) = (gc_state.closings, &gc_state.floors);
         if floors.len() * FLOOR_BYTES > self.config.packet_size / 2 {
-            // Every datagram must carry all floors, and they would take over half of it.
+            // Every push must carry `floors`, which would fill over half of the datagram.
             self.fall_back();
         }
         if self.sends_once() {
@@ -253,7 +253,7 @@ impl Store {
             }
             let mut entries = self.grouped(dots);
             if let Some(mine) = self.mine.filter(|_| ack) {
-                // The first group is the one that is acknowledged.
+                // The receiver acknowledges only the first origin in the message, so put this node's first.
                 let mine = self.known[usize::from(mine)].origin;
                 entries.sort_by_key(|(origin, _)| *origin != mine);
             }
@@ -302,8 +302,9 @@ impl Store {
         }
     }
 
-    /// Merges pushed entries. If this node is below one of the sender's floors or has closed other
-    /// origins, the entries may lack contexts that it needs, so it requests an exchange instead.
+    /// Merges pushed entries. If this node has missed writes that the sender has garbage-collected,
+    /// or they disagree on which origins are closed, the entries may no longer name all that they
+    /// replace. It then requests a sync instead.
     pub(crate) fn on_push(
         &mut self,
         from: NodeId,

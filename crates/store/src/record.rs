@@ -41,7 +41,7 @@ pub(crate) fn prefix_key(origin: Origin) -> Vec<u8> {
     record_key(PREFIX, origin)
 }
 
-/// The seen dots beyond the prefix that no longer have an entry.
+/// The record of an origin's dots that were seen after a gap in its sequence and no longer have an entry.
 pub(crate) fn gone(origin: Origin, seen: &Seen) -> KeyValue {
     let mut w = Writer::new();
     w.number(seen.beyond().len() as u64);
@@ -187,11 +187,11 @@ impl Store {
             let context = self.context_of(&sent);
             self.known[usize::from(slot)].seen.add(sent.seq, sent.seq);
             if !self.insert_entry(slot, sent.seq, &sent.key, sent.value.as_deref(), context) {
-                // A local write reaches the disk before the entry that it supersedes is removed.
+                // A local write is saved before the entry that it supersedes is deleted, so both may exist.
                 self.batch.writes.insert(entry_key(origin, sent.seq), None);
             }
         }
-        // Everything restored came from the disk, so all of it may be claimed.
+        // Everything restored came from the disk, so all of it is durable.
         for known in &mut self.known {
             known.durable = known.seen.clone();
         }

@@ -18,14 +18,14 @@ use crate::message::{Live, Marker, Sent};
 use crate::table::EntryId;
 use crate::{FlushId, Record, Seen, Slot, Store, record};
 
-/// The entries that one slice merges, drops or reports.
+/// The maximum number of entries that one slice of a reset merges, drops or reports as changed.
 pub(crate) const SLICE: usize = 4_096;
-/// The entries that one slice compares with the sender's live dots.
+/// The maximum number of local entries that one slice looks up in the sender's list of current entries.
 const COMPARED: u32 = 1 << 16;
 /// The pause between two slices.
 pub(crate) const PAUSE: Duration = Duration::from_millis(1);
 
-/// A reset whose parts have all arrived.
+/// A full resync with a peer, whose messages have all arrived and which is being applied in slices.
 #[derive(Clone, Debug)]
 pub(crate) struct Reset {
     from: NodeId,
@@ -34,13 +34,13 @@ pub(crate) struct Reset {
     /// The entries that have not been merged yet.
     unmerged: VecDeque<(Origin, Vec<Sent>)>,
     sender: SenderDots,
-    /// The position in the table up to which entries have been compared.
+    /// The position in the local table up to which entries have been compared with the sender's.
     compared: u32,
     /// The disk records of the earlier slices.
     records: Vec<Record>,
 }
 
-/// What the sender of a reset has seen, and what of that is live.
+/// The dots that the sender of a reset has seen, and those for which it still holds an entry.
 #[derive(Clone, Debug)]
 struct SenderDots {
     seen: BTreeMap<Slot, Seen>,
@@ -53,7 +53,8 @@ impl SenderDots {
         self.seen.get(&slot).is_some_and(|seen| seen.has(seq))
     }
 
-    /// Whether the sender has seen an entry or its original, and no longer holds it.
+    /// Whether the sender has seen an entry, or the `original` that it was moved from, and no
+    /// longer holds it.
     fn has_superseded(&self, dot: (Slot, u64), original: Option<(Slot, u64)>) -> bool {
         let is_in = |lists: &BTreeMap<Slot, Vec<u64>>, (slot, seq): (Slot, u64)| {
             (lists.get(&slot)).is_some_and(|list| list.binary_search(&seq).is_ok())
@@ -65,8 +66,8 @@ impl SenderDots {
 }
 
 impl Store {
-    /// Whether a reset is being applied in slices, or has yet to be written and reported. Until then,
-    /// local writes do not reach the disk, and [`Output::Changed`](crate::Output) is incomplete.
+    /// Whether a reset (full resync) is being applied in slices, or has yet to be written and reported. Until
+    /// then, local writes do not reach the disk, and [`Output::Changed`](crate::Output) is incomplete.
     #[must_use]
     pub const fn is_resetting(&self) -> bool {
         self.reset_flush.is_some()
@@ -114,7 +115,8 @@ impl Store {
             return;
         }
         reset.records.extend(self.batch.take_records());
-        // The marker's vector includes these dots, and a bulk exchange needs only one fresh entry.
+        // Save memory: dots that the sender has seen are recorded at the end, with its version vector. A
+        // large sync is not pushed on, so one entry in `fresh` is enough to prompt the peers.
         let is_covered = |(slot, first, last): (Slot, u64, u64)| {
             first == last && reset.sender.has_seen((slot, first))
         };
@@ -154,7 +156,7 @@ impl Store {
         reset.compared == self.table.end()
     }
 
-    /// All live dots, for a peer that needs a reset.
+    /// The dots of all current entries, from which a peer in a reset infers which of its own to drop.
     pub(crate) fn all_live(&self) -> Live {
         Live {
             entries: self.live_entries(),
@@ -185,7 +187,7 @@ impl Store {
         lists.into_iter().collect()
     }
 
-    /// Finishes an exchange whose parts have all arrived, by adopting the sender's vector.
+    /// Finishes a sync whose parts have all arrived, by adopting the sender's version vector.
     pub(crate) fn complete(&mut self, from: NodeId, marker: Marker) {
         self.counters.exchanges += 1;
         let has = self.by_slot(&marker.vector);
@@ -193,7 +195,7 @@ impl Store {
             self.learn(slot, theirs);
         }
         if let (true, Some(&slot)) = (self.batch.learned.is_empty(), has.seen.keys().next()) {
-            // An empty range forces a flush even though nothing is new.
+            // An empty range forces a disk transaction even though nothing is new.
             self.batch.learned.push((slot, 1, 0));
         }
         for (origin, floor) in marker.floors {
@@ -207,7 +209,7 @@ impl Store {
         self.mark_synced(from);
     }
 
-    /// Joins a peer's seen set for one origin into the local one.
+    /// Adds the dots of one origin that a peer has seen to those seen here.
     fn learn(&mut self, slot: Slot, theirs: &Seen) {
         let known = &mut self.known[usize::from(slot)];
         let prefix = known.seen.prefix();

@@ -27,7 +27,7 @@ impl Seen {
         self.prefix
     }
 
-    /// The ranges beyond the prefix.
+    /// The inclusive ranges of numbers seen after the first gap, in ascending order.
     #[must_use]
     pub fn beyond(&self) -> &[(u64, u64)] {
         &self.beyond

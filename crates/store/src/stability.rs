@@ -16,14 +16,15 @@ use crate::{Defect, OriginState, Seen, Slot, Store, record};
 
 /// How often garbage is collected.
 pub(crate) const SWEEP_EVERY: Duration = Duration::from_secs(1);
-/// A tombstone is collected after this long even if it is not stable.
+/// A tombstone is collected after this long even if some peer still lacks it.
 const DELETE_MAX: Duration = Duration::from_hours(1);
-/// The maximum entries examined per sweep.
+/// The maximum number of entries that one sweep (round of garbage collection) examines.
 const SWEEP: usize = 4_000;
-/// The maximum entries copied to this process's origin per sweep.
+/// The maximum number of entries that one sweep moves from a former origin to this process's.
 const COPIES: usize = 200;
 
-/// Stable entries, and the writes that must arrive before their metadata is collected.
+/// Entries that all peers have, and the writes that must arrive here before their tombstones and
+/// causal contexts are collected.
 #[derive(Clone, Debug)]
 pub(crate) struct Barrier {
     stable: Vec<(Slot, u64, EntryId)>,
@@ -31,7 +32,7 @@ pub(crate) struct Barrier {
 }
 
 impl Store {
-    /// Retires an origin whose node is permanently gone.
+    /// Schedules an origin whose node is permanently gone to have its entries moved, and then to be closed.
     pub(crate) fn retire(&mut self, origin: Origin) {
         if !self.can_admit_origin(origin) {
             return;
@@ -49,8 +50,8 @@ impl Store {
         self.move_and_close();
     }
 
-    /// Computes each origin's stable prefix. Linear in all peers' claims, so it runs on demand and
-    /// at most once per sweep.
+    /// Computes for each origin the number up to which this node and all peers in `frontier` have its writes
+    /// on disk. Linear in peers times origins, so it runs on demand and at most once per sweep.
     fn compute_stable_prefixes(&mut self) {
         if std::mem::replace(&mut self.is_settled, true) {
             return;
@@ -69,7 +70,7 @@ impl Store {
         }
     }
 
-    /// Whether every member of the frontier claims a write.
+    /// Whether this node and every peer that garbage collection waits for have a write on disk.
     fn is_stable(&mut self, (slot, seq): (Slot, u64)) -> bool {
         let known = &self.known[usize::from(slot)];
         if known.is_closed() {
@@ -84,14 +85,15 @@ impl Store {
         self.known[usize::from(slot)].stable >= seq
     }
 
-    /// Whether a member of the frontier does not claim a write.
+    /// Whether garbage collection waits for peer `id`, and that peer lacks some write of the origin
+    /// up to `seq`.
     fn lags(&self, id: NodeId, slot: Slot, seq: u64) -> bool {
         let prefix = |peer: &Peer| peer.claims.prefix(slot);
         self.frontier.contains(&id) && self.peers.get(&id).map_or(0, prefix) < seq
     }
 
-    /// Whether some member of the frontier has claimed nothing yet. If so, only the writes of
-    /// closed origins are stable.
+    /// Whether garbage collection waits for a peer that has not reported any dots yet. If so, only
+    /// the writes of closed origins can be collected.
     fn has_peer_without_claims(&mut self) -> bool {
         while let Some(id) = self.maybe_without_claims {
             if self
@@ -107,9 +109,9 @@ impl Store {
         false
     }
 
-    /// Collects in two steps: entries that are stable now wait until everything that peers claim
-    /// now has arrived. A peer may have copied an entry before it saw the delete, and that copy
-    /// must still meet the tombstone.
+    /// Collects tombstones and causal contexts in two steps: selects the entries that all peers have, then
+    /// waits for every write that those peers have now. A peer may have moved an entry to its own origin
+    /// before it saw the delete, and the tombstone must still be here to supersede that copy.
     fn clear_contexts_and_deletes(&mut self) {
         if let Some(barrier) = self.barrier.take_if(|barrier| {
             let is_here = |(slot, seen): (&Slot, &Seen)| {
@@ -125,8 +127,7 @@ impl Store {
             }
         }
         self.collect_overdue();
-        // A barrier (the writes that a batch waits for) that can never be reached would stop
-        // collection, so it is replaced.
+        // Waiting for writes that no peer has any more would block collection forever, so start over.
         let is_lost = self.barrier.as_ref().is_some_and(|b| self.is_lost(b));
         if is_lost || self.barrier.is_none() {
             self.barrier = self.raise_barrier();
@@ -154,7 +155,7 @@ impl Store {
         }
     }
 
-    /// Whether the barrier waits for writes that no peer claims any more, as after a disk rollback.
+    /// Whether `barrier` waits for writes that no peer has any more, as after a disk rollback.
     fn is_lost(&self, barrier: &Barrier) -> bool {
         barrier.wanted.iter().any(|(&slot, wanted)| {
             let mut left = self.known[usize::from(slot)].durable.clone();
@@ -169,7 +170,7 @@ impl Store {
         })
     }
 
-    /// Selects the stable entries to collect once all writes that peers claim now have arrived.
+    /// Selects the entries that all peers have, to be collected once the peers' current writes have arrived.
     fn raise_barrier(&mut self) -> Option<Barrier> {
         let stable = self.stable_waiting();
         (!stable.is_empty()).then(|| Barrier {
@@ -178,8 +179,8 @@ impl Store {
         })
     }
 
-    /// The stable entries among those awaiting collection, in dot order. An origin is skipped if
-    /// its lowest one is not stable.
+    /// The entries awaiting collection that all peers have on disk, in dot order. An origin is
+    /// skipped if some peer lacks its oldest such entry.
     fn stable_waiting(&mut self) -> Vec<(Slot, u64, EntryId)> {
         let mut stable = Vec::new();
         if self.has_peer_without_claims() && !self.known.iter().any(OriginState::is_closed) {
@@ -210,7 +211,7 @@ impl Store {
         stable
     }
 
-    /// The union of the frontier's claims, for origins where this node lacks some.
+    /// The dots on the disks of the peers in `frontier`, for the origins of which this node lacks some.
     fn all_wanted(&self) -> BTreeMap<Slot, Seen> {
         let mut all: BTreeMap<Slot, Seen> = BTreeMap::new();
         let mut last: Option<&Claims> = None;
@@ -238,7 +239,7 @@ impl Store {
         let is_delete = self.table.value(at).is_none();
         let over = self.contexts.get(&at).map(|context| context.over.clone());
         if let Some(over) = over.filter(|over| !over.is_empty()) {
-            // The overridden writes must be stable too, or one could still arrive and look new.
+            // All peers must have seen the replaced writes too, or one could still arrive and look new.
             let is_settled =
                 self.is_stable((slot, seq)) && over.iter().all(|&dot| self.is_stable(dot));
             let is_overdue = is_late && is_delete;
@@ -248,7 +249,8 @@ impl Store {
             self.clear_context(at);
             self.write_entry(at);
             self.raise_floor(origin, seq);
-            // A node that never saw the overridden writes would accept them, so it must be reset.
+            // A node that never saw the replaced writes would now accept them. Raising the floor
+            // gives it a full resync.
             for (over, max) in over {
                 let origin = self.known[usize::from(over)].origin;
                 self.raise_floor(origin, max);
@@ -258,8 +260,8 @@ impl Store {
             self.waiting.remove(&(slot, seq));
             return;
         }
-        // A concurrent write survives the delete anyway, so a sibling does not prevent collecting
-        // the tombstone.
+        // A concurrent write to the key survives the delete anyway, so it does not prevent
+        // collecting the tombstone.
         self.raise_floor(origin, seq);
         self.drop_entry(at);
     }
@@ -275,7 +277,7 @@ impl Store {
         }
     }
 
-    /// Moves the entries of origins that are to be closed, and closes those that are empty.
+    /// Rewrites the entries of former origins under this process's origin, and closes those that are empty.
     fn move_and_close(&mut self) {
         for slot in 0..self.known.len() {
             let key = Slot::try_from(slot).expect("a slot is an index");
@@ -286,7 +288,7 @@ impl Store {
                 continue;
             }
             if self.table.count_of(key) > 0 && self.is_up_to_date() {
-                // Concurrent copies are safe but wasteful, so one node does the moving.
+                // Several nodes could safely move the same entries, but that is wasteful, so only one does.
                 let am_first = self.live.iter().all(|id| *id > self.config.me);
                 if (known.moves || is_open_again) && (known.was_mine || am_first) {
                     self.move_entries(key);
@@ -298,8 +300,8 @@ impl Store {
         }
     }
 
-    /// Whether this node has caught up with every member of the frontier, so that an entry that is
-    /// live here is not superseded there. False with an empty frontier, unless the store is sole.
+    /// Whether this node has caught up with every peer in `frontier`, so that none of them has superseded an
+    /// entry that is current here. False without such peers, unless the store has never had any.
     fn is_up_to_date(&self) -> bool {
         let is_synced =
             |id| self.alive.contains(id) && self.peers.get(id).is_some_and(|peer| peer.is_synced);
@@ -308,8 +310,8 @@ impl Store {
     }
 
     fn move_entries(&mut self, slot: Slot) {
-        // Tombstones are collected instead of moved, except beyond a gap, where they never become
-        // stable.
+        // Tombstones are collected instead of moved. The exception is one after a gap in the
+        // origin's sequence numbers, which could never be collected.
         let prefix = self.known[usize::from(slot)].seen.prefix();
         let stays =
             |at: &EntryId| self.table.value(*at).is_some() || self.table.dot(*at).1 > prefix;
@@ -326,15 +328,15 @@ impl Store {
         }
     }
 
-    /// Whether an entry can be copied safely. The copy would supersede a sibling from this node's
-    /// origin, and a staged write may already move or replace the entry.
+    /// Whether an entry can be moved to this process's origin. The new write must not supersede a concurrent
+    /// one of that origin, and a write that waits for the disk may already move or replace the entry.
     fn may_copy(&self, at: EntryId) -> bool {
         let key = &self.table.key(at).whole();
         let is_mine = |other: EntryId| Some(self.table.dot(other).0) == self.mine;
         !self.table.under(key).any(is_mine) && !self.staged.has(key)
     }
 
-    /// Whether the whole frontier claims exactly the same writes of this origin as this node.
+    /// Whether every peer in `frontier` has exactly the same writes of this origin on disk as this node.
     fn may_close(&self, slot: Slot) -> bool {
         let known = &self.known[usize::from(slot)];
         if Defect::RetireEarly.is_in(self.config.defect) {
@@ -370,8 +372,8 @@ impl Store {
         }
     }
 
-    /// Adopts a peer's closing of an origin after a complete exchange. Local writes beyond `all`
-    /// are moved later, and the origin is then closed again.
+    /// Closes an origin because a peer has closed it with the dots `all`; called after a complete sync.
+    /// Entries outside `all` are later moved to a live origin, and the origin is then closed again.
     pub(crate) fn adopt_retired(&mut self, origin: Origin, mut all: Seen) {
         let slot = self.slot(origin);
         let known = &mut self.known[usize::from(slot)];
@@ -380,7 +382,7 @@ impl Store {
         }
         if Some(slot) == self.mine {
             if !self.staged.is_empty() {
-                // Writes are still staged under it; a later exchange repeats the closing.
+                // Local writes under this origin still wait for the disk. A later sync will close it.
                 return;
             }
             // Peers closed this node's current origin, so the next write takes a fresh one.
@@ -419,7 +421,7 @@ mod tests {
         all
     }
 
-    /// Applies a random change to the peer list, the local disk or a peer's claims.
+    /// Applies a random change to the peer list, the local disk or the dots that a peer has reported.
     fn random_event(store: &mut Store, rng: &mut Rng) {
         let below = |rng: &mut Rng, max| usize::try_from(rng.below(max)).expect("small");
         match rng.below(10) {
@@ -458,9 +460,9 @@ mod tests {
         all.chain([own]).min().expect("its own")
     }
 
-    /// Regression test: the cached laggard still blocked stability after it had left the frontier.
+    /// Regression test: the peer cached as furthest behind still blocked collection after it was removed.
     #[test]
-    fn a_write_is_stable_exactly_when_every_frontier_member_claims_it() {
+    fn a_write_can_be_garbage_collected_exactly_when_every_awaited_peer_has_it_on_disk() {
         for seed in 0..300 {
             let mut rng = Rng::new(seed);
             let config = Config::lan(NodeId(1), Origin(1), seed);

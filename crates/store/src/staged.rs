@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::merge::Staged;
 
-/// The queue of staged writes.
+/// Local writes that are staged: submitted to the disk, but not yet confirmed by it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StagedWrites {
     queue: VecDeque<Staged>,
     /// The number of staged writes per key.
     keys: BTreeMap<Vec<u8>, u32>,
-    /// The number of staged copies.
+    /// The number of staged writes that move an existing entry to this process's origin.
     copies: usize,
 }
 
@@ -55,7 +55,7 @@ impl StagedWrites {
         all.filter(move |staged| staged.key == key)
     }
 
-    /// Whether any staged write is a copy.
+    /// Whether any staged write moves an existing entry to this process's origin.
     pub(crate) const fn has_copies(&self) -> bool {
         self.copies > 0
     }

@@ -11,10 +11,10 @@ use std::sync::Arc;
 
 use base::hash64;
 
-/// No entry.
+/// The entry index that marks the end of a list or an empty bucket.
 const NONE: u32 = u32::MAX;
 const DELETED: u16 = 1 << 15;
-/// How many leading offsets of a value are searched for its key.
+/// A key is stored only once if it occurs in its value, within this many bytes of the start.
 const SEARCH_OFFSETS: usize = 16;
 
 /// The index of an entry; reused after the entry is removed.
@@ -101,15 +101,15 @@ pub(crate) struct Table {
     count: u32,
     free: u32,
     live: usize,
-    /// Open addressing over the first entry of each key.
+    /// A hash table with open addressing, which maps each key to its first entry.
     index: Vec<Bucket>,
     keys: usize,
     lists: Vec<List>,
 }
 
-/// Entries are kept in blocks, so that growing copies little.
+/// The number of entries per allocated block. Blocks avoid copying the whole table when it grows.
 const BLOCK: u32 = 1 << 12;
-/// The last block grows by so many entries, so that a small table leaves little slack.
+/// The last block grows by this many entries at a time, so that a small table wastes little memory.
 const GROWTH: usize = 1 << 9;
 
 impl Table {
@@ -125,7 +125,6 @@ impl Table {
         }
     }
 
-    /// How many entries there are.
     pub(crate) const fn len(&self) -> usize {
         self.live
     }
@@ -189,7 +188,7 @@ impl Table {
         })
     }
 
-    /// Whether `at` still holds this write.
+    /// Whether `at` still holds the write with this origin and sequence number; indexes are reused.
     pub(crate) fn is(&self, at: EntryId, origin: u16, seq: u64) -> bool {
         let entry = self.entry(at.0);
         entry.key_len != 0 && entry.origin == origin && entry.seq == seq
@@ -288,7 +287,6 @@ impl Table {
         EntryId(at)
     }
 
-    /// Removes an entry.
     pub(crate) fn remove(&mut self, at: EntryId) {
         self.unlink(at.0);
         let (place, _) = self.find(&self.key(at).whole());

@@ -75,7 +75,7 @@ fn remove_key(oracle: &mut Oracle, key: &str) {
 
 /// Exchanges lead to the same state, regardless of their order and repetition.
 #[test]
-fn joining_is_commutative_associative_and_idempotent() {
+fn syncing_replicas_is_commutative_associative_and_idempotent() {
     for seed in 0..300 {
         let histories = |order: &[(u64, u64)]| {
             let mut rng = Rng::new(seed);
@@ -145,7 +145,7 @@ fn a_store_without_peers_confirms_writes_from_its_own_disk() {
 }
 
 #[test]
-fn concurrent_writes_remain_siblings_until_a_later_write_supersedes_both() {
+fn concurrent_writes_are_both_kept_until_a_later_write_supersedes_them() {
     let mut cluster = TestCluster::new(2, 1);
     cluster.set_loss(100);
     cluster.put(1, "k", "one");
@@ -178,9 +178,9 @@ fn a_tombstone_is_collected_once_every_node_has_seen_it() {
     }
 }
 
-/// Without the reset, the returning node would keep the key indefinitely.
+/// Fails if the returning node gets no full resync, because it would then keep the key indefinitely.
 #[test]
-fn a_node_that_missed_a_collected_delete_does_not_resurrect_the_key() {
+fn a_node_that_missed_a_delete_does_not_resurrect_the_key_after_the_tombstone_is_gone() {
     for defect in [None, Some(Defect::FloorIgnored)] {
         let mut cluster = TestCluster::with_defect(3, 1, defect);
         cluster.put(1, "k", "v");
@@ -262,7 +262,7 @@ fn a_large_backlog_is_replicated_completely() {
 }
 
 #[test]
-fn a_write_is_neither_sent_nor_claimed_before_it_is_on_disk() {
+fn a_write_is_neither_sent_nor_reported_to_peers_before_it_is_on_disk() {
     let mut store = lone_store();
     store.handle(Time(1), peers(&[2]));
     while store.poll().is_some() {}

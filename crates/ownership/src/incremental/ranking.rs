@@ -9,11 +9,11 @@ use super::{NO_MEMBER, Ownership, TOP, Target, TopThree, slot_at};
 use crate::Standing;
 use crate::score::KeyHash;
 
-/// The number of targets that one call ranks, which takes a few milliseconds.
+/// The maximum number of targets that one [`Ownership::rank_slice`] ranks; this takes a few milliseconds.
 const SLICE: usize = if cfg!(test) { 5 } else { 16_384 };
 
-/// A pass over all targets. Another change of members extends it until every target has been
-/// visited again.
+/// The progress of re-ranking all targets after a change of members. Another change extends the
+/// pass until every target has been visited again.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pass {
     /// The members that have joined or changed, sorted.
@@ -21,7 +21,7 @@ pub(super) struct Pass {
     /// The members that have left or may have dropped in rank, sorted.
     worse: Vec<u16>,
     next: usize,
-    /// The number of slots at the last change. Later ones were ranked when they were defined.
+    /// The number of slots at the last change of members. Later slots were ranked when they were added.
     len: usize,
     remaining: usize,
 }
@@ -37,7 +37,7 @@ impl Pass {
         self.remaining > 0
     }
 
-    /// Begins a full round from the current position.
+    /// Extends the pass so that it visits all `len` slots once more, starting at the current position.
     pub(super) const fn restart(&mut self, len: usize) {
         (self.len, self.remaining) = (len, len);
     }
@@ -78,7 +78,7 @@ impl<'a> Best<'a> {
 }
 
 impl Ownership {
-    /// Continues the pass, if there is one.
+    /// Re-ranks the next [`SLICE`] targets, if a change of members is still being applied.
     pub(super) fn rank_slice(&mut self) {
         let mut pass = std::mem::take(&mut self.pass);
         let count = pass.remaining.min(SLICE);
@@ -142,7 +142,7 @@ impl Ownership {
         let mut best = Best::default();
         let mut last = None;
         for (at, (standing, scorer)) in (0_u16..).zip(&self.scorers) {
-            // Fast path that rejects almost every member.
+            // Fast path: almost every member can be ruled out without computing its exact cost.
             if let Some((worst, max_cost)) = last
                 && *standing == Some(worst)
                 && scorer.is_surely_above(key, max_cost)
@@ -188,8 +188,8 @@ impl Ownership {
         let is_spread = zones[0] != zones[1] && zones[1] != zones[2] && zones[0] != zones[2];
         let cost = |at: &u16| Some(self.scorers.get(usize::from(*at))?.1.cost(key));
         let worst = three.iter().filter_map(cost).max();
-        // If the three do not have distinct zones, a better score from one of their zones can
-        // displace any of them, and a member of a new zone enters with any score.
+        // The top three are spread over zones. If two of them share a zone, a member of a new zone enters
+        // with any score, and a better score from one of their zones can displace any of the three.
         let may_bring_a_zone = !is_spread && self.zones.len() > 1;
         newcomers.iter().any(|&at| {
             let (standing, scorer) = self.scorers[usize::from(at)];
@@ -202,8 +202,8 @@ impl Ownership {
         })
     }
 
-    /// Computes a target's top three from scratch. Unable members count only if no other is
-    /// eligible.
+    /// Computes a target's top three owners from scratch. Members that cannot probe it are chosen
+    /// only if no other member is eligible.
     pub(super) fn score(&mut self, index: usize) {
         let slot = slot_at(index);
         let mut unable = self.unable.range((slot, 0)..=(slot, u16::MAX));
@@ -243,7 +243,7 @@ impl Ownership {
         three
     }
 
-    /// The next owner after `taken`. Prefers usable members, and among those an unrepresented zone.
+    /// The best member not in `taken`. Prefers those that are not draining, then a zone that `taken` lacks.
     fn next(&self, scores: &[(Standing, u64, u16)], taken: &[u16]) -> u16 {
         let standing_of = |at: u16| self.entry(at).map(|e| e.member.standing);
         let mut best: Option<(Standing, bool, u64, &str, u16)> = None;

@@ -11,18 +11,18 @@ use super::CONFIRM_EVERY;
 const INITIAL: usize = 4 << 10;
 const MIN: usize = 1 << 10;
 const MAX: usize = 64 << 10;
-/// The size doubles while a confirmation takes at most this much longer than the fastest one.
+/// The part size doubles while the receiver confirms a part at most this much slower than its fastest time.
 const QUEUEING: Duration = Duration::from_millis(250);
-/// The size does not grow if a confirmation takes longer. This allows for a satellite link.
+/// The part size does not grow if a confirmation takes longer than this, which allows for a satellite link.
 const SLOW: Duration = Duration::from_millis(1_200);
-/// The size halves if a confirmation takes longer.
+/// The part size halves if a confirmation takes longer than this.
 const CONGESTED: Duration = Duration::from_millis(1_600);
 
 #[derive(Clone, Debug)]
 pub(super) struct Pace {
     size: usize,
     fastest: Duration,
-    /// The bytes by which the parts since the last confirmation point have exceeded the part size.
+    /// The bytes by which the parts in the current group of [`CONFIRM_EVERY`] have exceeded `size`.
     excess: usize,
 }
 
@@ -39,8 +39,8 @@ impl Pace {
         self.size
     }
 
-    /// The bytes available to the next part. After a large entry, the parts up to the next
-    /// confirmation are empty, so that a window never holds eight such entries.
+    /// The bytes available to the next part. After an oversized entry, the rest of its group of
+    /// [`CONFIRM_EVERY`] parts may be empty, so that the eight parts in flight never all hold such entries.
     pub(super) const fn budget(&self) -> usize {
         self.size.saturating_sub(self.excess)
     }
@@ -53,7 +53,7 @@ impl Pace {
         };
     }
 
-    /// Adapts to a part that was filled at `size` and confirmed after `latency`.
+    /// Adjusts the part size after a part that was built with the limit `size` is confirmed after `latency`.
     pub(super) fn confirmed(&mut self, size: usize, latency: Duration) {
         self.fastest = self.fastest.min(latency);
         if latency > CONGESTED {

@@ -12,18 +12,18 @@ use super::{CONFIRM_EVERY, EXPIRY, Entries, PROBE, Peer, UNKNOWN};
 use crate::message::{Live, Marker, Message};
 use crate::{FlushId, Output, Store};
 
-/// The bounds of the request timeout.
+/// The bounds on how long to wait for a response before requesting another exchange.
 const TIMEOUT_MIN: Duration = Duration::from_millis(20);
 const TIMEOUT_MAX: Duration = Duration::from_secs(10);
 /// The number of requests that are remembered for each peer.
 const REQUESTS: usize = 8;
-/// After this long without progress, the receiver repeats its confirmation.
+/// After this long without a new part, the receiver tells the sender again which parts it has.
 const STALL: Duration = Duration::from_secs(1);
 /// After this long without progress, the receiver may request a new exchange.
 const GIVE_UP: Duration = Duration::from_secs(10);
-/// A reset with at least this many parts is received from one peer only.
+/// A reset (full resync) with at least this many parts is received from only one peer at a time.
 const LARGE_RESET: u32 = 64;
-/// An exchange with more new entries does not push them to other peers.
+/// If an exchange brings more new entries than this, they are not pushed on to other peers.
 const PUSHED_MAX: usize = 64;
 
 /// The exchanges that this node has requested from one peer.
@@ -36,7 +36,7 @@ pub(super) struct Requests {
     /// About twice the time until the first part of an exchange arrives.
     timeout: Duration,
     running: Option<Running>,
-    /// The flush that holds the end of the last large exchange.
+    /// The disk transaction that holds the last entries of the latest large exchange.
     completed_in: Option<FlushId>,
 }
 
@@ -53,11 +53,11 @@ struct Running {
     exchange: u32,
     next: u32,
     advanced_at: Time,
-    /// The confirmation was repeated, and no part has followed.
+    /// No part has arrived for [`STALL`], and the sender has been told so.
     is_stalled: bool,
-    /// The entries of a reset, which are merged with the marker.
+    /// The entries of a reset (full resync), which are merged only when the last part arrives.
     buffered: Entries,
-    /// The live dots of a reset that have arrived before the marker.
+    /// In a reset, the dots of the sender's entries, if that list is split over several parts.
     live: Live,
 }
 
@@ -84,7 +84,7 @@ impl Requests {
         running.any(|id| id == exchange) || self.recent.iter().any(|it| it.exchange == exchange)
     }
 
-    /// Whether a new request would interrupt nothing that may still succeed.
+    /// Whether a new exchange may be requested: no earlier one is making progress or may still be answered.
     fn is_idle(&self, now: Time, answer: bool) -> bool {
         let is_advancing = self.running.as_ref().is_some_and(|running| {
             let limit = match self.is_latest(running.exchange) {
@@ -133,7 +133,7 @@ impl Requests {
         })
     }
 
-    /// Adapts the timeout to a first part. Returns whether its request was unanswered.
+    /// Adapts the timeout when an exchange's first part arrives. Returns false if unrequested or a duplicate.
     fn measure(&mut self, now: Time, exchange: u32) -> bool {
         let timeout = self.timeout();
         self.is_pending &= !self.is_latest(exchange);
@@ -151,7 +151,7 @@ impl Requests {
         true
     }
 
-    /// Forgets a complete exchange and the earlier ones, which it includes.
+    /// Forgets the request for a completed exchange, and all earlier requests, which it makes redundant.
     fn finish(&mut self, exchange: u32) {
         let Some(at) = self.recent.iter().position(|it| it.exchange == exchange) else {
             return;
@@ -162,7 +162,7 @@ impl Requests {
         self.recent.shrink_to_fit();
     }
 
-    /// Drops expired state. Returns the confirmation to repeat if the exchange has stalled.
+    /// Drops expired state. If an exchange has stalled, returns a message that tells the sender its progress.
     pub(super) fn check(&mut self, now: Time) -> Option<Message> {
         let is_expired = |since| now.since(since) >= EXPIRY;
         self.running.take_if(|it| is_expired(it.advanced_at));
@@ -177,16 +177,16 @@ impl Requests {
 }
 
 impl Store {
-    /// Requests an exchange by sending this node's vector, unless one is in progress.
+    /// Asks a peer for missing entries by sending this node's version vector, unless an exchange is running.
     pub(crate) fn request_exchange(&mut self, to: NodeId, answer: bool) {
-        // Until a large exchange is on disk, this node's claims do not include it, so a new request
-        // would fetch it again.
+        // Until a large exchange is on disk, the version vector sent to peers does not include it,
+        // so a new request would fetch it again.
         let unwritten = self.pending_flushes.front().map(|(flush, _)| *flush);
         let is_writing = |it: &Peer| unwritten.is_some() && it.requests.completed_in >= unwritten;
         if self.has_reset_beyond(to, 0) || self.peers.values().any(is_writing) {
             return;
         }
-        // An id is never reused: parts of two runs under one id would make the marker unsafe.
+        // Never reuse an id: parts of two exchanges could be mixed, and be taken for a complete one.
         let exchange = u32::try_from(self.rng.word() >> 32).expect("the upper half");
         let requests = &mut self.peers.entry(to).or_default().requests;
         if !requests.is_idle(self.now, answer) {
@@ -203,8 +203,8 @@ impl Store {
         self.outputs.push_back(Output::Send(to, way, bytes));
     }
 
-    /// Whether a large reset from another peer is advancing and has passed this part. A second one
-    /// would buffer the whole store again.
+    /// Whether a large reset (full resync) from a node other than `peer` is making progress and is
+    /// past part `number`. A second one would buffer the whole store again.
     fn has_reset_beyond(&self, peer: NodeId, number: u32) -> bool {
         let others = self.peers.iter().filter(|(id, _)| **id != peer);
         let mut running = others.filter_map(|(_, it)| it.requests.running.as_ref());
@@ -235,8 +235,8 @@ impl Store {
             return;
         }
         let Some(mut running) = requests.advance(self.now, exchange, number) else {
-            // The sender has checked this process's vector against its floors, so the entries are
-            // safe without the other parts. The marker is not.
+            // The part is out of order. Outside a reset, the sender has checked that this process missed no
+            // garbage-collected write, so the entries can be merged. Its version vector cannot be adopted.
             if !whole && requests.contains(exchange) {
                 self.merge_part(from, &entries, true);
             }
@@ -244,8 +244,8 @@ impl Store {
         };
         let next = running.next;
         if whole {
-            // These may have lost their contexts, so they are safe only with the marker's live
-            // list.
+            // In a reset, entries may no longer name the writes that they replaced. They can be
+            // merged only with the sender's list of current entries, which comes last.
             running.buffered.append(&mut entries);
         }
         if let Some(piece) = marker.take_if(|it| it.is_piece()) {
@@ -265,7 +265,7 @@ impl Store {
                 self.complete(from, marker);
             }
             if number > 0 {
-                // This lets the sender free its copies of the last parts.
+                // Confirm the final parts too, so that the sender can free its copies of them.
                 self.send(from, Way::Stream, &Message::More(exchange, next));
             }
             return;
@@ -277,7 +277,7 @@ impl Store {
         }
     }
 
-    /// Handles an empty part that is a probe or [`UNKNOWN`].
+    /// Handles a control message in the form of an empty part: a [`PROBE`] to echo, or [`UNKNOWN`].
     fn receive_signal(&mut self, from: NodeId, exchange: u32, number: u32) {
         let running = &mut self.peers.entry(from).or_default().requests.running;
         match running {

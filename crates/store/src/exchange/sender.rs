@@ -17,9 +17,10 @@ use crate::{Defect, FlushId, OriginState, Output, Seen, Slot, Store};
 
 /// The maximum number of unconfirmed parts.
 const WINDOW: u32 = 2 * CONFIRM_EVERY;
-/// The live dots in one part. A dot takes one to eight bytes.
+/// The maximum number of dots per part when a [`Live`] list is split. A dot takes one to eight bytes.
 const LIVE_DOTS_MAX: usize = 16 << 10;
-/// The entries that one scan queues. A scan of millions would stall the caller.
+/// The maximum number of entries that one scan for those that the peer lacks may queue. Queueing
+/// millions at once would stall the caller.
 const SCAN_MAX: usize = 1 << 15;
 /// How many entries of one origin are sent in a row.
 const RUN: usize = 64;
@@ -32,18 +33,18 @@ pub(super) struct Transfer {
     resets: bool,
     /// The entries that have not been sent yet.
     queue: VecDeque<(EntryId, Slot, u64)>,
-    /// For each origin, the dots already scanned, and the entry at which the last scan stopped. Later
-    /// arrivals are queued before the marker.
+    /// For each origin, the dots already checked against what the peer has, and the entry at which
+    /// that scan stopped. Entries that arrive later are still queued before the last part.
     scanned: Vec<(Seen, Option<EntryId>)>,
-    /// The remaining parts, once the marker has been split, in the order of sending.
+    /// The encoded final parts in the order of sending, if the [`Marker`] was too large for one part.
     tail: VecDeque<Vec<u8>>,
     /// The number of parts that the receiver has confirmed.
     confirmed: u32,
     /// The parts sent but not yet confirmed.
     unconfirmed: VecDeque<InFlight>,
-    /// The last unconfirmed part carries the marker.
+    /// The final part, which carries the [`Marker`], has been built.
     has_marker: bool,
-    /// The number of probes sent.
+    /// The number of [`PROBE`]s sent to find out whether parts were lost.
     probes: u32,
     last_response_at: Time,
     pace: Pace,
@@ -52,10 +53,10 @@ pub(super) struct Transfer {
 #[derive(Clone, Debug)]
 struct InFlight {
     bytes: Vec<u8>,
-    /// The part size that was in effect when it was filled.
+    /// The size limit that applied when this part was built.
     size: usize,
     sent_at: Time,
-    /// The number of probes that were sent before its latest transmission.
+    /// The value of [`Transfer::probes`] when this part was last sent.
     probes: u32,
 }
 
@@ -70,7 +71,8 @@ impl Transfer {
     }
 
     fn is_window_open(&self) -> bool {
-        // Until the first confirmation, the link is unknown and the receiver may start over.
+        // Send fewer parts until the first confirmation: the link's speed is unknown, and the
+        // receiver may still restart the exchange.
         let window = match self.confirmed {
             0 => CONFIRM_EVERY,
             _ => WINDOW,
@@ -118,13 +120,13 @@ impl Store {
         });
         self.queue_missing(&mut transfer);
         self.fill_window(to, &mut transfer);
-        // The receiver cannot resume before its first part, so a single part is not kept.
+        // A receiver cannot ask for a resend until it has one part, so a one-part transfer need not be kept.
         if transfer.next() > 1 {
             self.peers.entry(to).or_default().transfer = Some(transfer);
         }
     }
 
-    /// Handles a confirmation of the parts below `next`, or the echo of a probe.
+    /// Handles a confirmation of the parts below `next` or, if `next` is at least [`PROBE`], an echoed probe.
     pub(super) fn receive_confirmation(&mut self, from: NodeId, exchange: u32, next: u32) {
         let running = &mut self.peers.entry(from).or_default().transfer;
         let Some(mut transfer) = running.take_if(|it| it.exchange == exchange) else {
@@ -132,8 +134,8 @@ impl Store {
             return;
         };
         if !transfer.has_marker && !transfer.resets && self.has_missed(&transfer.has) {
-            // Garbage collection has passed the receiver's vector, so its next request gets a
-            // reset.
+            // Writes that the receiver lacks have been garbage-collected meanwhile. Abort, so that
+            // its next request gets a full resync.
             self.signal(from, exchange, UNKNOWN);
             return;
         }
@@ -152,7 +154,7 @@ impl Store {
         }
     }
 
-    /// Sends an empty part that is a probe or [`UNKNOWN`].
+    /// Sends a control message in the form of an empty part, whose `number` is a [`PROBE`] or [`UNKNOWN`].
     fn signal(&mut self, to: NodeId, exchange: u32, number: u32) {
         let part = Message::Part {
             exchange,
@@ -164,13 +166,14 @@ impl Store {
         self.send(to, Way::Stream, &part);
     }
 
-    /// Resends the unconfirmed parts if the first of them was sent before an echoed probe.
+    /// Resends the unconfirmed parts if the receiver has echoed a [`PROBE`] that was sent after the
+    /// first of them. Streams keep their order, so that part was lost.
     fn resend_lost(&mut self, to: NodeId, transfer: &mut Transfer, probe: u32) {
         let first = transfer.unconfirmed.front();
         if first.is_none_or(|part| part.probes >= probe) {
             return;
         }
-        // A marker that still waits for the disk is not lost, and must not be sent early.
+        // A final part that still waits for the local disk is not lost, and must not be sent early.
         let is_held = transfer.has_marker && self.deferred_markers.iter().any(|held| held.1 == to);
         let count = transfer.unconfirmed.len() - usize::from(is_held);
         for part in transfer.unconfirmed.iter_mut().take(count) {
@@ -180,15 +183,15 @@ impl Store {
         }
     }
 
-    /// Whether the peer is below a local floor and needs a reset.
+    /// Whether the peer lacks writes that were garbage-collected here, and so needs a reset (full resync).
     fn has_missed(&self, has: &PeerVector) -> bool {
         let is_missed =
             |(slot, known): (Slot, &OriginState)| known.floor > 0 && has.reach(slot) < known.floor;
         !Defect::FloorIgnored.is_in(self.config.defect) && (0..).zip(&self.known).any(is_missed)
     }
 
-    /// Queues the oldest live entries that the peer lacks and that no earlier scan has found. If it
-    /// queues none, there are none.
+    /// Queues the oldest entries that the peer lacks and that no earlier call has queued. If it
+    /// queues nothing, the peer lacks nothing more.
     fn queue_missing(&self, transfer: &mut Transfer) {
         (transfer.scanned).resize(self.known.len(), Default::default());
         let mut all = transfer.has.seen.iter().peekable();
@@ -218,7 +221,7 @@ impl Store {
                 lists.push_back(found);
             }
         }
-        // Interleave the origins, so that none waits behind a long one.
+        // Interleave the origins, so that none waits behind an origin with many entries.
         let mut lists: VecDeque<_> = lists.iter().map(|list| list.chunks(RUN)).collect();
         while let Some(mut list) = lists.pop_front() {
             if let Some(chunk) = list.next() {
@@ -228,7 +231,7 @@ impl Store {
         }
     }
 
-    /// Sends new parts until the window is full or the marker is out.
+    /// Sends new parts until too many are unconfirmed or the final part has been built.
     fn fill_window(&mut self, to: NodeId, transfer: &mut Transfer) {
         while transfer.is_window_open() {
             let number = transfer.next();
@@ -257,13 +260,14 @@ impl Store {
         }
     }
 
-    /// Fills the next part, and returns whether it has the marker.
+    /// Builds the next part, and returns whether it is the final one, which carries the [`Marker`].
     fn next_part(&self, transfer: &mut Transfer) -> (Vec<u8>, bool) {
         let (exchange, number, whole) = (transfer.exchange, transfer.next(), transfer.resets);
         let (entries, size) = self.fill_part(transfer, transfer.pace.budget());
         transfer.pace.filled(number, size);
         if transfer.queue.is_empty() {
-            // The marker carries the current vector, so entries that arrived meanwhile go first.
+            // The final part carries the current version vector, so entries that arrived meanwhile
+            // must go first.
             self.queue_missing(transfer);
         }
         let cut = self.cut_short(transfer, &entries);
@@ -286,7 +290,7 @@ impl Store {
         else {
             return (bytes, false);
         };
-        // Older versions read the live dots only from the marker, so they stay there if they fit.
+        // Older versions read `live` only from the final part, so split it off only if it does not fit.
         let Some(live) = marker.live.as_mut().filter(|_| bytes.len() > PART_MAX) else {
             return (bytes, true);
         };
@@ -302,7 +306,7 @@ impl Store {
         (part(number, entries, None).encode(), false)
     }
 
-    /// Sends a marker once everything that its vector claims is on disk.
+    /// Sends an exchange's final part once all writes in the version vector that it carries are on disk.
     fn send_from_disk(&mut self, to: NodeId, way: Way, bytes: Vec<u8>) {
         let is_changed = !self.batch.learned.is_empty() || !self.batch.writes.is_empty();
         let flush = if is_changed {
@@ -310,8 +314,8 @@ impl Store {
         } else {
             self.pending_flushes.back().map(|(flush, _)| *flush)
         };
-        // The oldest marker stays, or requests that are faster than the disk would never get a
-        // response.
+        // Of the final parts that wait for this peer, keep the oldest and this one. Without the oldest, a
+        // peer that repeats its request faster than the disk writes would never get a response.
         let mut is_oldest = true;
         self.deferred_markers
             .retain(|held| held.1 != to || std::mem::take(&mut is_oldest));
@@ -355,7 +359,7 @@ impl Store {
         Defect::TruncateAndAdvance.is_in(self.config.defect) && bytes >= 120
     }
 
-    /// Injects [`Defect::TruncateAndAdvance`]: the marker's vector ends at the last entry sent.
+    /// Injects [`Defect::TruncateAndAdvance`]: returns a version vector that ends at the last entry sent.
     fn cut_short(
         &self,
         transfer: &mut Transfer,

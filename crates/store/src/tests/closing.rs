@@ -26,7 +26,7 @@ fn is_closed(store: &Store, origin: Origin) -> bool {
 }
 
 #[test]
-fn a_retired_origin_is_closed_and_its_entries_stay() {
+fn the_origin_of_a_removed_node_is_closed_and_its_values_stay_readable() {
     let (cluster, _, gone) = closed_while_away();
     for store in cluster.stores() {
         assert_eq!(store.get(b"k"), Some(&b"v"[..]));
@@ -36,7 +36,7 @@ fn a_retired_origin_is_closed_and_its_entries_stay() {
     }
 }
 
-/// Regression test: the write was ignored, and the entry that it replaced was claimed but not held.
+/// Regression test: the write was ignored, so a node reported a dot but had neither it nor its successor.
 #[test]
 fn a_write_under_a_closed_origin_reopens_it_and_is_replicated() {
     let (mut cluster, away, origin) = closed_while_away();
@@ -57,12 +57,13 @@ fn a_write_under_a_closed_origin_reopens_it_and_is_replicated() {
     }
 }
 
-/// Regression test: pushes carried only the floors of open origins, so a stale entry survived as a
-/// sibling of the pushed one.
+/// Regression test: a push did not tell the receiver that it had missed garbage-collected writes of
+/// a closed origin, so a stale entry survived next to the pushed one.
 #[test]
-fn a_node_that_missed_the_closing_of_an_origin_ignores_pushes() {
+fn a_node_that_missed_the_closing_of_an_origin_ignores_pushed_entries_until_it_has_synced() {
     let (mut cluster, away, _) = closed_while_away();
-    // The writes that superseded the offline node's entry are collected, and their origin closed.
+    // Overwrite and delete the offline node's entry, then let those writes be collected and their
+    // origin closed.
     cluster.put(1, "k", "new");
     cluster.run(10 * SECOND);
     cluster.delete(1, "k");
@@ -92,16 +93,16 @@ fn a_node_that_missed_the_closing_of_an_origin_ignores_pushes() {
     assert_eq!(cluster.store(3).entries(b"k").len(), 1);
 }
 
-/// Regression test: the copy remained as a sibling of the write that superseded its original.
+/// Regression test: an entry that was moved to a new origin survived next to the write that had replaced it.
 #[test]
-fn a_copy_of_a_superseded_entry_is_dropped_on_both_sides_of_a_sync() {
+fn an_entry_moved_to_a_new_origin_is_dropped_if_the_original_was_overwritten_elsewhere() {
     for towards in [(1, 4), (4, 1)] {
         let mut cluster = TestCluster::new(5, 1);
         cluster.put(5, "k", "original");
         cluster.run(5 * SECOND);
         let origin = cluster.store(5).origin().expect("it has written");
         cluster.take_offline(5);
-        // The cluster is partitioned, and only one side retires the origin.
+        // In a partition, nodes 1 and 2 overwrite the entry, while 3 and 4 move it to a new origin.
         let others = [3, 4].map(|id| (id, cluster.take_offline(id)));
         cluster.connect_all();
         cluster.world.intercept();
@@ -151,17 +152,17 @@ fn delete_beyond_a_gap(size: u64) -> (TestCluster, Version) {
 /// Regression test: an owner's last write was taken to imply all earlier ones, so responses that
 /// lacked one of them were reported as fresh.
 #[test]
-fn seeing_a_write_beyond_a_gap_does_not_imply_the_earlier_writes() {
+fn having_a_write_does_not_imply_having_the_earlier_writes_of_its_origin() {
     let (cluster, last) = delete_beyond_a_gap(2);
     assert!(cluster.store(1).is_satisfied(last));
     assert!(!cluster.store(1).has_all_up_to(last));
     assert!(!cluster.store(1).claims_all_up_to(last));
 }
 
-/// Regression test: no node could fill the gap, so the delete never became stable and the origin
-/// stayed open.
+/// Regression test: no node had the write before the delete, so the tombstone was never collected
+/// and the origin was never closed.
 #[test]
-fn a_delete_beyond_a_gap_does_not_keep_its_origin_open() {
+fn a_delete_that_follows_a_lost_write_is_collected_and_its_origin_is_closed() {
     let (mut cluster, Version { origin, .. }) = delete_beyond_a_gap(3);
     let seen = cluster.store(1).vector().seen;
     assert!(
@@ -180,7 +181,7 @@ fn a_delete_beyond_a_gap_does_not_keep_its_origin_open() {
 }
 
 /// Regression test: tombstones were never collected, because collection waited for writes that a
-/// peer had claimed and then lost.
+/// peer had reported and then lost.
 #[test]
 fn garbage_collection_does_not_wait_for_writes_lost_in_a_disk_rollback() {
     let mut cluster = TestCluster::new(2, 1);
@@ -189,7 +190,7 @@ fn garbage_collection_does_not_wait_for_writes_lost_in_a_disk_rollback() {
     cluster.run(Duration::from_millis(500));
     cluster.disk(2).back_up();
     cluster.put(2, "k", "v");
-    // The peer reports its claims, and its disk is rolled back before it can send the entries.
+    // The peer reports its version vector, and its disk is rolled back before it can send the entries.
     let vector = Message::Vector {
         exchange: 1,
         answer: false,
@@ -207,9 +208,9 @@ fn garbage_collection_does_not_wait_for_writes_lost_in_a_disk_rollback() {
     assert!(cluster.stores().all(Store::is_empty));
 }
 
-/// Regression test: with a slow disk, each pull queued another marker, and all were sent at once.
+/// Regression test: with a slow disk, each sync request queued another response, and all were sent at once.
 #[test]
-fn only_the_oldest_and_the_newest_marker_for_each_peer_wait_for_the_disk() {
+fn while_the_disk_is_busy_only_the_oldest_and_newest_sync_response_per_peer_are_kept() {
     let mut store = lone_store();
     store.handle(Time(1), Input::Put(b"k".to_vec(), b"v".to_vec()));
     store.handle(Time(2), Input::Persisted(FlushId(1)));

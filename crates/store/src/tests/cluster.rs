@@ -22,7 +22,7 @@ pub(super) fn lone_store() -> Store {
     Store::new(Config::lan(NodeId(1), Origin(1), 1), Vec::new()).expect("valid settings")
 }
 
-/// Makes these stores the live peers and the frontier.
+/// Makes these stores both the live peers and the peers that garbage collection waits for.
 pub(super) fn peers(ids: &[u64]) -> Input {
     let live: Vec<NodeId> = ids.iter().copied().map(NodeId).collect();
     let frontier = live.clone();
@@ -47,8 +47,8 @@ impl Node for Store {
 
     fn call(&mut self, now: Time, input: Input) {
         self.handle(now, input);
-        // The cached hashes and floors must equal freshly computed ones. This once caught a claim
-        // that was not rehashed after a local write.
+        // The cached hash and garbage collection state must equal freshly computed ones. This once
+        // caught a hash that was not updated after a local write.
         let cached = self.hash();
         let each = self.known.iter().map(|known| self.hash_of(known));
         assert_eq!(cached, each.fold(0, u64::wrapping_add));
@@ -219,7 +219,7 @@ impl TestCluster {
         }
     }
 
-    /// Runs one exchange in both directions between `a` and `b`, and drops all other traffic.
+    /// Syncs `a` and `b` once in both directions, and drops all other traffic.
     pub(super) fn join(&mut self, a: u64, b: u64) {
         self.world.intercept();
         let requester = self.world.node_mut(self.host(a)).expect("it runs");

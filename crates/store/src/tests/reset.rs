@@ -1,4 +1,4 @@
-//! Tests of resets that take several slices.
+//! Tests of resets (full resyncs of a store that missed garbage-collected writes) that take several slices.
 
 use base::NodeId;
 
@@ -29,7 +29,7 @@ fn outdated() -> TestCluster {
     cluster
 }
 
-/// Runs until store 2 has applied a part of its reset.
+/// Runs until store 2 has applied some, but not all, of its full resync.
 fn in_reset() -> TestCluster {
     let mut cluster = outdated();
     while cluster.store(2).len() == 2 * COUNT {
@@ -40,7 +40,7 @@ fn in_reset() -> TestCluster {
 }
 
 #[test]
-fn one_input_changes_and_reports_a_limited_number_of_keys() {
+fn a_full_resync_changes_and_reports_a_limited_number_of_keys_per_input() {
     let mut cluster = outdated();
     let (end, mut len, mut reported) = (cluster.world.now() + 5 * SECOND, 2 * COUNT, vec![]);
     while let Some(step) = cluster.world.step_until(end) {
@@ -61,7 +61,7 @@ fn one_input_changes_and_reports_a_limited_number_of_keys() {
 }
 
 #[test]
-fn a_crash_during_a_reset_leaves_the_state_from_before_it() {
+fn a_crash_during_a_full_resync_leaves_the_state_from_before_it() {
     let mut cluster = in_reset();
     assert!(cluster.store(2).is_catching_up());
     cluster.put(2, "unconfirmed", "x");
@@ -75,7 +75,7 @@ fn a_crash_during_a_reset_leaves_the_state_from_before_it() {
 }
 
 #[test]
-fn writes_on_both_nodes_during_a_reset_are_kept_and_confirmed() {
+fn writes_on_both_nodes_during_a_full_resync_are_kept_and_confirmed() {
     let mut cluster = in_reset();
     cluster.confirmed.clear();
     cluster.put(2, "kept 0", "newer");

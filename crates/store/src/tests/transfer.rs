@@ -18,7 +18,7 @@ fn link(delay_ms: u64, kbits: u64) -> Link {
 }
 
 /// Two stores, of which the second has missed `count` values of `size` bytes. With `resets`, it has
-/// also missed a collected delete.
+/// also missed a delete whose tombstone is gone, so it needs a full resync.
 fn backlog(link: Link, count: usize, size: usize, resets: bool) -> TestCluster {
     let mut cluster = TestCluster::new(2, 1);
     let away = cluster.take_offline(2);
@@ -93,13 +93,13 @@ fn a_backlog_is_sent_about_once_and_at_the_speed_of_the_link() {
 }
 
 #[test]
-fn a_large_backlog_is_scanned_in_parts_and_arrives_whole() {
+fn a_large_backlog_is_queued_in_bounded_batches_and_arrives_completely() {
     for is_overwritten in [false, true] {
         let mut cluster = backlog(link(20, 2_000), 80_000, 4, false);
         let mut most = 0;
         converge(&mut cluster, |cluster, step| {
             let queued = cluster.store(1).queued_for_transfers();
-            // Includes the entry at which the first scan has stopped.
+            // Overwrite entries around number 32,768, where the sender's first scan for missing ones stopped.
             if is_overwritten && most == 0 && queued > 0 {
                 (32_700..32_800)
                     .for_each(|n| cluster.put(1, &format!("{n:05}"), &step.to_string()));
@@ -111,7 +111,7 @@ fn a_large_backlog_is_scanned_in_parts_and_arrives_whole() {
 }
 
 #[test]
-fn a_reset_whose_live_dots_exceed_a_message_is_complete_and_drops_only_deleted_entries() {
+fn a_full_resync_whose_list_of_dots_needs_several_messages_drops_only_deleted_entries() {
     let mut cluster = TestCluster::new(2, 1);
     cluster.put(1, "stale", "x");
     cluster.run(4 * SECOND);
@@ -138,7 +138,7 @@ fn a_reset_whose_live_dots_exceed_a_message_is_complete_and_drops_only_deleted_e
 }
 
 #[test]
-fn a_large_reset_comes_from_one_peer_only() {
+fn a_large_full_resync_is_fetched_from_only_one_peer() {
     let mut cluster = TestCluster::new(3, 1);
     let away = cluster.take_offline(3);
     cluster.connect_all();
@@ -185,7 +185,7 @@ fn a_slow_link_has_at_most_three_seconds_of_data_queued() {
 }
 
 #[test]
-fn frequent_pulls_do_not_restart_a_slow_exchange() {
+fn frequent_anti_entropy_rounds_do_not_restart_a_slow_transfer() {
     let mut cluster = backlog(link(600, 1_000), 2_000, 500, false);
     converge(&mut cluster, |cluster, _| {
         cluster.input(2, datagram(1, &Message::Pull(0)));
@@ -194,7 +194,7 @@ fn frequent_pulls_do_not_restart_a_slow_exchange() {
 }
 
 #[test]
-fn an_exchange_resumes_after_each_broken_connection() {
+fn a_transfer_resumes_after_each_broken_connection() {
     for resets in [false, true] {
         let mut cluster = backlog(link(20, 200), 2_000, 500, resets);
         let mut breaks = 0;
@@ -210,7 +210,7 @@ fn an_exchange_resumes_after_each_broken_connection() {
 }
 
 #[test]
-fn a_lost_marker_is_sent_again_without_the_rest_of_the_reset() {
+fn a_lost_final_part_of_a_full_resync_is_resent_without_the_earlier_parts() {
     let mut cluster = backlog(link(1, 0), 2_000, 500, true);
     deliver_except(&mut cluster, |packet| {
         let message = Message::decode(&packet.bytes);
@@ -222,7 +222,7 @@ fn a_lost_marker_is_sent_again_without_the_rest_of_the_reset() {
 }
 
 #[test]
-fn in_a_small_cluster_only_its_writer_pushes_a_backlog() {
+fn in_a_small_busy_cluster_entries_are_pushed_only_by_the_node_that_wrote_them() {
     let mut cluster = TestCluster::new(6, 1);
     cluster.run(5 * SECOND);
     for n in 0..1_000 {
@@ -236,7 +236,7 @@ fn in_a_small_cluster_only_its_writer_pushes_a_backlog() {
 }
 
 #[test]
-fn parts_after_a_gap_are_kept_but_their_marker_is_not() {
+fn entries_after_a_lost_part_are_kept_but_the_sync_does_not_count_as_complete() {
     let mut cluster = backlog(link(1, 0), 25, 500, false);
     deliver_except(&mut cluster, |packet| part_number(packet) == Some(1));
     assert_eq!(cluster.store(2).len(), 17);
@@ -244,7 +244,7 @@ fn parts_after_a_gap_are_kept_but_their_marker_is_not() {
 }
 
 #[test]
-fn a_restarted_sender_is_asked_again_within_seconds() {
+fn a_transfer_is_requested_again_within_seconds_after_its_sender_restarts() {
     let mut cluster = backlog(link(20, 1_000), 2_000, 500, false);
     cluster.run(7 * SECOND);
     assert!(!has_converged(&cluster));
@@ -253,9 +253,9 @@ fn a_restarted_sender_is_asked_again_within_seconds() {
     assert!(converge(&mut cluster, |_, _| {}) < 6 * SECOND);
 }
 
-/// Released versions send no probes.
+/// Simulates a released version, which never resends lost parts, by dropping the sender's control messages.
 #[test]
-fn a_sender_that_cannot_resume_gets_a_new_request() {
+fn a_stalled_transfer_is_requested_again_if_its_sender_cannot_resume_it() {
     let mut cluster = backlog(link(1, 0), 2_000, 500, true);
     deliver_except(&mut cluster, |packet| part_number(packet) == Some(5));
     for _ in 0..13 {
@@ -268,7 +268,7 @@ fn a_sender_that_cannot_resume_gets_a_new_request() {
 
 /// Released versions accept only consecutive parts, and confirm every fourth.
 #[test]
-fn a_receiver_that_cannot_resume_gets_consecutive_parts() {
+fn a_receiver_of_an_older_release_gets_all_entries_in_consecutively_numbered_parts() {
     let mut cluster = backlog(link(1, 0), 100, 20_000, false);
     cluster.world.intercept();
     let mut request = Message::Vector {
@@ -303,7 +303,7 @@ fn a_receiver_that_cannot_resume_gets_consecutive_parts() {
     }
 }
 
-/// Feeds a store a message at `millis`, and returns the id of the request that it sends.
+/// Feeds a store a message at `millis`, and returns the id of the sync request that it sends, if any.
 fn request_after(store: &mut Store, millis: u64, message: &Message) -> Option<u32> {
     store.handle(Time(millis * 1_000), datagram(2, message));
     let outputs: Vec<Output> = std::iter::from_fn(|| store.poll()).collect();
@@ -343,7 +343,7 @@ fn the_request_timeout_rises_and_falls_with_the_latency() {
 }
 
 #[test]
-fn a_stream_of_changes_costs_each_node_about_one_copy_per_peer() {
+fn under_continuous_writes_each_entry_is_sent_about_once_to_each_peer() {
     for (nodes, limit) in [(3, 300), (6, 800)] {
         let mut cluster = TestCluster::new(nodes, 1);
         cluster.world.network.default = Link::lan();
