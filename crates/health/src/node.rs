@@ -119,9 +119,9 @@ impl Node {
     pub fn handle(&mut self, now: Time, input: Input) {
         self.shared.now = self.shared.now.max(now);
         let size = match input {
-            // Process everything at once: no check runs yet, and the boot cannot end without all targets.
+            // No limit during the boot: no check runs yet, and the boot cannot end without all targets.
             _ if self.shared.is_booting => usize::MAX,
-            // Only ticks continue bulk work, or a batch of check results would process one slice per result.
+            // Only ticks continue sliced work, or a batch of check results would run one slice per result.
             Input::Tick => self.config.slice.max(1),
             _ if self.has_bulk_work() => 0,
             _ => self.config.slice.max(1),
@@ -312,7 +312,7 @@ impl Node {
         crate::context::pop(&mut self.outputs)
     }
 
-    /// Closes the open batch, and passes its writes to the disk.
+    /// Closes the current batch of changes, and passes its writes to the disk.
     fn seal(&mut self) {
         let cx = &mut self.shared.context();
         let cluster_view = self
@@ -361,7 +361,7 @@ impl Node {
         Some(first)
     }
 
-    /// Whether work is left that did not fit a slice.
+    /// Whether sliced work, such as a reload, is left for a later tick.
     fn has_bulk_work(&self) -> bool {
         self.shared.cluster.ownership.has_moves()
             || self.shared.cluster.revisions.is_applying()
@@ -394,8 +394,8 @@ impl Node {
         self.shared.cluster.responder()
     }
 
-    /// Whether an [`Input::Alerted`] is outstanding. An exit before it arrives can repeat the
-    /// notification, or cause the recovery of an alert that was never sent.
+    /// Whether a notification is being sent, so that its [`Input::Alerted`] has not arrived yet. Exiting now
+    /// can repeat the notification, or cause a recovery message for an alert that was never sent.
     #[must_use]
     pub fn is_notifying(&self) -> bool {
         self.incidents.is_sending()
@@ -407,9 +407,9 @@ impl Node {
         self.shared.cluster.dropped()
     }
 
-    /// Targets with concurrent status writes that their owner has not yet collapsed into one. A tombstone
-    /// counts only on the owner, because nodes garbage-collect tombstones at different times, and the owner
-    /// cannot overwrite a tombstone that it has already collected.
+    /// The targets whose status has concurrent versions in the store, which their owner has not merged yet. A
+    /// deletion counts as a version only on the owner, because nodes garbage-collect tombstones at different
+    /// times, and the owner cannot overwrite a tombstone that it has already collected.
     #[must_use]
     pub fn siblings(&self) -> Vec<Arc<str>> {
         let split = self.shared.targets.rows().iter().filter(|(slot, row)| {
@@ -461,7 +461,7 @@ impl Node {
         self.shared.targets.rows().get(slot)
     }
 
-    /// Whether some node has yielded a target, and no watermark has covered it for too long.
+    /// Whether some node has yielded this target, and no node is known to have checked it recently.
     pub(crate) fn is_passed_around(&self, row: &Row) -> bool {
         let is_stale = || {
             let covered = self.shared.staging.owned(row.slot).carried.get();

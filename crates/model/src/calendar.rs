@@ -4,9 +4,9 @@ use base::{Duration, Wall};
 
 use crate::definition::{Push, Schedule};
 
-/// The most that a heartbeat may precede its scheduled run, because the job's clock may be ahead.
+/// The longest time by which an early heartbeat still counts for the next run. The job's clock may be ahead.
 const EARLY_MAX: Duration = Duration::from_mins(2);
-/// Clocks that are set correctly can still differ by this much.
+/// The shortest such time, because even correctly set clocks can differ by this much.
 const EARLY_MIN: Duration = Duration::from_secs(3);
 
 /// A pure function that returns the last run of a schedule at or before a time, and the first run
@@ -37,8 +37,8 @@ impl Calendar {
             return Some(push.every);
         };
         let (previous, mut next) = self.0(schedule, at)?;
-        // The tolerance shrinks with the gap between runs, so that a slow or late run is not
-        // mistaken for an early start of the next.
+        // A heartbeat shortly before `next` counts for that run. "Shortly" shrinks with the time between
+        // runs, so that a slow or late run is not mistaken for an early start of the next.
         let idle = between(previous, next).saturating_sub(push.grace);
         if between(at, next) <= (idle / 20).clamp(EARLY_MIN.min(idle / 2), EARLY_MAX) {
             next = self.0(schedule, next)?.1;

@@ -38,7 +38,7 @@ pub struct Definition {
     pub interval: Duration,
     /// Time for one probe. Default 2 s, or the interval if that is shorter; at most the interval.
     pub timeout: Duration,
-    /// The thresholds for changing the status.
+    /// How many failed or passed checks change the status.
     pub rule: Rule,
     /// The number of other nodes that must confirm `down`. Default 2; a single node needs none.
     pub confirm: u8,
@@ -177,7 +177,7 @@ pub fn check_name(name: &str) -> Result<(), DefinitionError> {
     Ok(())
 }
 
-/// The thresholds for changing a target's status.
+/// How many failed or passed checks change a target's status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rule {
     /// The number of failures that mark a target as down. Default 3.
@@ -190,7 +190,7 @@ pub struct Rule {
 }
 
 impl Rule {
-    /// The largest window, which is stored as one bit per outcome in a `u64`.
+    /// The maximum of [`Self::of`], because recent outcomes are stored as one bit each in a `u64`.
     pub const WINDOW_MAX: u16 = 64;
 
     fn check(self) -> Result<(), DefinitionError> {
@@ -257,7 +257,7 @@ pub enum DefinitionError {
     /// Fall or rise is zero.
     #[error("fall and rise must be at least 1")]
     ZeroCount,
-    /// The window is smaller than `fall` or too large.
+    /// `of` is smaller than `fall`, or larger than [`Rule::WINDOW_MAX`].
     #[error("invalid 'fall: {fall} of {of}'; the second number must be from {fall} to 64")]
     Window {
         /// The number of failures that mark the target as down.

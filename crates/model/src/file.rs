@@ -34,14 +34,14 @@ pub struct File {
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Targets {
     encoded: Arc<Encoded>,
-    /// The hash of the text as written, variables unexpanded; spaces, comments and the order of
-    /// targets make no difference.
+    /// A hash of the targets as written in the file, with variables unexpanded. Spaces, comments and the
+    /// order of targets do not affect it.
     pub written: u64,
 }
 
 #[derive(Default, PartialEq, Eq)]
 struct Encoded {
-    /// The definitions in the order of the file, and where each of them ends.
+    /// The encoded definitions, concatenated in the order of the file. `ends` has the end offset of each.
     bytes: Box<[u8]>,
     ends: Box<[usize]>,
     by_name: Box<[usize]>,
@@ -56,7 +56,8 @@ pub enum Order {
     File,
     /// By name.
     Name,
-    /// By interval and phase. Targets that are defined in this order get adjacent slots.
+    /// By interval, then by offset within the interval. Defining targets in this order gives adjacent slots
+    /// to those that are checked one after another.
     Schedule,
 }
 
@@ -141,7 +142,7 @@ impl fmt::Debug for Targets {
     }
 }
 
-/// Decodes an entry of [`Targets`].
+/// Decodes a definition that [`Targets::get`] returned.
 pub fn decode_entry(entry: &[u8]) -> Arc<Definition> {
     Arc::new(definition::decode(entry).expect("this process has encoded it"))
 }
@@ -155,7 +156,7 @@ pub enum Cause {
     /// An operator has requested that this file take effect even if it is unchanged.
     Forced,
     /// The file changed on disk. Treated like [`Self::Requested`], unless this node's previous file was not
-    /// in effect: the node may then be receiving file versions that the cluster has already replaced.
+    /// in effect: the node may then be getting file updates late, after the cluster has moved past them.
     Changed,
     /// The node has asked for the file again, because it must write the file's targets as a revision.
     Wanted,

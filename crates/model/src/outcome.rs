@@ -183,7 +183,7 @@ pub enum Reason {
     TlsHandshake,
     /// The address is in a denied range.
     Denied,
-    /// A step of a `dialogue` received unexpected data.
+    /// A step of a `dialogue` probe received unexpected data.
     Unexpected,
     /// The probe cannot run on this node, because a secret, file or pattern is unreadable.
     Unable,
@@ -438,7 +438,7 @@ pub enum InconclusiveReason {
     Unable,
     /// The node's name servers do not respond.
     NameServer,
-    /// A heartbeat may have been sent while no node was listening, so the next one is awaited.
+    /// A job may have sent its heartbeat while no node was listening, so the node waits for the next one.
     Waiting,
 }
 

@@ -1,4 +1,4 @@
-//! How far away an address is, and the result of a connection test.
+//! How far away an address is, and the result of connecting to a server to test the uplink.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 pub enum Scope {
     /// On this machine.
     Local,
-    /// In a private network, which may be on this side of the uplink.
+    /// In a private network, so it may be reachable even without the uplink.
     Private,
     /// Anywhere else.
     Public,
@@ -35,12 +35,12 @@ impl Scope {
     }
 }
 
-/// The result of a connection test.
+/// The result of connecting to a server in order to test the uplink.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Connection {
     /// Three of at most four connection attempts got a response without a retransmission.
     Prompt(Scope),
-    /// Like `Prompt`, but the connections were refused, which a router can do in the server's name.
+    /// Like `Prompt`, but the connections were refused. A router on the way may have sent the refusals.
     Refused(Scope),
     /// The server responded, but the path is slow or loses packets.
     Slow(Scope),

@@ -30,10 +30,10 @@ impl Item {
     }
 }
 
-/// A section as it applies to the cluster.
+/// A config section as it applies to the whole cluster, merged from the files of all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Section {
-    /// The items of the revision in effect, then those kept from files that it has not replaced.
+    /// The items of the current revision, then other items from nodes' files that no revision has replaced.
     pub items: Vec<Item>,
     /// The live nodes that apply this section, each with the ids of the items that it cannot use.
     pub nodes: BTreeMap<Arc<str>, BTreeSet<u64>>,
@@ -41,7 +41,7 @@ pub struct Section {
     pub unrelated: BTreeSet<Arc<str>>,
     /// Whether a revision has replaced this section of the node's own file.
     pub is_file_replaced: bool,
-    /// Every member's file is known, so an item that is not listed has been removed.
+    /// Whether every member's file is known. Only then does a missing item mean that it was removed.
     pub is_complete: bool,
 }
 

@@ -58,7 +58,7 @@ pub struct Transition {
     pub to: State,
     /// The reason; [`Reason::None`] for a change to up or paused.
     pub reason: Reason,
-    /// The sequence number of the write, which orders the transitions that one process wrote for all targets.
+    /// The sequence number of the store write. It orders one process's transitions across all targets.
     pub seq: u64,
 }
 

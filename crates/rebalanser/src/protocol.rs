@@ -94,19 +94,19 @@ pub enum Input {
     Tick,
     /// A registry request has completed or timed out.
     Answered(Ticket, Response),
-    /// The watch delivered these events.
+    /// The registry watch, started by [`Output::Watch`], delivered these events.
     Events(Vec<Event>),
-    /// The watch has ended, and events may be missing.
+    /// The registry watch has ended, and events may be missing.
     Gap,
     /// The application has finished preparing a resource after [`Output::Prepare`].
     Prepared(Name),
-    /// The work on this resource with this token has ended, on request or by itself.
+    /// The work on this resource with this fencing token has ended, on request or by itself.
     Stopped(Name, u64),
     /// Hand over all resources and leave the group.
     Leave,
 }
 
-/// Further inputs, for [`Member::request`]. Unlike [`Input`], this enum may grow.
+/// More inputs, which are passed to [`Member::request`]. Unlike [`Input`], this enum may gain variants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Request {
@@ -114,7 +114,7 @@ pub enum Request {
     Failed(Name, u64),
     /// Like [`Input::Stopped`], for work that reported success.
     Completed(Name, u64),
-    /// Stop this work, because it has seen its lease expire.
+    /// Stop the work with this resource and fencing token, because the work itself found its lease expired.
     Expire(Name, u64),
     /// This earlier session with the member's name has ended; see [`Config::replaces`].
     Replace(SessionId),
@@ -169,7 +169,7 @@ pub enum Output {
 pub struct BootInfo {
     /// A random seed, which must also differ between machines.
     pub seed: u64,
-    /// Microseconds since the Unix epoch. Tokens start at this value, so that they increase even if
+    /// Microseconds since the Unix epoch. Fencing tokens start at this value, so that they increase even if
     /// the registry is wiped.
     pub wall_micros: u64,
 }

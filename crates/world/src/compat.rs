@@ -1,4 +1,4 @@
-//! The former names of functions.
+//! Aliases that keep the old names of renamed functions working.
 
 use base::Duration;
 

@@ -38,7 +38,7 @@ pub enum Fault {
     Crash(Host, Duration, DiskAfter),
     /// Kills all processes at once, and restarts each within this time.
     CrashAll(Duration),
-    /// Adds the first duration to every write, for the second duration.
+    /// Slows every disk write by the first duration. The fault lasts for the second duration.
     SlowDisk(Host, Duration, Duration),
     /// Saves a backup of the disk, for a later [`DiskAfter::RolledBack`].
     BackUp(Host),
@@ -225,7 +225,7 @@ fn random_host(rng: &mut Rng, hosts: u32) -> Host {
     Host(u32::try_from(rng.below(u64::from(hosts))).expect("below a u32"))
 }
 
-/// At least one host, and not all.
+/// Picks a random subset of the hosts: at least one, and not all.
 fn random_hosts(rng: &mut Rng, hosts: u32) -> Vec<Host> {
     let mut chosen: Vec<Host> = (0..hosts).map(Host).filter(|_| rng.chance(40)).collect();
     if chosen.is_empty() || chosen.len() == hosts as usize {

@@ -52,7 +52,7 @@ impl<N> Machine<N> {
         self.paused_until = Time::ZERO;
     }
 
-    /// The host's own clock: microseconds since its boot, by its own count.
+    /// Converts the simulation time to the host's own clock, which starts at its boot and drifts.
     pub(crate) fn local_time(&self, now: Time) -> Time {
         Time(scaled(
             now.0.saturating_sub(self.booted.0),

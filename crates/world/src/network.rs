@@ -103,9 +103,9 @@ pub struct Network {
     pub default: Link,
     links: BTreeMap<(Host, Host), Link>,
     cut: BTreeSet<(Host, Host)>,
-    /// Until when a slow link is busy.
+    /// For each link with limited bandwidth, when it will have sent all queued bytes.
     busy: BTreeMap<(Host, Host), Time>,
-    /// When the last stream message arrives, so that the next comes after it.
+    /// For each link, when its last stream message arrives, so that the next one arrives later.
     streams: BTreeMap<(Host, Host), Time>,
     sent: BTreeMap<Host, Bytes>,
 }
@@ -116,7 +116,7 @@ const RETRANSMISSIONS: u32 = 8;
 const RETRANSMIT_AFTER: Duration = Duration::from_millis(200);
 
 impl Network {
-    /// A network of equal links.
+    /// Creates a network in which all links have the same settings.
     #[must_use]
     pub const fn new(seed: u64, default: Link) -> Self {
         Self {

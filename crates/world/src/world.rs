@@ -23,12 +23,12 @@ enum Event<C> {
     Boot(Host),
     DiskIsFast(Host),
     Datagram(SocketAddr, SocketAddr, Vec<u8>),
-    /// Addressed to one boot of the host, because a connection ends with its process.
+    /// A stream message. The `u64` is the receiver's boot number, because a connection ends with its process.
     Stream(Host, u64, SocketAddr, Vec<u8>),
     Wake(Host, u64),
     Disk(Host, u64),
     Call(Host, C),
-    /// A call that is addressed to one boot of the host.
+    /// A call that is dropped if the host's boot number is no longer this one.
     Reply(Host, u64, C),
 }
 

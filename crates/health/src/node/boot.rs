@@ -17,7 +17,8 @@ use crate::status_entry::StatusEntry;
 use crate::verdict::Counters;
 
 impl Node {
-    /// Begins the boot from the disk's records, which hold the API's targets and a cluster's file targets.
+    /// Begins the boot from the stored records. They include the targets created through the API and, in a
+    /// cluster, those of the config file.
     pub(super) fn restore(&mut self, records: Vec<Record>) {
         let mut saved = Saved::decode(records, &self.config_sync);
         let is_first_boot = saved.members.is_none();
@@ -85,7 +86,7 @@ impl Node {
                 Some(Kind::Definition(Source::Api, name)) => api.extend(self.api_definition(&name)),
                 Some(Kind::Unable(_, target)) => {
                     self.stored(&key);
-                    // Withdraw this node's yield, because the restart may have fixed its cause.
+                    // Take back a target that this node had yielded: a restart may fix the cause.
                     self.verdicts(|it, cx| it.take_back_target(cx, &target));
                 }
                 // A status is read when its target is defined.
@@ -118,7 +119,8 @@ impl Node {
         self.config_sync(|it, cx| it.stored_definition(cx, Source::Api, name))
     }
 
-    /// Migrates the alert records of an older standalone node, and looks for [`Key::RESTORED`].
+    /// Moves the alert records of an older standalone node into the replicated store. Also detects a disk
+    /// that was restored from a backup, which [`Key::RESTORED`] marks.
     fn restore_alerts(&mut self, records: Vec<(Vec<u8>, Vec<u8>)>) {
         let is_from_backup = records.iter().any(|(bytes, _)| bytes.is_empty());
         for (bytes, value) in records {
@@ -146,8 +148,8 @@ impl Node {
         }
     }
 
-    /// Ends the boot and applies `paused` to all targets. This waits until all definitions are known, or an
-    /// API definition that the file overrides could change a status.
+    /// Ends the boot, and pauses or resumes each target as its definition says. Doing so before all
+    /// definitions are known would let an API definition that the file overrides change a status.
     pub(super) fn end_boot(&mut self) {
         if std::mem::take(&mut self.shared.is_booting) {
             for slot in self.shared.targets.slots() {

@@ -34,7 +34,7 @@ pub struct Config {
     pub probes: ProbeKinds,
     /// The program's version, which other members show. Default: empty.
     pub release: &'static str,
-    /// A planted defect, to prove that the tests catch it.
+    /// A bug to inject, with which tests prove that they would catch it.
     #[doc(hidden)]
     pub defect: Option<Defect>,
 }

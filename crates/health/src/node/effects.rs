@@ -142,7 +142,7 @@ impl Node {
                     self.verdicts
                         .drop_vote_round(&mut self.shared.context(), slot);
                     self.verdicts.stop_checking(slot);
-                    // A running confirmation probe needs the definition and removes it when it ends.
+                    // A probe for another node's vote needs the definition, and removes it at its end.
                     if !self.verdicts.is_probed_for_others(slot) {
                         self.outputs.push_back(Output::Undefine(slot));
                     }

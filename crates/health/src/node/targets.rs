@@ -31,8 +31,8 @@ impl Node {
         if before.is_none() && winner.is_none() {
             return;
         }
-        // The first standby of a push target also deletes its records, in case the owner has just died. A new
-        // job with the same name must not inherit them.
+        // The first standby of a push target also deletes the target's store entries, in case the owner has
+        // just died. A new job with the same name must not inherit them.
         let cleans_up = self.push_targets.is_push(slot) && self.is_first_standby(slot);
         let deletes_orphans = cleans_up || self.owns(slot);
         self.push_targets.define(slot, winner);
@@ -58,7 +58,8 @@ impl Node {
             (Some(before), Some(after)) => self.redefine(slot, &before, after),
             (_, None) => self.remove(slot, cleans_up),
         }
-        // Not during the boot, when an API definition that the file will override may be in effect.
+        // Delete the store entries that the target no longer needs. Not during the boot, when an API
+        // definition that the file will override may be in effect.
         if deletes_orphans && !self.shared.is_booting {
             self.delete_orphans(name);
         }
@@ -124,14 +125,16 @@ impl Node {
         }
     }
 
-    /// Updates a row whose definition is unchanged, but whose source, `shadowed` or bytes may be new.
+    /// Updates a row whose definition is unchanged. Its source, whether it overrides an API definition, or
+    /// the store's allocation that it shares may have changed.
     fn rebind(&mut self, slot: Slot, before: &Winner, after: Winner) {
         let key = definition_key(after.source, &after.definition.name);
         if *before == after && self.shared.cluster.store.get(&key).is_none() {
             return;
         }
         let bytes = targets::encode(&mut self.shared.cluster, &after);
-        // The store may have rewritten the entry with equal content. The row must then release the old bytes.
+        // The store may have rewritten the entry with equal content. The row must then share the new
+        // allocation, so that the old one is freed.
         if *before == after && self.row(slot).keeps(&bytes) {
             return;
         }
@@ -212,7 +215,7 @@ impl Node {
         if is_prepared {
             self.outputs.push_back(Output::Undefine(slot));
         }
-        // A node that is handing over may have a vote round open too.
+        // Also on a former owner, which may still be collecting votes during a handover.
         self.verdicts(|it, cx| it.remove(cx, slot));
         self.shared
             .cluster
@@ -278,7 +281,8 @@ impl Node {
         if is_changed {
             self.events(|it, _| it.emit_transitions(name, entry, |it| it.number > seen));
         }
-        // The store may have rewritten the entry with equal content. The row must then release the old bytes.
+        // The store may have rewritten the entry with equal content. The row must then share the new
+        // allocation, so that the old one is freed.
         if is_changed || !row.keeps_entry(&bytes.0) {
             self.put(row.with_entry(bytes, state));
         }
@@ -370,7 +374,7 @@ impl Node {
             .own_target(self.shared.now, ownership::Input::Restricted(slot, zones));
     }
 
-    /// Makes the per-zone checks of a slot match its definition, after that has changed.
+    /// Creates and removes the per-zone checks of a target with `from.each`, after its definition changed.
     fn define_zone_checks(&mut self, slot: Slot) {
         let row = self
             .shared
@@ -403,7 +407,7 @@ impl Node {
         }
     }
 
-    /// Defines a per-zone check with its target's source, which decides how far the probe is trusted.
+    /// Defines a per-zone check. It inherits its target's source, which decides whether it may read secrets.
     fn define_zone_check(&mut self, definition: Definition, source: Source) -> Slot {
         let name = Arc::clone(&definition.name);
         self.define(&name, source, Some(Arc::new(definition)));
@@ -418,10 +422,11 @@ impl Node {
         entry.slot
     }
 
-    /// Updates the zones after changes of membership, and then evaluates the affected targets with `each`.
+    /// Updates the zones after a change of members, then recomputes the overall status of the affected
+    /// targets that are checked from several zones.
     pub(super) fn update_zones(&mut self) {
         if self.shared.targets.are_zones_old() {
-            // Ownership and the table of zones must have seen the change.
+            // Apply the change of members to target ownership before the zones are recomputed.
             self.apply_cluster_effects();
             self.verdicts(|it, cx| it.update_witnesses(cx));
             self.shared.targets.update_zones(&self.shared.cluster);
@@ -437,7 +442,8 @@ impl Node {
             }
             self.apply_cluster_effects();
         }
-        // An unfinished review above leaves no slice, so evaluations never see a half-applied change.
+        // If the loops above did not finish, they used up the slice. This loop therefore never sees a
+        // half-applied change.
         while self.verdicts.overalls().is_due() && self.shared.cluster.slice.take() {
             self.verdicts
                 .evaluate_next(&mut self.shared.context(), self.incidents.warnings());
@@ -445,7 +451,8 @@ impl Node {
         }
     }
 
-    /// Masks a target if none of its zones has a live node, and otherwise unmasks it.
+    /// Shows a target as `unknown` while none of its zones has a live node, and restores it otherwise. This
+    /// *mask* replaces only the local row, not the stored status.
     pub(super) fn mask(&mut self, slot: Slot) {
         let (wall, defect) = (self.shared.context().wall(), self.shared.defect);
         let lost = self
@@ -466,7 +473,7 @@ impl Node {
         self.replace_row(shown);
     }
 
-    /// Restores a masked target's real row. Call it before changing that row.
+    /// Undoes [`Self::mask`]. Call it before changing the target's row.
     fn unmask(&mut self, slot: Slot) {
         if let Some(row) = self.shared.targets.unmask(slot) {
             self.replace_row(row);
@@ -476,7 +483,7 @@ impl Node {
     fn replace_row(&mut self, row: Row) {
         let slot = row.slot;
         self.put(row);
-        // The owner's checksum depends on who wrote the status, which a mask hides.
+        // The checksum of the owner's targets depends on who wrote the status, which a masked row omits.
         self.scheduler(|it, cx| it.count_assignment(cx, slot));
     }
 }

@@ -220,7 +220,7 @@ fn probed(check: Check, result: CheckResult) -> Input {
     Input::Probed(outcome(check.slot, check.ticket, result))
 }
 
-/// A probe of a public target that has ended on time.
+/// The result of a probe of a public address, during which the node did not stall.
 pub(super) fn outcome(slot: Slot, ticket: base::Ticket, result: CheckResult) -> Probed {
     Probed {
         slot,
@@ -257,7 +257,7 @@ fn many(n: u32) -> Vec<Arc<Definition>> {
 }
 
 #[test]
-fn a_target_goes_up_with_its_first_pass_down_after_fall_and_up_after_rise() {
+fn a_target_goes_up_on_its_first_pass_down_after_fall_failures_and_up_after_rise_passes() {
     let mut harness = Harness::with(&[every_second("web")]);
     harness.run_for(2 * SECOND);
     assert_eq!(harness.state("web"), State::Up);
@@ -316,7 +316,7 @@ fn a_restart_keeps_statuses_counters_and_api_targets() {
 }
 
 #[test]
-fn no_sequence_number_is_used_twice_over_restarts() {
+fn event_sequence_numbers_are_not_reused_after_restarts() {
     let mut seen = Vec::new();
     let mut disk = BTreeMap::new();
     for _ in 0..5 {
@@ -362,7 +362,7 @@ fn an_api_response_follows_the_disk_write_and_the_view_update() {
 }
 
 #[test]
-fn the_api_can_replace_and_delete_its_own_targets_only() {
+fn the_api_can_replace_and_delete_only_targets_that_it_created() {
     let mut harness = Harness::with(&[every_second("filed")]);
     harness.handle(Input::Put(Request(1), every_second("web")));
     harness.handle(Input::Put(Request(2), definition("web")));
@@ -540,7 +540,7 @@ fn the_wall_clock_may_jump_without_extra_checks_or_lost_targets() {
 }
 
 #[test]
-fn no_target_goes_down_when_all_targets_time_out() {
+fn no_target_goes_down_when_all_time_out_because_the_uplink_may_be_lost() {
     let mut harness = Harness::with(&many(100));
     harness.run_for(3 * SECOND);
     (0..100).for_each(|i| harness.set(&format!("t{i}"), TIMEOUT));
@@ -676,7 +676,7 @@ fn a_stopping_node_returns_no_deadline_in_the_past() {
 }
 
 #[test]
-fn each_load_is_reported_even_when_the_disk_is_slow() {
+fn each_config_load_is_reported_even_when_the_disk_is_slow() {
     let mut harness = Harness::with(&many(3));
     harness.disk_works = false;
     harness.handle(Input::Put(Request(1), every_second("api")));
@@ -753,7 +753,7 @@ fn a_new_kind_of_failure_emits_an_event_and_keeps_the_start_of_the_outage() {
     let status = |harness: &Harness| harness.row("web").status();
     let since = status(&harness).since;
     harness.events.clear();
-    // Neither a few failures of another kind nor a variant of the same kind count as a new reason.
+    // The reason changes neither for a few failures of another kind, nor for another HTTP status code.
     harness.set("web", REFUSED);
     harness.run_for(2 * SECOND);
     harness.set("web", CheckResult::Failed(Reason::CertExpired));

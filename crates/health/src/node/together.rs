@@ -146,7 +146,7 @@ fn an_isolated_owner_reports_unconfirmed_while_the_majority_keeps_the_target_up(
 }
 
 #[test]
-fn a_dead_nodes_targets_are_taken_over_on_the_same_schedule() {
+fn a_dead_nodes_targets_are_taken_over_and_keep_their_check_times() {
     let mut cluster = TestCluster::settled(3, 20);
     let name = cluster.first_owned_by(2);
     let phase = |cluster: &TestCluster| {

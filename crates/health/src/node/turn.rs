@@ -120,7 +120,8 @@ impl Node {
         self.incidents
             .update_own_warnings(cx, self.verdicts.uplink(), self.pauses.pauses());
         self.apply_effects();
-        // A reset keeps writes from the local disk too.
+        // A write that no peer confirmed in time succeeds on the local disk alone. But while the store is
+        // being resynchronized from a peer (a reset), writes do not reach the local disk either.
         if !self.shared.cluster.store.is_resetting() {
             for write in self.commits.timed_out(now) {
                 self.confirmed(write);
@@ -133,7 +134,7 @@ impl Node {
     /// The housekeeping that only a node with present or past peers needs.
     fn cluster_housekeeping(&mut self) {
         self.verdicts(Verdicts::decide_alone);
-        // Publish the origins before the watermarks, so that receivers of a watermark wait for this write.
+        // Publish this node's origins first, so that a peer that gets a watermark also waits for that write.
         self.origins
             .publish(&mut self.shared.context(), self.config.release);
         self.incidents
@@ -214,7 +215,8 @@ impl Node {
                 self.config_sync(ConfigSync::files_changed);
             }
             Effect::FirstSync => {
-                // Save the sync state with or before the peer's entries, so a restart keeps waiting.
+                // Save that the first sync has begun no later than the entries that it brings, so that the
+                // node still waits for the rest after a restart.
                 self.commits.members_changed();
                 self.save_members();
                 self.config_sync(ConfigSync::files_changed);
@@ -280,8 +282,8 @@ impl Node {
         }
     }
 
-    /// Deletes a forgotten node's yields and stored gaps, unless another member has its name. Its faults stay
-    /// for a while, because the node may be back with a new id.
+    /// Deletes a forgotten node's store entries about yielded and unchecked targets, unless another member
+    /// has its name. Its fault warnings stay for a while, because the node may be back with a new id.
     pub(super) fn delete_entries_of(&mut self, node: &str) {
         if !self.shared.cluster.knows(node) {
             self.incidents(|it, cx| it.delete_gaps_of(cx, node));
@@ -380,7 +382,7 @@ impl Node {
         }
     }
 
-    /// A planted defect: makes up for the checks that a stall has skipped.
+    /// An injected bug, for tests: runs the checks that were skipped while the process stalled.
     fn check_all_owned(&mut self) {
         for slot in self.shared.targets.slots() {
             let (now, is_owner) = (self.shared.now, self.owns(slot));
@@ -392,7 +394,7 @@ impl Node {
         }
     }
 
-    /// Passes the changes of the current input to the incidents.
+    /// Lets the `incidents` component process what the current input has changed.
     fn update_incidents(&mut self) {
         if !self.incidents.is_due(self.shared.now) {
             return;

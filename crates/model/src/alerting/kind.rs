@@ -37,7 +37,7 @@ macro_rules! kinds {
             $($(#[$fault_doc])* $fault,)*
         }
 
-        /// A warning about a target that lasts as long as its cause, and needs no rules of its own.
+        /// A warning about a target that lasts as long as its cause. All of these follow the same rules.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Condition {
             $($(#[$condition_doc])* $condition,)*

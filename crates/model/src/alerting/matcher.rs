@@ -108,7 +108,7 @@ impl Matcher {
         labels.values(&self.name).any(fits) == self.is_equal
     }
 
-    /// Text that every matching value contains; empty if none is known.
+    /// A substring that every matching label value must contain; empty if none is known.
     #[must_use]
     pub fn required_text(&self) -> &str {
         match (self.is_equal, self.is_regex) {
@@ -188,8 +188,8 @@ impl<'a> Labels<'a> {
         }
     }
 
-    /// The values of a label. There are two if the target's own label has a built-in name, so that neither
-    /// hides the other.
+    /// The values of a label. There are two if the target defines a label with the name of a built-in one,
+    /// such as `group`, so that neither hides the other.
     pub fn values(self, label: &str) -> impl Iterator<Item = &'a str> {
         let exact = self.own.iter().find(|(name, _)| **name == *label);
         let own = exact.or_else(|| {

@@ -14,7 +14,7 @@ pub struct Message {
     pub id: u64,
     /// The name of the sink.
     pub sink: Arc<str>,
-    /// The type of the message.
+    /// Whether the message reports new problems, recoveries or all current incidents.
     pub act: Act,
     /// The alerts, oldest first. Never empty, and all of one [`Kind`].
     pub items: Vec<Item>,
@@ -50,7 +50,7 @@ pub struct Item {
     pub closes_group: bool,
     /// When the incident ended, and how.
     pub ended: Option<(Wall, End)>,
-    /// The silence or maintenance window that has delayed the notification.
+    /// The silence or maintenance window that delayed this notification, if any.
     pub held_by: Option<Arc<str>>,
 }
 

@@ -32,7 +32,7 @@ pub struct Sink {
     pub subscriptions: Subscriptions,
     /// The labels that an alert must have; empty for all alerts.
     pub of: Box<[Matcher]>,
-    /// An outage is notified once it has lasted for so long. Default 0.
+    /// How long an outage must last before the sink is notified. Default 0.
     pub after: Duration,
     /// The interval between reminders of an open incident. Default none.
     pub remind: Option<Duration>,
@@ -40,7 +40,8 @@ pub struct Sink {
     pub repeat: Option<Duration>,
     /// The timeout of a request, after which its result is unknown.
     pub deadline: Duration,
-    /// Whether the receiver tracks incidents by group key, so that a message's items must share one key.
+    /// Whether the receiving service tracks incidents by [`Item::group`](super::Item::group), so that all
+    /// items of a message must have the same one.
     pub is_keyed: bool,
     /// The `HOST:PORT` of each server or proxy that its requests connect to.
     pub servers: Vec<Arc<str>>,

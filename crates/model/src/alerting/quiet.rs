@@ -22,15 +22,15 @@ pub struct Silence {
     pub id: Arc<str>,
     /// The matchers, which must all match.
     pub of: Box<[Matcher]>,
-    /// The start.
+    /// When the silence begins.
     pub from: Wall,
-    /// The end.
+    /// When the silence ends.
     pub until: Wall,
-    /// The author.
+    /// Who created the silence.
     pub by: Arc<str>,
-    /// The comment.
+    /// The author's comment.
     pub why: Arc<str>,
-    /// The type.
+    /// Whether this is a silence, an acknowledgement or a maintenance window.
     pub kind: Quieting,
     /// When the silence was last changed.
     pub updated: Wall,
@@ -43,7 +43,7 @@ pub enum Quieting {
     Silence,
     /// An operator has acknowledged the outage that began at this time; it ends with that outage.
     Acknowledgement(Wall),
-    /// A window of the config, with its time zone.
+    /// A maintenance window from the config, with its time zone.
     Window(Arc<str>),
 }
 
@@ -73,7 +73,8 @@ impl Silence {
         let is_its_outage = match self.kind {
             Quieting::Acknowledgement(outage) => {
                 let incident = subject.incident(Kind::Outage);
-                // Compare the name too, because the matchers may also select another target by its own label.
+                // Compare the name too, because the matchers could also match another target that has this
+                // name as the value of one of its labels.
                 let is_named = self.of.iter().any(|m| *m.value == *subject.name);
                 is_named && incident.is_some_and(|incident| outage >= incident.floor)
             }

@@ -45,11 +45,12 @@ pub struct Subject {
     pub slow: Option<(Duration, Duration)>,
     /// The open incidents, worst first.
     pub incidents: Box<[Incident]>,
-    /// The interval plus the timeout and 1 s. Targets that fail together are all noticed within this time.
+    /// The check interval plus the timeout and 1 s. Targets that fail at the same moment are all noticed
+    /// within this time.
     pub falls_in: Duration,
     /// How long the target takes to be marked as up once it is reachable again.
     pub rises_in: Duration,
-    /// The times at which the target went down, if it is flapping.
+    /// The times at which the target went down; empty unless it is flapping.
     pub downs: Box<[Wall]>,
     /// When the target stops flapping, unless its state changes again.
     pub look_at: Option<Wall>,
@@ -60,18 +61,19 @@ pub struct Subject {
 /// An outage or a warning.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Incident {
-    /// The kind.
+    /// The kind of incident.
     pub kind: Kind,
     /// When it began; for a certificate, when it expires.
     pub began: Wall,
     /// The severity. An increase is sent as a new message.
     pub level: u8,
-    /// Records of notifications that began before this time belong to an earlier incident of this kind.
+    /// The boundary to the previous incident of this kind. A stored notification whose incident began before
+    /// this time is about that earlier incident.
     pub floor: Wall,
 }
 
 impl Incident {
-    /// A warning that lasts until its cause ends, even if its start is revised meanwhile.
+    /// A warning. It stays the same incident until its cause ends, even if `began` is corrected meanwhile.
     pub const fn warning(kind: Kind, began: Wall) -> Self {
         Self {
             kind,
@@ -82,13 +84,13 @@ impl Incident {
     }
 }
 
-/// The level of an incident that is neither notified nor ended until there is evidence.
+/// The [`Incident::level`] at which sinks get neither an alert nor a recovery, until more is known.
 pub const PENDING: u8 = 0;
 /// The level of an unconfirmed outage.
 pub const UNCERTAIN: u8 = 1;
 /// The level of a confirmed outage.
 pub const CERTAIN: u8 = 2;
-/// The `reason` of a gap that is caused by the loss of this node's own uplink.
+/// The [`Subject::reason`] of a target that cannot be checked because this node has lost its uplink.
 pub const NO_UPLINK: &str = "no uplink";
 
 impl Subject {
@@ -142,8 +144,8 @@ impl Subject {
         }
     }
 
-    /// Adds the incident of a gap: no node has been able to check this target since `began`. The target also
-    /// depends on `zones`, so that a sink that is notified of a lost zone is not notified of its targets.
+    /// Adds an outage because no node has been able to check this target since `began`. Also makes the target
+    /// depend on `zones`, so that a sink that is notified of a lost zone is not notified of its targets.
     pub fn unchecked(
         self,
         (began, floor): (Wall, Wall),
@@ -170,7 +172,8 @@ impl Subject {
         }
     }
 
-    /// Keeps the outage that started at `began` open, because the zone that saw it has not seen a recovery.
+    /// Keeps the outage that started at `began` open, for a target that is checked from several zones. Use it
+    /// while a zone still sees the target down, and no zone has seen it recover.
     pub fn still_down(self, began: Wall, reason: Reason) -> Self {
         let outage = Incident {
             level: PENDING,
@@ -195,7 +198,8 @@ impl Subject {
         self
     }
 
-    /// Backdates an outage to `began`, the start of the preceding gap, so a sink's `after` does not restart.
+    /// Backdates the outage to `began`, when the target became uncheckable just before it. The delay of a
+    /// sink ([`Sink::after`](super::Sink::after)) then does not restart.
     pub fn continuing(mut self, began: Option<Wall>) -> Self {
         for outage in self
             .incidents
@@ -281,7 +285,7 @@ impl Subject {
         }
     }
 
-    /// A placeholder for a deleted subject, of which only the record of a notification with this ID is left.
+    /// A placeholder for the deleted subject `id`, of which only a stored notification is left.
     pub fn forgotten(id: &Arc<str>, now: Wall) -> Self {
         if let Some(node) = node_of_fault(id) {
             return Self::returned_node(&node.into(), now);
@@ -319,7 +323,7 @@ pub fn node_of_fault(id: &str) -> Option<&str> {
     Some(id.strip_prefix(FAULT)?.rsplit_once('/')?.0)
 }
 
-/// The name under which a zone takes the place of its nodes in alerts.
+/// The pseudo node name for a zone, so that one alert can stand for all nodes of the zone.
 pub fn zone_as_node(zone: &str) -> Arc<str> {
     format!("{ZONE}{zone}").into()
 }
@@ -339,7 +343,7 @@ pub fn after(at: Wall, span: Duration) -> Wall {
     Wall(at.0.saturating_add(i64::try_from(span.as_millis()).unwrap_or(i64::MAX)))
 }
 
-/// The tolerance, in milliseconds, between the timestamps of two concurrent first statuses of a target.
+/// How far apart, in milliseconds, the clocks of two nodes may be that both write a target's first status.
 const TOGETHER: i64 = 10 * 60_000;
 
 /// The current outage, if any. It spans all consecutive `down` and unconfirmed statuses.
@@ -355,7 +359,8 @@ pub fn outage(status: &Status) -> Option<Incident> {
         .rposition(|t| !is_out(t))
         .map_or(0, |at| at + 1);
     let first = recent.get(began)?;
-    // Skip `unknown`: the target may have had a gap then, whose incident this outage continues.
+    // Find the last `up` or `paused`. Skip `unknown`: no node may have been able to check the target then,
+    // and this outage continues the incident that reported that.
     let well = recent[..began].iter().rfind(|t| t.to != State::Unknown);
     let floor = match well {
         Some(well) => well.at,

@@ -16,7 +16,7 @@ use crate::status::{State, Transition};
 /// A warning that a target's owner has found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Warning {
-    /// The certificate's expiry, and how many of [`STEPS`] have passed.
+    /// When the certificate expires, and how many of the reminder times in [`STEPS`] have passed.
     Certificate(Wall, u8),
     /// The start of the slowness, the latency and `warn.latency`.
     Slow(Wall, Duration, Duration),
@@ -75,7 +75,7 @@ impl Warning {
                     w.signed(ends.0);
                     w.number(u64::from(*passed));
                 }),
-                // Tag 3 is reserved for the threshold, which the `health` crate appends.
+                // Tag 3 is reserved: the `health` crate appends the `cert_valid_for` setting under it.
                 Self::Partial(since) => w.field(4, |w| w.signed(since.0)),
                 Self::Slow(since, took, most) => w.field(2, |w| {
                     w.signed(since.0);

@@ -110,7 +110,7 @@ pub fn locations_in(bytes: &[u8]) -> Option<Locations> {
     Locations::get(locations_field(bytes)?).ok()
 }
 
-/// Whether a valid encoded definition has `each`.
+/// Whether a valid encoded definition is checked from each of several zones ([`Locations::Each`]).
 pub fn is_overall_in(bytes: &[u8]) -> bool {
     let first = locations_field(bytes).and_then(|mut from| from.field().ok()?);
     first.is_some_and(|(tag, _)| tag == 1)
@@ -174,8 +174,8 @@ fn fields_in(bytes: &[u8]) -> impl Iterator<Item = (u64, Reader<'_>)> {
 }
 
 const FROM: u64 = 41;
-/// The tag that wraps the probe of a target with `from`. An older node would ignore the zones, so the probe
-/// is hidden from it, and it never checks the target or votes on it.
+/// The tag that wraps the probe of a target that is limited to some zones (`from`). An older node would
+/// ignore the zones. It cannot decode this tag, so it never checks the target or votes on it.
 const RESTRICTED_PROBE: u64 = 42;
 
 /// The interval and timeout of an encoded definition that lacks these fields.

@@ -32,10 +32,10 @@ pub enum DownIf {
 }
 
 impl DownIf {
-    /// All rules.
+    /// All variants.
     pub const ALL: [Self; 3] = [Self::Any, Self::Majority, Self::All];
 
-    /// The rule's name in the config and the API.
+    /// The variant's name in the config and the API.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {

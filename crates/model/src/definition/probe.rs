@@ -17,7 +17,7 @@ pub struct ProbeSpec {
 }
 
 impl ProbeSpec {
-    /// The probe that `encode` writes.
+    /// Creates a probe of kind `tag`, whose fields `encode` writes.
     ///
     /// # Panics
     /// If `tag` is not reserved for probes; see [`probe_wire_version`].

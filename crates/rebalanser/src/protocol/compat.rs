@@ -1,4 +1,4 @@
-//! The former names of methods and variants. Those of types are re-exported beside the types.
+//! Hidden aliases for renamed methods and variants. Renamed types have their aliases next to the types.
 
 use registry::Key;
 

@@ -128,7 +128,7 @@ pub enum Defect {
     LeavesBeforeStopping,
     /// A lock is deleted with its resource.
     LockGoesWithResource,
-    /// A member's report that it has stopped carries no round.
+    /// With a barrier strategy, a member's report that it has stopped work also counts for later plans.
     StoppedWithoutRound,
     /// Work that ended by itself is never started again.
     EndedStaysEnded,
@@ -142,7 +142,7 @@ pub enum Defect {
     JoinsAgain,
     /// The first heartbeat also joins, so a join from an abandoned session may be applied.
     JoinsAtOnce,
-    /// An eviction does not compare the heartbeat.
+    /// An eviction does not check that the evicted member's heartbeat is still unchanged.
     EvictsUnseen,
     /// A member evicts others even after a period in which its own writes were not acknowledged.
     EvictsAfterSilence,
@@ -150,7 +150,7 @@ pub enum Defect {
     TakesFromLiving,
     /// A lock is acquired without checking that it is unchanged.
     TakesUnseen,
-    /// Writes do not compare the member's own heartbeat.
+    /// Writes do not check that the member's own heartbeat is unchanged.
     WritesUnguarded,
     /// A member starts a resource that it may have released.
     StartsAfterUnknownRelease,
@@ -158,9 +158,9 @@ pub enum Defect {
     ReleasesEarly,
     /// Work is restarted with the same token.
     TokenTwice,
-    /// Locks are deleted without raising the token floor.
+    /// The fencing token of a deleted lock is not recorded, so a new lock may start with a lower one.
     FloorStays,
-    /// A new process takes the name of a silent member with the `Wait` policy.
+    /// A new process takes the name of an unresponsive member, although that member uses [`Silence::Wait`].
     TakesNameInUse,
 }
 
@@ -181,7 +181,7 @@ pub enum ConfigError {
     /// The TTL is below the supported minimum.
     #[error("ttl is too short: {0:?} (minimum: 100 ms)")]
     ShortTtl(Duration),
-    /// The TTL is so short that every failover of the registry would stop all work.
+    /// The TTL is so short that every leader election in the registry would stop all work.
     #[error(
         "ttl ({ttl:?}) must exceed the registry's failover time ({failover:?}), or every \
              failover would stop all work; raise ttl, or call Group::with_failover if your \
@@ -190,7 +190,7 @@ pub enum ConfigError {
     WithinFailover {
         /// The configured TTL.
         ttl: Duration,
-        /// The registry's failover time.
+        /// How long the registry is unavailable during a leader election.
         failover: Duration,
     },
     /// A name is empty or too long, or [`Config::group`] is not the name of the group that is joined.
@@ -280,7 +280,8 @@ impl Config {
         self.most
     }
 
-    /// Chooses whether a group that is new on its registry waits one TTL before work starts. Sets [`Self::wary`].
+    /// Chooses whether a group that is new in its registry waits one TTL before work starts. This sets the
+    /// field [`Self::wary`].
     #[must_use]
     pub const fn with_startup_delay(mut self, enabled: bool) -> Self {
         self.wary = enabled;

@@ -1,17 +1,17 @@
 //! Moves resources away from members on which their work keeps failing.
 //!
-//! A diverted resource still counts toward the share of the member where it first failed. Otherwise balancing would
-//! give a broken machine one healthy resource after the other, and interrupt them all.
+//! A resource that was moved still counts toward the share of the member where it first failed. Otherwise
+//! balancing would give a broken machine one healthy resource after the other, and interrupt them all.
 
 use std::collections::BTreeMap;
 
 use super::plan::{Assignments, Candidate, Eligibility, Weights, plan};
 use super::record::Name;
 
-/// For each resource, the members that have released it, in the order in which they did.
+/// For each resource, the members that have released it because its work kept failing, earliest first.
 pub(crate) type Released<'a> = BTreeMap<&'a Name, Vec<&'a Name>>;
 
-/// Like [`plan`], but gives no resource to a member that has released it, as long as another member can take it.
+/// Like [`plan`], but avoids giving a resource to a member on which it kept failing, if another can take it.
 pub(crate) fn plan_around(
     candidates: &[Candidate],
     weights: &Weights,
@@ -29,7 +29,7 @@ pub(crate) fn plan_around(
         }
     }
     let balanced = plan(candidates, weights, &nominal);
-    // Capacity goes first to diverted resources that already run elsewhere, then to those that need not move.
+    // Capacity goes first to resources that already left a failing member, then to those that need not move.
     for &name in released.keys() {
         if let Some(owner) = current
             .get(name)
@@ -48,7 +48,8 @@ pub(crate) fn plan_around(
             placing.offer(name, owner);
         }
     }
-    // Resources that have an owner come before new ones: work without a plan would continue beyond its member's limit.
+    // Assign resources that have an owner before new ones. If they stayed unassigned, their work would keep
+    // running and exceed its member's resource limit.
     for has_owner in [true, false] {
         let names = weights
             .keys()
@@ -77,7 +78,6 @@ struct Load {
     free: u64,
 }
 
-/// A plan under construction.
 struct Placing<'a> {
     weights: &'a Weights,
     released: &'a Released<'a>,
@@ -99,7 +99,8 @@ impl<'a> Placing<'a> {
             .iter()
             .map(|candidate| (&candidate.name, load(candidate)))
             .collect();
-        // A failure counts double, so that members on which little has failed are tried first.
+        // A resource that failed on a member adds twice its weight to that member's load, so that members
+        // with few failures are tried first.
         for (name, members) in released {
             for member in members {
                 let penalty = 2 * u64::from(weights[*name].max(1));
@@ -131,7 +132,7 @@ impl<'a> Placing<'a> {
         members.is_some_and(|members| members.contains(&member))
     }
 
-    /// Places a resource that has no owner yet, if the member has capacity and has not released it.
+    /// Assigns a resource to `member`, unless it is already assigned, failed there, or the member is full.
     fn offer(&mut self, name: &Name, member: &Name) {
         if !self.has_released(name, member) {
             self.place(name, member);
@@ -147,7 +148,8 @@ impl<'a> Placing<'a> {
         }
     }
 
-    /// Places a resource that the balanced plan could not: where it is, on the least loaded member, or where it fails.
+    /// Assigns a resource that is still unassigned. Prefers its current owner, then the least loaded member
+    /// on which it has not failed, then any member with capacity.
     fn find_owner(&mut self, name: &Name, current: Option<&Name>) {
         if let Some(current) =
             current.filter(|current| self.eligibility(current) != Eligibility::Out)
@@ -172,7 +174,7 @@ impl<'a> Placing<'a> {
             current,
             self.takers.first().copied(),
         ];
-        // A drained member keeps a resource only while the work runs there.
+        // Try a drained member last if the resource has failed there.
         let is_stuck =
             |to: &Name| self.eligibility(to) == Eligibility::Out && self.has_released(name, to);
         let mut candidates: Vec<&Name> = candidates.into_iter().flatten().collect();
@@ -187,10 +189,10 @@ impl<'a> Placing<'a> {
 mod tests {
     use super::*;
 
-    /// For random groups with capacities and failures: no member exceeds its capacity, no capacity
-    /// is wasted, and diverted work stays where it runs.
+    /// Uses random groups, resource limits and failures.
     #[test]
-    fn plans_respect_and_fill_capacity_and_leave_diverted_work_where_it_runs() {
+    fn plans_fill_but_never_exceed_capacity_and_do_not_move_work_again_after_it_left_a_failing_member()
+     {
         let mut state = 1_u64;
         let mut below = |bound: usize| {
             state = state

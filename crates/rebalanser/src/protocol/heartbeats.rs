@@ -12,7 +12,7 @@ use registry::{Entry, Revision};
 use super::Silence;
 use super::record::{Heartbeat, Keys, Name, SessionId, read};
 
-/// An unchanged heartbeat.
+/// A session's latest heartbeat, and `since` when this member has seen it unchanged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LastHeartbeat {
     pub name: Name,
@@ -53,8 +53,8 @@ impl Heartbeats {
         }
     }
 
-    /// Restarts all TTLs, because the observer's own writes failed and other members' writes may
-    /// have too.
+    /// Restarts the timeout of every heartbeat. Used after this member's own writes failed, because other
+    /// members' writes may have failed too.
     pub(crate) fn restart_ttls(&mut self, now: Duration) {
         for last in self.seen.values_mut() {
             last.since = now;
@@ -95,7 +95,7 @@ impl Heartbeats {
         })
     }
 
-    /// When the next TTL ends, unless a heartbeat comes first.
+    /// The next time at which some heartbeat will have been unchanged for its whole TTL.
     pub(crate) fn next(&self, now: Duration) -> Option<Duration> {
         let ends = self.seen.values().map(|last| last.since + last.ttl);
         ends.filter(|end| *end > now).min()

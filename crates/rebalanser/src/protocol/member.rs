@@ -44,13 +44,13 @@ pub struct Member {
     keys: Keys,
     name: Name,
     session: SessionId,
-    /// The latest earlier sessions of this process. A restored registry may list one under its
-    /// name.
+    /// The most recent earlier sessions of this process. A registry that was restored from a backup may still
+    /// list one of them under this member's name.
     past_sessions: VecDeque<SessionId>,
     boot_info: BootInfo,
     now: Now,
     phase: Phase,
-    /// The deadline for the work of the previous session.
+    /// The time by which work that was started in the previous session must have stopped.
     previous_deadline: Duration,
     /// When the member was asked to leave.
     leaving: Option<Duration>,
@@ -86,7 +86,7 @@ enum Phase {
     Gone,
 }
 
-/// Whether the view follows the registry.
+/// The state of the reads and the watch that keep the [`View`] up to date.
 #[derive(Clone, Debug, Default)]
 struct ViewSync {
     watching: bool,
@@ -102,8 +102,8 @@ impl Member {
         Self::with_failover(config, boot_info, Duration::ZERO)
     }
 
-    /// Like [`Self::new`], with heartbeats frequent enough for work to continue while the registry is unavailable
-    /// for `failover`.
+    /// Like [`Self::new`], with heartbeats frequent enough for work to continue while the registry is
+    /// unavailable for `failover`.
     pub fn with_failover(
         config: Config,
         boot_info: BootInfo,
@@ -357,8 +357,8 @@ impl Member {
         self.phase = Phase::Joining { after };
     }
 
-    /// The time of the next periodic full read, staggered across members. A restored registry may
-    /// omit events from a watch.
+    /// When all watched keys are next read again, staggered across members. The periodic read is needed
+    /// because a watch may miss events after the registry was restored from a backup.
     fn next_full_read(&self) -> Duration {
         let stagger = u32::try_from(self.session.0 % 5).expect("below 5");
         self.sync.read + self.config.ttl * (6 + stagger)
@@ -415,7 +415,8 @@ impl Member {
         } else if self.reader.is_awaited(ticket) {
             self.handle_read(ticket, response);
         } else {
-            // An unreachable registry reports its error only after the request has timed out here.
+            // Log errors of requests that have already timed out here, because an unreachable registry
+            // reports its error only that late.
             if let Response::Failed(why) = &response
                 && !self.sequencer.knows(ticket)
             {
@@ -508,7 +509,8 @@ impl Member {
         }
     }
 
-    /// Enforces the lease on running work.
+    /// Stops or resumes work when the lease expires or is renewed. With [`Silence::Exit`], exits if work is
+    /// still running at its deadline.
     fn enforce_lease(&mut self) {
         let may_work = self.may_work();
         if self.phase == Phase::Present && self.work.set_may_work(may_work) {

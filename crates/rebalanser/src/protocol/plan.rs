@@ -75,8 +75,7 @@ struct Item<'a> {
     weight: u64,
 }
 
-/// Members and resources by index, so that planning for 1,000 members and 10,000 resources takes
-/// milliseconds.
+/// Uses indices instead of names, so that a plan for 1,000 members and 10,000 resources takes milliseconds.
 struct Planner<'a> {
     items: Vec<Item<'a>>,
     /// The candidates that may gain resources.
@@ -208,7 +207,7 @@ impl<'a> Planner<'a> {
         self.most[self.open[at]]
     }
 
-    /// Load for each unit of share, in millionths.
+    /// A candidate's load divided by its share, in millionths.
     fn pressure(&self, candidate: usize) -> u64 {
         self.load[candidate].saturating_mul(1_000_000) / self.share[candidate]
     }
@@ -277,7 +276,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// The heaviest resource of `from` that leaves `to` clearly below the current load of `from`.
+    /// The resource whose move best evens out `from` and `to`, of those that keep `to` below the load `high`.
     fn best_move(&self, from: usize, to: usize, high: u64) -> Option<usize> {
         let after = |item: usize| {
             let load = self.load[to] + self.items[item].weight;

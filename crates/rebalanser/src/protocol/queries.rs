@@ -66,7 +66,7 @@ impl View {
         marks.filter_map(|(session, _)| self.name_of(*session))
     }
 
-    /// The members that want the resource to run elsewhere, the earliest first.
+    /// The members that have given the resource up because its work kept failing there, earliest first.
     pub(crate) fn released_by(&self, resource: &str) -> Vec<&Name> {
         let marks = self.failing.get(resource).into_iter().flatten();
         let mut marks: Vec<_> = marks.filter(|(_, mark)| mark.value.release).collect();

@@ -94,7 +94,7 @@ pub struct MemberRecord {
     /// Whether the current owner of a resource waits for this member to prepare.
     #[serde(default, skip_serializing_if = "is_default")]
     pub prepares: bool,
-    /// An identifier of the process, for a successor with the same name.
+    /// An application-defined identifier of the process, which a later member with the same name can read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub process: Option<Name>,
 }
@@ -104,18 +104,18 @@ pub struct MemberRecord {
 pub(crate) struct StoredMemberRecord {
     #[serde(flatten)]
     pub record: MemberRecord,
-    /// Whether the member starts new locks above the [`Floor`]. The first release does not.
+    /// Whether the member gives new locks a token above the [`Floor`]. Version 0.1.0 does not.
     #[serde(default)]
     pub reads_floor: bool,
 }
 
-/// The largest token of any deleted lock.
+/// The largest fencing token of any deleted lock. New locks start above it, so tokens never decrease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Floor {
     pub token: u64,
 }
 
-/// Records that a member with the `Wait` policy has been silent for its TTL.
+/// Records that a member with [`Silence::Wait`] has sent no heartbeat for its TTL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Silent {
     /// The revision of its last heartbeat.
@@ -190,9 +190,9 @@ pub struct GroupSettings {
 }
 
 impl GroupSettings {
-    /// Another version may use any format. An unreadable record counts as a closed group of the
-    /// version that it names, or of version 0. If it counted as absent, a new member would try to
-    /// create it forever.
+    /// Decodes the settings, which another protocol version may store in any format. An unreadable record
+    /// counts as a group that is not `open`, with the version that it names, or version 0. If it counted as
+    /// absent, a new member would try to create it forever.
     pub(crate) fn read(value: &[u8]) -> Self {
         read(value).unwrap_or_else(|| {
             let named = read::<serde_json::Value>(value)
@@ -232,7 +232,7 @@ pub(crate) fn write(record: &impl Serialize) -> Value {
     text.into()
 }
 
-/// Decodes a record, or returns `None` for foreign data.
+/// Decodes a record, or returns `None` if the value is not a valid `T`.
 pub(crate) fn read<T: DeserializeOwned>(value: &[u8]) -> Option<T> {
     serde_json::from_slice(value).ok()
 }

@@ -33,7 +33,6 @@ pub(crate) enum Purpose {
     Leave,
 }
 
-/// A requested write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct WriteRequest {
     pub purpose: Purpose,
@@ -58,7 +57,7 @@ impl WriteRequest {
     }
 }
 
-/// The interpretation of a response.
+/// What a registry response means for the session's writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// No action is needed.
@@ -69,8 +68,7 @@ pub(crate) enum Outcome {
     Applied(WriteRequest, Revision),
     /// The write was rejected by a comparison other than the session's heartbeat.
     Refused(WriteRequest, Revision, Vec<Option<Entry>>),
-    /// An earlier write turned out to be applied. It only renewed the lease, so it was not
-    /// recorded.
+    /// An earlier write turned out to be applied. It was a plain heartbeat that is no longer remembered.
     AppliedEarlier,
     /// The session's heartbeat is missing or was overwritten, so the session has ended.
     SessionEnded { went_back: bool },
@@ -220,8 +218,8 @@ impl WriteSequencer {
         }
         changes.extend(request.changes.iter().cloned());
         if self.sent.len() >= REMEMBERED {
-            // While an outcome is unknown, only heartbeats are sent, so only the first such write
-            // can contain more.
+            // Keep the oldest write. While its outcome is unknown only plain heartbeats follow, so it is the
+            // only one that can contain other changes.
             self.sent.remove(1);
         }
         self.sent.push_back(Sent {
@@ -275,7 +273,7 @@ impl WriteSequencer {
         self.latest = self.latest.max(revision);
         let counts_from_response = self.config.defect == Some(Defect::NoMargin);
         self.renewed = if counts_from_response { now } else { sent.at };
-        // All other pending writes compare the heartbeat that this one has replaced.
+        // The other pending writes cannot be applied now: they expect the heartbeat that was replaced.
         self.sent.clear();
         Outcome::Applied(sent.request, revision)
     }

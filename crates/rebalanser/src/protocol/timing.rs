@@ -1,7 +1,7 @@
 //! Derives the heartbeat interval and the retry times from the TTL and the registry's failover time.
 //!
-//! Work may run for a window after the last acknowledged write was sent. In the worst case the registry loses its leader
-//! just before a heartbeat and recovers just after a retry, so work continues only if
+//! Work may run for a window after the last acknowledged write was sent. In the worst case the registry loses
+//! its leader just before a heartbeat and recovers just after a retry, so work continues only if
 //!
 //! ```text
 //! heartbeat + failover + write timeout + retry delay + reconnect <= window
@@ -31,8 +31,8 @@ impl Timing {
         let ttl = config.ttl;
         let window = (ttl - ttl / 100).saturating_sub(config.stop_budget);
         let spare = window.saturating_sub(failover + RECONNECT.min(failover / 3));
-        // A shorter interval would need about ten writes per TTL. Typical failovers are faster than
-        // the stated worst case, so frequent heartbeats still help.
+        // Surviving the worst-case failover would take about ten or more writes per TTL, so give up on that.
+        // Typical failovers are faster, so frequent heartbeats still help.
         if spare < ttl / 6 {
             return Self {
                 heartbeat: ttl / 8,
@@ -49,7 +49,7 @@ impl Timing {
         }
     }
 
-    /// The smallest multiple of `step` that survives a failover as the TTL, with the default stop budget.
+    /// The shortest TTL, in multiples of `step`, that survives a failover with the default stop budget.
     pub(crate) fn shortest_ttl(failover: Duration, step: Duration) -> Duration {
         let mut config = Config::new("").with_ttl(step);
         while !Self::new(&config, failover).survives_failover {

@@ -62,18 +62,18 @@ pub struct View {
     pub drained: BTreeSet<Name>,
     /// The revision at which each of those members was drained.
     pub(crate) drained_at: BTreeMap<Name, Revision>,
-    /// The last round for which each member has stopped.
+    /// For each member, the last barrier round for which it has reported that its work has stopped.
     pub(crate) stopped: Records<Round>,
     pub(crate) floor: Option<Versioned<Floor>>,
     pub(crate) silent: BTreeMap<SessionId, Versioned<Silent>>,
     /// The sessions on which each resource keeps failing.
     pub(crate) failing: BTreeMap<Name, BTreeMap<SessionId, Versioned<Failing>>>,
-    /// When locks were deleted, for as long as an older version of one may still arrive. Such a version could name
-    /// this member as the holder.
+    /// The revisions at which locks were deleted. They are kept while a late response could still bring back
+    /// an older version of the lock, which might name this member as the holder.
     deleted_locks: BTreeMap<Name, Revision>,
     floor_readers: BTreeSet<SessionId>,
     sessions: BTreeMap<SessionId, Name>,
-    /// Targets by member, and locks by holder.
+    /// Indexes: the resources planned for each member (`shares`), and those locked by each session (`held`).
     shares: BTreeMap<Name, BTreeSet<Name>>,
     held: BTreeMap<SessionId, BTreeSet<Name>>,
     /// The view is complete up to this revision.
@@ -113,7 +113,7 @@ impl View {
         }
     }
 
-    /// Forgets deletions that no response can undo any more, because all responses show `revision` or later.
+    /// Forgets the lock deletions up to `revision`. Call it once no outstanding response can be older.
     pub(crate) fn forget_deletions(&mut self, revision: Revision) {
         self.deleted_locks.retain(|_, at| *at > revision);
     }
@@ -127,7 +127,7 @@ impl View {
         self.floor_readers.contains(&session)
     }
 
-    /// Whether every member respects the token floor.
+    /// Whether every member gives new locks a token above [`Self::floor()`]. Version 0.1.0 does not.
     pub(crate) fn all_read_floor(&self) -> bool {
         self.floor_readers.len() == self.sessions.len()
     }
@@ -163,8 +163,8 @@ impl View {
         self.shares.get(name).map_or(0, BTreeSet::len)
     }
 
-    /// How many resources are not [served](Self::is_served), without visiting each. A removed resource that is still
-    /// stopping hides an unserved one for that long.
+    /// How many resources are not [served](Self::is_served), without visiting each. The count is one too low
+    /// for each removed resource whose work is still stopping.
     pub(crate) fn unserved(&self) -> usize {
         let held = self
             .sessions

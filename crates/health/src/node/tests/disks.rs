@@ -54,7 +54,7 @@ fn the_disk_of_an_earlier_release_is_migrated_completely_and_once() {
         let explanation = harness.node.explain(web.slot).expect("it is checked");
         assert_eq!(explanation.successes, 1, "boot {boot}");
         assert!(harness.node.view().get("made").is_some());
-        // Event cursors stay valid, and the outage of the removed target is closed once.
+        // Event sequence numbers are kept. Only the first boot ends the removed target's outage.
         let closed: &[&str] = if boot == 0 {
             &["gone 3 down>paused"]
         } else {

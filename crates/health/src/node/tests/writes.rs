@@ -9,8 +9,8 @@ fn start(disk: BTreeMap<Key, Vec<u8>>, result: CheckResult) -> Harness {
     harness
 }
 
-/// The tests of the disk limit a commit to 40 kB. 800 commits therefore write 32 MB, which leaves 18 MB of
-/// the daily budget of 50 MB for history.
+/// Other tests limit a disk commit to 40 kB, so 800 commits write 32 MB. Of the budget of 50 MB of disk
+/// writes per day, that leaves 18 MB for history.
 #[test]
 fn fifty_targets_with_two_percent_failing_checks_commit_under_800_times_a_day() {
     let targets: Vec<_> = (0..50).map(|n| definition(&format!("t{n}"))).collect();
@@ -27,7 +27,7 @@ fn fifty_targets_with_two_percent_failing_checks_commit_under_800_times_a_day() 
 }
 
 #[test]
-fn a_streak_is_saved_from_its_second_result_until_it_ends_and_a_single_result_at_shutdown() {
+fn a_streak_is_saved_to_disk_once_it_has_two_results_or_at_shutdown_and_is_deleted_when_it_ends() {
     let is_saved = |harness: &Harness| harness.disk.contains_key(&Key::Status("web".into()));
     let mut harness = start(BTreeMap::new(), CheckResult::Passed);
     harness.run_for(60 * SECOND);

@@ -1,4 +1,4 @@
-//! Nodes that return at new addresses, while all join lists keep the original ones.
+//! Nodes that restart at new addresses, while every node's configured peer list keeps the old ones.
 
 use super::*;
 use crate::cluster::WIRE_OLDEST;
@@ -91,7 +91,7 @@ fn a_node_that_reuses_the_address_of_a_just_killed_node_gets_packets_in_its_own_
     assert_eq!(cluster.cluster_view(0).seen_of_known(), (3, 4));
 }
 
-/// Regression: the node trusted the watermark of its only peer, although it lacked the other owners' writes.
+/// Regression: the node trusted its only peer's watermark, although it lacked the other owners' statuses.
 #[test]
 fn a_restarted_node_that_reaches_only_one_peer_shows_no_outdated_status_as_fresh() {
     for open in 1..6 {

@@ -1,4 +1,4 @@
-//! Confirmation probes that are requested while a node's own checks of the target begin and end.
+//! Probes that a node runs to vote for another node, while its own checks of the target begin and end.
 
 use super::*;
 use crate::cluster::VoteRequest;
@@ -14,8 +14,8 @@ fn request(cluster: &mut TestCluster, requester: usize, at: usize, vote_round: u
     cluster.inject(requester, at, &Section::VoteRequest(request));
 }
 
-/// Fails if the end of a node's own checks makes the agent drop a target whose confirmation probe
-/// is still running.
+/// Fails if a node that hands a target over makes the agent drop the target's definition while a probe for
+/// another node's vote still uses it.
 #[test]
 fn confirmation_probes_continue_after_a_node_stops_checking_the_target() {
     let mut cluster = TestCluster::new(3, 1);

@@ -44,7 +44,7 @@ fn sent(cluster: &mut TestCluster, seconds: u64) -> Vec<String> {
 }
 
 #[test]
-fn a_fault_of_any_node_is_sent_once_and_ends_with_the_same_key() {
+fn a_fault_on_any_node_causes_one_warning_and_one_recovery_with_the_same_incident_key() {
     for (hosts, at) in [(1, 0), (3, 0), (3, 1), (3, 2)] {
         let mut cluster = new_cluster(hosts);
         report(&mut cluster, at, Fault::Disk, Some("no space"));
@@ -62,7 +62,7 @@ fn a_fault_of_any_node_is_sent_once_and_ends_with_the_same_key() {
 }
 
 #[test]
-fn a_short_fault_is_not_sent_and_an_intermittent_one_is_sent_once() {
+fn a_short_fault_causes_no_warning_and_an_intermittent_one_causes_one() {
     let mut cluster = new_cluster(1);
     let fail_for = |cluster: &mut TestCluster, seconds| {
         report(cluster, 0, Fault::Secret, Some("missing"));
@@ -158,7 +158,7 @@ fn the_warning_of_a_stopped_node_lasts_until_the_node_is_forgotten() {
 }
 
 #[test]
-fn a_pause_without_expiry_is_a_warning_from_its_eighth_day_until_the_resume() {
+fn a_pause_without_expiry_raises_a_warning_after_a_week_until_the_target_is_resumed() {
     for hosts in [1, 3] {
         let mut cluster = new_cluster(hosts);
         let now = cluster.node(0).shared.clock.wall(cluster.now());

@@ -5,8 +5,7 @@ use world::Link;
 use super::*;
 use crate::file::File;
 
-/// Enough targets to exceed what the sender of a store sync may have in flight, so that a sync takes several
-/// steps.
+/// Too many targets to send to a new node in one burst, so that its store sync takes several steps.
 const TARGETS: usize = 300;
 
 fn real_file() -> Vec<Arc<Definition>> {
@@ -144,7 +143,7 @@ fn new_nodes_wait_for_a_peer_that_died_during_the_first_sync_even_after_a_restar
 }
 
 #[test]
-fn forget_or_a_forced_reload_ends_the_wait_for_a_peer_that_died_during_the_first_sync() {
+fn forgetting_a_peer_that_died_during_the_first_sync_or_forcing_a_reload_ends_the_wait_for_it() {
     for forgets in [true, false] {
         let mut cluster = established(1, 1, None);
         begin_sync(&mut cluster, 1);
@@ -162,7 +161,8 @@ fn forget_or_a_forced_reload_ends_the_wait_for_a_peer_that_died_during_the_first
 }
 
 #[test]
-fn a_reload_during_the_sync_takes_effect_after_it_unless_it_was_automatic() {
+fn a_requested_reload_during_the_first_sync_takes_effect_afterwards_but_an_automatic_one_does_not()
+{
     for (cause, count) in [(Cause::Requested, 2), (Cause::Changed, TARGETS)] {
         let mut cluster = established(1, 1, None);
         begin_sync(&mut cluster, 1);
@@ -183,7 +183,7 @@ fn a_reload_during_the_sync_takes_effect_after_it_unless_it_was_automatic() {
 }
 
 #[test]
-fn a_node_that_started_alone_adopts_the_config_of_an_established_cluster_even_if_older() {
+fn a_node_that_started_alone_adopts_the_config_of_the_cluster_it_joins_even_if_it_started_first() {
     for old in [1, 2] {
         let mut cluster = hosts(1 + old, None);
         cluster.isolate(0);
@@ -233,7 +233,7 @@ fn a_new_cluster_starts_although_some_peers_are_missing() {
 }
 
 #[test]
-fn new_nodes_that_replace_the_author_of_the_config_do_not_change_it() {
+fn the_config_is_kept_when_new_nodes_replace_the_node_that_loaded_it() {
     for (new, old) in [(1, 2), (2, 2), (1, 3)] {
         let mut cluster = established(new, old, None);
         // The other nodes have not read the edited file.

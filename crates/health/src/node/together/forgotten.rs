@@ -1,4 +1,4 @@
-//! The writes of nodes that are forgotten or that restart many times.
+//! The store writes of nodes that are forgotten (removed from the cluster) or that restart many times.
 
 use super::*;
 use crate::cluster::{gone_key, origins_key, unable_key};
@@ -9,7 +9,7 @@ fn members(cluster: &TestCluster, at: usize) -> Vec<&str> {
 }
 
 #[test]
-fn a_forgotten_nodes_writes_are_kept_and_its_store_origins_are_closed_on_all_nodes() {
+fn forgetting_a_node_keeps_the_data_it_wrote_but_leaves_no_entries_under_its_origins() {
     let mut cluster = TestCluster::settled(3, 12);
     cluster.create_target(2, "made");
     cluster.run(3);
@@ -135,9 +135,9 @@ fn the_version_vector_of_the_store_stays_bounded_over_many_restarts() {
     }
 }
 
-/// Regression: the store kept the entry for each target that the forgotten node had yielded forever.
+/// Regression: the records of which targets a forgotten node had yielded stayed in the store forever.
 #[test]
-fn the_yields_of_a_forgotten_node_are_deleted() {
+fn forgetting_a_node_deletes_the_records_of_which_targets_it_yielded() {
     let mut cluster = TestCluster::settled(3, 12);
     let name = cluster.first_owned_by(2);
     cluster.sees(2, &name, UNABLE);

@@ -21,7 +21,7 @@ impl TestCluster {
 }
 
 #[test]
-fn after_a_death_no_target_is_unchecked_for_longer_than_detection_and_one_interval() {
+fn a_nodes_death_leaves_no_target_unchecked_for_longer_than_the_detection_time_plus_one_interval() {
     for (interval, dies_after) in [(1, 0), (2, 700), (10, 0), (10, 3_300), (10, 7_900), (60, 0)] {
         for dies in 0..3 {
             let mut cluster = TestCluster::with_file(3, numbered_every(60, interval));
@@ -39,7 +39,7 @@ fn after_a_death_no_target_is_unchecked_for_longer_than_detection_and_one_interv
 }
 
 #[test]
-fn a_death_causes_at_most_one_extra_check_per_target_and_keeps_the_schedule() {
+fn a_nodes_death_causes_at_most_one_extra_check_per_target_and_keeps_the_schedule() {
     for interval in [1, 2, 10, 60] {
         let mut cluster = TestCluster::with_file(3, numbered_every(60, interval));
         cluster.run(10 + 2 * interval);
@@ -104,7 +104,7 @@ fn a_graceful_restart_misses_no_check_and_adds_few_duplicates() {
 }
 
 #[test]
-fn many_missed_checks_are_made_up_for_at_little_more_than_the_steady_rate() {
+fn catching_up_on_many_missed_checks_raises_the_check_rate_by_less_than_half() {
     let mut cluster = TestCluster::with_file(3, numbered_every(900, 10));
     cluster.run(35);
     let before = cluster.now();

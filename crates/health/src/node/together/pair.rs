@@ -1,5 +1,5 @@
-//! A pair with one dead node: the survivor decides alone, marks its verdicts accordingly, and
-//! requests the missing votes when its peer returns.
+//! A cluster of two nodes, one of them dead. The survivor marks targets as down on its own vote, records
+//! that, and requests the missing votes when its peer returns.
 
 use super::*;
 
@@ -38,7 +38,7 @@ fn the_survivor_of_a_pair_reports_outages_also_after_a_restart() {
     assert_eq!(cluster.state(0, "t2"), (State::Up, 3));
 }
 
-/// A failure is not an outage while the peer is only suspected.
+/// A failing target is not marked as down while the peer is only suspected to be dead.
 #[test]
 fn an_outage_that_begins_as_the_peer_dies_is_reported_once_the_peer_is_declared_dead() {
     let mut cluster = TestCluster::settled(2, 6);

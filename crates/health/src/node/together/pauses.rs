@@ -92,7 +92,7 @@ fn a_pause_survives_the_death_of_the_node_that_set_it_a_reload_and_a_restart_of_
 }
 
 #[test]
-fn a_pause_by_label_follows_label_changes_and_keeps_concurrent_resumes_of_single_targets() {
+fn a_pause_by_label_follows_label_changes_and_does_not_undo_concurrent_resumes_of_single_targets() {
     let mut cluster = teams();
     pause(&mut cluster, 0, team("a"), None);
     cluster.handle(1, Input::Put(Request(3), of_team("new", "a")));

@@ -48,7 +48,7 @@ fn members(cluster: &TestCluster, at: usize) -> (usize, usize) {
     cluster.cluster_view(at).seen_of_known()
 }
 
-/// Also asserts that the members can confirm an outage.
+/// Also asserts that the remaining members still have a quorum to confirm an outage.
 #[track_caller]
 fn assert_only_running_nodes_are_members(cluster: &mut TestCluster) {
     let running = cluster.running();
@@ -185,8 +185,8 @@ fn a_failed_dns_lookup_restarts_the_wait_before_unlisted_members_are_forgotten()
 
 #[test]
 fn a_member_that_was_never_listed_in_dns_is_not_forgotten() {
-    // An unlisted member in another zone is never forgotten. A member in the same zone is exempt only after
-    // it has been alive for a while without being listed.
+    // A member that DNS never listed is kept after its death if it is in another zone, or if it is in the
+    // same zone and was alive for a while without being listed.
     for (zone, seconds) in [("office", 4), ("", 20)] {
         let mut cluster = pods(2, 1, |at, agent| {
             agent.zone = if at == 2 { zone } else { "" };

@@ -42,7 +42,7 @@ fn run_to_a_check(cluster: &mut TestCluster, at: usize, name: &str) {
 fn a_check_that_ends_after_its_target_was_paused_does_not_block_the_watermark() {
     let mut cluster = TestCluster::new(1, 3);
     cluster.run(8);
-    // One target never gets a conclusive result, so the watermark lists it as an exception.
+    // One target never gets a conclusive result, so the node's watermark must exclude it.
     cluster.sees(0, "t1", CheckResult::Inconclusive(InconclusiveReason::Late));
     cluster.run(8);
     cluster.probe_ms = 50;
@@ -194,7 +194,7 @@ fn a_recreated_target_does_not_show_the_status_of_the_deleted_one() {
     }
 }
 
-/// Fails if the watermark of an interval that no target has any more keeps ageing.
+/// Fails if a node still expects a watermark for a check interval that no target uses any more.
 #[test]
 fn the_watermark_of_an_unused_interval_is_not_logged_as_late() {
     let mut cluster = TestCluster::settled(3, 6);

@@ -4,7 +4,7 @@ use super::*;
 
 type File = Vec<Arc<Definition>>;
 
-/// The targets `t{n}` for all `numbers`. Files with another `confirm` differ in every target.
+/// A file with the targets `t{n}` for all `numbers`. Changing `confirm` changes every target's definition.
 fn file(numbers: std::ops::Range<usize>, confirm: u8) -> File {
     numbers.map(|n| target(&format!("t{n}"), confirm)).collect()
 }
@@ -91,7 +91,7 @@ fn a_reload_is_reported_with_its_whole_diff_once_it_is_in_effect() {
 fn a_second_reload_supersedes_a_running_one() {
     for (hosts, second) in [(1, 0), (3, 0), (3, 1)] {
         for last in [old(), file(25..100, 0)] {
-            // Interrupt the reload during the diff, the writes and the deletes.
+            // Interrupt the reload in each phase: comparing the files, writing targets and deleting them.
             for ticks in [0, 25, 45] {
                 let mut cluster = new_cluster(hosts);
                 // Load a different file first, so that loading the old file again is a change for this node
@@ -116,7 +116,7 @@ fn a_second_reload_supersedes_a_running_one() {
 }
 
 #[test]
-fn a_reload_whose_author_dies_is_undone_and_resumed_at_its_restart() {
+fn a_reload_is_undone_if_its_node_dies_and_is_resumed_when_that_node_restarts() {
     for after_ms in [500, 1_200, 2_000] {
         let mut cluster = new_cluster(3);
         cluster.load_file(0, new());
@@ -166,7 +166,7 @@ fn a_crash_during_a_reload_leaves_one_complete_file_in_effect() {
 }
 
 #[test]
-fn a_resumed_reload_loses_to_one_that_was_made_in_the_meantime() {
+fn a_reload_resumed_after_a_restart_does_not_override_one_made_in_the_meantime() {
     let mut cluster = reloading_cluster();
     cluster.kill(0);
     cluster.run(10);
@@ -178,7 +178,7 @@ fn a_resumed_reload_loses_to_one_that_was_made_in_the_meantime() {
 }
 
 #[test]
-fn peers_wait_for_an_author_whose_disk_is_slower_than_their_timeouts() {
+fn peers_wait_for_a_reloading_node_whose_disk_is_slower_than_their_timeouts() {
     let mut cluster = reloading_cluster();
     cluster.disk(0).latency = Some(Duration::from_secs(15));
     let before = cluster.node(1).shared.cluster.names_in_file().count();

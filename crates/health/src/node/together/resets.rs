@@ -1,8 +1,10 @@
-//! API writes on a node that applies a large store reset in slices.
+//! API writes during a *reset*: a node's store is resynchronized, in slices, from a peer that has already
+//! garbage-collected deletions which the node missed.
 
 use super::*;
 
-/// Node 1 joins a cluster that has collected a delete, and receives a write during its reset.
+/// Node 1 joins after the cluster has garbage-collected a deletion, so it must resynchronize its whole store
+/// (a reset). It receives an API write meanwhile.
 fn write_during_reset() -> TestCluster {
     let file = (0..15_000).map(|i| Definition {
         interval: Duration::from_hours(1),
@@ -35,7 +37,7 @@ fn survives_a_restart(mut cluster: TestCluster) -> bool {
 }
 
 #[test]
-fn a_write_gets_no_response_before_it_is_on_disk_however_long_the_reset_takes() {
+fn a_write_during_a_long_store_resync_gets_no_response_before_it_is_on_disk() {
     let mut cluster = write_during_reset();
     cluster.world.skip(Duration::from_secs(4));
     cluster.handle(1, Input::Tick);
@@ -47,7 +49,7 @@ fn a_write_gets_no_response_before_it_is_on_disk_however_long_the_reset_takes() 
 }
 
 #[test]
-fn a_shutdown_completes_the_reset_and_keeps_the_write() {
+fn a_shutdown_during_a_store_resync_completes_it_and_keeps_a_pending_write() {
     let mut cluster = write_during_reset();
     cluster.handle(1, Input::Stop);
     assert!(survives_a_restart(cluster));

@@ -23,8 +23,8 @@ fn a_revision_that_several_nodes_write_at_once_is_logged_once_by_each() {
     }
 }
 
-/// Asserts that the checksum and the count of file entries, which a node updates incrementally, match its
-/// store. The updates depend on hashes of which most are kept only in the rows.
+/// Asserts that a node's checksum and count of the config file's targets match its store. The node updates
+/// both incrementally, mostly from hashes that only the rows keep.
 fn assert_checksum(cluster: &TestCluster, at: usize) {
     let state = &cluster.node(at).shared.cluster;
     let store = &state.store;
@@ -38,7 +38,8 @@ fn assert_checksum(cluster: &TestCluster, at: usize) {
     assert!(revisions.is_complete(), "n{at}");
 }
 
-/// Fails if a node does not save the previous value of an overwritten entry, or that the entry did not exist.
+/// Fails if a node cannot roll a partly received file back, because it did not record the previous value of
+/// an overwritten definition, or that there was none.
 #[test]
 fn of_two_files_loaded_during_a_partition_one_takes_effect_completely() {
     let mut winners = BTreeSet::new();
@@ -85,7 +86,8 @@ fn of_two_files_loaded_during_a_partition_one_takes_effect_completely() {
 /// Fails if an incomplete revision is repaired only by a node whose own file is in effect, or if a target's
 /// status is removed before the deletion of the target takes effect.
 #[test]
-fn an_older_file_from_a_partition_removes_no_target_even_if_the_newest_author_is_dead() {
+fn an_older_file_from_a_partition_removes_no_target_even_if_the_node_with_the_newest_file_is_dead()
+{
     for variant in 0..6 {
         let mut cluster = TestCluster::new(3, 12);
         cluster.run(8);

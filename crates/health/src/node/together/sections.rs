@@ -15,7 +15,7 @@ fn write(agent: &mut Agent, file: &str) {
     agent.file_sections = (file != "-").then_some(section).into_iter().collect();
 }
 
-/// A cluster that has run for over a minute, so that its config counts as established.
+/// A cluster that has run for over a minute, after which nodes that join must adopt its config.
 fn new_cluster(files: [&str; 3]) -> TestCluster {
     let mut cluster = TestCluster::with_agents(3, Vec::new(), |at, agent| write(agent, files[at]));
     cluster.run(70);
@@ -117,7 +117,7 @@ fn of_two_reloads_during_a_partition_the_later_one_applies() {
 }
 
 #[test]
-fn a_rollout_by_restarts_and_its_rollback_take_effect_with_the_last_node() {
+fn a_change_rolled_out_or_back_by_restarts_takes_effect_when_the_last_node_restarts() {
     let mut cluster = new_cluster(["a=1 b=1"; 3]);
     (0..2).for_each(|at| restart(&mut cluster, at, "a=2"));
     assert_applies(&cluster, "a=1 b=1");

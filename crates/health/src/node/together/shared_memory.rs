@@ -47,7 +47,7 @@ fn rows_share_memory_with_the_store_and_the_view_after_a_restart_and_a_change() 
 
 /// Fails if a rewritten definition or status is skipped because its value is unchanged.
 #[test]
-fn entries_that_are_rewritten_for_a_forgotten_node_still_share_memory() {
+fn rows_still_share_memory_with_the_store_after_a_forgotten_nodes_entries_are_rewritten() {
     let mut cluster = TestCluster::settled(3, 40);
     cluster.create_target(2, "made");
     cluster.run(3);

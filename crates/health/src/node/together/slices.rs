@@ -4,8 +4,8 @@ use super::*;
 use crate::cluster_view::Basis;
 use crate::definition::{DownIf, Locations};
 
-/// Nodes with slices of 2 targets. A scan is cheaper than other work, and visits 64 targets per tick with
-/// that slice. A verdict takes 30 failures.
+/// A cluster with a slice size of 2 targets. Read-only scans are cheaper, so they visit 64 targets per tick
+/// at that size. A target goes down only after 30 failures.
 fn sliced(is_standalone: bool) -> TestCluster {
     let file = edited(numbered(400, 0), |it| (it.rule.fall, it.rule.of) = (30, 30));
     let hosts = if is_standalone { 1 } else { 2 };
@@ -16,10 +16,10 @@ fn sliced(is_standalone: bool) -> TestCluster {
     cluster
 }
 
-/// With a few pending verdicts, the owner publishes a `Basis::Settled` watermark that lists them as
-/// exceptions. With many, it needs a `Basis::Progress` watermark.
+/// Covers both kinds of watermark: `Basis::Settled` lists the few targets whose verdict is pending, and
+/// `Basis::Progress` is used when there are too many to list.
 #[test]
-fn sliced_scans_keep_healthy_targets_fresh_while_verdicts_are_pending() {
+fn healthy_targets_stay_fresh_while_other_verdicts_are_pending_although_scans_take_several_ticks() {
     for (failing, basis) in [(6, Basis::Settled), (200, Basis::Progress)] {
         let mut cluster = sliced(false);
         (0..failing).for_each(|i| cluster.all_see(&format!("t{i}"), REFUSED));

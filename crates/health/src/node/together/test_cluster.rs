@@ -5,7 +5,7 @@ use world::{Disk, Happened, Host, Link};
 use super::*;
 use crate::section::{Item, Section};
 
-/// A delayed input from outside the cluster.
+/// An input that the fake agent delivers to its node after a delay.
 #[derive(Clone, Debug)]
 pub(super) enum Reply {
     Probed(Slot, Ticket, Arc<str>),
@@ -193,7 +193,7 @@ impl TestCluster {
             seeks,
             forget_unlisted_after: self.hosts[at].forget_unlisted_after,
             seed,
-            // The id for a node without one on its disk. A host that has moved must not reuse its first id.
+            // Used if the disk holds no node id. A host at a new address must not reuse its first id.
             fresh_id: match self.world.address(host(at)) == address(at) {
                 true => NodeId(at as u64 + 1),
                 false => NodeId(at as u64 + 101),

@@ -178,8 +178,8 @@ fn a_node_without_an_uplink_hands_its_targets_over_although_most_need_no_votes()
     assert_all_are(&cluster, 1, State::Up);
 }
 
-/// Fails if the local target is charged with extra failures, to make up for the time in which the timeouts of
-/// the remote targets did not count.
+/// Timeouts do not count while the uplink is in doubt, and are added afterwards. Fails if they are also added
+/// to a local target, which does not depend on the uplink.
 #[test]
 fn timeouts_of_remote_targets_do_not_make_a_local_target_go_down_early() {
     let targets = 60;
@@ -241,8 +241,8 @@ fn two_of_five_nodes_that_lose_their_uplinks_at_once_cause_no_lasting_outage() {
     }
 }
 
-/// Fails if a new target is charged with extra failures, to make up for the time in which the timeouts of the
-/// older targets did not count.
+/// Timeouts do not count while the uplink is in doubt, and are added afterwards. Fails if they are also added
+/// to a target that did not exist then.
 #[test]
 fn a_target_added_during_a_mass_outage_does_not_go_down_after_one_check() {
     let mut cluster = with_confirm(3, 60, |_| 2);

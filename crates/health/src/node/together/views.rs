@@ -22,7 +22,7 @@ fn every(seconds: u64, name: &str) -> Arc<Definition> {
 }
 
 #[test]
-fn a_target_stops_being_contested_once_its_owner_sees_it_pass_also_after_a_restart_or_takeover() {
+fn an_outvoted_failure_is_cleared_when_the_owners_check_passes_also_after_a_restart_or_takeover() {
     let disruptions: [fn(&mut TestCluster, usize); 3] = [
         |_, _| {},
         |cluster, _| (0..3).for_each(|at| cluster.boot(at)),
@@ -89,7 +89,7 @@ fn new_targets_are_not_stale_on_any_node_until_their_checks_stop() {
         rows.filter(|row| view.is_stale_remotely(row, now, wall))
             .count()
     };
-    // A watermark lists the new targets as exceptions. The larger batch exceeds the limit of that list.
+    // A watermark names the new targets that it does not cover yet. 150 are more than it can name.
     for (interval, count) in [(20, 9), (30, 150)] {
         let mut cluster = TestCluster::with_file(3, vec![every(20, "old")]);
         cluster.run(70);
@@ -114,7 +114,7 @@ fn new_targets_are_not_stale_on_any_node_until_their_checks_stop() {
 }
 
 #[test]
-fn isolated_failures_cause_no_disk_writes_in_a_cluster() {
+fn single_failed_checks_cause_no_disk_writes_in_a_cluster() {
     let mut cluster = TestCluster::with_file(3, numbered_every(50, 10));
     cluster.run(180);
     let disks = |cluster: &mut TestCluster| [0, 1, 2].map(|at| cluster.disk(at).read());
@@ -151,7 +151,7 @@ fn a_watermark_covers_a_new_target_after_its_first_check_although_delays_vary() 
     let mut cluster = TestCluster::new(3, 12);
     cluster.run(15);
     for n in 0..12 {
-        // Shorten the delay each time. An updated watermark then appears to be older than the previous one.
+        // Shorten the network delay each time, so that a new watermark appears older than the previous one.
         for (from, to) in [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)] {
             let link = world::Link::distant(40 - 3 * n);
             cluster.world.network.set(host(from), host(to), Some(link));

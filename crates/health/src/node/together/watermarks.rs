@@ -60,8 +60,8 @@ fn found(cluster: &TestCluster, (of, at): (usize, usize)) -> Vec<Version> {
         .found
 }
 
-/// Fails if the statuses of earlier boots are not recorded at boot, or if those written under a
-/// former identity are not recorded when they arrive.
+/// Fails if a node does not publish which statuses it wrote in earlier boots. That includes statuses written
+/// before it lost its disk, which it gets back from a peer.
 #[test]
 fn a_restarted_node_publishes_the_versions_of_the_statuses_from_its_earlier_boots() {
     let (mut cluster, name) = without_votes(2);
@@ -93,7 +93,7 @@ fn a_restarted_node_publishes_the_versions_of_the_statuses_from_its_earlier_boot
 
 /// Fails if a watermark counts before the statuses from its owner's earlier boots have arrived.
 #[test]
-fn a_watermark_waits_for_the_statuses_from_its_owners_earlier_boots() {
+fn a_watermark_is_not_trusted_until_the_statuses_from_its_owners_earlier_boots_have_arrived() {
     let (mut cluster, name) = without_votes(2);
     assert!(!cluster.is_stale(1, &name));
     let missing = Version {
@@ -113,7 +113,7 @@ fn a_watermark_waits_for_the_statuses_from_its_owners_earlier_boots() {
 
 /// Fails if a watermark covers a target before the view shows the verdict that another node wrote for it.
 #[test]
-fn a_watermark_waits_until_a_verdict_written_by_another_node_is_shown() {
+fn a_watermark_does_not_cover_a_target_until_another_nodes_verdict_on_it_is_in_the_view() {
     for ms in (1_000..4_000).step_by(125) {
         let (mut cluster, name) = without_votes(3);
         let failed = cluster.now();

@@ -67,7 +67,7 @@ fn nodes_retry_a_yielded_target_when_the_only_node_that_can_probe_it_dies_or_dra
 }
 
 #[test]
-fn yields_from_before_a_restart_or_a_lost_disk_do_not_stop_the_checks() {
+fn a_target_that_was_yielded_before_a_restart_or_a_disk_loss_is_checked_again() {
     for loses_disk in [false, true] {
         let mut cluster = all_unable(None);
         cluster.kill(1);
@@ -82,7 +82,7 @@ fn yields_from_before_a_restart_or_a_lost_disk_do_not_stop_the_checks() {
 }
 
 #[test]
-fn only_the_nodes_of_its_zone_retry_a_restricted_target() {
+fn a_yielded_target_that_is_limited_to_a_zone_is_retried_only_in_that_zone() {
     let restricted = Definition {
         from: Some(Locations::Only(["office".into()].into())),
         ..Definition::clone(&target("t0", 2))

@@ -1,4 +1,4 @@
-//! Targets with `from`, among nodes in several zones.
+//! Targets that are checked only from certain zones (`from`), in clusters that span several zones.
 
 use super::*;
 use crate::alerts::Act;
@@ -67,7 +67,7 @@ fn checkers(cluster: &TestCluster, name: &str) -> BTreeSet<usize> {
 }
 
 #[test]
-fn a_one_node_site_decides_alone_even_when_all_its_targets_time_out() {
+fn the_only_node_of_a_zone_decides_alone_even_when_all_its_targets_time_out() {
     let names: Vec<String> = (0..15).map(|i| format!("t{i}")).collect();
     let mut cluster = sites(&SITES, names.iter().map(|name| only(name, "ap")).collect());
     names.iter().for_each(|name| cluster.sees(0, name, TIMEOUT));
@@ -104,7 +104,7 @@ fn a_restarted_node_remembers_the_size_of_its_zone() {
 }
 
 #[test]
-fn a_disconnected_site_sends_its_own_alerts_and_the_other_sites_send_one_about_its_zone() {
+fn a_disconnected_zone_sends_its_own_alerts_and_the_other_zones_send_one_alert_about_it() {
     let mut cluster = sites(&SITES, vec![only("nas", "ap"), only("printer", "ap")]);
     cluster.isolate(0);
     cluster.run(45);
@@ -147,7 +147,7 @@ fn the_loss_of_a_zone_neither_ends_nor_repeats_an_outage() {
 }
 
 #[test]
-fn a_zone_that_no_node_has_is_reported() {
+fn a_target_limited_to_a_zone_without_nodes_is_reported() {
     let mut cluster = sites(&SITES, vec![only("printer", "ofice")]);
     cluster.run(10);
     assert_eq!(sent(&mut cluster), ["zone ofice"]);
@@ -155,7 +155,7 @@ fn a_zone_that_no_node_has_is_reported() {
 }
 
 #[test]
-fn a_target_that_becomes_restricted_is_not_checked_during_a_handover() {
+fn a_target_newly_limited_to_a_zone_is_not_checked_from_outside_it_during_the_handover() {
     let mut cluster = sites(&SITES, vec![target("printer", 2)]);
     let next = (cluster.owner_host("printer") + 1) % 3;
     cluster.file = vec![only("printer", SITES[next])];
@@ -167,7 +167,7 @@ fn a_target_that_becomes_restricted_is_not_checked_during_a_handover() {
 }
 
 #[test]
-fn a_node_of_a_release_without_zones_neither_owns_nor_votes_on_restricted_targets() {
+fn a_node_of_a_release_without_zones_neither_owns_nor_votes_on_targets_limited_to_zones() {
     let file = (0..8).map(|i| only(&format!("t{i}"), "a")).collect();
     let mut cluster = TestCluster::with_agents(3, file, |at, agent| {
         (agent.zone, agent.wire) = ("a", if at == 0 { 3 } else { WIRE });
@@ -194,7 +194,7 @@ fn down_if_decides_whether_a_regional_failure_is_a_warning_or_an_outage() {
 }
 
 #[test]
-fn a_full_outage_is_one_notification_and_one_event() {
+fn an_outage_seen_from_all_zones_causes_one_notification_and_one_event() {
     let mut cluster = sites(&SITES, shop(DownIf::Majority));
     for result in [REFUSED, CheckResult::Passed] {
         for at in 0..3 {
@@ -228,7 +228,7 @@ fn a_zone_without_fresh_data_counts_as_neither_up_nor_down() {
 }
 
 #[test]
-fn a_site_that_lost_its_uplink_causes_no_alert_when_it_returns() {
+fn a_zone_that_lost_its_uplink_causes_no_alert_when_it_returns() {
     for down_if in DownIf::ALL {
         let mut cluster = sites(&SITES, shop(down_if));
         cluster.isolate(0);
@@ -264,7 +264,7 @@ fn of_two_zones_the_smaller_alerts_on_losing_the_larger_and_the_larger_keeps_its
 }
 
 #[test]
-fn a_disconnected_site_does_not_turn_its_partial_outage_into_a_full_one() {
+fn a_target_down_from_one_zone_does_not_go_down_overall_when_that_zone_is_disconnected() {
     let mut cluster = sites(&SITES, shop(DownIf::Majority));
     shop_from(&mut cluster, 0, REFUSED);
     cluster.run(12);
@@ -319,7 +319,7 @@ fn the_targets_of_a_reconnected_zone_are_fresh_although_their_owner_did_not_writ
 }
 
 #[test]
-fn each_without_a_zone_list_checks_from_every_zone_and_a_removed_target_leaves_no_state() {
+fn from_each_all_checks_a_target_from_every_zone_and_removing_the_target_leaves_no_state() {
     let file = vec![located("shop", Locations::Each(None, DownIf::Majority))];
     let mut cluster = sites(&["", "eu", "us"], file);
     for at in 0..3 {

@@ -63,7 +63,7 @@ impl Member {
             && self.view.held_by(self.session).next().is_none()
     }
 
-    /// Whether a member has stopped for this round, or a later one.
+    /// Whether member `name` has reported that it stopped all work for the current round or a later one.
     fn has_reported(&self, name: &str) -> bool {
         let any = self.config.defect == Some(Defect::StoppedWithoutRound);
         let report = self.view.stopped.get(name);
@@ -85,7 +85,7 @@ impl Member {
         }
         let round = self.view.round.as_ref().map_or(0, |seen| seen.value.number);
         let before = (self.stage.round, self.stage.step);
-        // A registry that was restored may be behind the last round.
+        // Follow a lower round number too, because the registry may have been restored from a backup.
         if round != self.stage.round {
             self.stage = Stage {
                 round,

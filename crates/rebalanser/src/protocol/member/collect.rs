@@ -1,8 +1,9 @@
 //! The coordinator deletes the keys of removed resources and departed members.
 //!
-//! A lock holds its resource's last token. The write that deletes locks therefore raises the group's token floor, and a
-//! new lock starts above the floor. A lock is deleted only while its resource is absent, and is created only while the
-//! resource's record is unchanged, so the creating member has seen every floor that matters to it.
+//! A lock holds its resource's last fencing token. The write that deletes locks therefore records their
+//! largest token as the group's *floor*, and a new lock starts above the floor. A lock is deleted only while
+//! its resource is absent, and is created only while the resource's record is unchanged, so the creating
+//! member has seen every floor that matters to it.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -16,15 +17,15 @@ use crate::protocol::record::{self, Floor, Lock, RecordId};
 use crate::protocol::sequencer::{Purpose, WriteRequest};
 use crate::protocol::{Defect, Versioned};
 
-/// A scan costs time in proportion to the group's size, so changes are collected for this long.
+/// The delay from a change to the scan for unused keys. A scan visits all keys, so changes share one.
 const SCAN_DELAY: Duration = Duration::from_secs(1);
-/// A member stays drained while it is down for maintenance. Beyond this many, the oldest such marks are deleted.
+/// The maximum number of absent members that stay drained, as during maintenance. The oldest are forgotten.
 const DRAINED_KEPT: usize = 1_000;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Collector {
     scan: Option<Duration>,
-    /// Found by the last scan. Each is checked again when it is written.
+    /// The unused keys that the last scan found. Each is checked again before it is deleted.
     queue: VecDeque<RecordId>,
 }
 
@@ -109,7 +110,7 @@ impl Member {
                         .holder
                         .is_none_or(|session| !view.has_session(session))
                 };
-                // An older member would create the lock again without reading the floor.
+                // A member of version 0.1.0 ignores `Floor`, so it could recreate the lock with an old token.
                 view.all_read_floor()
                     && !view.resources.contains_key(name)
                     && view.locks.get(name).is_some_and(is_free)
@@ -121,7 +122,7 @@ impl Member {
         }
     }
 
-    /// Adds the deletion of one key to `request`. Returns the token if the key is a lock, and 0 otherwise.
+    /// Adds the deletion of one key to `write`. Returns its fencing token if it is a lock, and 0 otherwise.
     fn delete(&self, id: &RecordId, write: &mut WriteRequest) -> u64 {
         write.changes.push(Change::Delete(self.keys.at(id)));
         match id {

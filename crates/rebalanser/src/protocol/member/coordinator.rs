@@ -1,7 +1,7 @@
-//! The coordinator's tasks: planning, removing absent members and opening a new group.
+//! The coordinator's tasks: planning, removing absent members and ending a new group's startup delay.
 //!
-//! Every write of a plan compares the epoch in `lead`. If two members both act as coordinator, only
-//! one can write.
+//! Every write of a plan checks that the epoch in the coordinator's record (`lead`) is unchanged. If two
+//! members both act as coordinator, only one can write.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -28,13 +28,13 @@ pub(super) struct Coordinator {
     vacant: Option<Duration>,
     /// The assignments of the last plan that are not yet written.
     unwritten: VecDeque<(Name, Option<Name>)>,
-    /// Whether moves are waiting for other moves to finish.
+    /// Whether the last plan postponed some moves because of the `moves_at_once` limit.
     waits: bool,
     /// When the last write of the coordinator record was sent.
     renewed: Duration,
     /// Since when each member has been absent.
     absent: BTreeMap<Name, (Revision, Duration)>,
-    /// When this member first saw the group closed.
+    /// When this member first saw that the group is in its startup delay, and the revision of those settings.
     closed: Option<(Revision, Duration)>,
     /// The last epoch in which this member was the coordinator.
     epoch: Option<u64>,
@@ -67,7 +67,7 @@ impl Member {
         (self.now.long >= self.renewal_due()).then(|| self.renewal())?
     }
 
-    /// Opens a new group, and removes members whose grace has ended.
+    /// Ends the startup delay of a new group, and removes absent members whose grace period has ended.
     pub(super) fn housekeeping(&mut self) -> Option<WriteRequest> {
         if !self.is_coordinator() {
             return None;
@@ -110,9 +110,9 @@ impl Member {
         due.into_iter().flatten().chain(absent).min()
     }
 
-    /// Tries to become coordinator if there is none; the first member in rank tries immediately.
-    /// Also replaces a silent coordinator with the `Wait` policy, so that the other resources are
-    /// still planned. The epoch fences the old coordinator.
+    /// Tries to become coordinator if there is none. Members wait [`STAGGER`] longer for each step in rank.
+    /// Also replaces an unresponsive coordinator that cannot be evicted (`Silence::Wait`), so that the other
+    /// resources are still planned. The new epoch makes the old coordinator's writes fail.
     fn candidacy(&mut self) -> Option<WriteRequest> {
         let lead = self.view.lead.clone();
         let holder = lead.as_ref().map(|lead| lead.value.life);
@@ -166,7 +166,7 @@ impl Member {
         }
     }
 
-    /// Opens a new group once it has been seen closed for a TTL.
+    /// Lets a new group start work, once this member has seen it in its startup delay for a whole TTL.
     fn open_group(&mut self) -> Option<WriteRequest> {
         let settings = self.view.charter.clone().filter(|c| !c.value.open);
         let Some(Versioned { value, revision }) = settings else {
@@ -281,7 +281,7 @@ impl Member {
         self.view.locks.iter().filter(moves).count()
     }
 
-    /// The next batch of the plan.
+    /// The write that stores the next batch of changed assignments.
     fn next_plan_batch(&mut self) -> Option<WriteRequest> {
         let lead = self.view.lead.as_ref()?.revision;
         let mut write = WriteRequest {
@@ -313,7 +313,7 @@ impl Member {
         Some(write)
     }
 
-    /// Handles the outcome of a batch. After a rejection, the plan is computed again.
+    /// Handles the outcome of a write of assignments. `None` means that it was rejected, so plan again.
     pub(super) fn planned(&mut self, changes: Option<usize>) {
         match changes {
             Some(written) => {

@@ -1,7 +1,8 @@
 //! Reports resources whose work keeps failing on this member, so that the coordinator moves them elsewhere.
 //!
-//! The member owns one mark per failing resource. It deletes the mark when the work has run for a while, or, if the
-//! resource has moved, after a backoff; the group is then balanced again, which tries this member once more.
+//! The member writes one [`Failing`] record per failing resource. It deletes the record when the work has run
+//! for a while or, if the resource has moved, after a backoff. The group is then balanced again, which gives
+//! this member another try.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,14 +15,14 @@ use crate::protocol::LogEvent;
 use crate::protocol::record::{self, Failing, Name, RecordId};
 use crate::protocol::sequencer::{Purpose, WriteRequest};
 
-/// After this many failures in a row a resource no longer counts as served.
+/// After this many consecutive failures, the member reports a resource as failing.
 pub(super) const FAILURES: u32 = 3;
 /// Work that ends sooner than this without reporting a result has failed.
 pub(super) const SHORT_RUN: Duration = Duration::from_secs(10);
-/// A failure after a run of this length starts a new count. Linux gives up a TCP connection attempt after two minutes, and
-/// an unresponsive connection after about 15.
+/// A failure after a run of this length resets the count of consecutive failures. It exceeds Linux's TCP
+/// timeouts: two minutes for a connection attempt, and about 15 for an unresponsive connection.
 const LONG_RUN: Duration = Duration::from_secs(20 * 60);
-/// The first backoff in TTLs, and how often it doubles.
+/// A member gets work back after `BACKOFF_TTLS` TTLs. Repeated failures double that, up to `DOUBLINGS` times.
 const BACKOFF_TTLS: u32 = 6;
 const DOUBLINGS: u32 = 6;
 
@@ -41,13 +42,13 @@ struct Mark {
 #[derive(Debug, Default)]
 pub(super) struct Failures {
     streaks: BTreeMap<Name, Streak>,
-    /// The marks that the registry should contain.
+    /// The [`Failing`] records that the registry should contain for this session, by resource.
     marks: BTreeMap<Name, Mark>,
-    /// Marks that the registry may not have in their current state.
+    /// The resources whose entry in `marks` has changed and must still be written or deleted.
     unwritten: BTreeSet<Name>,
-    /// The backoff belongs to the member, because a retry may bring any resource.
+    /// How often the backoff has doubled. It is per member, because a retry may assign it any resource.
     doublings: u32,
-    /// The last mark that expired, which began a retry.
+    /// The last entry of `marks` whose backoff ended, so that this member was given work again.
     retried: Option<Mark>,
     pub(super) total: u64,
 }
@@ -57,7 +58,7 @@ impl Failures {
         self.marks.len()
     }
 
-    /// Marks belong to one session; the coordinator deletes those of earlier sessions.
+    /// Forgets all failures for a new session. The coordinator deletes the records of earlier sessions.
     pub(super) fn reset(&mut self) {
         *self = Self {
             total: self.total,
@@ -109,7 +110,8 @@ impl Member {
         if count < FAILURES {
             return;
         }
-        // A resource that fails everywhere moves more and more slowly, because restarts back off.
+        // Require two more failures for each member that already gave the resource up. Restarts back off, so
+        // a resource that fails everywhere moves more and more slowly.
         let others = self.view.released_by(name);
         let others = others.into_iter().filter(|member| **member != self.name);
         let release = (count - FAILURES) as usize >= 2 * others.count();
@@ -142,22 +144,22 @@ impl Member {
         self.failures.unmark(name);
     }
 
-    /// Deletes the mark of running work once it has clearly outlasted the runs that failed.
+    /// Deletes a resource's [`Failing`] record once its work has run clearly longer than the failed runs did.
     pub(super) fn review_running(&mut self, name: &Name, since: Duration) {
         if self.failures.mark(name).is_none() {
             return;
         }
-        // A resource that has moved back to this member has a mark but no count of failures.
+        // A resource that has moved back to this member has a `Failing` record but no count of failures.
         let streak = self.failures.streaks.get(name).copied().unwrap_or_default();
         let healthy = since + (streak.longest_run * 2).clamp(SHORT_RUN, LONG_RUN);
         if self.now.long < healthy {
             return self.work.wake_at(healthy, name);
         }
-        // The count stays, in case the work fails a little later this time.
+        // Keep the count of failures, in case the work only takes a little longer to fail this time.
         self.failures.unmark(name);
     }
 
-    /// Deletes the mark of a resource that is no longer here when its backoff ends.
+    /// Deletes the [`Failing`] record of a resource that has left this member, once its backoff has ended.
     pub(super) fn review_departed(&mut self, name: &Name) {
         self.failures.streaks.remove(name);
         let Some(mark) = self.failures.marks.get(name).copied() else {

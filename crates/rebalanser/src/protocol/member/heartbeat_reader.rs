@@ -16,7 +16,7 @@ use crate::protocol::{Defect, LogEvent, Output, Response, Ticket};
 
 /// The number of members that read heartbeats, so that the failure of one causes no delay.
 pub(super) const WATCHERS: usize = 3;
-/// How often the coordinator rewrites its record if the group has more members than watchers.
+/// How often the coordinator rewrites its record if the group has more than [`WATCHERS`] members.
 pub(super) const LEAD_INTERVAL: Duration = Duration::from_secs(1);
 /// After this long without a write of the coordinator record, all members read the heartbeats.
 const LEAD_LATE: Duration = Duration::from_millis(1_500);
@@ -26,7 +26,7 @@ pub(super) struct HeartbeatReader {
     pending: Pending<()>,
     /// When the last read was sent.
     last: Option<Duration>,
-    /// The session that was last reported as holding this member's name.
+    /// The other session that was last logged as using this member's name.
     taken: Option<SessionId>,
     /// The revision of the coordinator's record, and when it was first seen.
     lead: Option<(Revision, Duration)>,
@@ -44,13 +44,14 @@ impl Member {
         Duration::from_secs(1).min(self.config.ttl / 5)
     }
 
-    /// The session that holds this member's name.
+    /// The other session that uses this member's name, if any.
     pub(super) fn name_holder(&self) -> Option<SessionId> {
         let session = self.view.cards.get(&self.name)?.value.life?;
         (session != self.session).then_some(session)
     }
 
-    /// The members that come before this one in the order in which members watch and become coordinator.
+    /// The members that rank before this one: the coordinator, and those with a lower session id. The rank
+    /// decides who reads heartbeats and who becomes coordinator.
     fn predecessors(&self) -> impl Iterator<Item = SessionId> {
         let lead = self.view.lead.as_ref().map(|lead| lead.value.life);
         let before = move |session: &SessionId| *session < self.session || Some(*session) == lead;
@@ -62,7 +63,7 @@ impl Member {
         self.predecessors().count()
     }
 
-    /// The rank among the members that have not stalled, counted up to `limit`.
+    /// The number of [`Self::predecessors`] that have not missed a heartbeat, counted up to `limit`.
     fn live_rank(&self, limit: usize) -> usize {
         let alive = |session: &SessionId| !self.heartbeats.has_stalled(*session);
         self.predecessors().filter(alive).take(limit).count()
@@ -78,7 +79,7 @@ impl Member {
         observed.map_or(Duration::ZERO, |since| since + self.config.ttl * 2)
     }
 
-    /// Whether this member reads the heartbeats continuously, and evicts.
+    /// Whether this member reads the others' heartbeats continuously, and evicts those that stop.
     pub(super) fn is_watcher(&self) -> bool {
         match self.phase {
             Phase::Joining { after } => self.now.long < after || self.name_holder().is_some(),
@@ -95,7 +96,7 @@ impl Member {
         if self.phase != Phase::Present {
             return None;
         }
-        // A coordinator of version 0.1.0 writes three times per TTL.
+        // A coordinator of version 0.1.0 (`!reads_floor`) rewrites its record only three times per TTL.
         let is_current = self.view.reads_floor(self.view.lead.as_ref()?.value.life);
         let late = self.reader.lead?.1
             + if is_current {
@@ -106,7 +107,8 @@ impl Member {
         let Some(last) = last.filter(|last| *last >= late) else {
             return Some(late);
         };
-        // Later ranks read less often, or a registry outage would end with n² entries read each second.
+        // Members of later rank read less often. Otherwise, after a registry outage, all n members would read
+        // n heartbeats each second.
         let tier = u32::try_from(self.live_rank(100) / WATCHERS).expect("at most 100");
         let longest = self.heartbeats.shortest_ttl().unwrap_or(self.config.ttl) / 2;
         Some(last + (self.read_interval() * tier).min(longest))
@@ -136,7 +138,7 @@ impl Member {
     pub(super) fn heartbeat_read_due(&self) -> Option<Duration> {
         let timeout = self.reader.pending.timeout();
         let next = self.next_read()?.max(timeout.unwrap_or_default());
-        // Silence is measured on the shorter clock, deadlines are on the longer one.
+        // Heartbeat timeouts are measured on `now.short`, so convert them to `now.long`, which deadlines use.
         let silent = self
             .heartbeats
             .next(self.now.short)

@@ -28,7 +28,7 @@ impl Member {
             Outcome::SessionEnded { went_back } => self.end_session(went_back),
             Outcome::Failed(purpose, why) => {
                 self.retry_at = self.now.long + self.timing.retry_delay;
-                // The registry rejects this one lock, which must not block those after it.
+                // Even a write for just one lock failed. Delay that lock, so that it blocks no others.
                 if let Purpose::Acquire(names) = &purpose
                     && self.rejections.batch(self.now.long) == 1
                 {
@@ -163,7 +163,7 @@ impl Member {
             holders_live |= matches!(compare, Compare::Absent(_))
                 && entry.is_some()
                 && self.keys.session_of(key).is_some();
-            // Only a heartbeat that has changed starts its TTL again, not the others of the same eviction.
+            // One write may evict several members. Restart the TTL only of those whose heartbeat changed.
             if let (Compare::Unchanged(_, seen), Some(session)) =
                 (compare, self.keys.session_of(key))
                 && entry.as_ref().is_none_or(|entry| entry.revision != *seen)
@@ -186,8 +186,8 @@ impl Member {
         }
     }
 
-    /// Re-evaluates resources. If a holder that the view lacks is alive, the view is stale and the
-    /// watch will update it.
+    /// Re-evaluates resources whose locks could not be acquired. `holders_live` means that a holder which the
+    /// view shows as gone is alive. The retry is then delayed, so that the watch can update the view.
     fn reconsider(&mut self, names: &[Name], holders_live: bool) {
         for name in names {
             if holders_live {

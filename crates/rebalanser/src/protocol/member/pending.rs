@@ -9,8 +9,8 @@ use crate::protocol::Ticket;
 /// response is accepted for more than a TTL.
 const REMEMBERED: usize = 8;
 
-/// The attempts at one read. A timeout starts another attempt, but a late response still counts: otherwise a read that
-/// is always slower than the timeout would never complete.
+/// The outstanding requests for one registry read. A timeout starts another attempt, but a late response
+/// still counts: otherwise a read that is always slower than the timeout would never complete.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pending<T> {
     attempts: VecDeque<(Ticket, T)>,

@@ -36,7 +36,7 @@ enum Run {
     Stopping { token: u64, since: Duration },
 }
 
-/// The pending write for a resource.
+/// The registry write that a resource is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PendingWrite {
     Acquire,
@@ -44,7 +44,6 @@ pub(super) enum PendingWrite {
     ReportReady,
 }
 
-/// The planned owner of a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PlannedOwner {
     ThisMember,
@@ -62,7 +61,7 @@ pub(super) struct Work {
     pub(super) pending: BTreeMap<Name, PendingWrite>,
     /// The earliest time at which each resource may be started or acquired.
     held_back: BTreeMap<Name, Duration>,
-    /// How often in a row work ended by itself.
+    /// For each resource, how many times in a row its work ended without being asked to stop.
     ended: BTreeMap<Name, u32>,
     /// Since when each held resource has been assigned to another member.
     moves: BTreeMap<Name, Duration>,
@@ -73,7 +72,7 @@ pub(super) struct Work {
     awaiting_outcome: BTreeSet<Name>,
     /// Resources to re-evaluate at a given time.
     timers: BTreeSet<(Duration, Name)>,
-    /// No resource is released before this time.
+    /// Releases are delayed until this time, so that one write can contain several.
     batches_releases: Option<Duration>,
     may_work: bool,
 }
@@ -233,7 +232,7 @@ impl Member {
             self.work.ended.remove(name);
             self.work.held_back.remove(name);
         }
-        // A barrier briefly releases all resources, which does not mean that this one moves.
+        // Check the plan itself: a barrier strategy briefly releases even the resources that stay here.
         let target = self.view.targets.get(name).map(|seen| &seen.value.to);
         if !held && (target != Some(&self.name) || !self.view.resources.contains_key(name)) {
             self.review_departed(name);
@@ -298,22 +297,22 @@ impl Member {
         }
     }
 
-    /// Whether a token is so old that the registry may have been restored since, and other members
-    /// may have used newer tokens. Normally work starts as soon as a resource is acquired.
+    /// Whether a fencing token was issued over a TTL ago. The registry may have been restored since, and
+    /// other members may have used newer tokens. Normally work starts as soon as a resource is acquired.
     fn is_stale_token(&self, token: u64) -> bool {
         let age = self.next_token(token) - token;
         Duration::from_micros(age) > self.config.ttl
     }
 
-    /// Whether the plan was made for an earlier session with a higher resource limit. The member
-    /// then waits for the next plan.
+    /// Whether the plan gives this member more resources than its limit, because it was made for an earlier
+    /// session with a higher limit. The member then waits for the next plan.
     fn is_planned_beyond_limit(&self) -> bool {
         let beyond = |most: u32| self.view.share_of(&self.name).nth(most as usize);
         self.config.most.and_then(beyond).is_some()
     }
 
-    /// Whether the resource is known only from a response. The watch may then not have delivered
-    /// the latest token floor yet.
+    /// Whether the resource's record is newer than what the watch has delivered. The view may then lack the
+    /// latest `Floor`, the largest token of a deleted lock, which a new lock's token must exceed.
     fn may_miss_floor(&self, name: &Name) -> bool {
         let resource = self.view.resources.get(name);
         resource.is_none_or(|resource| resource.revision > self.view.synced_revision())
@@ -456,7 +455,7 @@ impl Member {
         }
     }
 
-    /// Whether work has exceeded its stop timeout and is abandoned.
+    /// Abandons work that has exceeded its stop timeout, and returns whether it did.
     fn abandon_if_overdue(&mut self, name: &Name, token: u64, since: Duration) -> bool {
         let took = self.now.long.saturating_sub(since);
         if took < self.config.stop_timeout() {

@@ -1,19 +1,20 @@
 //! Keeps a write that the registry rejects from blocking heartbeats and other writes.
 //!
-//! A member sends one write at a time, and only an applied write renews its lease. Three rules apply after a rejection:
-//! the heartbeat goes first, a kind of write that is rejected repeatedly is delayed, and batches shrink in case the
-//! registry limits their size.
+//! A member sends one write at a time, and only an applied write renews its lease. Three rules apply after a
+//! rejection: the heartbeat goes first, a kind of write that is rejected repeatedly is delayed, and batches
+//! shrink in case the registry limits their size.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The most resources or members in one write. Each takes up to two of the registry's 128 comparisons.
+/// The maximum number of resources or members in one write. Each needs up to two comparisons, and the
+/// registry allows 128 per write.
 const BATCH: usize = 60;
-/// Losing a race once or twice is normal, and is retried at once.
+/// How many rejections in a row are retried without delay. Losing a race once or twice is normal.
 const IMMEDIATE_RETRIES: u32 = 2;
 const LONGEST_DELAY: Duration = Duration::from_secs(1);
 
-/// A kind of write, by its position in the order in which they take turns.
+/// A kind of write, as an index into `SOURCES` in `writes.rs`.
 pub(super) type Kind = usize;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,9 +30,9 @@ pub(super) struct Rejections {
     /// The kind of the last write that was more than a heartbeat.
     sent: Option<Kind>,
     next_kind: Kind,
-    /// Set until the next write is applied.
+    /// The most recent rejection, until a write is applied.
     last: Option<Rejection>,
-    /// Rejections in a row, and the earliest next attempt.
+    /// For each kind of write, its number of consecutive rejections and the earliest time to retry.
     delays: BTreeMap<Kind, (u32, Duration)>,
     /// A smaller batch size, and when the normal one is tried again.
     batch: Option<(usize, Duration)>,
@@ -71,7 +72,8 @@ impl Rejections {
     pub(super) fn applied(&mut self, is_heartbeat: bool, now: Duration, ttl: Duration) -> bool {
         let sent = self.sent;
         if is_heartbeat {
-            // The write before it timed out and is now void. It may be too large for the registry to apply in time.
+            // If a larger write preceded this heartbeat, it timed out and can no longer be applied. Count
+            // that as an error, because it may be too large for the registry to apply in time.
             self.rejected(Rejection::Error, now, ttl);
         } else if let Some(kind) = self.sent.take() {
             self.delays.remove(&kind);
@@ -86,7 +88,7 @@ impl Rejections {
         let Some(kind) = self.sent.take() else {
             return;
         };
-        // After an error only heartbeats are sent until one is applied, so an outage halves the size once.
+        // Halve the batch size. An outage does so only once, because only heartbeats follow an error.
         if rejection == Rejection::Error {
             self.batch = Some(((self.batch(now) / 2).max(1), now + ttl * 3));
         }

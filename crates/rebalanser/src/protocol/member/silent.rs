@@ -1,4 +1,4 @@
-//! Records which members with [`Silence::Wait`] are silent.
+//! Records in the registry which members with [`Silence::Wait`] have stopped sending heartbeats.
 //!
 //! Such a member is never evicted. The record stops the plan from assigning it new resources, and
 //! lets all members count its resources as unserved. The silent member keeps its locks.

@@ -308,7 +308,7 @@ fn a_crashed_members_resources_are_served_again_within_a_ttl_and_a_second() {
 }
 
 #[test]
-fn work_stops_a_stop_budget_before_others_may_take_over() {
+fn work_is_asked_to_stop_one_stop_budget_before_others_may_take_over() {
     let mut cluster = Cluster::new(&["a"], &[config("ann")]);
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.counts(), [1]);
@@ -416,10 +416,11 @@ fn the_name_of_a_member_with_the_wait_policy_is_reused_only_after_its_end_is_con
 }
 
 #[test]
-fn a_silent_member_with_the_wait_policy_gains_no_resources_and_its_own_count_as_unserved() {
+fn an_unresponsive_member_with_the_wait_policy_gets_no_new_resources_and_its_own_count_as_unserved()
+{
     let mut cluster = Cluster::of(6, 3, waits);
     cluster.connect(2, false);
-    // The plan still counts on the silent member.
+    // Drain m1 while the plan still treats the disconnected m2 as available.
     cluster.put(&RecordId::Drain("m1".into()), b"{}");
     cluster.advance(TTL + Duration::from_secs(2));
     assert_eq!(cluster.counts(), [4, 0, 0]);
@@ -442,13 +443,13 @@ fn an_evicted_member_detects_the_next_crash_within_a_ttl() {
 }
 
 #[test]
-fn members_do_not_wait_for_a_round_that_a_restored_registry_has_lost() {
+fn a_barrier_does_not_block_when_a_registry_restore_lowers_the_round_number() {
     let with_rounds = |name| barrier(config(name));
     let mut cluster = Cluster::new(&["a", "b"], &[with_rounds("ann"), with_rounds("ben")]);
     cluster.advance(Duration::from_secs(2));
     assert_eq!(cluster.counts(), [1, 1]);
     let before = cluster.members[0].core.round();
-    // Only ben receives the next round.
+    // Write a higher round number that only ben receives. Then restore the old one, as a backup would.
     for (number, receives) in [(before + 1, false), (before, true)] {
         cluster.members[0].receives = receives;
         let round = format!(r#"{{"number":{number}}}"#);
@@ -471,7 +472,7 @@ fn a_leaving_member_first_hands_over_all_resources_in_one_write() {
         let mut writes: Vec<_> = locks.collect();
         writes.sort_unstable();
         writes.dedup();
-        // One write released ann's resources, and one had acquired ben's.
+        // The locks have two revisions: one write handed over all of ann's, and one had acquired ben's own.
         assert_eq!(writes.len(), 2, "{writes:?}");
     }
 }
@@ -537,11 +538,11 @@ fn a_wiped_or_restored_registry_is_logged_and_work_resumes_with_newer_tokens() {
     }
 }
 
-/// Regression: a former watcher tried to evict all members one TTL after its last read.
+/// Regression: a member that had stopped reading heartbeats tried to evict all others one TTL later.
 #[test]
-fn a_former_watcher_does_not_try_to_evict_members() {
+fn a_member_that_stopped_reading_heartbeats_does_not_try_to_evict_others() {
     let mut cluster = Cluster::new(&["a"], &[]);
-    // Some of the new members rank before a watcher, and replace it.
+    // Some new members rank before those that read the heartbeats, and take over that task.
     for nth in 0..20 {
         cluster.join(config(&format!("m{nth}")));
         cluster.advance(Duration::from_secs(2));

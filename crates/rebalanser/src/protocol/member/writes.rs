@@ -14,7 +14,7 @@ use crate::protocol::record::{
 use crate::protocol::sequencer::{Purpose, WriteRequest};
 use crate::protocol::{Defect, Output, Silence};
 
-/// The capacity left in one write, within the limits of every backend.
+/// Limits the number of keys and bytes in one write, so that every registry backend accepts it.
 #[derive(Debug)]
 pub(super) struct BatchBudget {
     limit: usize,
@@ -42,7 +42,7 @@ impl BatchBudget {
 /// Finds the next write of one kind.
 type Source = fn(&mut Member) -> Option<WriteRequest>;
 
-/// The kinds of writes of a member that has joined. They take turns, so that no backlog blocks another kind.
+/// The kinds of writes that a joined member makes. They are tried round-robin, so none can starve another.
 const SOURCES: [Source; 11] = [
     Member::leave,
     |member| member.releases(),
@@ -83,7 +83,7 @@ impl Member {
             return Some(self.retry_at);
         }
         let delayed = self.rejections.deadline(now);
-        // A write that is overdue waits for its delay to end.
+        // If renewing the coordinator record is overdue but delayed by rejections, wait for `delayed`.
         let lead = self.lead_due().filter(|at| *at > now || delayed.is_none());
         [Some(self.heartbeat_due()), lead, delayed]
             .into_iter()
@@ -109,7 +109,8 @@ impl Member {
         self.first_of(&SOURCES)
     }
 
-    /// The next write in turn that is not delayed after rejections, or else a heartbeat if one is due.
+    /// The next write from `sources`, round-robin, skipping kinds that are delayed after rejections. Falls
+    /// back to a heartbeat if one is due.
     fn first_of(&mut self, sources: &[Source]) -> Option<WriteRequest> {
         let heartbeat = match self.rejections.last() {
             Some(Rejection::Error) => Some(WriteRequest::new(Purpose::Heartbeat)),
@@ -303,7 +304,7 @@ impl Member {
     fn departure_changes(&self, name: &Name, record: &MemberRecord) -> Vec<Change> {
         let key = self.keys.at(&RecordId::Member(name.clone()));
         if record.grace_ms == 0 {
-            // A generated name never comes back, so it need not stay drained.
+            // A randomly generated name is never used again, so delete the record that it is drained.
             let is_generated = record
                 .life
                 .is_some_and(|session| session.to_string() == **name);
@@ -328,8 +329,8 @@ impl Member {
             .collect()
     }
 
-    /// Returns a token above all earlier ones. The clock ensures this even if the registry has lost
-    /// them.
+    /// Returns a fencing token above `last` and all earlier ones. It is based on the wall clock, so this
+    /// holds even if the registry has lost them.
     pub(super) fn next_token(&self, last: u64) -> u64 {
         let micros = u64::try_from(self.now.long.as_micros()).unwrap_or(u64::MAX);
         (last + 1).max(self.boot_info.wall_micros.saturating_add(micros))
@@ -399,7 +400,7 @@ impl Member {
         (!write.changes.is_empty()).then_some(write)
     }
 
-    /// Reports that the member has prepared for resources, or has stopped for a round.
+    /// Reports that the member has prepared for resources, or has stopped all work for a barrier.
     fn progress_report(&self) -> Option<WriteRequest> {
         if self.must_report_stopped() {
             let key = self.keys.at(&RecordId::Stopped(self.name.clone()));
@@ -429,12 +430,12 @@ impl Member {
         if !self.is_watcher() {
             return None;
         }
-        // An eviction takes up to three changes, where other writes take two comparisons.
+        // The batch size assumes two operations per item, but an eviction needs up to three.
         let mut budget = BatchBudget::new((self.rejections.batch(self.now.long) / 2).max(1));
         let (mut sessions, mut write) = (Vec::new(), WriteRequest::new(Purpose::Heartbeat));
         for (session, last) in self.heartbeats.silent(self.now.short) {
-            // A heartbeat without a member record has no work: its session never joined, or its
-            // first write was applied late.
+            // Members with the `Wait` policy are not evicted, except a heartbeat without a member record.
+            // That has no work: its session never joined, or its first write was applied late.
             if session == self.session
                 || (last.silence == Silence::Wait && self.view.has_session(session))
             {

@@ -8,12 +8,12 @@ fn join_broken(cluster: &mut Cluster, name: &str) {
 }
 
 #[test]
-fn a_broken_member_interrupts_only_its_share_is_retried_with_backoff_and_recovers() {
+fn a_member_whose_work_always_fails_disrupts_only_its_share_and_is_retried_with_backoff() {
     let mut cluster = Cluster::of(60, 2, |config| config);
     join_broken(&mut cluster, "broken");
     cluster.advance(SECOND * 3);
     assert_eq!(cluster.counts(), [30, 30, 0]);
-    // Three attempts at each of its 20 resources, and one start where each returns.
+    // Each of the broken member's 20 resources fails three times there, then starts once on another member.
     assert_eq!(cluster.starts(), 20 * 4);
     let mut retries = Vec::new();
     for second in 3..500 {
@@ -32,7 +32,7 @@ fn a_broken_member_interrupts_only_its_share_is_retried_with_backoff_and_recover
 }
 
 #[test]
-fn resources_find_the_one_healthy_member_among_broken_ones() {
+fn resources_move_to_the_only_member_on_which_their_work_does_not_fail() {
     let mut cluster = Cluster::of(10, 1, |config| config);
     for name in names("broken", 4) {
         join_broken(&mut cluster, &name);
@@ -86,7 +86,7 @@ fn a_failing_resource_stays_if_no_other_member_has_capacity_or_the_group_is_paus
 }
 
 #[test]
-fn slow_failures_move_a_resource_and_quick_successes_do_not() {
+fn work_that_fails_after_a_while_is_moved_but_work_that_succeeds_quickly_is_not() {
     for (fails, run, counts) in [(true, SECOND * 135, [2, 0]), (false, SECOND, [1, 1])] {
         let mut cluster = Cluster::of(2, 2, |config| config);
         for _ in 0..3 {

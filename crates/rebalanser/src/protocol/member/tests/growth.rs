@@ -26,7 +26,7 @@ fn removed_resources_leave_no_keys_or_state_behind() {
     assert_eq!(cluster.keys(), fresh);
     for member in &cluster.members {
         assert_eq!(member.core.view().locks.len(), 2);
-        // The two entries are the running resource and its token.
+        // Each member keeps two entries for its one remaining resource: its run state and its token.
         assert_eq!(
             (member.core.work.entries(), member.core.failures().0),
             (2, 0)
@@ -36,7 +36,7 @@ fn removed_resources_leave_no_keys_or_state_behind() {
 
 /// `Cluster` checks at every start that the token is above all earlier ones.
 #[test]
-fn a_token_rises_after_its_lock_was_deleted_even_if_the_next_clock_is_far_behind() {
+fn fencing_tokens_increase_after_a_lock_is_deleted_even_if_the_next_holders_clock_is_far_behind() {
     let mut cluster = Cluster::of(1, 1, |config| config);
     remove(&mut cluster, &names("r", 1));
     cluster.advance(SECOND * 3);
@@ -50,12 +50,12 @@ fn a_token_rises_after_its_lock_was_deleted_even_if_the_next_clock_is_far_behind
 }
 
 #[test]
-fn a_lock_is_not_created_from_a_view_that_lacks_the_latest_floor() {
+fn a_lock_is_not_created_until_the_member_knows_the_largest_token_of_deleted_locks() {
     let mut cluster = Cluster::of(0, 1, |config| config);
     cluster.rejects = |op| format!("{op:?}").contains("/lock/");
     cluster.add(&["a"]);
     cluster.advance(SECOND);
-    // Unseen by the member, the resource is used elsewhere, removed, collected and added again.
+    // Unseen by the member, the resource is used elsewhere, removed with its lock, and added again.
     let keys = Keys::new("g");
     cluster.tokens.insert("a".to_owned(), 9_000_000_000);
     let floor = Change::Put(
@@ -66,7 +66,7 @@ fn a_lock_is_not_created_from_a_view_that_lacks_the_latest_floor() {
     let compares = Vec::new();
     cluster.state.apply(&Op::Write { compares, changes });
     cluster.rejects = |_| false;
-    // No event may arrive out of order, so the watch stays silent until the member reads again.
+    // Deliver no watch events, which would be out of order. The member learns of the change by its next read.
     let ticks = |cluster: &mut Cluster| {
         cluster.now += SECOND;
         cluster.members[0].core.handle(cluster.now, Input::Tick);
@@ -107,7 +107,7 @@ fn a_lock_is_not_deleted_while_its_holder_stops_or_a_version_0_1_0_member_is_pre
 }
 
 #[test]
-fn departed_members_leave_nothing_behind_but_the_drain_marks_of_fixed_names() {
+fn departed_members_leave_no_keys_behind_except_that_a_fixed_name_stays_drained() {
     let mut cluster = Cluster::of(2, 2, barrier);
     let mut unnamed = barrier(config("x"));
     unnamed.name = None;

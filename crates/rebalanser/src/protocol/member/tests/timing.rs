@@ -5,7 +5,7 @@ use super::*;
 const STEP: Duration = Duration::from_millis(50);
 
 #[test]
-fn no_work_stops_during_a_failover_at_any_phase_of_the_heartbeat() {
+fn a_registry_failover_stops_no_work_whenever_it_starts_between_two_heartbeats() {
     for (failover, ttl) in [(3, 7), (3, 10), (3, 60), (11, 20), (11, 30)] {
         let (failover, ttl) = (Duration::from_secs(failover), Duration::from_secs(ttl));
         let mut cluster = Cluster::new(&[], &[]);
@@ -30,7 +30,8 @@ fn no_work_stops_during_a_failover_at_any_phase_of_the_heartbeat() {
 }
 
 #[test]
-fn takeover_takes_a_ttl_and_two_seconds_when_the_watchers_and_their_successors_fail_together() {
+fn takeover_takes_a_ttl_and_two_seconds_even_if_the_heartbeat_readers_and_their_successors_all_fail()
+ {
     for (crashes, phase) in [3, 4, 9]
         .into_iter()
         .flat_map(|n| (0..10).map(move |at| (n, at)))
