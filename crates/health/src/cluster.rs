@@ -79,9 +79,9 @@ use peers::{Peers, StoredMember};
 use roster::Roster;
 use wire::PeerVersions;
 
-/// How often watermarks are sent and housekeeping runs.
+/// How often this node sends its watermarks and does its other periodic work.
 const HOUSEKEEPING_EVERY: Duration = Duration::from_secs(1);
-/// Housekeeping that is this late means that the process was stalled or overloaded.
+/// If the periodic work starts this late, the process was stalled or overloaded.
 const STALL_MIN: Duration = Duration::from_millis(100);
 /// This node's state as a member of the cluster.
 #[derive(Debug)]
@@ -101,7 +101,8 @@ pub(crate) struct Cluster {
     pub(crate) rounds: Rounds,
     pub(crate) slice: Slice,
     pub(crate) assignments: Assignments,
-    /// Each member's last status write under each of its earlier origins (writer ids); see [`NodeOrigins`].
+    /// For each member, the last status writes that it made under its earlier origins. This node must have
+    /// them before it accepts the member's watermarks. See [`NodeOrigins`].
     pub(crate) found: BTreeMap<NodeId, Vec<Version>>,
     pub(crate) vote_rounds: VoteRounds,
     pub(crate) quorum: Quorum,
@@ -119,7 +120,7 @@ pub(crate) struct Cluster {
     start_together: Option<Time>,
     /// The node is configured to run without peers.
     is_alone: bool,
-    /// What is known about each peer during the first sync; empty at other times.
+    /// What is known about each peer until a new data directory has first synced with the cluster.
     sources: Sources,
     is_draining: bool,
     expects_peers: bool,
@@ -133,17 +134,16 @@ pub(crate) struct Cluster {
     /// Join addresses that lead back to this node, as through NAT, most recent last.
     pub(crate) own_addresses: Vec<SocketAddr>,
     roster: Roster,
-    /// The addresses of live members.
     live_addresses: BTreeMap<SocketAddr, NodeId>,
     /// While a member's datagram is handled: its source address, and the member's advertised address. NAT may
     /// have rewritten the source address, which then accepts a datagram in response but no TCP stream.
     rewritten: Option<(SocketAddr, SocketAddr)>,
-    /// Addresses of foreign clusters that have been logged.
+    /// Addresses at which a different cluster has responded, so that each is logged only once.
     foreign_addresses: BTreeSet<SocketAddr>,
     greeted_at: Time,
     housekeeping_at: Time,
-    /// The time of the last tick or packet. `last_stall` holds the time until which received packets may have
-    /// been delayed by the last stall, and the stall's length.
+    /// The time of the last tick or packet. `last_stall` describes the last stall of this process: until when
+    /// incoming packets may have been delayed by it, and how long it lasted.
     last_active: Time,
     last_stall: (Time, Duration),
     /// The end of the last long stall. A peer's silence counts only from then on.
@@ -158,16 +158,16 @@ pub(crate) struct Cluster {
     needs_recount: bool,
     outbox: BTreeMap<SocketAddr, Vec<u8>>,
     effects: VecDeque<Effect>,
-    /// Changes of suspicion, emitted after the ownership changes with the same cause, so that an
-    /// active standby becomes the owner without stopping in between.
+    /// Pending [`Effect::Suspect`]s. They are emitted after the ownership changes, so that a standby that
+    /// already checks a suspected owner's target becomes its owner without stopping in between.
     suspicions: VecDeque<Effect>,
-    /// Members to pass to ownership as one batch.
+    /// Members that have joined or changed. They are collected, and passed to `ownership` in one call.
     joining: Vec<ownership::Member>,
     sends: VecDeque<(SocketAddr, Way, Vec<u8>)>,
     pub(crate) dropped: Dropped,
     /// Recent reports by one member that another is unresponsive, newest last.
     pub(crate) accusations: VecDeque<Accusation>,
-    /// A planted defect, to prove that the tests catch it.
+    /// A bug that a test has injected, to prove that the tests catch it.
     pub(crate) defect: Option<Defect>,
     /// Each member's first address; filled only under [`Defect::FormerAddress`].
     former: BTreeMap<Arc<str>, SocketAddr>,
@@ -359,8 +359,8 @@ impl Cluster {
 
     fn too_new(&mut self, from: SocketAddr, version: u8) {
         self.dropped.too_new += 1;
-        // The sender still uses the wire version of the previous process at this node's address. A join
-        // request sends it the current version.
+        // The sender probably remembers an earlier process at this node's address, which ran a newer release.
+        // Join through the sender, so that it learns which wire versions this process supports.
         if self.expects_peers && self.membership.living() == 1 {
             self.add_join_address(from);
         }
@@ -456,7 +456,7 @@ impl Cluster {
         first
     }
 
-    /// Reports that all records up to this flush are on disk.
+    /// Reports that the records of this [`Effect::Persist`] and of all earlier ones are on disk.
     pub(crate) fn persisted(&mut self, now: Time, flush: store::FlushId) {
         self.now = now;
         self.store.handle(now, store::Input::Persisted(flush));
@@ -634,7 +634,7 @@ impl Cluster {
         }
     }
 
-    /// The encoded member list for the disk.
+    /// Encodes the member list for storing on disk.
     pub(crate) fn remembered(&self) -> Vec<u8> {
         let home = StoredMember {
             name: Arc::clone(&self.name),
@@ -644,7 +644,6 @@ impl Cluster {
         self.peers.encode(self.me, &home, self.membership.members())
     }
 
-    /// Passes an input about a target to ownership.
     pub(crate) fn own_target(&mut self, now: Time, input: ownership::Input) {
         self.ownership.handle(now, input);
         self.drain();
@@ -656,7 +655,8 @@ impl Cluster {
         u32::try_from(before.count()).unwrap_or(u32::MAX)
     }
 
-    /// Whether this node is the first live member by name, which does the work that only one node should do.
+    /// Whether this node is ready and its name sorts first among the live members. That member does the work
+    /// that only one node should do.
     pub(crate) fn is_first(&self) -> bool {
         self.is_ready && !self.is_syncing() && self.rank() == 0
     }
@@ -788,7 +788,8 @@ impl Cluster {
     }
 }
 
-/// The slice budget, in targets, that one batch of the ownership ranking costs.
+/// A turn may process only a limited number of targets. One step in which `ownership` recomputes the targets'
+/// owners counts as this many.
 const RANKING_COST: usize = 500;
 
 /// Capacity that the effect queue keeps once it is drained.
@@ -796,7 +797,8 @@ const EFFECTS_CAPACITY: usize = 64;
 
 /// Up to this many peers, an owner sends its watermarks to each directly.
 const DIRECT_MAX: usize = 12;
-/// The minimum time between two batches of watermarks. It is short because each hop adds it to their age.
+/// The minimum time between two transmissions of watermarks. It is short because every node that forwards a
+/// watermark may delay it by this much.
 const RELAY_EVERY: Duration = Duration::from_millis(250);
 
 /// A member's state as logs and the API spell it.

@@ -43,7 +43,7 @@ pub(crate) enum Effect {
     Output(Output),
     /// Log this event.
     Event(LogEvent),
-    /// Set or remove the definition that this source has for the name.
+    /// Set or remove a target's definition from this source (the config file or the API).
     Define(Arc<str>, Source, Option<Arc<Definition>>),
     /// The stored definition of this name is invalid in this release.
     Unreadable(Arc<str>),
@@ -70,9 +70,9 @@ pub(crate) struct ConfigSync {
     revisions: Revisions,
     loads: VecDeque<Load>,
     update: Option<Update>,
-    /// The last write of each slice of an update that may not be on disk yet.
+    /// Many targets are written in batches. This holds the last write of each batch that may not be on disk.
     in_flight: Vec<Version>,
-    /// A manifest with a new cluster id or size that waits to be written, and when the wait began.
+    /// A manifest that records a new cluster id or member count and is yet to be written, and since when.
     identity: Option<(Manifest, Time)>,
     effects: Vec<Effect>,
 }

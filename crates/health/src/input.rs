@@ -68,8 +68,7 @@ pub enum Input {
     Leave(Duration),
     /// An operator removes a dead member permanently.
     Forget(Request, Arc<str>),
-    /// Request the owner's statistics of this target: [`Output::StatsResponse`] follows within half a
-    /// second.
+    /// Request a target's statistics from its owner. [`Output::StatsResponse`] follows within half a second.
     StatsRequest(Request, Arc<str>),
     /// The recent outcomes requested by [`Output::RecentResultsWanted`]; sent at once.
     RecentResults(StatsQuery, Box<RecentResults>),
@@ -79,7 +78,7 @@ pub enum Input {
     ChangeNotice(Request, crate::notice::Change),
     /// The alerting config; sent after the first load, and when it changes.
     Alerting(Arc<Plan>),
-    /// The result of delivering the message with this number.
+    /// The result of delivering the [`Output::Alert`] with this number.
     Alerted(u64, alerts::Answer),
     /// The servers that the setting `node.uplink` lists for uplink tests, as `HOST:PORT`.
     Uplink(Vec<Arc<str>>),
@@ -130,7 +129,7 @@ pub enum Output {
     /// The stored events, oldest first. No event after this version is missing. Emitted once, in response to
     /// [`Input::Restored`].
     RestoredEvents(Version, Vec<Event>),
-    /// The result with which the slot's latest probe outcome was counted, which may be inconclusive.
+    /// How the slot's latest probe outcome was counted: as passed, failed or inconclusive.
     Judged(Slot, CheckResult),
     /// Prepare the probe of this slot's target.
     Define(Slot, Arc<Definition>, Source),
@@ -159,7 +158,8 @@ pub enum Output {
     Section(Arc<str>, Option<Arc<Section>>),
     /// A target changed its state, and the change is on disk.
     Event(Event),
-    /// A per-zone check changed its state. It belongs in the history, but not in the event log.
+    /// A target that is checked from each zone changed its state in one zone. This belongs in the uptime
+    /// history, but not in the event log.
     ZoneEvent(Event),
     /// The overall result of a target that is checked from each zone. It takes the place of a check result.
     Overall(Slot, CheckResult),
@@ -224,7 +224,7 @@ pub enum Answer {
     NotFound,
     /// The target comes from the config file, which wins: the API can neither change nor delete it.
     FromFile,
-    /// A limit on targets or notices is reached.
+    /// The maximum number of targets or of incident notices has been reached.
     Full,
     /// The request was accepted.
     Accepted,

@@ -49,7 +49,7 @@ pub(crate) use streaks::pass_on_streak;
 use watermarks::Hanging;
 pub(crate) use watermarks::recount;
 
-/// A cheap step, such as a scan of the counters, handles this many times the usual slice in one turn.
+/// A cheap scan, such as of the counters, handles this many times more targets per turn than other bulk work.
 const SLICES_PER_SCAN: usize = 32;
 
 /// A target's slot, its interval, and the offset of its checks within the interval in microseconds.
@@ -62,7 +62,7 @@ pub(crate) enum Effect {
     Output(Output),
     /// Add this write to the next batch for the disk.
     Write(Write),
-    /// Record the target's owner and standbys, and which watermarks cover the target.
+    /// Store this [`Owned`] record for the target: its owner, its standbys and which watermarks cover it.
     Owners(Slot, Owned),
     /// This node has become the target's owner.
     Acquired(Slot),
@@ -80,12 +80,13 @@ pub(crate) struct Scheduler {
     schedule: Schedule,
     pace: Pace,
     overload: Overload,
-    /// Schedule changes made during the current input, each with its position among all such changes.
+    /// The targets to remove from and add to the schedule at the end of the current input. The numbers give
+    /// the order of the changes across both lists.
     removals: Vec<(Timing, usize)>,
     additions: Vec<(Timing, usize)>,
     /// Due times that previous owners missed, for targets taken over during the current input.
     missed: Vec<(NodeTime, Slot)>,
-    /// When the node clock last jumped.
+    /// When the [`NodeClock`], on which checks are scheduled, last jumped to follow the wall clock.
     jumped: Time,
     streaks: Streaks,
     /// For each target that has moved to a new owner, when this node stops checking it.
@@ -99,7 +100,7 @@ pub(crate) struct Scheduler {
     /// The most targets that one turn processes (`slice`), or only scans (`scan_max`).
     slice: usize,
     scan_max: usize,
-    /// How many obsolete entries of the queues may be dropped before the next tick.
+    /// How many more entries may be discarded from the check queues as obsolete before the next tick.
     drops: Slice,
     /// The members that the failure detector suspects of being dead.
     suspects: BTreeSet<Arc<str>>,
@@ -190,7 +191,7 @@ impl Scheduler {
         cx.active.deactivate(slot);
     }
 
-    /// Stops starting checks, and flushes the streaks without the usual delay.
+    /// Stops starting checks, and saves and sends the changed streaks without the usual delay.
     pub(crate) const fn stop(&mut self, now: Time) {
         self.is_stopping = true;
         self.streaks.flush_at = now;

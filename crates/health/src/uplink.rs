@@ -31,11 +31,12 @@ const STEADY: Duration = Duration::from_secs(2);
 const TEST_DELAY_MAX: Duration = Duration::from_millis(1_200);
 /// A target that responds this many times in a row while the witnesses are silent needs no witness.
 const RESPONSES_MIN: i8 = 4;
-/// The witnesses must be silent for `SILENCE_MIN` before a responding target can do without them, since the
-/// link may only be lossy. `AFTER_SLOW` applies if a server was slow, or has never responded.
+/// A responding target counts as independent of the uplink only after the witnesses have been silent this
+/// long, since the link may only be lossy. `AFTER_SLOW` applies if a server was slow or never responded.
 const SILENCE_MIN: Duration = Duration::from_secs(10);
 const AFTER_SLOW: Duration = Duration::from_mins(1);
-/// How many more responses a target needs after a timeout, since a lossy link lets some through by chance.
+/// After a timeout, a target needs this many responses in addition to [`RESPONSES_MIN`], since a lossy link
+/// lets some through by chance.
 const RESPONSES_AGAIN: i8 = 8;
 
 /// If peers outvote the timeouts of this many targets and no target responds in between, this node's route to
@@ -51,11 +52,12 @@ pub(crate) enum Input {
     Sinks(Vec<Arc<str>>),
     /// Whether the cluster has other members, and whether it has some in other zones.
     Peers { any: bool, other_zones: bool },
-    /// The previous process's [`Uplink::responded_servers`]. Servers that once responded are not firewalled.
+    /// The value of [`Uplink::responded_servers`] before the restart. If the servers responded then, their
+    /// silence now means a lost uplink rather than a firewall.
     Inherited(u64),
     /// The uplink may be lost, so test it.
     Suspicion,
-    /// Like `Suspicion`, and timeouts of running checks count only if the first test passes.
+    /// Like `Suspicion`, but timeouts of the checks running now count only if the very next test passes.
     StrongSuspicion,
     /// Test the uplink with minimal delay, because the verdict on a quick failure is waiting for the test.
     Urgent,
@@ -105,7 +107,7 @@ pub(crate) struct Responses {
     count: i8,
 }
 
-/// Whether a timeout counts as a failure of its target.
+/// Whether a timeout counts as a failure of its target, or may have been caused by the uplink.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Proof {
     /// It counts: the uplink worked, or the target does not depend on it.
@@ -125,7 +127,7 @@ struct Path {
     silent_since: Option<Time>,
     /// Until this time, a lost path may be dropping most packets instead of all.
     lossy_until: Time,
-    /// Identifies the current or next outage of the path. 0 until a witness has responded.
+    /// A number that identifies the path's current or next outage. 0 until a witness has responded.
     silence: u16,
     /// When the path was last found to work again after an outage.
     restored: Option<Time>,
@@ -133,18 +135,18 @@ struct Path {
     proven: Option<Time>,
     /// Like `proven`, but only among the witnesses that are not refusing connections.
     accepted: Option<Time>,
-    /// The lowest rank of witness that counts.
+    /// Only witnesses of at least this [`Rank`] prove that this path works.
     needed: Option<Rank>,
     /// Whether the witnesses are servers instead of nodes. Only tests of servers detect a lossy link.
     has_servers: bool,
     /// Whether the witnesses can reveal a router that resets all connections while its uplink is down.
     shows_resets: bool,
-    /// When the router was last seen to reset connections.
+    /// When such a router was last known to have no uplink. Refusals of earlier checks do not count.
     resets_until: Time,
     /// The first [`Input::StrongSuspicion`] since the last passed test, and whether a test has failed since.
     doubted: Option<(Time, bool)>,
-    /// The end of the last outage that was found after a strong suspicion. Witnesses time out at different
-    /// times, so a short outage may never set `is_lost`.
+    /// The end of the last outage that was found after an [`Input::StrongSuspicion`]. Witnesses time out at
+    /// different times, so a short outage may never set `is_lost`.
     silent_until: Time,
     hosts: Hosts,
 }
@@ -319,7 +321,7 @@ impl Uplink {
             public.silence = public.silence.max(1);
         }
         if self.is_lost() && !was_lost && !self.configured.is_empty() {
-            // Timeouts trigger no more tests now, so test the sinks to learn which to avoid.
+            // Timeouts trigger no tests on a lost uplink, so test now which sinks are unreachable.
             self.witnesses.request();
         }
         self.report();
@@ -389,7 +391,8 @@ impl Uplink {
         location == Location::Public && self.public().shows_resets
     }
 
-    /// Records that a public target sent a response other than a refusal, so the router is not resetting all.
+    /// Records that a public target sent a response other than a refusal. This shows that the local router is
+    /// not resetting every connection, as some do while their uplink is down.
     pub(crate) fn passed_router(&mut self, now: Time, started: Time) {
         if self.public().shows_resets && self.witnesses.contradict_refusals(now, started) {
             self.handle(now, Input::Urgent);
@@ -410,7 +413,7 @@ impl Uplink {
         if location == Location::Routed {
             self.route = Route::Works;
         }
-        // A response also proves the paths to all nearer locations.
+        // A response also proves the paths to the nearer locations, which come first in `Location`.
         for path in &mut self.paths[..location as usize] {
             path.hosts.responded(now, None);
         }
@@ -448,7 +451,7 @@ impl Uplink {
         let count = match so_far.silence == path.silence {
             _ if !path.is_lost && path.silence > 0 => 0,
             true => so_far.count.saturating_add(1),
-            // Start with a penalty, because the target may have timed out while another node checked it.
+            // Require extra responses, because the target may have timed out while another node checked it.
             false => 1 - path.penalty(),
         };
         (so_far.silence, so_far.count) = (path.silence, count);

@@ -49,9 +49,9 @@ pub(crate) enum Effect {
     Event(LogEvent),
     /// Log this event regardless of the rate limit.
     RareEvent(LogEvent),
-    /// Start this confirmation probe.
+    /// Start this probe, which is not a regular check: it serves a peer's vote request or tests the uplink.
     Probe(Check),
-    /// A confirmation probe has waited too long for capacity.
+    /// A probe for a peer's vote request has waited too long for capacity.
     ProbeDelayed,
     /// Check the target ahead of its schedule.
     CheckSoon(Slot),
@@ -79,7 +79,8 @@ pub(crate) struct Verdicts {
     uplink: Uplink,
     /// Failed checks that would mark their target as down, and wait for an uplink test to pass.
     unproven: BTreeMap<Slot, (Attempt, Probed)>,
-    /// Running checks of targets with `fall: 1`, each with the time to test the uplink if it still runs.
+    /// Running checks of targets that go down at their first failure (`fall: 1`), each with the time at which
+    /// to test the uplink if the check has not finished.
     decisive: VecDeque<(Time, Slot, Ticket)>,
     /// Peers still count as alive, but their packets do not reach this node.
     is_cut_off: bool,
@@ -98,7 +99,7 @@ pub(crate) struct Verdicts {
     older_cursor: usize,
     /// Statuses written by this node that are not on disk yet.
     ahead: BTreeMap<Slot, Status>,
-    /// Targets whose new status another node has already written. It is not shown until it is on this disk.
+    /// Targets whose new status another node has already written, but which is not on this node's disk yet.
     awaited: BTreeSet<Slot>,
     /// For each target, how many vote rounds in a row this node has lost because peers saw the target pass.
     outvoted: BTreeMap<Slot, u8>,

@@ -22,7 +22,7 @@ const INTERVALS_MAX: u16 = u16::MAX;
 struct Assignment {
     sum: u64,
     count: usize,
-    /// Recent checksums, each with the epoch in which it began; newest last.
+    /// Recent checksums, newest last, each with the value of the change counter `epoch` when it was set.
     history: VecDeque<(u32, u64)>,
     at: Time,
 }
@@ -43,7 +43,7 @@ pub(crate) struct Assignments {
     epoch: u32,
 }
 
-/// The class of a target that has no owner.
+/// The [`Class`] of a target that has no owner.
 const NONE: Class = (NOBODY, 0);
 
 impl Assignments {
@@ -148,7 +148,8 @@ impl Assignments {
             .get(&(member_index, *self.intervals.get(&interval)?))
     }
 
-    /// The latest epoch at which the local checksum was `sum`, if that is still remembered.
+    /// The value of the change counter `epoch` when this checksum last became `sum`; `None` if it was never
+    /// `sum`, or too long ago.
     pub(crate) fn epoch(&self, owner: &str, interval: Duration, sum: u64) -> Option<u32> {
         let history = &self.assignment(owner, interval)?.history;
         let known = history.iter().rev().find(|(_, history)| *history == sum);
@@ -165,7 +166,8 @@ const fn checksum_term(name: u64, foreign: u64) -> u64 {
 impl Assignment {
     fn set_sum(&mut self, now: Time, epoch: u32, sum: u64) {
         self.sum = sum;
-        // Changes at the same instant share an entry, so a bulk move does not flush the history.
+        // Keep one entry for all changes at the same instant, or moving many targets would push all older
+        // checksums out of `history`.
         if self.at == now && !self.history.is_empty() {
             self.history.pop_back();
         } else if self.history.len() == HISTORY_MAX {
@@ -220,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_previous_checksum_maps_to_the_epoch_in_which_it_was_current() {
+    fn an_earlier_checksum_can_be_looked_up_to_find_when_it_was_current() {
         let (mut assignments, a, _) = with_two_members();
         let first = assignments.count(Time(1), Slot(0), "t0", Some((a, SECOND)), 0);
         let (_, before) = assignments.of("a", SECOND);
@@ -252,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_from_another_node_is_in_the_checksum_until_the_owner_rewrites_it() {
+    fn a_status_written_by_a_non_owner_changes_the_checksum_until_the_owner_rewrites_it() {
         for seed in 0..200 {
             let mut rng = Rng::new(seed);
             let (mut mine, a, b) = with_two_members();

@@ -12,7 +12,7 @@ pub(crate) const NEW_CLUSTER_AGE: u64 = 60_000;
 /// How long to wait for an absent node that has the file in effect; it may only be restarting.
 pub(crate) const ABSENCE_GRACE: u64 = 600_000;
 
-/// What is known about one part of a live node's config file.
+/// What is known about one part (the targets, or another section) of a live node's config file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FileState {
     /// The node has just joined, or its release does not publish file checksums.
@@ -35,7 +35,7 @@ pub(crate) struct ChoiceInput<'a> {
     /// The revision in effect.
     pub(crate) manifest: &'a Manifest,
     pub(crate) living: &'a [FileState],
-    /// The files of the live nodes whose file has been edited.
+    /// The current checksums of those live nodes that have had an earlier version of the file.
     pub(crate) edits: &'a [PartChecksums],
     pub(crate) absent: &'a [Absent],
     /// More than half of all members are alive, so this is not the minority side of a partition.
@@ -69,7 +69,8 @@ pub(crate) fn choose(input: &ChoiceInput<'_>) -> Option<PartChecksums> {
     // Only files changed after this revision can replace it; older files were already passed over.
     let is_newer = |file: &&PartChecksums| file.since > manifest.revision;
     let supports = |file: &PartChecksums| is_newer(&file) && file.is_same(&most_common);
-    // A node that joins with another file may be part of a rollout, so wait until all nodes are replaced.
+    // A node that joins with a different file may be part of a rollout, so wait until no live node has an
+    // older file that differs from the most common one.
     let is_rolled_out = files
         .iter()
         .all(|file| is_newer(&file) || file.is_same(&most_common));
@@ -184,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn in_the_first_minute_the_most_common_file_wins_and_a_tie_changes_nothing() {
+    fn in_a_clusters_first_minute_the_most_common_file_wins_and_a_tie_changes_nothing() {
         let (mine, other) = ((1, MADE), (2, MADE + 1));
         assert_eq!(
             chosen(NEW_CLUSTER_AGE - 1, &[mine, other, other], &[], true),

@@ -75,7 +75,8 @@ impl ClusterConfig {
         }
     }
 
-    /// The membership config. A joining node starts as draining, so it gets no targets until it has synced.
+    /// The config for the `membership` crate. With `joins`, the node starts as draining, so that it gets no
+    /// targets until it has synced.
     pub(super) fn membership(&self, me: NodeId, joins: bool) -> membership::Config {
         let standing = if joins {
             Standing::Draining

@@ -13,7 +13,7 @@ use crate::outcome::CheckResult;
 /// Something that the node must act on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// Write these records, then report the flush as persisted.
+    /// Write these records to disk, then call `Cluster::persisted` with this id.
     Persist(store::FlushId, Vec<store::Record>),
     /// A target's owner or standbys have changed.
     Owners(Change),
@@ -23,19 +23,20 @@ pub(crate) enum Effect {
     Confirmed(Version),
     /// A peer requested a vote.
     VoteRequest(NodeId, VoteRequest),
-    /// A peer has become usable, or has refuted a suspicion.
+    /// A peer is alive and accepts targets. It may have just restarted, or been suspected until now.
     Usable(NodeId),
     /// This node has received a target's streak from the target's owner.
     Streak(Streak),
-    /// A peer requested the owner statistics of a target.
+    /// A peer requested the statistics of a target that this node is thought to own.
     StatsRequest(NodeId, StatsRequest),
     /// An owner responded to a request for its statistics.
     StatsResponse(NodeId, StatsResponse),
-    /// A peer sent a history message.
+    /// A peer sent a message of the uptime history protocol.
     History(NodeId, Vec<u8>),
-    /// The first sync of this data directory with the cluster has begun or ended.
+    /// This node has started or stopped waiting for its new data directory to sync with the cluster.
     FirstSync,
-    /// This member is alive; its yielded targets must be passed to ownership again.
+    /// This member is alive. `ownership` forgets a member's yields when it leaves, so it must be told again
+    /// which targets this one has yielded.
     Seated(Arc<str>),
     /// This member is suspected (`true`), or no longer is.
     Suspect(Arc<str>, bool),
@@ -181,7 +182,7 @@ pub enum LogEvent {
         /// Whether the uplink was lost rather than restored.
         is_lost: bool,
     },
-    /// Concurrent status writes were collapsed into one.
+    /// Several nodes wrote a target's status concurrently, and the writes were replaced with the winning one.
     Collapsed {
         /// The target.
         target: Arc<str>,
@@ -235,17 +236,17 @@ pub struct Dropped {
     pub malformed: u64,
     /// Packets that carry this node's own id.
     pub from_myself: u64,
-    /// Watermarks beyond the limit on owners and intervals.
+    /// Watermarks that were dropped because the table of watermarks was full.
     pub watermarks: u64,
-    /// Requests for owner statistics: local ones while too many were pending, and those from peers
-    /// beyond the per-second limit.
+    /// Requests for a target's statistics from its owner: this node's own while too many were pending, and
+    /// those from peers beyond the per-second limit.
     pub stats_queries: u64,
-    /// Responses with owner statistics that match no pending request or cannot be decoded.
+    /// Responses with a target's statistics that match no pending request or cannot be decoded.
     pub all_stats: u64,
     /// Members that were rejected, or forgotten early, because there are too many.
     pub members: u64,
     /// Members that were rejected because a live member has the same name.
     pub names: u64,
-    /// Store messages that would exceed the limit on origins.
+    /// Store messages that were dropped because the store already tracks the maximum number of origins.
     pub origins: u64,
 }

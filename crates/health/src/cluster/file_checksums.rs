@@ -10,15 +10,15 @@ use base::wire::{DecodeError, Reader, Writer};
 
 use super::revision::Manifest;
 
-/// The maximum number of parts that are encoded or decoded.
+/// The maximum number of config file parts (the targets, and each other section) in an encoded [`Reading`].
 const PARTS_MAX: usize = 32;
 /// The maximum number of ids in `Reading::unusable`, so that they fit into one store entry.
 const UNUSABLE_MAX: usize = 4_096;
-/// An empty part of this name encodes `shares_sections`. It is a part instead of a field, so that a
-/// downgraded node sees a difference from its own file and overwrites the entry.
+/// `Reading::shares_sections` is encoded as an empty entry of `Reading::parts` with this name. Unlike a new
+/// field, this makes a downgraded node see a difference from its own file, and overwrite the record.
 const SHARES_SECTIONS: &str = "sections";
 
-/// The checksums of one part of a file.
+/// The checksums of one part of a config file: the targets, or another section.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PartChecksums {
     /// The hash of the text as written.

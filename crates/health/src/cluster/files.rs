@@ -20,7 +20,7 @@ const fn is_live(member: &Member) -> bool {
 }
 
 impl Cluster {
-    /// The version of a config part that should replace this revision, if any.
+    /// The checksums of the file whose `part` should replace the revision `manifest`, if any.
     pub(crate) fn chosen(
         &self,
         part: &str,
@@ -137,8 +137,8 @@ impl Cluster {
             .min()
     }
 
-    /// The other members whose config files count, each with whether it is alive. A member that has left
-    /// counts for a while, because it may only be restarting.
+    /// The other members whose config files contribute to the shared config, each with whether it is alive. A
+    /// member that has left is included for a while, because it may only be restarting.
     pub(crate) fn peers_with_files(&self) -> Vec<(NodeId, bool)> {
         let is_gone = |member: &Member| {
             let since = self

@@ -75,13 +75,14 @@ impl Cluster {
             || self.store.is_catching_up() && !Defect::ChoosesBeforeSync.is_in(self.defect)
     }
 
-    /// Whether this node may repair a revision, because no manifest can still be in transit. The first sync
-    /// ends only after the revision has taken effect, so the repair must not wait for the sync to end.
+    /// Whether this node may rewrite the missing entries of a revision, because no newer revision can still
+    /// be in transit. This cannot wait for the first sync to end, which itself waits for a complete revision.
     pub(crate) fn may_repair(&self) -> bool {
         !self.is_merging() && (!self.is_syncing() || self.has_all_sources())
     }
 
-    /// Whether this node is responsible for deleting orphaned entries, and knows all targets.
+    /// Whether this node may delete the store entries of targets that no longer exist. It must be the first
+    /// member by name, and know all targets.
     pub(crate) fn may_sweep(&self) -> bool {
         self.is_first() && !self.is_store_partial() && !self.revisions.is_pending()
     }
@@ -178,7 +179,7 @@ impl Cluster {
         pending.is_none()
     }
 
-    /// The next peer to sync with, among the live ones that are the most likely to have a config.
+    /// The next peer to sync with, among the [`SOURCES_MAX`] live ones that are most likely to have a config.
     fn pending_source(&self) -> Option<NodeId> {
         let mut peers = Vec::from_iter(self.living_members().filter(|it| it.id != self.me));
         // Incarnations start at the boot time, so this prefers the longest-running peers.
@@ -188,7 +189,8 @@ impl Cluster {
         pending.map(|peer| peer.id)
     }
 
-    /// Whether a peer that may have a config, or missing entries of one, went away before its sync.
+    /// Whether a peer went away before this node had synced with it, although it may have had a config or the
+    /// entries that the current revision lacks.
     fn lacks_source(&self) -> bool {
         self.sources.iter().any(|(name, source)| {
             let is_needed = match source {
@@ -200,7 +202,7 @@ impl Cluster {
         })
     }
 
-    /// Whether the store has a whole revision, and the checksums of a file that keeps it in effect.
+    /// Whether the store has a complete revision, and the checksums of some node's file that matches it.
     fn has_config(&self) -> bool {
         let manifest = self.revisions.manifest();
         let mut files = self.readings.values();
@@ -210,8 +212,8 @@ impl Cluster {
                 || files.any(|file| file.parts.get(TARGETS).is_some_and(|it| it.is_in(manifest))))
     }
 
-    /// Whether a serving member of an established cluster has delivered its config. No other peer is needed
-    /// then, so an unreachable peer does not delay this node.
+    /// Whether this node has received a config from a peer that accepts targets, in a cluster whose recorded
+    /// size is more than one. No other peer is needed then, so an unreachable peer does not delay this node.
     fn has_established_config(&self) -> bool {
         let has_delivered = |peer: &Member| {
             peer.meta.standing == Standing::Usable

@@ -14,14 +14,14 @@ const FAN_OUT: usize = 2;
 const COPIES: u8 = 3;
 /// The maximum number of watermarks per relay step and peer: two or three datagrams.
 const WATERMARKS_AT_ONCE: usize = 64;
-/// This node's watermark for one interval, before checksum and version are added.
+/// The fields of a [`Watermark`] that the scheduler computes. [`Cluster::publish_watermarks`] adds the rest.
 #[derive(Clone, Debug)]
 pub(crate) struct OwnWatermark {
     pub(crate) interval: Duration,
     pub(crate) basis: Basis,
     /// All covered targets were checked at or after this time.
     pub(crate) at: Dated,
-    /// The number of targets, including exceptions.
+    /// The number of owned targets with this interval, including those in `except`.
     pub(crate) total: usize,
     /// Name hashes of the targets that are not covered.
     pub(crate) except: Vec<u64>,
@@ -43,8 +43,8 @@ impl Cluster {
         };
         let found = &self.found;
         let is_seen = |owner: NodeId, version: Version| {
-            // The version covers only the owner's current process, so also require its writes from earlier
-            // ones.
+            // `version` includes only the writes of the owner's current process, so also require the status
+            // writes of its earlier processes.
             let former = found.get(&owner).into_iter().flatten();
             is_here(version) && former.copied().all(is_here)
         };
@@ -86,8 +86,8 @@ impl Cluster {
         }
     }
 
-    /// Sends this node's watermarks to a member that may have restarted. An overdue watermark does not
-    /// advance, so the member would otherwise have to wait for its next repetition.
+    /// Sends this node's watermarks to a member that may have lost them in a restart. An unchanged watermark
+    /// is resent only every few seconds, and the member would otherwise have to wait for that.
     pub(super) fn repeat_watermarks(&mut self, to: NodeId) {
         for section in packet::watermarks_in_sections(self.watermarks.of(self.now, self.me)) {
             self.send_section(to, &section);
@@ -101,7 +101,6 @@ impl Cluster {
             .spacing((others <= DIRECT_MAX).then_some(others))
     }
 
-    /// Publishes this node's watermarks.
     pub(crate) fn publish_watermarks(&mut self, now: Time, watermarks: Vec<OwnWatermark>) {
         let version = self.store.version().unwrap_or_default();
         let spacing = self.spacing();
@@ -115,7 +114,7 @@ impl Cluster {
         {
             let (count, sum) = self.assignments.of(&self.name, interval);
             if count != total {
-                // Rounds and checksum disagree while ownership changes; skip this watermark.
+                // The two counts of owned targets differ while targets are moving. Skip this watermark.
                 continue;
             }
             let watermark = Watermark {

@@ -14,9 +14,9 @@ use crate::cluster::Effect;
 
 /// A node that once had peers and is alone this long after boot accepts any cluster.
 const LONG_ALONE: Duration = Duration::from_secs(10);
-/// The minimum time between two joins triggered by greetings.
+/// The minimum time between two join requests that [`Cluster::rejoin_through`] sends.
 const GREETED_EVERY: Duration = Duration::from_secs(1);
-/// How many foreign addresses are remembered, so that each is logged once.
+/// The maximum number of addresses of other clusters that are remembered, so that each is logged once.
 const FOREIGN_MAX: usize = 64;
 /// How many join addresses are remembered as this node's own.
 const OWN_MAX: usize = 16;
@@ -106,7 +106,6 @@ impl Cluster {
         self.drain();
     }
 
-    /// Updates the map of live members' addresses.
     pub(super) fn update_live_address(&mut self, member: &membership::Member, is_live: bool) {
         if member.id == self.me {
             return;

@@ -35,7 +35,7 @@ pub(crate) enum Kind {
     Status(Arc<str>),
     /// The manifest of this part of the config file.
     Manifest(Arc<str>),
-    /// A chunk of the section content with this hash.
+    /// A piece of an encoded config section: the hash of the whole section, and the piece's index.
     Chunk(u64, u16),
     /// An update of the status page notice with this ID.
     Update(Arc<str>, u64),

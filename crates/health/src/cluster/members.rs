@@ -24,11 +24,11 @@ const SEEK_SLOWLY: Duration = Duration::from_secs(30);
 const DEPARTED_FOR: Duration = Duration::from_hours(24);
 /// The maximum number of join addresses kept for retries; others are only passed to membership.
 const JOIN_MAX: usize = 1_024;
-/// The maximum number of accusations kept.
+/// The maximum number of reports kept in which one member says that another is unresponsive.
 const ACCUSATIONS_MAX: usize = 64;
 /// How long a dead member delays the store's garbage collection.
 const GC_WAIT_FOR_DEAD: Duration = Duration::from_mins(10);
-/// How often silent members are pinged while a quorum is needed.
+/// How often unresponsive members are pinged while a vote round waits for a quorum.
 const PING_EVERY: Duration = Duration::from_millis(200);
 /// The members of a new cluster wait for each other for up to `START_PER_ENTRY` per store entry. If that is
 /// below `START_WAIT_MIN`, moving the targets is cheap and they do not wait.
@@ -190,8 +190,8 @@ impl Cluster {
         }
     }
 
-    /// Starts accepting targets once the store has synced with a peer, or no peer has appeared. The
-    /// first sync of a data directory has stricter rules: see `first_sync.rs`.
+    /// Starts accepting targets once the store has synced with a peer, or no peer has appeared. A node with a
+    /// new data directory follows the stricter rules in `first_sync.rs`.
     pub(super) fn become_ready(&mut self) {
         if self.is_ready || self.is_syncing() {
             return;
@@ -288,7 +288,7 @@ impl Cluster {
             self.live_addresses.remove(&before);
         }
         self.update_live_address(member, matches!(state, State::Alive | State::Suspect));
-        // Use only the wire versions of the name's current holder; a previous one's may differ.
+        // Several node ids may have had this name. Only the current one's wire versions are relevant.
         if change.holder == Some(member.id) {
             let members = self.membership.known();
             let (peers, membership) = (&self.peers, &self.membership);
@@ -352,7 +352,7 @@ impl Cluster {
     pub(super) fn update_holder(&mut self, name: Arc<str>, holder: Option<NodeId>) {
         let member = holder.and_then(|id| self.membership.member(id));
         let is_suspect = member.is_some_and(|member| member.state == State::Suspect);
-        // Always emitted, to clear a suspicion of the name's previous holder.
+        // Emit this even if the member is not suspected: an earlier node with this name may have been.
         let suspicion = Effect::Suspect(Arc::clone(&name), is_suspect);
         self.suspicions.push_back(suspicion);
         if member.is_some() {
@@ -361,7 +361,7 @@ impl Cluster {
         match member {
             Some(member) => self.joining.push(self.as_owner(name, member)),
             None => {
-                // Flush the batch first, so that ownership sees joins and leaves in order.
+                // Pass on the pending joins first, so that `ownership` sees joins and leaves in order.
                 self.flush_joining();
                 self.own(ownership::Input::Left(name));
             }
@@ -409,13 +409,13 @@ impl Cluster {
             .filter(|(name, _)| self.living(name).is_none())
     }
 
-    /// Whether members are missing and no live member was running while this node was down, so that nothing
-    /// is known about that time.
+    /// Whether it is unknown what happened while this node was down: some members are missing, and none of
+    /// the live ones was running then.
     pub(crate) fn lacks_cover(&self) -> bool {
         self.missing().next().is_some() && !self.living_members().any(|it| self.is_senior(it))
     }
 
-    /// Whether another node that can own a target was running while this node was down.
+    /// Whether a peer that is now the target's owner or standby was running while this node was down.
     pub(crate) fn was_covered(&self, slot: Slot) -> bool {
         let owners = self.ownership.owners(slot);
         let mut members = owners.filter_map(|it| self.membership.member(self.living(&it.name)?));
@@ -470,7 +470,7 @@ impl Cluster {
         }
     }
 
-    /// Pings silent members while a quorum is needed and not met.
+    /// Pings the members that have sent no recent packet, while a vote round waits for a quorum.
     pub(super) fn ping_silent_members(&mut self) {
         let Some(since) = self.vote_rounds.quorum_needed_since() else {
             return;

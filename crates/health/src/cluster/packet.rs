@@ -19,11 +19,11 @@ use crate::outcome::{CheckResult, InconclusiveReason, Reason};
 pub(crate) const DATAGRAM_MAX: usize = 1_300;
 /// The size of the version byte and the sender's id.
 const HEADER_LEN: usize = 9;
-/// The section tag of grouped watermarks.
+/// The section tag of watermarks that are grouped by owner, so that the owner is encoded only once.
 const GROUPS: u64 = 16;
 /// The section tag of history messages.
 const HISTORY: u64 = 17;
-/// The section tag of grouped watermarks with [`Basis::Progress`], which older releases skip.
+/// Like [`GROUPS`], for watermarks with [`Basis::Progress`]. Older releases skip this tag.
 const PROGRESS: u64 = 18;
 /// The most targets that a watermark can list as not covered. With more, no watermark is sent.
 pub(crate) const EXCEPTIONS_MAX: usize = 32;
@@ -45,9 +45,9 @@ pub(crate) enum Section {
     Pong,
     /// An owner's streak counters for one target, sent to the standbys.
     Streak(Streak),
-    /// Watermarks that are either all settled or all progress watermarks.
+    /// Watermarks that all have the same [`Basis`].
     Watermarks(Vec<Watermark>),
-    /// A request for the owner statistics of a target.
+    /// A request to a target's owner for the target's statistics.
     StatsRequest(StatsRequest),
     /// The response to a statistics request.
     StatsResponse(StatsResponse),
@@ -68,7 +68,7 @@ pub(crate) struct Greeting {
     pub(crate) to: SocketAddr,
 }
 
-/// A request for the owner statistics of a target.
+/// A request to a target's owner for the target's [`crate::OwnerStats`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StatsRequest {
     /// Echoed in the response.
@@ -106,12 +106,12 @@ pub(crate) struct VoteReply {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Streak {
     pub(crate) target: Arc<str>,
-    /// The transition number of the status that the streak counts from.
+    /// How many times the target had changed its status when the streak began.
     pub(crate) transition: u32,
     pub(crate) failures: u16,
     pub(crate) successes: u16,
     pub(crate) window: u64,
-    /// The counters lack the result of a check that is running. Older releases ignore this.
+    /// A check is running, so its result is not in the counters yet. Older releases ignore this.
     pub(crate) is_checking: bool,
 }
 
@@ -128,9 +128,9 @@ pub(crate) struct Watermark {
     pub(crate) owner: NodeId,
     pub(crate) interval: Duration,
     pub(crate) basis: Basis,
-    /// How long ago the time of the watermark was, including delays at relays.
+    /// The time since then, including delays at the nodes that forwarded the watermark.
     pub(crate) age: Duration,
-    /// The assignment checksum of the targets covered.
+    /// A checksum of the owner's targets with this interval. The receiver must compute the same value.
     pub(crate) sum: u64,
     /// The owner's latest write, which a receiver must have before it accepts the watermark.
     pub(crate) version: Version,
@@ -251,7 +251,7 @@ pub(crate) fn unpack(newest: u8, bytes: &[u8]) -> Result<(NodeId, Vec<Section>),
     let sender = NodeId(fixed(&mut r)?);
     let mut sections = Vec::new();
     while let Some((tag, field)) = r.field()? {
-        // A node pinned to an older version skips this section, as the older release would.
+        // A node limited to an older wire version skips grouped watermarks, as an older release would.
         if tag != GROUPS || newest >= GROUPED {
             sections.extend(section(tag, field)?);
         }

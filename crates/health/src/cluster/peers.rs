@@ -36,7 +36,7 @@ pub(crate) struct Known {
 pub(crate) struct StoredMember {
     pub(crate) name: Arc<str>,
     pub(crate) address: SocketAddr,
-    /// The zone in whose quorum the member counts; `None` if its release does not support `from`.
+    /// The member's zone; `None` if its release cannot restrict targets to zones with `from`.
     pub(crate) zone: Option<Arc<str>>,
 }
 
@@ -121,7 +121,7 @@ impl Known {
                         zone,
                     });
                 }
-                // Older releases write only field 4. Newer ones may override it with 7 or 8.
+                // Older releases write only tag 4. Newer ones may follow it with 7 or 8 to set `first_sync`.
                 4 => (known.never_had_peers, known.first_sync) = (true, FirstSync::NoContact),
                 7 => known.first_sync = FirstSync::NoContact,
                 8 => known.first_sync = FirstSync::Running,
@@ -174,7 +174,7 @@ pub(super) struct Changed {
     pub(super) state: bool,
     /// The current holder of the member's name: the live member of that name with the highest incarnation.
     pub(super) holder: Option<NodeId>,
-    /// The holder of the name has changed.
+    /// `holder` has changed.
     pub(super) holder_changed: bool,
     /// The member's previous address, if its address has changed.
     pub(super) moved_from: Option<SocketAddr>,
@@ -319,8 +319,8 @@ impl Peers {
         }
     }
 
-    /// Picks the live member with the highest incarnation as a name's holder, so that gossip about
-    /// a predecessor cannot displace it. Also returns whether the holder changed.
+    /// Chooses the node id that a name refers to: the live one with the highest incarnation, so that gossip
+    /// about an older node cannot displace it. Also returns whether the choice has changed.
     fn choose_holder(&mut self, name: &Arc<str>) -> (Option<NodeId>, bool) {
         let if_live = |id: &NodeId| {
             let (state, incarnation) = self.states.get(id)?;
@@ -363,7 +363,8 @@ impl Peers {
         self.ids_by_name.contains_key(name) || remembered.any(|other| *other.name == *name)
     }
 
-    /// Removes a forgotten member. If it held its name, returns the name and the new holder.
+    /// Removes a forgotten member. If its name referred to it, returns the name and the live node id, if any,
+    /// that the name refers to now.
     pub(super) fn gone(&mut self, id: NodeId) -> Option<(Arc<str>, Option<NodeId>)> {
         self.states.remove(&id);
         self.addresses.remove(&id);
@@ -410,7 +411,7 @@ impl Peers {
         ids.filter(|id| membership.member(*id).is_none()).collect()
     }
 
-    /// The addresses of unseen members and of this node's former identities.
+    /// The addresses of the remembered members and of this node's former ids, if not seen since boot.
     pub(super) fn unseen_at(&self, membership: &Membership) -> Vec<SocketAddr> {
         let unseen = self.remembered.iter();
         let unseen = unseen.chain(&self.former);
@@ -467,7 +468,7 @@ impl Peers {
             .collect()
     }
 
-    /// The store's live peers, and its frontier: the members that garbage collection waits for.
+    /// Returns the live peers, and the members that the store's garbage collection must wait for.
     pub(super) fn store_peers(
         &self,
         me: NodeId,

@@ -41,8 +41,8 @@ pub(crate) struct Manifest {
     pub(crate) written: u64,
     /// The cluster that created the revision.
     pub(crate) root: Root,
-    /// For a section: pairs of an outdated content's checksum and its latest version's checksum, newest last.
-    /// Files that differ per node each have their own latest version.
+    /// For sections other than the targets: maps each outdated version's checksum to its newest successor's,
+    /// newest last. If the nodes' files differ on purpose, each has its own successor.
     pub(crate) replaced: Vec<(u64, u64)>,
 }
 
@@ -67,7 +67,7 @@ impl Root {
         self.id != 0 && self.size == 0 && now.saturating_sub(self.since) < NEW_CLUSTER_AGE
     }
 
-    /// When two clusters merge, the larger one keeps its file; the older one breaks a tie.
+    /// Orders two clusters that merge. The larger one keeps its config; the older one wins a tie.
     fn rank(&self) -> (u64, Reverse<u64>, u64) {
         (self.size, Reverse(self.since), self.id)
     }
@@ -139,8 +139,7 @@ impl Manifest {
         self.rank() > other.rank()
     }
 
-    /// The winner among concurrent manifests. The losers' sums are added to its `past`, as if it replaced
-    /// them.
+    /// The winner among concurrent manifests. The losers' checksums are added to its `past`.
     pub(crate) fn of_siblings(mut all: Vec<Self>) -> Option<Self> {
         all.sort_unstable_by_key(Self::rank);
         let root = all.iter().map(|one| one.root).filter(|root| root.id != 0);
@@ -172,13 +171,14 @@ impl Manifest {
         Some(winner)
     }
 
-    /// The latest version of a section's content: `sum` itself unless it was replaced.
+    /// The checksum of the newest successor of the section version `sum`; `sum` itself if it has none.
     pub(crate) fn latest(&self, sum: u64) -> u64 {
         let entry = self.replaced.iter().find(|(old, _)| *old == sum);
         entry.map_or(sum, |(_, latest)| *latest)
     }
 
-    /// Records that the content `by` replaces all versions of the contents with these sums.
+    /// Records that the section version `by` replaces the versions `sums`, or their successors if they have
+    /// any. All are given as checksums.
     pub(crate) fn replace(&mut self, sums: &[u64], by: u64) {
         let outdated: BTreeSet<u64> = sums.iter().map(|sum| self.latest(*sum)).collect();
         for (_, latest) in &mut self.replaced {
@@ -238,8 +238,8 @@ pub(crate) struct RevisionTracker {
     manifest: Manifest,
     /// The newest revision whose entries a live member is still writing.
     announced: Option<Manifest>,
-    /// The hashes of the stored entries that differ from their rows, because they are not applied yet or are
-    /// unreadable; `None` for a deleted entry. All other hashes are computed from the rows.
+    /// The hashes of the stored definitions that differ from those in effect, because they are not applied
+    /// yet or are unreadable; `None` if deleted. All other hashes are computed from the targets' rows.
     unapplied: BTreeMap<Arc<str>, Option<u64>>,
     /// The number of stored entries, and the sum of their hashes.
     count: u64,
@@ -253,7 +253,7 @@ pub(crate) struct RevisionTracker {
     waiting_since: Option<Time>,
 }
 
-/// A revision that takes effect.
+/// A revision that has just taken effect. `complete` is false if it did so with entries missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Effective {
     pub(crate) manifest: Manifest,
@@ -276,18 +276,19 @@ impl RevisionTracker {
         self.announced = manifest;
     }
 
-    /// The next name whose stored entry may differ from its row.
+    /// The first target name after `after` whose stored definition may differ from the one in effect.
     pub(crate) fn next_unsettled(&self, after: Bound<&str>) -> Option<&Arc<str>> {
         let mut rest = self.unapplied.range::<str, _>((after, Bound::Unbounded));
         rest.next().map(|(name, _)| name)
     }
 
-    /// Whether the stored entry of this name may differ from its row.
+    /// Whether this target's stored definition may differ from the one in effect.
     pub(crate) fn is_unsettled(&self, name: &str) -> bool {
         self.unapplied.contains_key(name)
     }
 
-    /// Records a changed entry. `row` is the hash of the file definition in effect for the name.
+    /// Records a change of a target's stored definition. `row` is the hash of the definition from the config
+    /// file that is currently in effect for this target.
     pub(crate) fn entry(
         &mut self,
         now: Time,
@@ -310,7 +311,7 @@ impl RevisionTracker {
         self.waiting_since = Some(now);
     }
 
-    /// Records that an entry took effect. `row` is the hash of the file definition now in its row.
+    /// Records that a target's stored definition was applied. `row` is the hash of the one now in effect.
     pub(crate) fn settle(&mut self, name: &str, row: Option<u64>) {
         if self.unapplied.get(name) == Some(&row) {
             self.unapplied.remove(name);
@@ -365,7 +366,7 @@ impl RevisionTracker {
         }
         let complete = self.is_complete();
         if !complete && self.announced().is_some() {
-            // The unexpected entries belong to the next revision.
+            // The entries differ from the manifest because a peer is writing the next revision. Keep waiting.
             self.waiting_since = Some(now);
         }
         let since = self.waiting_since.get_or_insert(now);
@@ -393,7 +394,7 @@ impl RevisionTracker {
             .map(|since| since + INCOMPLETE_TIMEOUT)
     }
 
-    /// The hash of a stored entry. `row` is the hash of the file definition in its row.
+    /// The hash of a target's stored definition. `row` is the hash of the one in effect.
     pub(crate) fn hash(&self, name: &str, row: Option<u64>) -> Option<u64> {
         self.unapplied.get(name).copied().unwrap_or(row)
     }
@@ -449,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tracker_drops_applied_entries_but_still_counts_them_in_the_checksum() {
+    fn the_tracker_frees_the_hashes_of_applied_definitions_without_changing_its_checksum() {
         let hash = |content: &str| Some(hash64(content.as_bytes()));
         let mut tracker = RevisionTracker::default();
         put_entry(&mut tracker, "a", "A1");
@@ -521,7 +522,7 @@ mod tests {
     }
 
     #[test]
-    fn an_incomplete_revision_takes_effect_after_a_timeout_and_is_flagged() {
+    fn a_revision_with_missing_entries_takes_effect_after_a_timeout_and_is_marked_incomplete() {
         let mut tracker = RevisionTracker::default();
         put_entry(&mut tracker, "a", "A1");
         tracker.record(Time(0), manifest(1, &["A1", "B1"]));

@@ -66,7 +66,8 @@ impl Cluster {
             self.roster.unlisted_since.insert(member.id, since);
             let is_due = now.since(since) >= after;
             let is_dead = member.state == State::Dead;
-            // A member that died before this node started was never seen listed, so its zone must suffice.
+            // This node cannot know whether a member that died before its start was ever in the join list.
+            // Assume that it was if it is in this node's zone.
             let is_sibling = member.is_in_own_zone && !self.roster.external.contains(&member.id);
             if self.peers.was_met_at(member.address) || is_dead && is_sibling {
                 listed_once.insert(member.address);

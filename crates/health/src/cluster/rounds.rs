@@ -24,11 +24,12 @@ struct Class {
     /// When the latest target was added.
     joined: Time,
     total: usize,
-    /// The number of targets that are neither done in this round nor exceptions.
+    /// The number of targets that this round still waits for. Those in `behind` are not counted.
     remaining: usize,
     /// The start of the last completed round.
     watermark: Option<Time>,
-    /// The exceptions: targets that have not settled since the watermark.
+    /// The targets that the watermark lists as exceptions: since its time, they have had no check that left
+    /// no verdict pending.
     behind: BTreeSet<Slot>,
 }
 
@@ -51,7 +52,7 @@ impl Rounds {
             behind: BTreeSet::new(),
         });
         class.joined = now;
-        // The current watermark does not cover a new target, so it starts as an exception.
+        // The current watermark says nothing about a new target, so list the target as an exception.
         if class.behind.insert(slot) {
             class.total += 1;
         }
@@ -73,7 +74,8 @@ impl Rounds {
         }
     }
 
-    /// Records that a check from `began` left a target with no verdict pending. Returns its new stamp.
+    /// Records that a check that started at `began` left a target with no verdict pending. Returns the new
+    /// [`Stamp`] to store with the target.
     pub(crate) fn rested(
         &mut self,
         now: Time,
@@ -89,14 +91,14 @@ impl Rounds {
         let is_behind = class.behind.contains(&slot);
         let done = Stamp(class.round);
         if is_behind {
-            // A check that started before the watermark does not make the target covered by it.
+            // The target stays an exception if this check started before the watermark's time.
             if class.watermark.is_some_and(|watermark| began < watermark) {
                 return stamp;
             }
             class.behind.remove(&slot);
             if !in_round {
-                // The check started after the current watermark but before this round, so the round needs
-                // another.
+                // The check started after the watermark's time but before this round, so this round must wait
+                // for another check of the target.
                 class.remaining += 1;
                 return Stamp(0);
             }
@@ -109,7 +111,8 @@ impl Rounds {
         done
     }
 
-    /// Intervals whose round is overdue, so that their hanging targets should become exceptions.
+    /// The intervals whose round is overdue, each with the round's number. The targets that such a round
+    /// still waits for should be listed as exceptions to the watermark.
     pub(crate) fn overdue(&self, now: Time) -> Vec<(Duration, Stamp)> {
         let is_late = |(interval, class): &(&Duration, &Class)| {
             class.remaining > 0 && now.since(class.began) > **interval * 2 + Duration::from_secs(1)
@@ -143,13 +146,14 @@ impl Rounds {
         }
     }
 
-    /// The targets of an interval that are exceptions.
+    /// The targets that the watermark of this interval does not cover.
     pub(crate) fn behind(&self, interval: Duration) -> &BTreeSet<Slot> {
         static NONE: BTreeSet<Slot> = BTreeSet::new();
         self.classes.get(&interval).map_or(&NONE, |it| &it.behind)
     }
 
-    /// Makes these hanging targets exceptions so that the round can end, unless they are too many.
+    /// Excludes these targets from the watermark, so that the round can end without them. Does nothing if the
+    /// watermark would have too many exceptions.
     pub(crate) fn leave_behind(&mut self, now: Time, interval: Duration, slots: &[Slot]) {
         let Some(class) = self.classes.get_mut(&interval) else {
             return;
@@ -182,7 +186,7 @@ impl Rounds {
         let lags = move |(interval, class): &(&Duration, &Class)| {
             let at = class.watermark.unwrap_or(class.began);
             let age_max = Self::age_max(**interval);
-            // After a takeover, the previous owner's watermark for the new targets is about to expire.
+            // The previous owner's watermark for targets that were just taken over is about to expire.
             let omits_new = !class.behind.is_empty() && now.since(class.joined) <= age_max;
             class.behind.len() > EXCEPTIONS_MAX || now.since(at) > age_max || omits_new
         };
@@ -250,7 +254,7 @@ mod tests {
         for seed in 0..500 {
             let mut rng = Rng::new(seed);
             let mut rounds = Rounds::default();
-            // Per slot: its stamp, and the start of the last check that settled it.
+            // For each slot: its stamp, and the start of its last check that left no verdict pending.
             let mut slots: BTreeMap<Slot, (Stamp, Option<Time>)> = BTreeMap::new();
             let mut now = Time(0);
             for _ in 0..400 {

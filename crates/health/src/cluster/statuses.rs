@@ -6,7 +6,8 @@ use super::{Cluster, status_key};
 use crate::status_entry::StatusEntry;
 
 impl Cluster {
-    /// A target's stored status and the number of its concurrent writes, among which all nodes choose alike.
+    /// A target's stored status, and how many concurrent writes of it the store holds. If there are several,
+    /// every node picks the same one.
     pub(crate) fn held_status(&self, name: &str) -> (Option<StatusEntry>, usize) {
         let (best, siblings) = self.held_write(name);
         (best.map(|(entry, _)| entry), siblings)

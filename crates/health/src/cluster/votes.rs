@@ -204,7 +204,8 @@ impl VoteRounds {
         };
         if let Some(vote) = vote_round.voters.get_mut(&from) {
             vote.get_or_insert((reply.result, now));
-            // With zones, ignore an abstaining voter's count, which may be of the whole cluster.
+            // If the target is restricted to zones, ignore the member count from a voter that abstains: it
+            // may have counted the whole cluster instead of those zones.
             if vote_round.zones.is_none() || !matches!(reply.result, CheckResult::Inconclusive(_)) {
                 vote_round.members = vote_round.members.max(usize::from(reply.members));
             }
@@ -284,7 +285,7 @@ impl VoteRounds {
         reminded
     }
 
-    /// The latest first failure among the running rounds. A quorum must send packets after this time.
+    /// The latest `VoteRound::since` of the running rounds. A majority must send packets after this time.
     pub(crate) fn quorum_needed_since(&self) -> Option<Time> {
         self.since.last().map(|(since, _)| *since)
     }
@@ -393,12 +394,10 @@ impl Quorum {
         self.unmet
     }
 
-    /// The other members that count.
     pub(crate) fn known(&self) -> impl Iterator<Item = NodeId> {
         self.known.iter().copied()
     }
 
-    /// The number of other members that count.
     pub(crate) fn others(&self) -> usize {
         self.known.len() + self.unmet
     }
@@ -493,7 +492,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_and_inconclusive_votes_abstain_without_lowering_the_majority() {
+    fn missing_and_inconclusive_votes_do_not_reduce_the_number_of_failures_needed_for_down() {
         let mut vote_rounds = VoteRounds::default();
         let id = vote_rounds.open(vote_round(&[1, 2], 2)).unwrap();
         let unable = CheckResult::Inconclusive(crate::outcome::InconclusiveReason::Unable);
@@ -552,7 +551,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reopened_round_keeps_the_votes_newer_than_its_first_failure() {
+    fn a_reopened_round_keeps_only_the_votes_received_since_the_current_streak_began() {
         let mut vote_rounds = VoteRounds::default();
         let id = vote_rounds.open(vote_round(&[1, 2, 3, 4], 4)).unwrap();
         cast_vote(&mut vote_rounds, 900, 1, id, FAILED);
@@ -576,7 +575,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_quorum_decides_all_waiting_rounds_whose_first_failure_precedes_it() {
+    fn reaching_a_quorum_decides_all_waiting_rounds_whose_targets_began_to_fail_before_it() {
         let mut vote_rounds = VoteRounds::default();
         for slot in 0..10_u32 {
             let mut vote_round = vote_round(&[1], 1);

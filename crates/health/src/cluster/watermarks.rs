@@ -18,7 +18,8 @@ const WATERMARKS_MAX: usize = 16_384;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Held {
     pub(crate) at: Dated,
-    /// The watermark covers the targets whose assignment has not changed after this local epoch.
+    /// The value of the local counter of ownership changes when this node's checksum matched the watermark's.
+    /// Targets that have changed later are not covered.
     pub(crate) epoch: u32,
     pub(crate) except: Vec<u64>,
 }
@@ -26,7 +27,7 @@ pub(crate) struct Held {
 #[derive(Clone, Debug)]
 struct Received {
     at: Dated,
-    /// The assignment checksum.
+    /// The owner's checksum of its targets with this interval.
     sum: u64,
     version: Version,
     except: Vec<u64>,
@@ -150,13 +151,13 @@ impl Watermarks {
         };
         let is_newer =
             |known: &Received| match known.sum == watermark.sum && at <= known.at.plus(SLACK) {
-                // Within one round, a watermark is newer only if it has fewer exceptions. Accept it, so that
-                // a newly checked target need not wait for the next round, which may take an hour.
+                // With the same time and checksum, a watermark is newer only if it excludes fewer targets.
+                // Accept it, or a newly checked target might wait an hour for the time to advance.
                 true => {
                     at.plus(SLACK) >= known.at && is_strict_subset(&watermark.except, &known.except)
                 }
-                // The owner's targets may change within a round, and jitter can make the round's second
-                // watermark look older than its first. The store version then decides.
+                // The owner's targets may change while the watermark's time stays the same, and jitter can
+                // make the second watermark look older than the first. The store version then decides.
                 false => at >= known.at || at.plus(SLACK) >= known.at && has_newer_version(known),
             };
         if !known.is_none_or(is_newer) {
@@ -196,8 +197,8 @@ impl Watermarks {
         self.pending.retain(|key| newest.contains_key(key));
     }
 
-    /// Accepts the pending watermarks whose conditions hold, and returns whether there were any.
-    /// `epoch_of` finds the local epoch with a matching checksum.
+    /// Accepts each pending watermark whose checksum this node has computed too (`epoch_of` returns when),
+    /// and whose owner's writes have arrived (`is_seen`). Returns whether it accepted any.
     pub(crate) fn settle(
         &mut self,
         scan: Scan,
@@ -219,7 +220,7 @@ impl Watermarks {
                 continue;
             };
             // The owner has returned to an earlier set of targets, and this node has not seen that change
-            // yet. Accepting the earlier epoch would end the coverage of every target that has moved since.
+            // yet. If it accepted the watermark now, no target that has moved in between would be covered.
             let is_behind = self.held.get(key).is_some_and(|held| epoch < held.epoch);
             if is_behind || !is_seen(key.0, received.version) {
                 continue;
@@ -301,15 +302,15 @@ impl Watermarks {
     }
 }
 
-/// Whether `except` is a strict subset of `before`. This orders the watermarks of one round, so
-/// none is relayed for ever.
+/// Whether `except` is a strict subset of `before`. This orders watermarks with the same time, so that they
+/// cannot replace each other and be relayed for ever.
 fn is_strict_subset(except: &[u64], before: &[u64]) -> bool {
     except.len() < before.len() && except.iter().all(|hash| before.contains(hash))
 }
 
 /// Watermarks whose times differ by less than this count as equal. Transit time is not counted, so a copy
-/// that took another path looks slightly newer and would otherwise circulate for ever. Distinct rounds start
-/// at least half a second apart.
+/// that took another path looks slightly newer and would otherwise circulate for ever. An owner advances a
+/// watermark by at least half a second at a time.
 const SLACK: Duration = Duration::from_millis(400);
 /// A watermark older than this plus four intervals may be evicted.
 const EVICT_AFTER: Duration = Duration::from_mins(10);
@@ -318,7 +319,7 @@ const EVICT_AFTER: Duration = Duration::from_mins(10);
 const REPEAT_AFTER: Duration = Duration::from_secs(8);
 /// Up to this many pending watermarks are all evaluated on every packet.
 const FEW: usize = 32;
-/// The time between watermarks per unit of cluster size; see [`Watermarks::spacing`].
+/// The two factors in the formulas of [`Watermarks::spacing`].
 const SPACING_PER_SQRT: Duration = Duration::from_millis(300);
 const SPACING_PER_PEER: Duration = Duration::from_millis(125);
 const SECOND: Duration = Duration::from_secs(1);
@@ -351,7 +352,7 @@ mod tests {
             .map(|(_, held)| (held.at.time().unwrap_or_default(), held.epoch))
     }
 
-    /// Accepts checksums below 10, and uses each as its own epoch.
+    /// A stub for `Watermarks::settle` that knows the checksums below 10, and returns the checksum itself.
     fn epoch_of_sum(_: NodeId, _: Duration, sum: u64) -> Option<u32> {
         u32::try_from(sum).ok().filter(|sum| *sum < 10)
     }
@@ -382,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn within_a_round_only_a_watermark_with_fewer_exceptions_is_newer() {
+    fn a_watermark_with_the_same_time_replaces_the_known_one_only_if_it_excludes_fewer_targets() {
         let with = |except: &[u64], age_ms| Watermark {
             except: except.to_vec(),
             ..watermark(age_ms, 1, 9)
@@ -404,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn an_owners_origin_is_taken_from_its_newest_watermark_of_each_interval() {
+    fn writes_as_matches_only_the_origins_in_an_owners_newest_watermark_of_each_interval() {
         let mut watermarks = Watermarks::default();
         assert!(!watermarks.writes_as(OWNER, Origin(1)));
         watermarks.record(Time(5_000_000), watermark(1_000, 1, 9));
@@ -573,7 +574,7 @@ mod tests {
     }
 
     #[test]
-    fn watermark_spacing_is_zero_for_few_peers_and_grows_with_more() {
+    fn the_minimum_time_between_watermarks_is_zero_for_few_peers_and_grows_with_more() {
         let watermarks = Watermarks::default();
         assert_eq!(watermarks.spacing(Some(6)), Duration::ZERO);
         assert_eq!(watermarks.spacing(Some(8)), Duration::ZERO);

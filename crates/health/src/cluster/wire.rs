@@ -24,19 +24,20 @@ use crate::cluster_view::Basis;
 
 pub use model::WIRE;
 
-/// The newest version written in packets. Later versions only signal support for more probes.
+/// The highest wire version that appears in a packet's header. Higher versions use the same packet format,
+/// and only signal support for more kinds of probe.
 const PACKETS: u8 = 3;
 /// The oldest wire version that this build supports.
 pub const WIRE_OLDEST: u8 = 1;
 /// Watermarks are grouped from this version on.
 pub(super) const GROUPED: u8 = 2;
 
-/// How long too-new packets must persist before they are logged. After a downgrade, peers use the
-/// newer version until gossip reaches them.
+/// How long a peer must keep sending an unsupported wire version before a warning is logged. After this node
+/// is downgraded, peers use the newer version until gossip reaches them.
 const TOO_NEW_FOR: Duration = Duration::from_secs(3);
-/// How often the warning about too-new packets is repeated.
+/// How often the warning about an unsupported wire version is repeated.
 const LOG_AGAIN_AFTER: Duration = Duration::from_secs(3_600);
-/// The maximum number of addresses tracked for the warning about too-new packets.
+/// The maximum number of addresses in `PeerVersions::refused`.
 const REFUSED_MAX: usize = 256;
 
 /// The wire version to use for each address.
@@ -46,7 +47,7 @@ pub(super) struct PeerVersions {
     newest: u8,
     /// The member last seen at each address, and the version to use for it.
     others: BTreeMap<SocketAddr, (NodeId, u8)>,
-    /// The senders of too-new packets: when the first arrived, and when it was last logged.
+    /// The senders of packets in an unsupported version: when the first arrived, and when it was last logged.
     refused: BTreeMap<SocketAddr, (Time, Option<Time>)>,
 }
 

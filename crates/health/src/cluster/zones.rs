@@ -20,7 +20,7 @@ const PINGED_MAX: usize = 3;
 /// members have all left stays in the table, empty, until they are forgotten.
 pub(crate) type ZoneTable = BTreeMap<Arc<str>, Vec<NodeId>>;
 
-/// A member's zone, unless its release cannot check targets that have `from`.
+/// A member's zone; `None` if its release cannot restrict targets to zones with the `from` setting.
 pub(super) fn zone_of(member: &Member) -> Option<&Arc<str>> {
     (member.meta.wire.1 >= Locations::WIRE).then_some(&member.meta.zone)
 }
@@ -69,7 +69,7 @@ impl Cluster {
         members.filter(|member| member.is_eligible(zones)).count()
     }
 
-    /// The members, including dead ones, that belong to this kind of uplink witness.
+    /// The members, including dead ones, whose responses count for this kind of [`Witness`].
     pub(crate) fn witnesses(&self, kind: &Witness) -> impl Iterator<Item = NodeId> {
         let (mine, is_any) = (&self.membership.me().meta.zone, *kind != Witness::OtherZone);
         let others = self

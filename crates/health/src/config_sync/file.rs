@@ -18,8 +18,8 @@ use crate::context::Context;
 use crate::defect::Defect;
 use crate::file::{Cause, File, TARGETS, Targets};
 
-/// How many checksums of earlier versions of a part are published. An edit that is applied by a restart
-/// writes no revision, so only these checksums show that the file descends from the revision in effect.
+/// How many checksums of earlier versions are published for each part of the file. An edit that is applied by
+/// a restart writes no revision, so only they show that the file is an edit of the revision in effect.
 const EDITS_KEPT: usize = 16;
 
 /// For each part of the file: the hash of its text, and the checksum of its parsed content.
@@ -34,12 +34,13 @@ pub(super) struct OwnFile {
     pub(super) targets: Option<Targets>,
     /// The encoded size of the targets.
     pub(super) bytes: u32,
-    /// The time of the oldest status, if this node ran alone before. Its config then counts as established.
+    /// If this node ran standalone before: the time of its oldest status. It is used as the cluster's
+    /// creation time, so that the node's config is not treated like that of a brand-new cluster.
     pub(super) past: Option<Wall>,
 }
 
 impl ConfigSync {
-    /// Restores the file's last checksums, also from a former identity of this data directory.
+    /// Restores the checksums that this node last published, under its current or a former node id.
     pub(crate) fn restore_checksums(&mut self, cx: &mut Context<'_>, past: Option<Wall>) {
         let cluster = &cx.cluster;
         let ids = std::iter::once(&cluster.me).chain(cluster.former_ids());
@@ -117,7 +118,7 @@ impl ConfigSync {
         }
     }
 
-    /// Records the file's checksums, and returns the parts that become revisions.
+    /// Records the file's checksums, and returns the parts of the file to publish as new revisions.
     fn parts_to_write(
         &mut self,
         cx: &mut Context<'_>,
@@ -168,7 +169,8 @@ impl ConfigSync {
             };
             let mut previous = Vec::from_iter(old.sum(part).filter(|last| *last != sum));
             previous.extend(old.previous(part));
-            // After an upgrade, mark the section as edited, or it would replace another node's.
+            // The previous release did not share sections. Record an earlier version, so that this section
+            // counts as an edit of this node's own file and does not replace another node's section.
             previous.extend(is_upgrade.then_some(sum));
             previous.truncate(EDITS_KEPT);
             if !previous.is_empty() {

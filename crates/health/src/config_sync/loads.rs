@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::file::{Order, Targets};
 use crate::input::Diff;
 
-/// A load that has not been reported yet.
+/// A load of the config file whose changes have not been reported yet.
 #[derive(Debug)]
 pub(super) struct Load {
     comparison: Option<Comparison>,
@@ -87,8 +87,8 @@ impl Comparison {
         true
     }
 
-    /// Compares the file's next target with its row. Returns `false` if no target is left. A node that has
-    /// never been in a cluster compares with the target in effect, and a member only with the shared file's.
+    /// Compares the file's next target with its current definition. Returns `false` if no target is left. A
+    /// definition from the API is compared only on a node that has never been in a cluster.
     fn visit_target(&mut self, cx: &Context<'_>) -> bool {
         let is_sole = cx.cluster.is_sole;
         let order = if is_sole { Order::File } else { Order::Name };

@@ -11,11 +11,11 @@ use crate::file::TARGETS;
 
 /// How long the member count must be stable before it is recorded in the manifest.
 const SETTLED: Duration = Duration::from_secs(60);
-/// Replaces [`SETTLED`] for merging concurrent manifests, and for recording a cluster's id or first size.
+/// The shorter wait before concurrent manifests are merged, or a cluster's id or first size is recorded.
 const COLLAPSE: Duration = Duration::from_secs(3);
 
 impl ConfigSync {
-    /// The newest known revision of a part, which may still be being written.
+    /// The newest known manifest for this part of the config file. Its entries may not all be written yet.
     pub(super) fn manifest(&self, cx: &Context<'_>, part: &str) -> Manifest {
         if part == TARGETS {
             let revisions = &cx.cluster.revisions;
@@ -53,7 +53,7 @@ impl ConfigSync {
             };
         }
         if is_reload && next.root.size == 0 {
-            // An explicit reload ends the first minute, in which the majority's file would win.
+            // Until a new cluster has a size, the most common file wins and could override this reload.
             next.root.size = cx.cluster.membership.living() as u64;
         }
         self.mark_provisional(cx, before.root, &mut next.root);

@@ -13,8 +13,8 @@ use crate::context::Context;
 use crate::file::{Cause, TARGETS};
 use crate::input::Output;
 
-/// A large file takes longer to write, and a duplicate write costs more. The time that a node waits for each
-/// node before it therefore grows by this much per byte of the targets, up to [`RANK_MAX`].
+/// Nodes that have the same file wait in name order before they write it. A large file takes longer to write
+/// and a duplicate write costs more, so each wait grows by this much per byte, up to [`RANK_MAX`].
 const RANK_PER_BYTE: Duration = Duration::from_micros(10);
 const RANK_MAX: Duration = Duration::from_secs(30);
 /// How often files are compared when nothing happens.
@@ -24,19 +24,20 @@ const LOG_AFTER: Duration = Duration::from_secs(5);
 /// How soon an unanswered [`Output::ReadFile`] is repeated.
 const REQUEST_AGAIN: Duration = Duration::from_secs(5);
 
-/// The timers of the choice between files.
+/// The state that decides when this node publishes its config file.
 #[derive(Debug, Default)]
 pub(super) struct Publisher {
-    /// When this node will write each part, unless another node does so first.
+    /// When this node will write each part of its file (targets or a section), unless a peer does so first.
     due: BTreeMap<Arc<str>, Time>,
     /// Parts that were reloaded before this node could publish them.
     deferred: BTreeMap<Arc<str>, Cause>,
-    /// A peer's unfinished revision with the same targets as this node's reload, which waits for it.
+    /// A revision that a peer is still writing, with the same targets that this node has just reloaded. This
+    /// node waits for it instead of writing its own.
     pub(super) awaited: Option<Manifest>,
     compare_at: Time,
     /// When this node last requested the file from the agent.
     requested: Option<Time>,
-    /// For each part: whether it was last logged as in effect, and since when that log line has been wrong.
+    /// Per part of the file: whether it was last logged as in effect, and since when that has been untrue.
     logged: BTreeMap<Arc<str>, (bool, Option<Time>)>,
 }
 
@@ -66,7 +67,7 @@ fn delay_per_rank(part: &str, target_bytes: u32) -> Duration {
 }
 
 impl ConfigSync {
-    /// Schedules a new choice between files, because one of its inputs has changed.
+    /// Schedules [`Self::choose_files`], because a member's file or the revision in effect may have changed.
     pub(crate) fn files_changed(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
         self.publisher.compare_at = now;
@@ -89,7 +90,7 @@ impl ConfigSync {
         }
         if let Some(awaited) = self.publisher.awaited.take() {
             if awaited.outranks(&self.manifest(cx, TARGETS)) {
-                // The awaited revision's author has died, so this node must publish its reload itself.
+                // The peer that was writing the same targets has died, so this node must publish them itself.
                 self.publisher.defer(TARGETS.into(), Cause::Requested);
             } else if cx.cluster.revisions.announced().is_some() {
                 self.publisher.awaited = Some(awaited);

@@ -43,7 +43,7 @@ pub(super) struct Revisions {
     repair_at: Option<(Time, u64)>,
     /// The revision last logged, so that late entries do not log it again.
     logged: Option<LogEvent>,
-    /// The names that the current turn has applied.
+    /// The names of the targets that [`ConfigSync::apply_revision`] has changed in the current turn.
     slice: Option<Vec<Arc<str>>>,
 }
 
@@ -90,7 +90,7 @@ impl Revisions {
 }
 
 impl ConfigSync {
-    /// Defines a slice of the targets of a complete revision. Call [`Self::finish_slice`] next.
+    /// Applies as many targets of a complete revision as this turn allows. Call [`Self::finish_slice`] next.
     pub(crate) fn apply_revision(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
         let cluster = &mut cx.cluster;
@@ -123,7 +123,7 @@ impl ConfigSync {
         self.revisions.slice = Some(names);
     }
 
-    /// Records the rows that the last slice has produced, and repairs an incomplete revision.
+    /// Marks the targets from [`Self::apply_revision`] as applied, and repairs an incomplete revision.
     pub(crate) fn finish_slice(&mut self, cx: &mut Context<'_>) {
         if let Some(names) = self.revisions.slice.take() {
             for name in names {
@@ -189,7 +189,8 @@ impl ConfigSync {
         self.revisions.hold(Held::Whole(targets));
     }
 
-    /// Keeps the local file for repairs if it matches a revision that is not yet in effect.
+    /// Keeps a copy of `targets` if they match a revision that is not yet in effect, so that this node can
+    /// rewrite any entries of it that go missing.
     pub(super) fn hold_for_repair(&mut self, cx: &Context<'_>, targets: &Targets) {
         let revisions = &cx.cluster.revisions;
         if revisions.manifest().sum == targets.sum() && !revisions.is_in_effect() {

@@ -16,23 +16,22 @@ use crate::file::Cause;
 use crate::input::Output;
 use crate::section::{self, Item, MAINTENANCE, Section};
 
-/// The size of a chunk; it must fit one entry of the store.
+/// An encoded section is stored in chunks of this size, each of which must fit one entry of the store.
 const CHUNK: usize = 48 << 10;
-/// How often sections are evaluated when nothing happens.
+/// How often the sections are merged again from the members' files, even if nothing has changed.
 const EVALUATE_EVERY: Duration = Duration::from_secs(1);
-/// How long a revision is held back while it is incomplete or matches no live node's file.
+/// How long a section's revision is not applied while it is incomplete or matches no live node's file.
 const HOLD_BACK: Duration = Duration::from_secs(10);
-/// How long unreferenced chunks are kept, because they may arrive before their manifest.
+/// How long chunks that no revision refers to are kept, because they may arrive before their manifest.
 const UNUSED_KEPT: Duration = Duration::from_mins(1);
 
-/// The state of all sections.
 #[derive(Debug, Default)]
 pub(super) struct Sections {
     parts: BTreeMap<Arc<str>, Part>,
     /// Decoded versions of sections by hash, kept while a file or a revision refers to them.
     contents: BTreeMap<u64, Vec<Item>>,
     stored: BTreeMap<u64, Stored>,
-    /// For each content that the store lacks, when this node writes it unless another node does so first.
+    /// For each section version that the store lacks, when this node writes it unless a peer does so first.
     repair_at: BTreeMap<u64, Time>,
     pub(super) due: Time,
 }
@@ -119,11 +118,13 @@ impl ConfigSync {
         {
             replaced.push(last.sum);
         }
-        // Contents that a node still has move to the end, so that they are forgotten last.
+        // `replace` drops the first entries when the list is full, so put last the versions of this section
+        // that are still in some node's file.
         next.replaced.sort_by_key(|(old, _)| files.contains(old));
         next.replace(&replaced, sum);
         if reload.is_some() {
-            // Also replace the edits that other nodes have applied by a restart, which no revision lists.
+            // Also replace the edited versions that other nodes have loaded by restarting. A restart writes
+            // no revision, so `next.replaced` does not list them yet.
             let is_edit = |file: &&Reading| {
                 file.previous(part)
                     .iter()
@@ -192,7 +193,7 @@ impl ConfigSync {
         self.sections.due = cx.now;
     }
 
-    /// Whether the store has all chunks of the content `sum`. If so, the content is decoded into `contents`.
+    /// Whether the store has all chunks of the section version `sum`. If so, decodes it into `contents`.
     fn is_stored(&mut self, cx: &mut Context<'_>, sum: u64) -> bool {
         let Some(stored) = self.sections.stored.get_mut(&sum) else {
             return false;
@@ -293,11 +294,12 @@ impl ConfigSync {
                 Some(_) | None => section.is_complete = false,
             }
         }
-        // A section outlives the files that had it, except `maintenance`, which suppresses alerts.
+        // A section stays in effect after all nodes whose files had it are gone. `maintenance` is an
+        // exception, because it suppresses alerts.
         if files.is_empty() && (revision.count == 0 || part == MAINTENANCE) {
             return None;
         }
-        // Keep replaced files if the revision's content is lost: outdated sinks are better than none.
+        // Drop outdated versions only if the revision's content is available: old sinks are better than none.
         if self.has_content(cx, revision.sum) {
             files.retain(|sum| *sum != revision.sum && revision.latest(*sum) == *sum);
             section.is_file_replaced = own.is_some_and(|own| revision.latest(own) != own);

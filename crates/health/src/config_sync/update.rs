@@ -17,10 +17,10 @@ use crate::context::Context;
 use crate::definition::Source;
 use crate::file::{Order, Targets, decode_entry};
 
-/// The most slices that may wait for the disk. It is small because one turn applies all writes of a commit.
+/// The maximum number of batches of writes that may wait for the disk. It is small because all writes of one
+/// disk commit are applied in a single turn.
 const SLICES_IN_FLIGHT: usize = 4;
 
-/// The purpose of an update.
 #[derive(Debug)]
 pub(super) enum Goal {
     /// Define the targets of a node that has never been in a cluster, without a copy in the store.
@@ -31,13 +31,14 @@ pub(super) enum Goal {
     Repair,
 }
 
-/// The position of an update. Targets are removed last, because a removal cannot be undone without
-/// losing the status.
+/// The position of an [`Update`]. Targets are removed last, because a removal cannot be undone without losing
+/// the status.
 #[derive(Debug)]
 enum Cursor {
     /// At this index in the list of targets.
     Target(usize),
-    /// Among the stored entries that may have no row yet. They precede the rows, since they may get one.
+    /// Looking for removed targets among the stored definitions that are not applied yet. This comes before
+    /// `Row`, because such a definition may get a row in the meantime.
     Unsettled(Bound<Arc<str>>),
     Row(usize),
     /// Among the entries that were overwritten since the newest revision took effect.
@@ -48,7 +49,7 @@ enum Cursor {
 /// A target's name and its new encoded definition, or `None` to remove the target.
 type Change = (Arc<str>, Option<Vec<u8>>);
 
-/// A running update.
+/// A job that makes the targets in effect, or those in the store, match a list of targets.
 #[derive(Debug)]
 pub(super) struct Update {
     pub(super) goal: Goal,
@@ -153,7 +154,8 @@ impl ConfigSync {
         update.is_some_and(|it| self.in_flight.len() < limit(it))
     }
 
-    /// Does one slice of work. Diffs come first, because they describe the state before the update.
+    /// Does one turn's share of the work. The diffs of loaded files are computed first, because they must
+    /// compare with the targets as they were before the update.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
         self.in_flight.retain(|last| !is_durable(cx, *last));
         let newest = cx.cluster.revisions.manifest();

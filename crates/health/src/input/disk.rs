@@ -7,8 +7,8 @@ use std::sync::Arc;
 pub enum Key {
     /// The origin (id) and the last sequence number of the node's event log.
     Origin,
-    /// A target's streak counters, with the status that they count from. In older releases, a standalone node
-    /// kept all its statuses here.
+    /// A target's streak counters, with the status that the target had when the streak began. In older
+    /// releases, a standalone node kept all its statuses here.
     Status(Arc<str>),
     /// A target created through the API. Only standalone nodes of older releases wrote this record.
     Definition(Arc<str>),

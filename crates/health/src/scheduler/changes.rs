@@ -13,7 +13,7 @@ use crate::status_entry::StatusEntry;
 use crate::verdict::Counters;
 use crate::verdicts::Verdicts;
 
-/// Resets the counters, and takes a new ticket, which discards the outcome of a running probe.
+/// Resets the counters, and changes the ticket so that the result of a running probe is discarded.
 fn restart(active: &mut ActiveCheck, state: State) {
     active.counters = Counters::new(state);
     active.ticket.0 = active.ticket.0.wrapping_add(1);
@@ -44,8 +44,8 @@ impl Scheduler {
         }
         let active = &mut cx.active[slot.index()];
         if row.is_paused() {
-            // A paused target is in no watermark round, so discard its running probe. The `Paused` state also
-            // stops a queued check from starting.
+            // A paused target must not count towards a watermark, so discard its running probe. The `Paused`
+            // state also stops a queued check from starting.
             restart(active, State::Paused);
         } else if old.is_paused() && !verdicts.is_writing(slot) {
             // The pause ended before its status was written, so no stored status will reset the counters.
@@ -70,7 +70,7 @@ impl Scheduler {
             (active.counters, active.has_result) = (Counters::new(state), false);
         }
         if is_first && !std::mem::replace(&mut active.was_checked, true) {
-            // The target has a status, so another node has checked it. Cancel the early first check.
+            // Another node has checked this new target, so cancel its first check ahead of schedule.
             active.waits = false;
         }
     }

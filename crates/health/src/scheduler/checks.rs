@@ -156,7 +156,7 @@ impl Scheduler {
         if active.role == Role::None {
             // The target is being removed from the schedule.
         } else if active.in_flight {
-            // Checks of one target never overlap, but `owed_check` may start this one later.
+            // Checks of one target never overlap. `owed_check` may start this one when the running one ends.
             active.owed = true;
             self.totals.skipped += 1;
             if active.was_late {
@@ -178,7 +178,8 @@ impl Scheduler {
                 self.totals.skipped += 1;
                 self.overload.skipped();
             } else {
-                // Do this even if the target is queued for its first check, because that queue may not drain.
+                // Queue it even if the target already waits for its first check: first checks have the lowest
+                // priority, and may wait indefinitely.
                 let needed = active.last_start + active.interval;
                 self.pace.queue_due(slot, due, needed);
             }
@@ -211,7 +212,7 @@ impl Scheduler {
         Start::Probe(Check { slot, ticket, due })
     }
 
-    /// Records the end of a check or a confirmation probe, which frees capacity for another.
+    /// Records the end of a check or of a probe for a peer's vote request, which frees capacity.
     pub(crate) fn probe_ended(&mut self) {
         self.pace.ended();
     }
@@ -263,7 +264,7 @@ impl Scheduler {
         }
     }
 
-    /// Like [`Self::check_soon`], but ahead of first checks and at a higher rate.
+    /// Like [`Self::check_soon`], but ahead of the first checks of new targets and at a higher rate.
     pub(crate) fn catch_up(&mut self, checks: &mut ActiveChecks, slot: Slot) {
         let active = &mut checks[slot.index()];
         if active.role != Role::None && !std::mem::replace(&mut active.waits, true) {
@@ -271,7 +272,7 @@ impl Scheduler {
         }
     }
 
-    /// The scheduled checks per second, and how many confirmation probes may start now.
+    /// The scheduled checks per second, and how many probes for peers' vote requests may start now.
     pub(crate) const fn capacity(&self) -> (u64, u32) {
         (self.pace.per_second(), self.pace.spare())
     }
@@ -326,7 +327,7 @@ mod tests {
         }
     }
 
-    /// After a start with many targets, most queued first checks are overtaken by the scheduled checks.
+    /// After a start with many targets, most get a scheduled check before their queued first check starts.
     #[test]
     fn one_turn_drops_a_limited_number_of_obsolete_queue_entries() {
         let (mut scheduler, checks) = (Scheduler::new(1, 1), &mut ActiveChecks::default());
@@ -338,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_targets_first_check_in_a_process_is_never_skipped_as_redundant() {
+    fn a_targets_first_check_after_boot_is_never_skipped_as_too_soon_after_the_previous_one() {
         let mut active = ActiveCheck {
             interval: Duration::from_secs(10),
             ..ActiveCheck::default()

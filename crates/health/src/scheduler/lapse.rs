@@ -21,8 +21,8 @@ pub(super) const SILENT_MAX: Duration = Duration::from_secs(30);
 const TRANSIT: Duration = Duration::from_millis(250);
 /// A missed check is not made up for if the next one is due within this time.
 const SOON: Duration = Duration::from_secs(1);
-/// The longest delay of a verdict that a lost check result may cause. Alerts are guaranteed with a margin of
-/// one minute, and the grouping of alerts may use the rest of that margin.
+/// The longest delay of a verdict that a lost check result may cause. An alert is promised at most one minute
+/// late, and the rest of that minute is reserved for grouping alerts.
 pub(super) const DELAY_MAX: Duration = Duration::from_secs(40);
 /// How long an owner may take to report a failure, apart from the timeouts of the check and the votes.
 const REPORT_TAKES: Duration = Duration::from_secs(3);
@@ -35,7 +35,7 @@ pub(crate) struct Lapse {
     pub(super) until: NodeTime,
 }
 
-/// Whether a streak reported `age` ago is still current: no check of the target has been due since.
+/// Whether a streak that its owner sent `age` ago is still current: no check has been due since.
 pub(super) fn is_latest(cx: &Context<'_>, row: &Row, age: Duration) -> bool {
     let (now, interval) = (cx.clock.node(cx.now), row.pace().0);
     let next = next_due(now, interval, phase(row.name(), interval));

@@ -13,8 +13,8 @@ use base::{Duration, Slot, Time};
 
 use crate::clock::micros;
 
-/// A busy node delays checks to start up to `GROUP` together. The longest allowed delay grows with the mean
-/// interval, within `GROUPING_MAX`.
+/// A busy node delays due checks so that it can start up to this many together. The longest allowed delay
+/// grows with the mean check interval, within the range `GROUPING_MAX`.
 const GROUP: u64 = 64;
 const GROUPING_MAX: RangeInclusive<Duration> =
     Duration::from_millis(16)..=Duration::from_millis(50);
@@ -24,7 +24,8 @@ const ON_TIME: Duration = Duration::from_millis(10);
 /// If a queued check is released this much later than it could have been, the process was stalled.
 const STALL: Duration = Duration::from_secs(1);
 
-/// If more due checks than this are queued, they drain at 1.35 × the steady rate, before they are due again.
+/// If more due checks than this are queued, they start at 1.35 × the rate that the schedule needs, so that
+/// the queue is empty before they are due again.
 const LONG_QUEUE: usize = 1_000;
 
 /// The number of tokens that one check costs.
@@ -32,11 +33,12 @@ const ONE: i64 = 1_000_000;
 /// The token bucket's minimum refill per second and minimum capacity: two checks.
 const LEAST: u64 = 2_000_000;
 
-/// The minimum refill per second while first checks wait, so that rarely checked targets get a status soon.
+/// The token bucket's minimum refill per second while new targets wait for their first check, so that targets
+/// with long intervals get a status soon.
 const FIRST: u64 = 20_000_000;
 
-/// At the concurrency limit, one in this many starts goes to a missed or first check. The share is small
-/// enough that due checks still start faster than the steady rate.
+/// At the concurrency limit, one in this many starts goes to a check from `Pace::missed` or `Pace::first`.
+/// The share is small enough that due checks still start faster than they become due.
 const OFF_SCHEDULE_EVERY: u8 = 16;
 
 /// The concurrency limit, the token bucket, and the queues of checks that wait for them.
@@ -50,7 +52,8 @@ pub(super) struct Pace {
     due_in_a_row: u8,
     /// Checks that a previous owner missed. They start after all checks in `due`.
     missed: VecDeque<Slot>,
-    /// First and other early checks. They start last, so that a large reload does not delay other targets.
+    /// First checks of new targets, and other checks ahead of schedule. They start last, so that a large
+    /// reload does not delay other targets.
     first: VecDeque<Slot>,
     /// The concurrency limit was hit and its queue is not drained, so new checks queue too.
     is_crowded: bool,
@@ -79,13 +82,12 @@ impl Pace {
         }
     }
 
-    /// Adds a target to the steady rate.
+    /// Adds a target's checks to the rate that the schedule needs.
     pub(super) fn add(&mut self, interval: Duration) {
         self.steady += per_second(interval);
         self.targets += 1;
     }
 
-    /// Removes a target from the steady rate.
     pub(super) fn remove(&mut self, interval: Duration) {
         self.steady -= per_second(interval);
         self.targets -= 1;
@@ -166,7 +168,7 @@ impl Pace {
         Some(self.filled + Duration::from_micros((lacking * 1_000_000).div_ceil(self.gain())))
     }
 
-    /// If the process has stalled, removes and returns the queued due and missed checks. First checks stay.
+    /// If the process has stalled, empties the queues `due` and `missed`, and returns their targets.
     pub(super) fn forget_if_late(&mut self, now: Time) -> Vec<Slot> {
         let could_have = self.deadline();
         if could_have.is_none_or(|at| now.since(at) < STALL) {
@@ -177,7 +179,6 @@ impl Pace {
         due.chain(self.missed.drain(..)).collect()
     }
 
-    /// How many checks a second the schedule needs.
     pub(super) const fn per_second(&self) -> u64 {
         self.steady / 1_000_000
     }
@@ -264,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn queued_checks_are_released_at_little_more_than_the_steady_rate() {
+    fn queued_checks_start_only_slightly_faster_than_the_schedule_needs() {
         let mut pace = pace_of(1_000, u32::MAX);
         (0..5_000).for_each(|i| pace.queue_early(Slot(i)));
         let mut released = Vec::new();
@@ -284,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn missed_checks_precede_first_checks_and_raise_the_rate_by_a_quarter() {
+    fn checks_missed_by_a_previous_owner_precede_new_targets_and_raise_the_rate_by_a_quarter() {
         let mut pace = pace_of(1_000, u32::MAX);
         (0..500).for_each(|i| pace.queue_early(Slot(i)));
         (500..3_000).for_each(|i| pace.catch_up(Slot(i)));
@@ -309,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stall_drops_all_queued_checks_except_first_checks() {
+    fn a_process_stall_drops_all_queued_checks_except_the_first_checks_of_new_targets() {
         let mut pace = pace_of(1_000, 1);
         pace.queue_early(Slot(0));
         pace.queue_due(Slot(1), Time(900_000), Time(900_000));

@@ -21,10 +21,10 @@ const RENEWALS: u32 = 4;
 /// The timers and the running pass for this node's progress watermarks.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// When the watermark of each lagging interval is renewed next.
+    /// For each interval whose regular watermark is late, when to compute the next progress watermark.
     renewals: BTreeMap<Duration, Time>,
-    /// The pass over the owned targets. A result time that is read early stays valid until the end of the
-    /// pass, but the pass must not miss a target that the watermark will cover.
+    /// Finds the owned targets with the oldest results, over several turns. A target may get a newer result
+    /// meanwhile without harm, but none that the watermark will cover may be missed.
     pub(super) scan: Scan<Oldest>,
 }
 
@@ -32,7 +32,7 @@ pub(super) struct Progress {
 type Oldest = BinaryHeap<(Dated, Slot)>;
 
 impl Progress {
-    /// Once a second: begins a pass for the watermarks that are due.
+    /// Starts a scan of the owned targets if any progress watermark is due. Call it once a second.
     pub(super) fn begin(&mut self, cx: &Context<'_>) {
         if self.scan.is_running() {
             return;
@@ -46,7 +46,7 @@ impl Progress {
         self.scan.begin(due);
     }
 
-    /// Continues the pass, and returns the watermarks at its end.
+    /// Scans up to `limit` more targets. Returns the watermarks once the scan is complete.
     pub(super) fn advance(&mut self, cx: &Context<'_>, limit: usize) -> Vec<OwnWatermark> {
         let visit =
             |oldest: &mut Oldest, slot, active: &ActiveCheck| keep_if_old(cx, oldest, slot, active);
@@ -89,7 +89,7 @@ fn keep_if_old(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, active: &Activ
     if row.is_paused() || owned.is_fallback {
         return;
     }
-    // The status time is a lower bound too: it dates from a check, or from the target's creation.
+    // The target's last status change also counts as a result: it dates from a check, or from its creation.
     let status_age = Duration::from_millis(cx.wall().0.abs_diff(row.since().0));
     let status = Dated::ago(cx.now, status_age);
     let at = own
@@ -101,8 +101,8 @@ fn keep_if_old(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, active: &Activ
     }
 }
 
-/// When this node last checked a target. While the target is up, failed checks count only for as long after
-/// the last pass as a verdict takes.
+/// When this node last checked a target. For a target that is up, the time is capped at its last passed check
+/// plus the time that a verdict takes, so that failures without a verdict do not keep it fresh.
 fn own_evidence(active: &ActiveCheck) -> Option<Dated> {
     let checked = active.checked.get()?;
     if active.counters.state != State::Up {

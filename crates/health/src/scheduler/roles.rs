@@ -51,7 +51,8 @@ impl Scheduler {
         let mut lapse = Lapse::of(cx, &self.suspects, former);
         let (yields, row) = (verdicts.yields(), cx.row(slot));
         let has_yielded = |node: &Arc<str>| yields.has_yielded(node, row.name());
-        // On a lossy link, the next owner of a yielded target may be lost before it can yield too.
+        // Also count a dead owner of a target that others have yielded. On a lossy link, it may have been
+        // declared dead before its own yield arrived.
         let has_given_up = |node: &Arc<str>| {
             has_yielded(node)
                 || cx.cluster.living(node).is_none() && yields.nodes(row.name()).next().is_some()
@@ -60,8 +61,8 @@ impl Scheduler {
             && !has_yielded(&cx.cluster.name)
             && (row.pace().0 > AWAY || yields.nodes(row.name()).count() > 2)
         {
-            // The previous owner's last check had no result. The next one may be far off, or the
-            // target may have to pass through many nodes before its gap is known.
+            // The previous owner's last check had no result, so check at once. The next due time may be far
+            // off, or many nodes may have to try the target before it is known that none can check it.
             (lapse.from, lapse.until) = (NodeTime(0), cx.clock.node(cx.now));
         }
         Some(lapse)
@@ -112,7 +113,7 @@ impl Scheduler {
         let reported = self.streaks.age(cx.now, cx.row(slot).name());
         if cx.active[slot.index()].role != Role::None {
             cx.active[slot.index()].role = role;
-            // This node may have begun to check the target only after the last due time, so make up for that.
+            // This node may have begun to check the target only after its last due time. If so, check it now.
             let missed = lapse.and_then(|it| it.missed(cx, slot, reported));
             if missed.is_some() && cx.active[slot.index()].interval > AWAY {
                 self.catch_up(cx.active, slot);
@@ -188,13 +189,14 @@ impl Scheduler {
         })
     }
 
-    /// Forgets the targets that were stopped over [`SILENT_MAX`] ago, since no lapse reaches further back.
+    /// Drops the entries of `stopped` older than [`SILENT_MAX`]; a takeover never looks further back.
     pub(crate) fn forget_stopped(&mut self, now: Time) {
         let expired = std::iter::from_fn(|| self.stopped.take_due(now - SILENT_MAX));
         expired.take(self.scan_max).for_each(drop);
     }
 
-    /// Records whether a member is suspected. On a change, starts a review of its targets and returns `true`.
+    /// Records whether a member is suspected. On a change, starts to update this node's roles for the
+    /// member's targets, and returns `true`.
     pub(crate) fn set_suspect(&mut self, name: &Arc<str>, is_suspect: bool) -> bool {
         let is_news = if is_suspect {
             self.suspects.insert(Arc::clone(name))
@@ -207,7 +209,7 @@ impl Scheduler {
         is_news
     }
 
-    /// Begins or restarts a review of this node's roles for the targets of `suspect`, or for all targets.
+    /// Begins or restarts a [`Review`] of this node's roles for the targets of `suspect`, or for all targets.
     pub(crate) fn begin_review(&mut self, suspect: Option<Arc<str>>) {
         self.reviews.retain(|review| review.suspect != suspect);
         let next = Slot(0);
@@ -218,8 +220,8 @@ impl Scheduler {
         !self.reviews.is_empty()
     }
 
-    /// The next target in this slice whose role must be updated. Reviews wait until the owners are
-    /// up to date.
+    /// The next target whose role must be updated. Returns `None` if this turn has done its share, or while
+    /// the owners are being recomputed.
     pub(crate) fn next_review(&mut self, cx: &mut Context<'_>) -> Option<(Slot, Lapse)> {
         while !cx.cluster.ownership.has_moves()
             && let Some(Review { suspect, next }) = self.reviews.front_mut()
@@ -247,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_turn_removes_a_limited_number_of_records_of_stopped_checks() {
+    fn one_turn_forgets_a_limited_number_of_the_targets_that_this_node_stopped_checking() {
         let mut scheduler = Scheduler::new(1, 1);
         for n in 0..1_000 {
             scheduler.stopped.insert(Slot(n), Time(n.into()));

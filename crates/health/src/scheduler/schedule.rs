@@ -22,10 +22,9 @@ const LATE_PER_TARGET: u64 = 20;
 /// A late check is skipped only if the target's next check is due within this time.
 pub(super) const SKIP_COSTS_MAX: Duration = Duration::from_secs(30);
 
-/// The size at which a block of a ring is split. It bounds the entries that an insert or removal moves.
+/// The maximum size of a block of entries in a [`Ring`]. It bounds the entries moved by an insert or removal.
 const BLOCK_MAX: usize = 512;
 
-/// The due times of a node.
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
     rings: BTreeMap<u64, Ring>,
@@ -35,7 +34,7 @@ pub(super) struct Schedule {
     targets: usize,
 }
 
-/// The targets of one interval.
+/// The targets of one interval, sorted by their offset (*phase*) within the interval.
 #[derive(Debug)]
 struct Ring {
     interval: u64,
@@ -48,7 +47,7 @@ struct Ring {
     lap: u64,
     /// No due time at or before this is returned again.
     done: u64,
-    /// The time after the last clock jump. Earlier due times count as late only from this time on.
+    /// The time to which the clock last jumped. Checks that were due before it count as late only from then.
     jumped_to: u64,
 }
 
@@ -334,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn every_target_is_due_once_an_interval_at_its_phase() {
+    fn every_target_is_due_once_per_interval_at_its_own_offset() {
         let mut schedule = three();
         let mut seen = Vec::new();
         while schedule.deadline().is_some_and(|due| due < at(9_000)) {
@@ -437,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_due_time_is_within_one_interval_at_the_phase() {
+    fn the_next_due_time_is_at_most_one_interval_away_and_at_the_targets_offset() {
         for millis in [0, 99, 100, 101, 999, 1_000] {
             let due = next_due(at(millis), SECOND, 100_000);
             assert!(due > at(millis) && due.0 <= at(millis).0 + 1_000_000);

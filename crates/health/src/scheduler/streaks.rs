@@ -23,13 +23,13 @@ use crate::status::{State, Status};
 use crate::verdict::Counters;
 use crate::verdicts::Verdicts;
 
-/// The most streaks remembered for other owners.
+/// The maximum number of streaks kept for targets that other nodes own.
 const HELD_MAX: usize = 100_000;
 /// How long a changed streak may wait before it is sent or saved.
 const FLUSH_AFTER: Duration = Duration::from_secs(1);
-/// An owner saves a run of failures once its first and last check are this far apart.
+/// An owner writes a streak of failures to disk once its first and last check are this far apart.
 const SAVE_AFTER: Duration = Duration::from_secs(5);
-/// The shortest time between a check and its repetition by the same node.
+/// When a new owner repeats a check to reach a verdict, it waits this long after its own last check.
 const REPEAT_AFTER: Duration = Duration::from_secs(5);
 /// How long another owner's report of a failure is considered current.
 const CURRENT_FOR: Duration = Duration::from_secs(5);
@@ -56,7 +56,7 @@ impl Held {
 #[derive(Debug, Default)]
 pub(super) struct Streaks {
     held: BTreeMap<Arc<str>, Held>,
-    /// The last name in `held` that the expiry scan has examined.
+    /// The name in `held` after which the search for expired streaks continues.
     tested: Arc<str>,
     /// The owned targets that have begun to fail. It may also contain targets that no longer do.
     pub(super) failing: BTreeSet<Slot>,
@@ -102,7 +102,7 @@ fn streak_of(target: Arc<str>, transition: u32, counters: Counters) -> Streak {
 /// The streak to send for a target that this node checks.
 fn current_streak(row: &Row, active: &ActiveCheck) -> Streak {
     Streak {
-        // Only needed at long intervals, where a new owner repeats a check whose result was lost.
+        // Only set for long intervals, where a new owner repeats a check whose result was lost.
         is_checking: active.in_flight && active.interval > DELAY_MAX,
         ..streak_of(row.title(), row.transition(), active.counters)
     }
@@ -175,7 +175,7 @@ impl Scheduler {
     pub(crate) fn receive_streak(&mut self, cx: &mut Context<'_>, streak: Streak) {
         let slot = cx.known(&streak.target).map(|entry| entry.slot);
         if let Some(slot) = slot.filter(|it| cx.is_live(*it) && cx.owns(*it)) {
-            // This node already owns the target, but the previous owner may have learned of that late.
+            // This node already owns the target, but the previous owner may have made one more check.
             let is_current = streak.transition == cx.row(slot).transition();
             let active = &mut cx.active[slot.index()];
             let has_passed = active.passed.get().is_some();
@@ -187,7 +187,7 @@ impl Scheduler {
                 self.streak_changed(cx, slot);
             }
         } else {
-            // Age the streak by one interval if it lacks a running check, so that it does not look current.
+            // If the sender's check is still running, the streak is from the check one interval earlier.
             let age = slot
                 .filter(|_| streak.is_checking)
                 .map(|it| cx.row(it).pace().0);
@@ -207,7 +207,7 @@ impl Scheduler {
         }) else {
             return self.delete_streak(&streak.target);
         };
-        // A saved streak would appear to include the running check. Wait for the report of that check.
+        // On disk, the streak would seem to include the sender's running check. Wait for that check's result.
         if !streak.is_checking {
             let counters = counters_of(streak, row.state(), row.scheduled().rule);
             self.write_streak(cx, row, &row.status(), &counters);
@@ -233,7 +233,7 @@ impl Scheduler {
             is_latest(cx, row, it.age(cx.now)) || is_uncovered && is_valid(interval, it.age_then)
         };
         let held = self.streaks.held.get(row.name()).filter(|it| {
-            // A streak counts from one particular status and is void after a transition.
+            // A streak is valid only until the target's status changes.
             it.streak.transition == row.transition()
                 && is_valid(interval, cx.now.since(it.since))
                 && (!it.is_restored || has_lasted(it))
@@ -381,14 +381,15 @@ impl Scheduler {
         self.continue_flush(cx, verdicts);
     }
 
-    /// Schedules resending the costly streaks to a member, which has restarted or was suspected.
+    /// Schedules resending streaks to a member that has restarted or was suspected. Only streaks that would
+    /// take long to count again are resent.
     pub(crate) fn repeat_streaks(&mut self, member: NodeId) {
         if !self.streaks.failing.is_empty() {
             self.streaks.repeats.insert(member, Slot(0));
         }
     }
 
-    /// Sends one slice of the streaks that a member may lack.
+    /// Resends as many streaks as this turn allows, for [`Self::repeat_streaks`].
     pub(super) fn continue_repeats(&mut self, cx: &mut Context<'_>) {
         let Some((member, from)) = self.streaks.repeats.pop_first() else {
             return;
@@ -405,7 +406,8 @@ impl Scheduler {
         self.streaks.repeats.extend(next);
     }
 
-    /// Flushes one slice, or everything at shutdown, when no further tick may come.
+    /// Saves and sends as many changed streaks as a turn allows. At shutdown it handles all of them, because
+    /// no further tick may come.
     pub(super) fn continue_flush(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         let limit = if self.is_stopping {
             usize::MAX
@@ -419,8 +421,8 @@ impl Scheduler {
             // The target may have been removed or handed over since it was marked.
             let active = &mut cx.active[slot.index()];
             let is_owner = active.role == Role::Owner;
-            // A former owner reports its last check, but not a streak that it reset without a result. Those
-            // failures still count for the new owner.
+            // A former owner sends the result of its last check. It does not send a streak that it reset
+            // after an inconclusive check, because the earlier failures still count for the new owner.
             let is_owed =
                 active.owes_streak && (active.has_result || !active.counters.is_at_rest());
             if !std::mem::take(&mut active.dirty) || !(is_owner || is_owed) {
@@ -433,14 +435,15 @@ impl Scheduler {
             }
             if !cx.is_alone {
                 let streak = current_streak(row, &cx.active[slot.index()]);
-                // With `from`, all standbys may be lost with the zone, so inform alert senders too.
+                // If the target is restricted to zones, its standbys may fail together with its owner. Send
+                // the streak to the nodes that send alerts too.
                 let is_local = cx.zones_of(slot).is_some() && row.zone().is_none();
                 cx.cluster.send_streak(slot, &streak, is_local);
             }
         }
     }
 
-    /// Whether a streak justifies a commit, which writes about 25 kB.
+    /// Whether a streak is worth a disk commit, which writes about 25 kB.
     ///
     /// Isolated failures are common, and losing one in a crash seldom delays a verdict: either the standbys
     /// have the streak, or the target is checked early after the restart.

@@ -17,22 +17,22 @@ use crate::defect::Defect;
 use crate::row::Row;
 use crate::status::State;
 
-/// The search for the targets that keep a watermark round from completing.
+/// A search for the targets whose unfinished checks or verdicts keep a watermark from advancing.
 #[derive(Debug, Default)]
 pub(super) struct Hanging {
     round: Stamp,
-    /// The round is overdue, so all unfinished targets are collected, not only those with a pending verdict.
+    /// Collect every target that the watermark waits for, not only those with a pending verdict.
     is_overdue: bool,
     /// The targets found so far, at most one more than a watermark can list as exceptions.
     slots: Vec<Slot>,
 }
 
 impl Hanging {
-    /// The watermark rounds that are late and can list more targets as exceptions, by interval.
+    /// Creates a search for each interval whose watermark is late and has room for more exceptions.
     fn rounds(cx: &Context<'_>) -> BTreeMap<Duration, Self> {
         let rounds = &cx.cluster.rounds;
-        // A target with a pending verdict becomes an exception earlier, or one failure would make
-        // all other targets stale.
+        // Exclude a target with a pending verdict from the watermark sooner, or one failing target would make
+        // all others stale.
         let expiring = rounds.expiring(cx.now).into_iter().map(|it| (it, false));
         let overdue = rounds.overdue(cx.now).into_iter().map(|it| (it, true));
         let mut all = BTreeMap::new();
@@ -67,13 +67,13 @@ fn is_watermarked(row: &Row, owned: Owned) -> bool {
     !row.is_paused() && !owned.is_fallback
 }
 
-/// A target's ownership record, with `carried` raised to the last check that the owner's watermarks prove.
+/// A target's [`Owned`] record, with `carried` advanced to the last check that its owner's watermarks prove.
 fn with_freshness(cx: &Context<'_>, slot: Slot) -> Owned {
     let mut owned = cx.owned(slot);
     let Some(row) = cx.targets.rows().get(slot) else {
         return owned;
     };
-    // A settled watermark lags the last check by an interval, and by more while a verdict is pending.
+    // A `Settled` watermark is an interval behind the last check, and more while a verdict is pending.
     let settled = covered(cx, owned, row, Basis::Settled);
     let settled = settled.map(|at| at.plus(row.definition().verdict_time()));
     if let Some(checked) = settled.max(covered(cx, owned, row, Basis::Progress)) {
@@ -95,7 +95,8 @@ fn covered(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> Option<Da
     shown.max(held.map(|it| it.at))
 }
 
-/// Updates a target's part of its owner's assignment checksum. Returns the new epoch if the sum changed.
+/// Updates a target's contribution to the checksum of its owner's targets. If the checksum has changed,
+/// returns the new value of the counter of such changes (`Owned::epoch`).
 pub(crate) fn recount(cx: &mut Context<'_>, slot: Slot, owned: Owned) -> Option<u32> {
     let (row, place) = (cx.targets.rows().get(slot)?, owned.three[0]);
     let of = is_watermarked(row, owned).then_some((place, row.pace().0));
@@ -136,8 +137,8 @@ impl Scheduler {
         self.effects.push_back(Effect::Owners(slot, owned));
     }
 
-    /// Updates the assignment checksum for a target. After a change, older watermarks stop covering the
-    /// target.
+    /// Updates the checksum of the owner's targets for this target. If that changes it, older watermarks stop
+    /// covering the target.
     pub(crate) fn count_assignment(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let mut owned = cx.owned(slot);
         if let Some(epoch) = recount(cx, slot, owned) {
@@ -146,7 +147,7 @@ impl Scheduler {
         }
     }
 
-    /// Adds an owned target to the current watermark round, as not yet checked.
+    /// Makes this node's watermark wait for a check of a target that it owns.
     pub(crate) fn join_round(&mut self, cx: &mut Context<'_>, slot: Slot) {
         self.join_round_as(cx, slot, cx.owned(slot));
     }
@@ -179,7 +180,7 @@ impl Scheduler {
         }
     }
 
-    /// Once a second: lets late watermark rounds complete by listing unfinished targets as exceptions.
+    /// Once a second: lets late watermarks advance by listing the targets that they wait for as exceptions.
     pub(crate) fn except_hanging(&mut self, cx: &mut Context<'_>) {
         cx.cluster.rounds.advance_idle(cx.now);
         if !self.hanging.is_running() {
@@ -213,7 +214,6 @@ impl Scheduler {
         }
     }
 
-    /// Once a second: publishes this node's watermarks.
     pub(crate) fn publish_watermarks(&mut self, cx: &mut Context<'_>) {
         if !cx.cluster.is_ready() {
             return;

@@ -17,24 +17,24 @@ use crate::row::Row;
 use crate::slice::Slice;
 use crate::status::{State, Status};
 
-/// The most members that an alert about a zone names.
+/// The maximum number of members that are named in the alert about a zone without live nodes.
 const NAMED_MAX: usize = 5;
 
 #[derive(Debug, Default)]
 pub(super) struct ZoneIndex {
     /// For each list of zones, how many targets use it. Those targets share the list's allocation.
     named: BTreeMap<Zones, usize>,
-    /// The targets with `each: all`. The next field caches the zones that `all` stands for.
+    /// The targets that are checked from every zone (`each: all`). `all` caches the list of those zones.
     everywhere: BTreeSet<Slot>,
     all: Option<Zones>,
     /// The zones with a live node; `None` until this node has caught up with the cluster.
     live: Option<BTreeSet<Arc<str>>>,
     are_members_old: bool,
-    /// The next target with `each: all` whose per-zone checks may not match `all`.
+    /// After a change of `all`: the next target in `everywhere` whose per-zone checks must be updated.
     next_to_define: Option<Slot>,
-    /// The next target with `from` that may have to be masked or unmasked after a change of `live`.
+    /// After a change of `live`: the next target to examine for whether its zones have a live node.
     next_to_mask: Option<Slot>,
-    /// The real rows of masked targets.
+    /// The actual rows of the targets that are shown as `unknown` because their zones have no live node.
     masked: BTreeMap<Slot, Row>,
 }
 
@@ -57,7 +57,7 @@ fn advance(cursor: &mut Option<Slot>, next: Option<Slot>, slice: &mut Slice) -> 
 }
 
 impl Targets {
-    /// Whether any target has `from`.
+    /// Whether any target is restricted to zones with the `from` setting.
     pub(crate) fn has_zones(&self) -> bool {
         !self.zones.named.is_empty()
     }
@@ -66,7 +66,7 @@ impl Targets {
         self.zones.live.clone().unwrap_or_default()
     }
 
-    /// The real rows of masked targets.
+    /// The actual rows of the targets that are shown as `unknown` because their zones have no live node.
     pub(crate) const fn masked(&self) -> &BTreeMap<Slot, Row> {
         &self.zones.masked
     }
@@ -80,7 +80,7 @@ impl Targets {
         self.zones.are_members_old
     }
 
-    /// Records a change of `from`, and returns the target's new zones.
+    /// Records a change of the zones that a target is checked from, and returns the new zones.
     pub(crate) fn relocate(
         &mut self,
         cluster: &Cluster,
@@ -107,7 +107,7 @@ impl Targets {
         Some(shared)
     }
 
-    /// The zones of `each: all`. Nodes without a zone count as one only if no node has a zone.
+    /// The zones that `each: all` stands for. Nodes without a zone form a zone only if no node has one.
     pub(crate) fn all_zones(&mut self, cluster: &Cluster) -> Zones {
         let all = self.zones.all.get_or_insert_with(|| {
             let counts = |zone: &&Arc<str>| !zone.is_empty() || cluster.zones.len() == 1;
@@ -134,14 +134,14 @@ impl Targets {
         self.zones.next_to_define.is_some() || self.zones.next_to_mask.is_some()
     }
 
-    /// The next target with `each: all` whose per-zone checks must be updated in this slice.
+    /// The next target with `each: all` whose per-zone checks must be updated, if this turn allows another.
     pub(crate) fn next_to_define(&mut self, cluster: &mut Cluster) -> Option<Slot> {
         let index = &mut self.zones;
         let next = index.everywhere.range(index.next_to_define?..).next();
         advance(&mut index.next_to_define, next.copied(), &mut cluster.slice)
     }
 
-    /// The next target that may have to be masked or unmasked; `None` if the slice is used up.
+    /// The next target whose zones may have lost or regained their live nodes, if this turn allows another.
     pub(crate) fn next_to_mask(&mut self, cluster: &mut Cluster) -> Option<Slot> {
         let cursor = &mut self.zones.next_to_mask;
         let next = cluster.ownership.restricted_from((*cursor)?).next();
@@ -155,7 +155,8 @@ impl Targets {
         (!has_owner && !zones.iter().any(|zone| live.contains(zone))).then(|| Arc::clone(zones))
     }
 
-    /// Saves a target's real row, and returns the row to show instead; `None` if it is masked already.
+    /// Saves a target's row, and returns an `unknown` row to show while its zones have no live node. Returns
+    /// `None` if that was done already.
     pub(crate) fn mask(&mut self, slot: Slot, zones: &Zones, since: Wall) -> Option<Row> {
         if self.zones.masked.contains_key(&slot) {
             return None;
@@ -178,7 +179,7 @@ impl Targets {
         Some(shown)
     }
 
-    /// Returns the real row of a target that was masked.
+    /// Undoes [`Self::mask`], and returns the saved row.
     pub(crate) fn unmask(&mut self, slot: Slot) -> Option<Row> {
         self.zones.masked.remove(&slot)
     }

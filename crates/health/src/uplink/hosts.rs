@@ -9,7 +9,7 @@ use base::{Duration, Slot, Time};
 
 use super::{Attempt, Location, Proof};
 
-/// A host that has not responded to its probe after this long counts as silent.
+/// A host that was probed to test the uplink counts as silent if it has not responded after this long.
 const PROBE_MAX: Duration = Duration::from_secs(15);
 
 /// A host's address, and the slot of a target with that address.

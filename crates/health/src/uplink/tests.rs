@@ -159,7 +159,7 @@ fn a_timeout_counts_after_a_minute_if_the_only_sink_has_never_responded() {
 }
 
 #[test]
-fn without_witnesses_one_silent_host_is_down_but_several_indicate_an_uplink_failure() {
+fn without_witnesses_timeouts_of_one_host_count_but_those_of_several_indicate_a_lost_uplink() {
     let mut harness = Harness::with([sinks(&["lan-mail"])]);
     assert!((0..20).all(|_| harness.counts(PUBLIC)));
     harness.uplink.responded(

@@ -26,8 +26,8 @@ const OUTAGE_MIN: Duration = Duration::from_secs(5);
 const SETTLE: Duration = Duration::from_secs(20);
 /// If the uplink fails again during [`SETTLE`], the next wait is halved, down to this minimum.
 const SETTLE_MIN: Duration = Duration::from_secs(5);
-/// A failed test adds this to a link's loss score, and a slow test subtracts 1. The score grows on a link
-/// that loses most packets, and stays near zero on one that loses a quarter.
+/// A failed test adds this to `Tests::losses`, and a slow test subtracts 1. That score grows on a link that
+/// loses most packets, and stays near zero on one that loses a quarter.
 const LOSS_PER_FAILURE: u8 = 3;
 const LOSSES_MAX: u8 = 12;
 /// After a link has been lossy for this long, its servers are no longer avoided: there may be no better link.
@@ -102,8 +102,8 @@ enum Acceptance {
     Accepts,
     /// Connections have been refused since this time, either by the server or by the router.
     Refuses(Time),
-    /// A public target responded at this time despite the refusals. Either the uplink is back, or the server
-    /// itself refuses, which the next test shows.
+    /// A public target responded at this time, although this server refuses connections. Either the uplink is
+    /// back, or the refusals come from the server and not from the router; the next test shows which.
     Contradicted(Time),
 }
 
@@ -273,8 +273,8 @@ impl Witnesses {
         self.is_target_refused = true;
     }
 
-    /// Records that a check from `started` reached a public address. Returns whether a server was refusing
-    /// then.
+    /// Records that a check that began at `started` reached a public address. Returns whether a witness
+    /// server was refusing connections then.
     pub(super) fn contradict_refusals(&mut self, now: Time, started: Time) -> bool {
         self.is_target_refused = false;
         let mut is_contradicted = false;
@@ -339,7 +339,7 @@ impl Witnesses {
             }
             (connection, acceptance) => {
                 let accepts = is_beyond && matches!(connection, Connection::Prompt(_));
-                // A resetting router would refuse at once, so any other result ends the suspicion of resets.
+                // A router that resets connections would have refused at once, so this result rules that out.
                 tests.has_accepted |= accepts;
                 let is_expected =
                     accepts || tests.has_accepted && acceptance != Acceptance::Unknown;
@@ -358,7 +358,8 @@ impl Witnesses {
             // On a lossy link, a single failure is no outage, and further failures must not extend the wait.
             && (tests.probation == 0 || tests.losses > LOSS_PER_FAILURE && tests.settling.is_none())
         {
-            // A failure is noticed only at the next timeout, so one just after the wait also interrupts it.
+            // Halve the wait if the uplink failed again during the previous wait. A failure is noticed only
+            // at the next timeout, so one that is found just after the wait counts too.
             let interrupted = tests.settled.filter(|(end, _)| since <= *end + SETTLE_MIN);
             let wait = interrupted.map_or(SETTLE, |(_, wait)| SETTLE_MIN.max(wait / 2));
             (tests.settling, tests.settled) = (Some((now + wait, error)), Some((now + wait, wait)));

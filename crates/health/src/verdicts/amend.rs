@@ -24,8 +24,8 @@ const INCOMPLETE_MAX: usize = 10_000;
 /// would double the traffic of a mass outage.
 const AGREEING_MAX: u32 = 10;
 
-/// The statuses that may need an amendment. Slots are reused, so each entry is verified against the
-/// store before it is used.
+/// The stored statuses whose votes may have to be updated. Slots are reused, so each entry is verified
+/// against the store before it is used.
 #[derive(Debug, Default)]
 pub(super) struct Amendments {
     /// The targets whose owner was outvoted. Derived from the store, so it survives restarts and takeovers.
@@ -35,7 +35,7 @@ pub(super) struct Amendments {
     /// Late votes that wait until their target's status is on disk, and can be read from the store.
     parked: BTreeMap<Slot, BTreeMap<NodeId, VoteReply>>,
     unparked: Vec<(NodeId, VoteReply)>,
-    /// The end of the current second, and the number of late failures stored in it.
+    /// The end of the current second, and how many late votes for `down` have arrived in it.
     agreeing: (Time, u32),
 }
 
@@ -115,7 +115,8 @@ impl Verdicts {
             parked.insert(from, reply.clone());
         }
         let entry = self.amendable(cx, slot)?;
-        // Skip a `down` that one of two nodes declared alone. A new vote round confirms or revokes it.
+        // Skip if the status has changed, or if one node of a two-node cluster declared it down alone. A new
+        // vote round confirms or revokes such a status.
         if age_of(&entry.status) != status || entry.sole_voter().is_some() {
             return None;
         }

@@ -16,7 +16,8 @@ use crate::status::State;
 
 /// A node that has received nothing from any peer for this long gets no results for their targets.
 const CUT_OFF: Duration = Duration::from_secs(10);
-/// An owner that has just returned from a partition is late until its next watermark.
+/// How long an owner's watermarks must be overdue before its targets can have gaps. An owner that has just
+/// returned from a partition looks late until its next watermark arrives.
 const LATE_MIN: Duration = Duration::from_secs(20);
 /// A late owner's targets become stale one by one, so all targets are reviewed for gaps this often. The time
 /// between two reviews also grows by `REVIEW_PER_TARGET` for each target.
@@ -74,7 +75,8 @@ impl Verdicts {
         }
     }
 
-    /// Records the failures that another owner reports. They shorten the wait before a later gap is notified.
+    /// Records how long a target has been failing according to its owner. If the target gets a gap later,
+    /// that time counts towards the delay before the gap is notified.
     pub(crate) fn streak_received(&mut self, cx: &Context<'_>, streak: &Streak) {
         let Some(slot) = cx.known(&streak.target).map(|it| it.slot) else {
             return;
@@ -103,7 +105,7 @@ impl Verdicts {
     /// For how long a target has been failing according to the peer that owns it.
     fn reported_failure(&self, cx: &Context<'_>, slot: Slot) -> Option<Duration> {
         let &(at, lasted) = self.failing_elsewhere.get(&slot)?;
-        // An old report expires, because the owner's report of a later pass may have been lost.
+        // Ignore an old report: the target may have passed since, and the message about that been lost.
         let is_current = cx.now.since(at) < cx.row(slot).pace().0 + CUT_OFF * 2;
         (is_current && !cx.owns(slot)).then(|| lasted + cx.now.since(at))
     }
@@ -128,7 +130,7 @@ impl Verdicts {
         }
         let checks = self.overalls.zone_checks(slot).iter();
         if checks.len() > 0 {
-            // For a target that is up, ignore the failing zones: they do not support its status.
+            // For a target that is up, ignore the zones that see it down: they cannot confirm `up`.
             let is_up = row.state() == State::Up;
             let checks = checks.filter(|check| {
                 !is_up || !cx.row(**check).is_outage() || cx.masked(**check).is_some()

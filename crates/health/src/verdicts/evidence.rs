@@ -127,8 +127,8 @@ impl Verdicts {
             }
         }
         let (mut counters, rule, role) = (active.counters, active.rule, active.role);
-        // A repeated failure that is not a timeout reuses the previous failure's uplink test, to avoid
-        // waiting.
+        // If the previous check failed too and this is no timeout, accept the uplink test that was made for
+        // the previous check instead of waiting for a new one.
         let is_repeated = !is_timeout && counters.failures > 0;
         let since = match is_timeout && rule.fall == 1 && probed.timeout >= SLOW_CHECK * 2 {
             // The uplink may have failed after the test that ran during this check, so require a new test.
@@ -158,9 +158,9 @@ impl Verdicts {
             Proof::Pending => {}
             proof => return proof,
         }
-        // Single timeouts are common, so only the last two before a verdict trigger an uplink test. The first
-        // timeout after a sleep or a gap needs a test too if it would confirm an existing outage, or if
-        // another node has yielded the target, which must then move on without delay.
+        // Single timeouts are common, so only the last two before a verdict trigger an uplink test. If the
+        // previous check had no result, the first timeout needs a test too in two cases: the target is
+        // already down, or another node has yielded it and it must move on without delay.
         let has_result = active.has_result;
         let is_yielded = || {
             self.yields
@@ -200,7 +200,7 @@ impl Verdicts {
     }
 
     fn location(&self, cx: &Context<'_>, probed: &Probed) -> Location {
-        // Per-zone checks of a target with `each` have zones too, but the target is not in them.
+        // A target with `each` is checked from several zones, so its zones do not show where it is located.
         let is_in_zone = || {
             let row = cx
                 .zones_of(probed.slot)
@@ -215,7 +215,7 @@ impl Verdicts {
         }
     }
 
-    /// Converts the result of a confirmation probe to a vote. The requesting owner has proven its uplink and
+    /// Converts the result of a probe that a peer requested to a vote. That peer has a working uplink and
     /// reaches this node, so this node abstains on a timeout only if peers keep contradicting its timeouts.
     pub(super) fn prove_vote(
         &mut self,

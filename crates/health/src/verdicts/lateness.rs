@@ -7,7 +7,7 @@ use crate::cluster::LogEvent;
 use crate::cluster_view::{Basis, is_stale};
 use crate::context::Context;
 
-/// Reviews run every second, so a longer pause than this means that the process was stalled or asleep.
+/// Lateness is evaluated every second, so a longer pause means that the process was stalled or asleep.
 const SLEEP: Duration = Duration::from_secs(10);
 
 impl Verdicts {
@@ -31,7 +31,7 @@ impl Verdicts {
         let excused = std::mem::take(&mut self.excused_watermarks);
         let has_slept = now.since(std::mem::replace(&mut self.watermarks_reviewed, now)) > SLEEP;
         for (&(owner, interval, basis), held) in watermarks.held() {
-            // An owner may have a settled and a progress watermark for an interval. Only the newer counts.
+            // An owner may have one watermark of each `Basis` for an interval. Only the newer one counts.
             let other = match basis {
                 Basis::Settled => Basis::Progress,
                 Basis::Progress => Basis::Settled,
@@ -45,7 +45,8 @@ impl Verdicts {
             let place = (owner, interval);
             let name = cx.cluster.name_of(owner);
             let (count, _) = cx.cluster.assignments.of(&name, interval);
-            // Restart the timer if the owner has no targets or has slept: it needs time to check.
+            // Count the age from now if the owner has no such targets or has just woken from sleep, because
+            // it needs time to check them.
             let excused = match count == 0 || has_slept && owner == cx.cluster.me {
                 true => Some(now),
                 false => excused.get(&place).copied(),

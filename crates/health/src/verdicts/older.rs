@@ -13,14 +13,16 @@ use crate::cluster::{WIRE, unable_key};
 use crate::context::Context;
 use crate::definition::probe_wire_version;
 
-/// Targets scanned per second: a million take 20 s, at 10 ms of work a second.
+/// The maximum number of targets examined per second for probes that an older member cannot run. A million
+/// take 20 s, at 10 ms of work a second.
 const SCAN_MAX: usize = 50_000;
 
 impl Verdicts {
-    /// Once a second: scans further targets while a member runs an older release.
+    /// Yields targets on behalf of members whose release cannot run their probes. Call it once a second; each
+    /// call continues the scan of the targets.
     pub(crate) fn yield_for_older(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
-        // For each wire version, the members that lack it and for which this node must write the yields.
+        // For each wire version, the members that lack it, if this node is the one to yield for them.
         let behind = |wire| match cx.cluster.is_first_since(wire) {
             true => cx.cluster.older_than(wire),
             false => Vec::new(),

@@ -19,14 +19,14 @@ use crate::outcome::{CheckResult, InconclusiveReason, Reason};
 use crate::overall::{Data, ZoneState, by_fresh, decide, describe, lasts};
 use crate::status::{State, Status};
 
-/// How long an evaluation waits for a zone that has no live node: long enough for a restart.
+/// How long the overall status waits for a zone that has no live node: long enough for a restart.
 const RESTART: Duration = Duration::from_secs(20);
 /// The time allowed for a status to reach the other zones.
 const SPREAD: Duration = Duration::from_secs(2);
 /// The longest time that a `down` is delayed in case the zones that still see the target up fail too.
 const GATHER_MAX: Duration = Duration::from_secs(5);
 
-/// All targets with `each`.
+/// The state of all targets that are checked separately from each zone (`each`).
 #[derive(Debug, Default)]
 pub(crate) struct Overalls {
     all: BTreeMap<Slot, Overall>,
@@ -46,7 +46,7 @@ struct Overall {
     rules: Rules,
 }
 
-/// The parts of the definition that an evaluation needs.
+/// The settings of a target that determine its overall status.
 #[derive(Clone, Copy, Debug)]
 struct Rules {
     down_if: DownIf,
@@ -132,8 +132,8 @@ impl Verdicts {
         self.overalls.define(slot, overall);
     }
 
-    /// How long a target has been down in some zone without an outage or a warning. It is derived from the
-    /// stored statuses, so unlike the timers it does not restart when the owner changes.
+    /// How long a target has been down in some zone while it is neither down overall nor has a warning about
+    /// it. This uses the stored statuses, so it does not restart when the owner changes.
     fn unreported_for(
         &self,
         cx: &Context<'_>,
@@ -303,7 +303,8 @@ impl Verdicts {
         let status = self.newest(cx, slot);
         let wanted = self.wanted_status(cx, slot, rules, zones, &status, warnings);
         let detail = describe(zones);
-        // Zones fail within moments of each other, and one notification should name them all.
+        // Delay a `down` while a zone still sees the target up. Zones fail within moments of each other, and
+        // one notification should name them all.
         let is_split = zones
             .iter()
             .any(|zone| zone.state == State::Up && zone.data != Data::Missing);
@@ -326,7 +327,8 @@ impl Verdicts {
         if state != status.state || state == State::Unknown && reason != status.reason {
             self.declare(cx, slot, state, reason, detail);
         } else if (reason, &detail) != (status.reason, &status.detail) {
-            // Keep the transition number, so that there is no event and any concurrent transition wins.
+            // Only the reason or detail has changed. Do not count that as a transition, so that it causes no
+            // event and loses against a concurrent change of state.
             self.write_entry(
                 cx,
                 slot,
@@ -401,8 +403,8 @@ impl Verdicts {
         }
     }
 
-    /// Whether a `down` or a warning from time `at` has no visible cause, because it may have been replicated
-    /// to this node before the per-zone status that caused it.
+    /// Whether no zone's status explains an overall `down` or warning from time `at`. It may have been
+    /// replicated to this node before the per-zone status that caused it.
     fn lacks_cause(&self, cx: &Context<'_>, slot: Slot, at: Wall, zones: &[ZoneState<'_>]) -> bool {
         // Look back 10 s, because the failing zone may have recovered just before the verdict.
         let since = Wall(at.0 - 10_000);
@@ -457,7 +459,7 @@ impl Verdicts {
         let may_fail = |zone: &ZoneState<'_>| {
             zone.state == State::Down || zone.state != State::Up && zone.data != Data::Missing
         };
-        // A full outage does not end the partial warning, because its end would read like a recovery.
+        // Keep the warning about a partial outage during a full outage: ending it would read like a recovery.
         let is_open = |warning: &Warning| {
             state != State::Up
                 || zones.iter().any(may_fail)

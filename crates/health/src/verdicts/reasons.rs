@@ -43,8 +43,8 @@ impl Verdicts {
         *count >= fall && self.has_recent_quorum(cx, slot)
     }
 
-    /// Whether packets from a quorum have arrived recently. A node in a minority must not raise the
-    /// transition number, or its status would win over the majority's.
+    /// Whether packets from a quorum have arrived recently. A node in a minority must not write a new
+    /// transition, because the status with more transitions wins when the partition heals.
     fn has_recent_quorum(&self, cx: &Context<'_>, slot: Slot) -> bool {
         let since = Time(
             cx.now
@@ -65,7 +65,7 @@ impl Verdicts {
         self.reasons.remove(&slot);
         let mut votes = cx.row(slot).votes().map(|votes| (*votes).clone());
         if let Some(votes) = &mut votes {
-            // The writer's vote comes first, and the owner may have changed since the outage began.
+            // Put this node first: the list must start with its writer, and the owner may have changed.
             let node = Arc::clone(&cx.cluster.name);
             votes.votes.retain(|vote| vote.node != node);
             let passed = Some(false);

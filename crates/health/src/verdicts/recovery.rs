@@ -26,7 +26,8 @@ impl Verdicts {
             return None;
         }
         let entry = row.entry();
-        // Push targets look the same from every node. A `down` by one of two nodes needs the other's check.
+        // Push targets look the same from every node. If one node of a two-node cluster declared the target
+        // down alone, the other's check must count.
         if row.definition().probe.is_push() || entry.sole_voter().is_some() {
             return None;
         }
@@ -41,7 +42,8 @@ impl Verdicts {
         if failed.contains(&me) {
             return None;
         }
-        // A node that voted for a pass cannot show a recovery, even if the other voters have died.
+        // If this node saw the target pass during the outage, another pass here proves no recovery, even if
+        // the nodes that saw it fail have died.
         let has_passed = (votes.iter()).any(|it| it.node == *me && it.passed == Some(true));
         failed.retain(|name| {
             let mut members = cx.cluster.ownership.members();

@@ -32,8 +32,8 @@ impl Verdicts {
                 if cause.is_some_and(Cause::is_no_uplink) && !self.uplink.is_lost() {
                     self.end_gap(cx, slot);
                 }
-                // Waiting for a heartbeat advances the watermark, unless that would confirm that the job is
-                // up.
+                // A push target that is waiting for a heartbeat counts as checked for the watermark, unless
+                // that would confirm an `up` status.
                 if cx.row(slot).state() != State::Up {
                     self.advance_watermark(cx, slot);
                 }
@@ -51,12 +51,14 @@ impl Verdicts {
         let before = active.counters;
         active.has_failed = !passed || active.has_failed && before.state != State::Up;
         let next = active.counters.step(active.rule, passed);
-        // A check that reaches a verdict is no result yet: the verdict may need votes, and must be stored.
+        // The status is confirmed only if no streak is under way and no verdict is still to be written.
         let has_result = next.is_none() && active.counters.is_at_rest();
         active.has_result = has_result;
-        // A failure ends a gap only once the target has an outage, or no incident would be open in between.
+        // A failure ends a gap only once the target has an outage. Otherwise the gap's alert would be
+        // resolved before the outage's alert is raised.
         let ends_gap = has_result || next == Some(State::Up) || cx.row(slot).is_outage();
-        // A standby takes the target back only at its second verdict, so as not to interrupt the owner's.
+        // A standby that has yielded the target takes it back only when it reaches a verdict for the second
+        // time, so that it does not interrupt the current owner's verdict.
         let is_overdue = next.is_some() && !cx.owns(slot) && self.yields.repeats_verdict(slot);
         if ends_gap {
             self.end_gap(cx, slot);
@@ -121,14 +123,14 @@ impl Verdicts {
         self.advance_watermark(cx, slot);
     }
 
-    /// Counts the last check towards the progress watermark and, if no verdict is pending, the settled
-    /// watermark.
+    /// Counts a target's last check towards this node's watermarks. Watermarks with `Basis::Settled` count it
+    /// only if no verdict is pending.
     pub(super) fn advance_watermark(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let now = cx.now;
         let active = &mut cx.active[slot.index()];
         active.checked.raise(Dated::of(active.last_start));
         let active = &cx.active[slot.index()];
-        // An unconfirmed outage keeps its failure count, but no verdict is pending: its status is written.
+        // A failure that the votes could not confirm keeps its counters, but its status is already written.
         let is_written = active.counters.state == State::Unknown && self.is_unconfirmed(cx, slot);
         let ignores = Defect::WatermarkIgnoresPending.is_in(cx.defect);
         if active.role != Role::Owner || !(active.counters.is_at_rest() || is_written || ignores) {
@@ -139,7 +141,7 @@ impl Verdicts {
             return;
         }
         if self.awaited.contains(&slot) {
-            // The watermark must not cover the target before its new status is shown.
+            // Peers must not treat the target as up to date before its new status is on this node's disk.
             return;
         }
         let active = &mut cx.active[slot.index()];

@@ -103,7 +103,7 @@ impl Verdicts {
         cx.cluster.write(now, key, Some(entry.encode()));
     }
 
-    /// Replaces concurrent status writes with the winner, keeping its transition number and `since`.
+    /// Replaces concurrent writes of a status with the winning one, without counting a new transition.
     pub(crate) fn collapse(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let name = cx.row(slot).title();
         let (Some(entry), siblings) = cx.cluster.held_status(&name) else {

@@ -29,19 +29,19 @@ use crate::verdict;
 
 /// The most queued requests; further ones are dropped.
 const REQUESTS_MAX: usize = 10_000;
-/// The lower bound of the rate limit, in probes per second.
+/// The minimum rate limit for probes that peers request, in probes per second.
 const CONFIRMATION_PROBES: u64 = 50;
 /// The queue is served at least this many times per second.
 const TURNS: u64 = 50;
 /// After a request has waited this long, other voters may have decided its round.
 const OLD: Duration = Duration::from_millis(500);
-/// The ticket bit that distinguishes a confirmation probe from a regular check.
+/// This bit of a [`Ticket`] distinguishes a probe that a peer requested from a regular check.
 const CONFIRMATION: u32 = 1 << 31;
 
 /// Queue key: a node-specific hash of the target, the requester, and the target.
 type QueueKey = (u64, NodeId, Arc<str>);
 
-/// The confirmation probes that peers have requested from this node.
+/// The queued and running probes that peers have requested from this node, to get its votes.
 #[derive(Debug, Default)]
 pub(super) struct ConfirmationProbes {
     /// Queued requests, each with the time at which it first arrived.
@@ -253,7 +253,7 @@ impl Verdicts {
         }
     }
 
-    /// If `probed` is the result of a confirmation probe, sends the vote and returns `true`.
+    /// If `probed` is the result of a probe that a peer requested, sends the vote and returns `true`.
     pub(crate) fn take_confirmation(&mut self, cx: &mut Context<'_>, probed: &Probed) -> bool {
         let key = (probed.slot, probed.ticket);
         let Some((from, vote_round)) = self.confirmation_probes.running.remove(&key) else {

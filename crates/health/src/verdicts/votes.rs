@@ -48,7 +48,7 @@ impl Verdicts {
         row.state() == State::Down && row.entry().sole_voter().is_some()
     }
 
-    /// Whether a target that is down on a single vote can now be confirmed, because a peer is alive again.
+    /// Whether a `down` that one node declared alone can now be put to a vote, because a peer is alive again.
     pub(super) fn can_be_confirmed_now(&self, cx: &Context<'_>, slot: Slot) -> bool {
         self.is_down_on_one_vote(cx, slot) && cx.cluster.living_in(cx.zones_of(slot)) > 1
     }
@@ -248,7 +248,8 @@ impl Verdicts {
         self.expect_late_votes(cx, vote_round);
     }
 
-    /// Adjusts the decision for a target that is down on a single vote, or for a timeout.
+    /// Overrides a round's decision in special cases: if one node has already declared the target down alone,
+    /// or if a peer's pass contradicts a timeout or a missed heartbeat.
     fn adjusted(
         &mut self,
         cx: &mut Context<'_>,
@@ -261,9 +262,9 @@ impl Verdicts {
         let agrees = Defect::SilenceAgrees.is_in(cx.defect);
         match decision {
             Decision::Unconfirmed if agrees => Decision::Down,
-            // Already down on a single vote, and no peer contradicts it.
+            // One node has already declared the target down alone, and no peer contradicts it.
             Decision::Unconfirmed if is_down && !vote_round.passes_elsewhere() => Decision::Alone,
-            // A contradicted single vote must not leave the target down.
+            // The peer contradicts a `down` that one node declared alone, so the target must not stay down.
             Decision::Outvoted if is_down => Decision::Unconfirmed,
             // A pass proves that the target works, and a timeout only that one path does not.
             Decision::Unconfirmed if !is_down && is_timeout && vote_round.rather_passes() => {
@@ -283,7 +284,7 @@ impl Verdicts {
         }
     }
 
-    /// Writes `down`, or only updates the votes if the target is already down on a single vote.
+    /// Writes `down`, or only updates the votes if one node has already declared the target down alone.
     fn declare_down(&mut self, cx: &mut Context<'_>, slot: Slot, why: Why, votes: Votes) {
         cx.cluster.vote_rounds.drop(slot);
         self.outvoted.remove(&slot);

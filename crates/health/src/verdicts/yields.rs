@@ -31,7 +31,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 const CONTACT: Duration = Duration::from_millis(2_500);
 /// A node that takes over a yielded target and gets no result yields it within this time plus the timeout.
 const PASS_ON_MAX: Duration = Duration::from_secs(20);
-/// A [`Relay`] counts as a gap once it has lasted this much longer than a verdict takes.
+/// A target that is yielded from node to node ([`Relay`]) has a gap once this has gone on for this much
+/// longer than a verdict takes.
 const RELAY_MAX: Duration = Duration::from_secs(35);
 
 /// Why a node yields one of its targets.
@@ -41,7 +42,7 @@ pub(super) enum Unable {
     CannotProbe,
     /// Only this node sees the target fail.
     Outvoted,
-    /// This process did not write the yield: it predates the loss of the disk, or a peer wrote it.
+    /// The reason is unknown: this node yielded before it lost its disk, or a peer yielded on its behalf.
     Inherited,
 }
 
@@ -132,14 +133,13 @@ impl Yields {
         !self.failed.insert(slot)
     }
 
-    /// Schedules another check of a target at this time.
     pub(super) fn retry_at(&mut self, at: Time, slot: Slot) {
         self.retries.insert((at, slot));
     }
 }
 
-/// Encodes the store value of a yield; older releases leave it empty and ignore it. The delay is included
-/// only if this node has had results, because only then does the yield show that results have stopped.
+/// Encodes the store value of a yield; older releases leave it empty and ignore it. `cause.delay` is included
+/// only if this node has had results, because only then does it show when results stopped.
 fn encode(cause: &Cause, had_results: bool) -> Vec<u8> {
     let mut w = Writer::new();
     w.bytes(cause.reason.as_bytes());
@@ -334,7 +334,7 @@ impl Verdicts {
         self.effects
             .extend(held.map(|(slot, _)| Effect::GapChanged(slot)));
         if self.uplink.is_contradicted() {
-            // This node may have yielded all its targets. Probe one in turn, to notice when the route works.
+            // This node may have yielded all its targets. Probe one at a time to notice when the route works.
             let Yields { yielded, tried, .. } = &mut self.yields;
             let later = yielded.range::<str, _>((Excluded(&**tried), Unbounded));
             *tried = later
@@ -442,7 +442,8 @@ impl Verdicts {
         let now = cx.now;
         self.take_back(cx, |(until, _)| until <= now);
         for (until, _) in self.yields.yielded.values_mut() {
-            // Expired yields that are left are being retried. Avoid looking them up every second.
+            // Yields that remain after their expiry belong to targets that this node keeps retrying. Extend
+            // them, so that they are not looked up every second.
             if *until <= now {
                 *until = now + RETRY_AFTER * 6;
             }
