@@ -57,16 +57,17 @@ const CATCH_UP: Duration = Duration::from_secs(4);
 const MERGE: Duration = Duration::from_secs(2);
 /// The time that a newly started node needs to learn which alerts its peers have not delivered yet.
 const FIRST_SYNC: Duration = Duration::from_secs(5);
-/// How long a delivery record from another node may precede its incident, or its deletion after a failed
-/// attempt, over a lossy link. Until then, a record without an incident causes no recovery message.
+/// How long to wait when a peer's delivery record arrives before the incident that it is about. Over a lossy
+/// link, the incident, or the record's deletion after a failed attempt, may come this much later. Meanwhile,
+/// the record causes no recovery message.
 const RECORD_AHEAD_MAX: Duration = Duration::from_secs(45);
 /// The least time between two evaluations of which alerts are due. It grows with the number of subjects.
 const EVALUATE_EVERY: Duration = Duration::from_millis(50);
 const EVALUATE_PER_SUBJECT: Duration = Duration::from_micros(40);
-/// The pause between two slices of an evaluation or of silence matching, which leaves time for checks.
+/// The pause between two slices of finding due alerts or of matching silences. It leaves time for checks.
 pub(crate) const SLICE_EVERY: Duration = Duration::from_millis(10);
 
-/// The stored warnings, by target.
+/// The stored [`Warning`]s, by target name.
 pub(crate) type Warnings = BTreeMap<Arc<str>, Arc<[Warning]>>;
 
 /// An event that the alerts state machine handles.
@@ -79,7 +80,7 @@ pub(crate) enum Input {
     /// The current state of a target or node; `None` if it was removed. Only subjects with a current or past
     /// incident are tracked.
     Subject(Arc<str>, Option<Arc<Subject>>),
-    /// Every subject with incidents has been reported.
+    /// Every target and node with an incident has now been passed in as [`Input::Subject`].
     Complete,
     /// The current values of a store key. There are several if they were written concurrently.
     Stored(Key, Vec<Vec<u8>>),
@@ -155,7 +156,8 @@ pub(crate) struct Alerts {
     subjects: BTreeMap<Arc<str>, Arc<Subject>>,
     /// When each flapping subject counts as stable; monotonic, so a wrong wall clock has no effect.
     stable_at: BTreeMap<Arc<str>, Time>,
-    /// Until this time alerts may still be undelivered, so no dead man's switch is told that all is well.
+    /// Until this time, alerts may still be undelivered, so no dead man's switch (an external monitor that
+    /// raises an alarm when our calls stop) is called.
     backlog_until: Time,
     silences: Silences,
     /// When this process received each silence.
@@ -175,7 +177,7 @@ pub(crate) struct Alerts {
     is_dirty: bool,
     evaluated_at: Time,
     wake: Option<Time>,
-    /// The most subjects that one turn evaluates per sink. `next_slice` is when the evaluation continues.
+    /// The most subjects that one turn evaluates per sink. The rest are evaluated at `next_slice`.
     slice: usize,
     next_slice: Option<Time>,
     /// When to send queued messages or check their timeouts, which needs no new evaluation.
@@ -230,7 +232,6 @@ impl Alerts {
         }
     }
 
-    /// Whether any sink is configured.
     pub(crate) fn has_sinks(&self) -> bool {
         self.deliveries
             .values()
@@ -242,24 +243,23 @@ impl Alerts {
         self.deliveries.values().any(|it| !it.attempts.is_empty())
     }
 
-    /// Whether a subject is tracked: it has an incident, or a sink has a delivery record for it.
+    /// Whether a target or node is tracked: it has an incident, or a sink has a delivery record for it.
     pub(crate) fn knows(&self, id: &str) -> bool {
         let mut deliveries = self.deliveries.values();
         self.subjects.contains_key(id)
             || deliveries.any(|delivery| delivery.records.contains_key(id))
     }
 
-    /// The subjects that this process knows to have an outage.
+    /// The ids of the targets and nodes that this process knows to have an outage.
     pub(crate) fn outages(&self) -> impl Iterator<Item = &Arc<str>> {
         self.subjects.keys().filter(|id| self.has_outage(id))
     }
 
-    /// Whether this process knows of an outage of the subject.
     pub(crate) fn has_outage(&self, id: &str) -> bool {
         self.known_outage(id).is_some()
     }
 
-    /// The start of the subject's outage, if this process knows of one.
+    /// When the outage of the target or node `id` began, if this process knows of one.
     pub(crate) fn known_outage(&self, id: &str) -> Option<Wall> {
         Some(self.subjects.get(id)?.incident(Kind::Outage)?.began)
     }
@@ -269,18 +269,18 @@ impl Alerts {
         self.subjects.get(id).is_some_and(|it| it.is_unchecked)
     }
 
-    /// Whether a subject has a gap because this node has lost its uplink.
+    /// Whether the target `id` has a gap because this node has lost its uplink.
     pub(crate) fn lacks_uplink(&self, id: &str) -> bool {
         self.subjects.get(id).is_some_and(|it| it.lacks_uplink())
     }
 
-    /// Whether a subject has an outage, or a sink may have been notified of one.
+    /// Whether the target or node `id` has an outage, or a sink may have been notified of one.
     pub(crate) fn is_out(&self, id: &str) -> bool {
         let mut records = self.deliveries.values().flat_map(|it| it.records(id));
         self.has_outage(id) || records.any(|record| record.kind == Kind::Outage)
     }
 
-    /// For each configured sink, whether it is known to have received an outage of a subject.
+    /// For each configured sink, whether it is known to have received an outage alert about `id`.
     pub(crate) fn has_outage_by_sink(&self, id: &str) -> impl Iterator<Item = bool> {
         let is_outage = |it: &DeliveryRecord| it.is_delivered && it.kind == Kind::Outage;
         let sinks = self
@@ -290,7 +290,7 @@ impl Alerts {
         sinks.map(move |it| it.records(id).iter().any(is_outage))
     }
 
-    /// The start of the latest outage of a subject that a sink may have been notified of.
+    /// When the latest outage of `id` began, among those that a sink may have been notified of.
     pub(crate) fn outage_began(&self, id: &str) -> Option<Wall> {
         let records = self.deliveries.values().flat_map(|it| it.records(id));
         let outages = records.filter(|record| record.kind == Kind::Outage);
@@ -309,7 +309,7 @@ impl Alerts {
         open.map(|(id, _)| id).chain(unknown).cloned().collect()
     }
 
-    /// The ids of all tracked subjects, possibly repeated.
+    /// The ids of all tracked targets and nodes, possibly repeated.
     pub(crate) fn ids(&self) -> impl Iterator<Item = &Arc<str>> {
         let record = self
             .deliveries
@@ -346,7 +346,7 @@ impl Alerts {
                 self.hold_until = now + CATCH_UP;
                 self.withdraw(wall);
             }
-            // Do not extend a current or recent pause, or a flapping node could stop all notifications.
+            // Do not extend a current or recent pause in sending, or a flapping node could stop all alerts.
             Input::Reconnected if now < self.hold_until + MERGE / 2 => {}
             Input::Reconnected => self.hold_until = now + MERGE,
         }
@@ -455,7 +455,7 @@ impl Alerts {
         Some(wanted.max(self.evaluated_at + self.pause()))
     }
 
-    /// The least time between evaluations, each of which visits every subject.
+    /// The least time between two searches for due alerts. Each search visits every tracked target and node.
     fn pause(&self) -> Duration {
         let count = u32::try_from(self.subjects.len()).unwrap_or(u32::MAX);
         EVALUATE_EVERY.max(EVALUATE_PER_SUBJECT * count)
@@ -526,7 +526,7 @@ impl Alerts {
         sender::order(of, &able)
     }
 
-    /// The first three candidate senders of each sink, which are in different zones if possible.
+    /// For each sink, the first three nodes in line to send to it. They are in different zones if possible.
     pub(crate) fn senders(&self) -> impl Iterator<Item = &Arc<str>> {
         self.deliveries
             .values()
@@ -709,7 +709,8 @@ impl Alerts {
         self.publish_status();
     }
 
-    /// Sets whether a config revision is pending. Meanwhile, no recovery is sent for an unknown target.
+    /// Sets whether a config revision has yet to be applied. Meanwhile, no recovery is sent for an unknown
+    /// target, because the revision may define it.
     pub(crate) const fn await_targets(&mut self, awaits: bool) {
         self.is_dirty |= self.awaits_targets && !awaits;
         self.awaits_targets = awaits;

@@ -148,7 +148,7 @@ impl Defect {
 
 /// How often the period in progress is saved and replicated. Each time rewrites one disk page per 83 targets.
 const CHECKPOINT_EVERY: Duration = Duration::from_mins(1);
-/// A periodic checkpoint lags by this many milliseconds, because a [`Note`] may arrive up to a second late.
+/// A periodic save leaves out this many of the latest milliseconds, as a [`Note`] may be up to a second late.
 const NOTES_LAG: i64 = 2_000;
 /// How often failed disk writes are retried.
 const RETRY_EVERY: Duration = Duration::from_secs(2);
@@ -177,7 +177,7 @@ pub struct History {
     checkpoint_at: Time,
     flush_at: Time,
     cleanup_at: Option<Time>,
-    /// The count of damaged blocks and dropped changes at the time of the last repair.
+    /// The number of damaged blocks plus changes lost to a full disk, when the file was last repaired.
     losses: u64,
     pending_queries: BTreeMap<u64, PendingQuery>,
     last_number: u64,
@@ -263,7 +263,8 @@ impl History {
             Input::Received(peer, bytes) => self.receive(&peer, &bytes),
             Input::Request(question) => self.start_query(question),
             Input::Layout(layout) => self.set_layout(layout),
-            // Keep the old stop time until its gaps are stored, so that they are found again after a crash.
+            // Keep the previous process's stop time until the gaps from the downtime are stored, so that they
+            // are found again after a crash.
             Input::Running(_) if self.has_unstored_absence() => self.keep_first_absence(),
             Input::Running(was_current) => {
                 let until = self.wall;
@@ -274,7 +275,8 @@ impl History {
             Input::Checkpoint => {
                 self.checkpoint(self.wall);
                 self.store_gaps(true);
-                // Hourly and longer sums back up the last hour. Write only a few, to keep a shutdown short.
+                // Also store the hourly and longer sums, as a second copy of the last hour. Limit them to 64
+                // blocks, to keep a shutdown short.
                 self.cell_store.roll_up_all(64);
                 self.flush_at = now;
             }
@@ -338,7 +340,7 @@ impl History {
     fn work(&mut self) {
         let now = self.now;
         if now >= self.checkpoint_at {
-            // All nodes save on the full minute, so that a standby can write their cells in one go.
+            // All nodes save on the full minute, so that a standby can write all their updates in one go.
             let periods = (self.wall.0 - NOTES_LAG).rem_euclid(CHECKPOINT_EVERY.as_millis() as i64);
             self.checkpoint_at =
                 now + (CHECKPOINT_EVERY - Duration::from_millis(periods.unsigned_abs()));

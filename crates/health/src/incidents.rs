@@ -32,7 +32,7 @@ use warnings::Thresholds;
 
 /// A pause this long between two inputs means that the process was stalled.
 const STALL: Duration = Duration::from_millis(2_500);
-/// After a start with peers missing, how long the dead man's switch waits once the first checks are done.
+/// After a start with peers missing, how long after the first checks no dead man's switch is called.
 const FIRST_RESULTS: Duration = Duration::from_secs(10);
 /// The longest wait for verdicts after a start or reconnection. In a large fleet, some check always fails.
 const FIRST_VERDICTS_MAX: Duration = Duration::from_mins(5);
@@ -48,7 +48,7 @@ pub(crate) enum Effect {
     Warnings(Arc<str>),
     /// Check this target ahead of its schedule, because an alert is waiting for the result.
     CheckSoon(Slot),
-    /// Before the restart, the uplink witnesses responded. The value is a hash of their servers.
+    /// Before the restart, the servers that test the uplink had responded. The value is a hash of their list.
     ServersResponded(u64),
 }
 
@@ -73,7 +73,7 @@ pub(crate) struct Incidents {
     recovering: BTreeSet<Slot>,
     /// Targets that are down and need a new check because a peer has returned, with the time it did.
     rechecks: BTreeMap<Slot, Time>,
-    /// Targets checked from each zone whose owner has yet to report a zone's failure, with the deadline.
+    /// Targets with `each` that are down in a zone, with the time by which their owner should report that.
     reports_due: BTreeMap<Slot, Time>,
     /// Targets whose results have resumed over a lossy link, with the time at which their gap incident ends.
     steady: BTreeMap<Slot, Time>,
@@ -83,11 +83,12 @@ pub(crate) struct Incidents {
     /// The state machine's writes that are not on a second disk yet: their numbers, by store version.
     unconfirmed: BTreeMap<Version, u64>,
     absences: Absences,
-    /// For each zone that is or recently was absent: when that began, and until when the entry is stored.
+    /// For each zone that has or recently had no live node: since when, and until when to keep that stored.
     zone_losses: BTreeMap<Arc<str>, (Wall, Time)>,
-    /// When this node's zone lost its last live node before this node started, as reported by a peer.
+    /// When this node's zone lost its last live node, if that was before this node started. Only a peer can
+    /// report this.
     zone_lost_at: Option<Wall>,
-    /// The end of the latest stall, after which the members' states are outdated.
+    /// When this process last resumed after a stall, which leaves its knowledge of the members outdated.
     woke_at: Option<Time>,
     /// When this node was last busy with its first checks; `None` once it no longer waits for them.
     checking_at: Option<Time>,
@@ -185,7 +186,6 @@ impl Incidents {
         self.are_members_old = true;
     }
 
-    /// Whether any sink is configured.
     pub(crate) const fn is_watching(&self) -> bool {
         self.is_watching
     }
@@ -271,8 +271,8 @@ impl Incidents {
         }
     }
 
-    /// Pauses sending if the process was stalled, or while a reset has updated only some records.
-    /// `idle` is the time since the previous input.
+    /// Pauses sending if the process was stalled, or while the store is being resynchronized from a peer and
+    /// only some delivery records are up to date. `idle` is the time since the previous input.
     pub(crate) fn note_stall(&mut self, cx: &mut Context<'_>, idle: Duration) {
         if (idle > STALL || cx.cluster.store.is_resetting()) && self.is_watching {
             self.handle(cx, alerts::Input::StoodStill);
@@ -283,9 +283,11 @@ impl Incidents {
         }
     }
 
-    /// Called once a second. A node that starts without some of its peers does not know which outages they
-    /// have seen, so this delays the dead man's switch while `is_checking` returns true. It also delays the
-    /// switch until failing targets have their verdicts after the uplink has returned.
+    /// Delays calls to a dead man's switch while outages may be undetected. Called once a second.
+    ///
+    /// A node that starts without some of its peers does not know which outages they have seen, so it waits
+    /// while `is_checking` returns true. After the uplink has returned, it waits until each failing target
+    /// has a verdict.
     pub(crate) fn await_first_verdicts(
         &mut self,
         cx: &mut Context<'_>,

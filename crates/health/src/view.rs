@@ -103,7 +103,8 @@ pub struct View {
     pub notices: Arc<[Notice]>,
     rows: Rows,
     by_name: Arc<[Slot]>,
-    /// The slots of the per-zone checks, sorted by name. Lists and counts of targets leave them out.
+    /// The slots of the per-zone checks (one for each zone of a target with `each`), sorted by name. Lists
+    /// and counts of targets leave them out.
     zone_checks: Arc<[Slot]>,
     index: index::Index,
     counts: Counts,
@@ -149,7 +150,7 @@ impl View {
         self.search(&self.by_name, name)
     }
 
-    /// Like [`Self::get`], but also finds a per-zone check by its internal name.
+    /// Like [`Self::get`], but also finds one zone's check of a target with `each`, named by target and zone.
     #[must_use]
     pub fn find(&self, name: &str) -> Option<&Row> {
         match is_zone_check(name) {
@@ -166,7 +167,8 @@ impl View {
     /// The per-zone checks of a target with `each`, by zone. Empty for other targets.
     pub fn zone_rows<'a>(&'a self, target: &'a Row) -> impl Iterator<Item = (&'a str, &'a Row)> {
         let (name, all) = (target.name(), &self.zone_checks);
-        // The zone separator sorts before any character of a name, so a target's checks are adjacent.
+        // A check is named target, separator, zone. The separator sorts before any character of a target's
+        // name, so a target's checks are adjacent.
         let from = match target.is_overall() {
             true => all.partition_point(|&slot| self.at(slot).name() < name),
             false => all.len(),
@@ -245,7 +247,7 @@ impl View {
             .checked(owned, row.name(), interval)
             .filter(|_| is_known);
         if row.is_overall() {
-            // An overall state is only as fresh as the newest data from any zone.
+            // A state that combines several zones is only as fresh as the newest data from any of them.
             let zones = self.zone_rows(row).map(|(_, row)| self.freshness(row, now));
             checked = checked.min(zones.filter_map(|freshness| freshness?.checked).max());
         }
@@ -270,7 +272,7 @@ impl View {
     /// check, so a recent status is fresh too, and so is a target that has just been defined.
     #[must_use]
     pub fn is_stale_remotely(&self, row: &Row, now: Time, wall: impl FnOnce() -> Wall) -> bool {
-        // Use the distance: the writer's clock may be ahead, but a time far in the future is not recent.
+        // Use the absolute difference: the writer's clock may be ahead, but the far future is not recent.
         let status_age = || Duration::from_millis(wall().0.abs_diff(row.since().0));
         self.freshness(row, now)
             .is_none_or(|freshness| freshness.is_stale)
@@ -397,8 +399,8 @@ impl View {
         self.settled(version, changes, &Rows::default(), &BTreeSet::new())
     }
 
-    /// Like [`Self::with`], but shares `chunks` with the node's `rows` instead of copying them. Those chunks
-    /// must contain no change that readers may not see yet.
+    /// Like [`Self::with`], but the chunks with the indexes in `chunks` are shared with the node's `rows`
+    /// instead of copied. They must contain no change that readers may not see yet.
     pub(crate) fn settled(
         &self,
         version: Version,
@@ -471,7 +473,7 @@ impl View {
         }
         let mut rest = &list[..];
         let mut merged = Vec::with_capacity(rest.len() + edits.len());
-        // Each name read is a cache miss, so start the exponential search at the mean distance of edits.
+        // Reading a name is a cache miss, so start the exponential search at the mean distance between edits.
         let distance = (rest.len() / edits.len()).max(1);
         for (name, added) in edits {
             let is_earlier = |slot: &Slot| before.at(*slot).name() < name;
@@ -543,7 +545,7 @@ mod tests {
     }
 
     #[test]
-    fn chunks_shared_with_the_node_update_the_counts_and_the_name_index() {
+    fn the_counts_and_the_name_index_are_updated_when_chunks_are_shared_instead_of_copied() {
         let mut rows = Rows::default();
         let old = View::empty().with(Version::default(), [row(0, "a", State::Up)]);
         rows.set(Slot(0), row(0, "b", State::Down).1);

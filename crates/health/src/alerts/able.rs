@@ -13,7 +13,7 @@ use base::wire::{DecodeError, Reader, Writer};
 /// one to the incarnation, whereas a restart adds the elapsed milliseconds.
 const INCARNATIONS_PER_BOOT: u64 = 1_000;
 
-/// The sinks that a node knows.
+/// A node's store entry that lists the sinks that it can send to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Able {
     /// The node's membership incarnation number when it wrote this entry.
@@ -40,7 +40,8 @@ impl Able {
         self.incarnation <= incarnation && incarnation - self.incarnation < INCARNATIONS_PER_BOOT
     }
 
-    /// Whether this entry needs no rewrite: it lists the sinks of `wanted`, and its incarnation is recent.
+    /// Whether this stored entry needs no rewrite: it lists the same sinks as `wanted`, and its incarnation
+    /// number is close enough to that of `wanted` to count as the same process.
     pub(crate) fn is_current(&self, wanted: &Self) -> bool {
         let is_fresh = self.incarnation <= wanted.incarnation
             && wanted.incarnation - self.incarnation < INCARNATIONS_PER_BOOT / 2;

@@ -41,20 +41,20 @@ impl Absences {
         self.0.contains_key(name)
     }
 
-    /// Whether a node or zone whose absence was confirmed is no longer in `absent`.
+    /// Whether a node or zone that was known to be absent, not just suspected, is no longer in `absent`.
     pub(crate) fn has_returned(&self, absent: &BTreeMap<Arc<str>, Why>) -> bool {
         let mut before = self.0.iter();
         before.any(|(name, it)| it.why.text.is_some() && !absent.contains_key(name))
     }
 
-    /// The subject id and the start of each confirmed absence.
+    /// The alert id ([`node_id`]) and the start time of each absence that is more than a suspicion.
     pub(crate) fn starts(&self) -> impl Iterator<Item = (Arc<str>, Wall)> {
         let certain = self.0.iter().filter(|(_, it)| it.why.text.is_some());
         certain.map(|(name, it)| (node_id(name), it.since))
     }
 
-    /// Replaces the absences, and returns the subjects that have changed. `inherited` returns the
-    /// start of a subject's absence before a restart.
+    /// Replaces the absences, and returns a [`Subject`] for each node or zone that has changed. `inherited`
+    /// returns when an absence began, if that was before this node restarted.
     pub(crate) fn update(
         &mut self,
         (now, wall): (Time, Wall),

@@ -25,17 +25,18 @@ use crate::defect::Defect;
 const BATCH_WAIT_MAX: Duration = Duration::from_secs(15);
 /// An outage alert that has been due for this long is sent without waiting for others to batch it with.
 const OVERDUE: Duration = Duration::from_secs(20);
-/// How long to wait for peers' verdicts after the last target was seen failing.
+/// How long to wait for peers to report outages too, after this node last had a failing, undecided target.
 const PEER_VERDICT_WAIT: Duration = Duration::from_millis(500);
 /// The polling interval while a message is delayed.
 const POLL_EVERY: Duration = Duration::from_millis(250);
-/// How long a recovery is remembered, to suppress alerts for dependents that recover later.
+/// How long a target's recovery is remembered, to suppress alerts for dependents that recover after it.
 const RECOVERY_KEPT: Duration = Duration::from_mins(5);
 /// The most alerts in one message.
 const ITEMS_MAX: usize = 10_000;
 /// The time allowed for any node to batch and send the alerts that accumulated during a disconnection.
 const BACKLOG: Duration = Duration::from_secs(30);
-/// While a peer's link is lossy, the extra time to wait for the deletion of an unconfirmed delivery record.
+/// While a peer's link is lossy, how much longer to wait for the deletion of a delivery record whose alert is
+/// not known to have been delivered. Without the deletion, a recovery is sent for it.
 const WITHDRAWAL_MAX: Duration = Duration::from_mins(5);
 /// A sink that is unreachable for less than this has no backlog of alerts. Such short failures recur on a
 /// lossy link, and must not stop the calls to a dead man's switch.
@@ -58,7 +59,7 @@ impl Alerts {
         {
             delivery.settled_at = now + BACKLOG;
         }
-        // Stop waiting for incidents whose records came first, unless a lossy link may still delay them.
+        // Stop waiting for incidents whose delivery records arrived first, unless a lossy link delays them.
         if !self.avoided.is_lossy(sink) {
             let records = &delivery.records;
             delivery.awaited.retain(|id, until| {
@@ -86,7 +87,7 @@ impl Alerts {
             .retain(|_, at| now.since(*at) < RECOVERY_KEPT);
         delivery.held.retain(|id, _| self.subjects.contains_key(id));
         if !self.is_complete || now < self.hold_until {
-            // With incomplete state, a missing subject would look like a recovery.
+            // Wait until all incidents are known, or a missing one would look like a recovery.
             return self.wake(self.hold_until.max(now + POLL_EVERY));
         }
         if let Some((at, node)) = delivery.failures.next_expiry() {
@@ -195,8 +196,9 @@ impl Alerts {
         }
     }
 
-    /// Keeps older releases from sending: they cannot see gaps or targets with `from`, and would end their
-    /// alerts. The first newer node stores a failure for each older node, so that it is not chosen.
+    /// Keeps nodes with older releases from sending: they cannot see gaps or targets with `from`, and would
+    /// send false recoveries for them. The first newer node in the order of senders stores a [`Failure`] for
+    /// each older node, so that it is not chosen.
     fn exclude_older_releases(
         &mut self,
         sink: &Sink,
@@ -286,7 +288,7 @@ impl Alerts {
             due.alerts.iter().filter(is_new).collect::<Vec<&Alert>>()
         };
         let (begins, ends) = (new(Act::Begins), new(Act::Ends));
-        // Faults have their own timer, so that waiting for other nodes never delays an outage.
+        // Faults have their own batching timer: waiting for other nodes' faults must not delay an outage.
         let (faults, begins): (Vec<_>, Vec<_>) =
             begins.into_iter().partition(|a| a.record.kind.is_fault());
         let faults_wait = waited(&mut delivery.faults_since, &faults, now)
@@ -295,7 +297,7 @@ impl Alerts {
             // Wait for incidents whose `after` delay ends soon, so that they join this message.
             let is_soon =
                 |next| !sink.after.is_zero() && next <= after(wall, BATCH_WAIT_MAX - waited);
-            // A new sender restarts the batching timer, so limit the wait by the outage's age too.
+            // The batching timer restarts when another node takes over, so limit the wait by outage age too.
             let is_overdue = |Alert { id, record, .. }: &&Alert| {
                 record.kind == Kind::Outage
                     && after(record.began, sink.after + OVERDUE) <= wall
@@ -392,7 +394,7 @@ impl Alerts {
     }
 
     /// Whether more targets are likely to go down soon. This node does not see the failing checks of other
-    /// nodes, so after two recent outages it waits one interval in any case.
+    /// nodes, so if `begins` has two recent outages, it waits one check interval in any case.
     fn expects_more(
         &mut self,
         begins: &[&Alert],
@@ -415,12 +417,13 @@ impl Alerts {
     }
 }
 
-/// Whether the record shows an earlier attempt, possibly by another node.
+/// Whether an alert's delivery record shows an earlier attempt to send it, possibly by another node.
 fn was_attempted(Alert { act, record, .. }: &Alert) -> bool {
     !record.reached.is_empty() || *act == Act::Begins && record.group != 0 && !record.is_delivered
 }
 
-/// Updates a batching timer. Returns how long the alerts have waited, if they may wait longer.
+/// Starts the timer `since` when `alerts` becomes non-empty, and clears it when it is empty. Returns how long
+/// the alerts have waited, unless that has reached [`BATCH_WAIT_MAX`].
 fn waited(since: &mut Option<Time>, alerts: &[&Alert], now: Time) -> Option<Duration> {
     *since = alerts.first().map(|_| since.unwrap_or(now));
     since

@@ -25,24 +25,24 @@ pub(super) struct Delivery {
     pub(super) is_elsewhere: bool,
     /// The error to show while no live node can send to the sink.
     pub(super) unserved: Option<Failure>,
-    /// The candidate senders, best first.
+    /// The nodes that can send to the sink, in the order in which they take over.
     pub(super) order: Vec<Arc<str>>,
     /// The delivery records, by subject.
     pub(super) records: BTreeMap<Arc<str>, Vec<DeliveryRecord>>,
-    /// Subjects whose delivery record arrived before their incident, each with the deadline for the incident.
+    /// Subjects whose delivery record arrived before their incident, each with how long to wait for it.
     pub(super) awaited: BTreeMap<Arc<str>, Time>,
     pub(super) failures: Failures,
     pub(super) retries: Retries,
     /// The sink has requested a pause until this time.
     pub(super) postponed: Option<(Time, Failure)>,
 
-    /// The evaluation in progress. The queue is empty meanwhile.
+    /// The search for due alerts that is in progress. `queue` is empty meanwhile.
     pub(super) evaluation: Option<Due>,
     /// The messages that the last evaluation found due, most urgent first.
     pub(super) queue: VecDeque<Batch>,
     /// Subjects that have changed since the evaluation began. Their queued alerts are not sent.
     pub(super) outdated: BTreeSet<Arc<str>>,
-    /// Each group (incidents first sent in one message), with its most severe kind of open incident.
+    /// For each group (the incidents first sent in one message), the most severe kind among its open ones.
     pub(super) groups: BTreeMap<u64, Option<Kind>>,
     /// For each group with other open incidents, the last recovery sent. Both sides of a partition may leave
     /// a group open, so this recovery is sent again to close the group once its other records are gone.
@@ -53,7 +53,7 @@ pub(super) struct Delivery {
 
     /// The silence that last suppressed each subject.
     pub(super) held: BTreeMap<Arc<str>, Arc<str>>,
-    /// Subjects whose outage alert is suppressed because a dependency is down.
+    /// Targets and nodes whose outage alert is suppressed because something they depend on is down.
     pub(super) explained: BTreeSet<Arc<str>>,
     /// When subjects recently recovered from an outage that this sink knew of, directly or via a dependency.
     pub(super) returned: BTreeMap<Arc<str>, Time>,
@@ -67,7 +67,8 @@ pub(super) struct Delivery {
     pub(super) settled_at: Time,
     pub(super) ends_since: Option<Time>,
     pub(super) faults_since: Option<Time>,
-    /// When the next round of repeats starts. `repeated` holds the incidents delivered in the current round.
+    /// When all open incidents are next sent again (`Sink::repeat`). `repeated` holds those already delivered
+    /// in the current round.
     pub(super) repeat_at: Time,
     pub(super) repeated: BTreeSet<(Arc<str>, Kind)>,
 }
@@ -88,7 +89,7 @@ pub(super) type AlertKey = (Arc<str>, Act, (Kind, Wall, u64));
 impl Alert {
     pub(super) fn key(&self) -> AlertKey {
         let (kind, began, group) = self.record.key();
-        // Ignore the group of a new incident: its record, with the group, is deleted if an attempt fails.
+        // Leave `DeliveryRecord::group` out for a new incident: a failed attempt deletes the record.
         let group = if self.act == Act::Begins { 0 } else { group };
         (Arc::clone(&self.id), self.act, (kind, began, group))
     }
@@ -174,7 +175,7 @@ impl Delivery {
         }
     }
 
-    /// Voids the queued alerts of a subject until the next evaluation.
+    /// Keeps the queued alerts about `id` from being sent, until the queue is rebuilt.
     pub(super) fn invalidate(&mut self, id: &Arc<str>) {
         if !self.queue.is_empty() || self.evaluation.is_some() {
             self.outdated.insert(Arc::clone(id));

@@ -18,7 +18,7 @@ use crate::status::State;
 
 /// A message waits at most this long for its delivery records to become durable.
 const SAFE_AFTER: Duration = Duration::from_secs(1);
-/// How long past the sink's deadline to wait for the agent's response.
+/// How long after the request timeout (`Sink::deadline`) to wait for the agent to report the result.
 const GRACE: Duration = Duration::from_secs(5);
 /// After a message has been in flight this long, the next one may be sent.
 const SLOW: Duration = Duration::from_secs(2);
@@ -85,7 +85,8 @@ impl Alerts {
         if delivery.retries.not_before > now {
             self.dispatch_at(delivery.retries.not_before);
         }
-        // Concurrent requests about one incident or one group could arrive in the wrong order.
+        // Concurrent requests about one incident, or about incidents that were first sent together, could
+        // arrive in the wrong order.
         let incident = |alert: &Alert| (Arc::clone(&alert.id), alert.record.kind);
         let incidents: BTreeSet<_> = delivery.in_flight().map(incident).collect();
         let groups = delivery.in_flight().filter(|_| sink.is_keyed);
@@ -131,7 +132,7 @@ impl Alerts {
             }
         }
         let (mut waits, mut group) = (BTreeSet::new(), None);
-        // Assign a group only once: an incident keeps its group even if a retry is batched differently.
+        // Set `group`, the id of an incident's first message, only once: retries may be batched differently.
         for alert in batch.alerts.iter_mut().filter(|a| a.is_first) {
             if alert.record.group == 0 {
                 alert.record.group = *group.get_or_insert_with(|| group_key(sink, alert));
@@ -186,7 +187,8 @@ impl Alerts {
         // The end time is the target's last state change, except for a gap, which ends without one.
         let has_turned = is_outage && subject.since >= record.began;
         let at = if has_turned { subject.since } else { wall };
-        // Older releases grouped warnings with outages, so the last outage closes a group despite warnings.
+        // The recovery of a group's last outage closes the group even if it still has open warnings, because
+        // older releases put both into one group.
         let open = delivery.groups.get(&record.group).copied().flatten();
         let is_last = open.is_none_or(|open| is_outage && open != Kind::Outage);
         Item {
@@ -213,7 +215,8 @@ const fn in_flight_max(batch: &Batch) -> usize {
     }
 }
 
-/// The key of a new group. Two nodes that send the same message compute the same key.
+/// The id shared by the incidents that are first sent in one message, derived from its first alert. Two nodes
+/// that send the same message compute the same id.
 fn group_key(sink: &Sink, Alert { id, record, .. }: &Alert) -> u64 {
     let text = format!(
         "{}\0{id}\0{}\0{}",

@@ -53,7 +53,7 @@ pub(super) struct Due {
     pub(super) are_silences_old: bool,
     /// Some incident that the sink has not received is on hold until a check result confirms it.
     pub(super) has_pending: bool,
-    /// The cursors of the evaluation: the last subject visited for incidents, and the last for records.
+    /// Where to continue: the last id visited among the subjects, and among the delivery records.
     subject: Option<Arc<str>>,
     record: Option<Arc<str>>,
     has_dependents: bool,
@@ -124,7 +124,7 @@ impl Evaluation<'_> {
         coverage
     }
 
-    /// The record to send for an incident, if a notification is due and not silenced.
+    /// The delivery record for an alert about `incident`, if one is due and not silenced.
     fn problem(
         &mut self,
         delivery: &mut Delivery,
@@ -181,10 +181,10 @@ impl Evaluation<'_> {
         is_due.then(|| DeliveryRecord::new(incident, self.wall))
     }
 
-    /// The record to send for an incident that already has one, if a retry, escalation or reminder is due.
+    /// The updated delivery record for an incident that has one, if a retry, escalation or reminder is due.
     fn again(&mut self, known: &DeliveryRecord, incident: &Incident) -> Option<DeliveryRecord> {
         let is_worse = incident.level > known.level;
-        // Certificates have their own reminder schedule, `STEPS`.
+        // Ignore `remind` for certificates: their warnings repeat on the days listed in `STEPS`.
         let remind = self
             .sink
             .remind
@@ -263,11 +263,12 @@ impl Evaluation<'_> {
         let mut graph = Graph::new(down.iter().map(|(id, s, _)| (&***id, &*s.depends_on)));
         // A dependency that cannot be checked may be healthy, so it suppresses only gaps, not outages.
         graph.retain(|node, parent| down[node].1.is_unchecked || !down[parent].1.is_unchecked);
-        // Per outage: whether the sink knows of it or its cause, and when a dependency last recovered.
+        // For each outage: whether the sink knows of it or of a dependency's outage, and when a dependency
+        // last recovered.
         let mut causes = vec![(false, None); down.len()];
         let mut explained = Vec::new();
         for members in graph.components() {
-            // `causes` is set for a whole cycle at once, below, so its members cannot suppress each other.
+            // Targets in a dependency cycle cannot suppress each other: their `causes` are only set below.
             let parents = members.iter().flat_map(|node| graph.parents(*node));
             let parents = parents.map(|parent| causes[*parent]);
             let has_cause = parents.clone().any(|(is_known, _)| is_known)
@@ -309,7 +310,8 @@ impl Evaluation<'_> {
                     self.push(id, Act::Ends, record);
                     continue;
                 }
-                // An alert that was never delivered must not keep its group open. A retry reopens the group.
+                // Only delivered alerts keep their group (the incidents first sent together) open. If a retry
+                // delivers this alert later, that reopens the group.
                 if record.times > 0 {
                     *open = Some(open.map_or(record.kind, |open| open.min(record.kind)));
                 }
@@ -348,9 +350,9 @@ fn following<'a, T>(map: &'a BTreeMap<Arc<str>, T>, last: Option<&str>) -> Range
     map.range::<str, _>((last.map_or(Unbounded, Excluded), Unbounded))
 }
 
-/// The time at which a certificate warning reached its current level, which is a fixed number of days before
-/// the expiry. The first level's threshold is set per target and unknown here, so the first level uses the
-/// second level's threshold.
+/// When a certificate warning reached its current level. Each level but the first begins a fixed number of
+/// days ([`STEPS`]) before the expiry. The first begins at the target's `cert_valid_for`, which is unknown
+/// here, so the start of the second level is returned for it.
 fn step(incident: &Incident) -> Wall {
     let passed = usize::from(incident.level).saturating_sub(2);
     let days = STEPS[passed.min(STEPS.len() - 1)];

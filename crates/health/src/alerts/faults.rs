@@ -16,7 +16,7 @@ use crate::status::State;
 
 /// How long a fault must last to raise a warning, and how long it must be absent to end one.
 const GRACE: Duration = Duration::from_secs(15);
-/// How long a sender waits for other nodes to report the same fault, or its end.
+/// How long to delay an alert about a fault or its end, so that other nodes' reports can join the message.
 pub(super) const GATHER: Duration = Duration::from_secs(5);
 /// How long to keep the faults of a node that is not a member. They may arrive before news of the node does.
 const ORPHAN_TTL: Duration = Duration::from_secs(60);

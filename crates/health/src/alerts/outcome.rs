@@ -41,7 +41,7 @@ impl Alerts {
         });
     }
 
-    /// Withdraws the messages that the agent does not have yet, together with their records.
+    /// Cancels the messages that were not handed to the agent yet, and reverts their delivery records.
     pub(super) fn withdraw(&mut self, wall: Wall) {
         let cancelled = Answer::Refused("withdrawn".into());
         self.each_sink(|this, sink, delivery| {
@@ -66,7 +66,7 @@ impl Alerts {
             delivery.queue.retain(|batch| batch.failures.is_none());
         }
         delivery.postponed.take_if(|(until, _)| *until <= now);
-        // The sink counts as throttled, which holds back the dead man's switch, until no retry is left.
+        // The sink counts as throttled until no retry is left. No dead man's switch is called meanwhile.
         let is_last = delivery.retries.count() <= batch.alerts.len();
         if is_last && delivery.postponed.is_none() && !matches!(answer, Answer::Later(..)) {
             self.set_failure(sink, delivery, now, THROTTLED.into(), None);
@@ -75,7 +75,7 @@ impl Alerts {
         let why = match answer {
             Answer::Delivered => {
                 delivery.retries.succeeded(&batch.alerts);
-                // The sink counts as failing, which holds back the dead man's switch, while retries remain.
+                // The sink counts as failing while retries remain. No dead man's switch is called meanwhile.
                 if !delivery.retries.expects_success() {
                     self.set_failure(sink, delivery, now, FAILING.into(), None);
                 }
@@ -95,7 +95,7 @@ impl Alerts {
             | Answer::Lost(why)
             | Answer::Later(_, why) => why,
         };
-        // A retry for the remaining recipients must not make the whole sink fail or pause.
+        // If a message that was resent to the recipients it had missed fails, do not fail or pause the sink.
         let leftover = Answer::Partial(Vec::new(), Arc::clone(why));
         let answer = if batch.alerts[0].record.reached.is_empty() {
             answer
@@ -114,7 +114,7 @@ impl Alerts {
             // Another node would be throttled too, so this node remains the sender.
             delivery.retries.not_before = now;
             delivery.postponed = Some((now + *wait, failure.clone()));
-            // Store the pause, because another node may be the one that calls the dead man's switch.
+            // Replicate the requested pause: it must also stop a peer from calling a dead man's switch.
             return self.set_failure(sink, delivery, now, THROTTLED.into(), Some(failure));
         }
         if diagnosis == Diagnosis::Message {
@@ -165,7 +165,8 @@ impl Alerts {
             };
             let mut has_changed = updated.as_ref() != known;
             if alert.act == Act::Begins && *answer == Answer::Delivered {
-                // Mark the alert's group as open, so that a queued recovery does not close the group.
+                // Mark the group (the incidents first sent together) as open, or a queued recovery of another
+                // of its incidents would close it.
                 delivery
                     .groups
                     .entry(alert.record.group)
@@ -187,7 +188,8 @@ impl Alerts {
                 self.write_records(sink, delivery, &alert.id);
             }
         }
-        // A keyed sink, such as PagerDuty, gets one group per message, so any alert identifies the group.
+        // A message to a sink with `is_keyed`, such as PagerDuty, holds only incidents that were first sent
+        // together, so all its alerts have the same `group`.
         if let Some(alert) = batch.alerts.last().filter(|it| it.act == Act::Ends)
             && *answer == Answer::Delivered
             && sink.is_keyed
@@ -274,7 +276,8 @@ impl Alerts {
     }
 }
 
-/// The record after a delivery to all recipients, or just to `only` if that is not empty. `None` deletes it.
+/// The delivery record after `alert` has reached all recipients, or just those in `only` if that is not
+/// empty. Returns `None` if the record is to be deleted.
 fn delivered(
     alert: &Alert,
     known: Option<&DeliveryRecord>,
@@ -301,7 +304,7 @@ fn delivered(
         // the recovery. Recreating the record causes the recovery to be sent again.
         Act::Begins | Act::Repeats => Some(DeliveryRecord {
             is_delivered: true,
-            // A retry for leftover recipients does not postpone the next reminder.
+            // Resending to the recipients that a message missed does not postpone the next reminder.
             at: if alert.record.reached.is_empty() {
                 wall
             } else {

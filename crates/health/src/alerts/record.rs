@@ -48,8 +48,8 @@ impl DeliveryRecord {
         }
     }
 
-    /// Identifies the record among its subject's records. The group is part of the key because two nodes may
-    /// have sent one incident in different groups, and each group needs its own recovery.
+    /// Identifies the record among those of one target or node. `group` is part of the key because two nodes
+    /// may have sent one incident in different messages, and each message needs its own recovery.
     pub(crate) const fn key(&self) -> (Kind, Wall, u64) {
         (self.kind, self.began, self.group)
     }
@@ -66,7 +66,8 @@ impl DeliveryRecord {
                 w.number(record.kind.number());
                 w.signed(record.began.0);
                 w.number(u64::from(record.level));
-                // 2 means delivered and restored. Older releases read 2 as undelivered and resend at once.
+                // 0 is undelivered, 1 delivered, and 2 delivered and restored from a backup. Older releases
+                // read 2 as undelivered and resend at once.
                 w.number(u64::from(record.is_delivered) << u8::from(record.is_restored));
                 w.signed(record.at.0);
                 w.number(u64::from(record.times));
@@ -163,7 +164,7 @@ mod tests {
     };
 
     #[test]
-    fn merging_siblings_keeps_every_record_and_every_delivery() {
+    fn merging_concurrent_values_keeps_every_record_and_every_delivery() {
         let delivered = DeliveryRecord {
             is_delivered: true,
             ..RECORD

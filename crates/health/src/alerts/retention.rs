@@ -13,8 +13,8 @@ use crate::defect::Defect;
 
 /// How long an ended silence stays in the store.
 const KEPT: Duration = Duration::from_hours(5 * 24);
-/// A silence is also deleted once this many silences were written after its retention ended. That proves the
-/// passage of time on nodes that restart too often to measure it.
+/// A silence is also deleted once this many others were written more than [`KEPT`] after its end. That proves
+/// the passage of time on nodes that restart too often to measure it.
 const LATER_SILENCES: usize = 100;
 
 impl Alerts {

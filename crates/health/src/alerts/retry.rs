@@ -24,7 +24,8 @@ const BURST: u32 = 16;
 const STUCK: u32 = 3;
 /// A recovery is abandoned after this many rejections, which takes about a day.
 const REJECTIONS_MAX: u32 = 300;
-/// Replaces [`REJECTIONS_MAX`] for a sink with `repeat`, which expires alerts after about four minutes.
+/// Replaces [`REJECTIONS_MAX`] for a sink with `repeat`, such as Alertmanager. It resolves an alert by itself
+/// about four minutes after the last repeat.
 const REJECTIONS_UNTIL_EXPIRY: u32 = 5;
 
 /// The retry state of one alert.
@@ -32,7 +33,7 @@ const REJECTIONS_UNTIL_EXPIRY: u32 = 5;
 pub(super) struct Retry {
     /// Alerts with the same number are retried in one message.
     pub(super) batch: u64,
-    /// The group of the alert's first attempt. It is kept here because the delivery record may be deleted.
+    /// The `DeliveryRecord::group` of the alert's first attempt, kept here as the record may be deleted.
     pub(super) group: u64,
     pub(super) failures: u32,
     pub(super) not_before: Time,
@@ -158,7 +159,7 @@ impl Retries {
         self.streak = self.streak.saturating_add(1);
 
         let is_message = is_permanent || retry.is_suspect && matches!(answer, Answer::Lost(_));
-        // Splitting a throttled message adds requests, so that is the last resort.
+        // Splitting a message adds requests, so retry it whole for longer if the sink is rate limiting.
         let tolerated = if matches!(answer, Answer::Later(..)) {
             4
         } else {
@@ -169,7 +170,7 @@ impl Retries {
         // A rejected alert counts against the sink, whose URL may be gone, unless other messages get through.
         // A rejected recovery does not: usually, the incident was closed by hand.
         retry.blames_sink = !is_message || !retry.is_suspect && first.act != Act::Ends;
-        // Try all pieces before another node takes over, because it would start over with the whole message.
+        // Try all parts of a split message before another node takes over and starts again with the whole.
         let is_untried = |it: &Retry| it.is_suspect && it.failures == 0 && it.batch != retry.batch;
         let continues = splits || self.alerts.values().any(is_untried);
         let (diagnosis, pause) = match is_message {

@@ -14,12 +14,12 @@ use ownership::Member;
 /// How long a node that could not reach a sink leaves it to other nodes.
 const FAILURE_EXPIRY: Duration = Duration::from_mins(10);
 
-/// Replaces the node name in the key of the failure record for a sink's latest undeliverable message.
+/// Failures are stored by node name. This pseudo name holds the error of a sink's latest rejected message.
 pub(super) const REJECTED: &str = "";
-/// Replaces the node name in the record of a pause that the sink requested, so the sender does not change.
+/// The pseudo node name for a pause that the sink requested. Under a real name, it would change the sender.
 pub(super) const THROTTLED: &str = " ";
-/// Replaces the node name in the record that all nodes have failed to reach a sink. This record keeps the
-/// sink marked as failing when a new node joins.
+/// The pseudo node name that records that all nodes have failed to reach a sink. This entry keeps the sink
+/// marked as failing when a new node joins.
 pub(super) const FAILING: &str = "  ";
 
 /// A node's failure to reach a sink.
@@ -120,7 +120,7 @@ impl Failures {
             .min_by_key(|node| self.get(node).map(|failure| failure.at))
     }
 
-    /// The sender's failure, if the sink fails for every node.
+    /// The failure of the node that currently sends, if all nodes in `order` have failed to reach the sink.
     pub(super) fn of_all(&self, order: &[Arc<str>]) -> Option<&Failure> {
         let fails = |node: &Arc<str>| self.get(node).is_some_and(|failure| !failure.is_partial);
         self.get(self.sender(order)?)

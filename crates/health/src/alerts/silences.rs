@@ -33,12 +33,12 @@ pub(super) enum Coverage {
 type Query = (Kind, Option<Wall>);
 /// A silence, and whether it is still active.
 type Rule = (Arc<Silence>, bool);
-/// The numbers of the rules, by the text that a label must contain for them to match.
+/// The keys in `Silences::rules` of silences, by the text that a label must contain for them to match.
 type ByText = BTreeMap<Box<[u8]>, Vec<u64>>;
 
 #[derive(Clone, Copy, Debug)]
 enum Cached {
-    /// No rule up to this number matches.
+    /// No [`Rule`] with a number up to this one matches.
     ClearUpTo(u64),
     SilencedBy(u64),
 }
@@ -136,7 +136,7 @@ impl Silences {
         !self.backlog.is_empty()
     }
 
-    /// Spends the budget on the queries that the last evaluation left unanswered.
+    /// Looks up the incidents that were left as [`Coverage::Unknown`], until this turn's [`BUDGET`] is spent.
     pub(super) fn resume(&mut self, subjects: &BTreeMap<Arc<str>, Arc<Subject>>) {
         while self.spent < BUDGET
             && let Some((id, query)) = self.backlog.pop()
@@ -181,7 +181,7 @@ impl Silences {
         found.map_or(Coverage::Clear, |number| silenced(&self.rules[&number]))
     }
 
-    /// Finds a matching rule with a number above `checked`.
+    /// The number of a silence in `self.rules` that matches the query. Numbers up to `checked` are skipped.
     fn search(&mut self, subject: &Subject, (kind, at): Query, checked: u64) -> Option<u64> {
         let labels = Labels::of(subject, kind);
         let few: Option<Vec<u64>> = (self.last - checked <= FEW)
@@ -203,7 +203,8 @@ impl Silences {
         newer.copied().find(|number| {
             let (silence, is_active) = &self.rules[number];
             self.spent += silence.of.len().max(1);
-            // An acknowledgement covers one outage, so it does not exempt past outages from flapping.
+            // Past state changes are exempt from flapping only under a silence or maintenance window. An
+            // acknowledgement covers just one outage.
             let is_planned = !matches!(silence.kind, Quieting::Acknowledgement(_));
             at.map_or(*is_active, |_| is_planned)
                 && silence.covers(subject, kind, at.unwrap_or(silence.from), self.patterns)

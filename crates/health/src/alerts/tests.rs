@@ -173,8 +173,8 @@ impl Harness {
         self.handle(Input::Stored(key, vec![value]));
     }
 
-    /// The messages delivered since the last call, each as its act, its number of earlier
-    /// deliveries and its subjects.
+    /// The messages delivered since the last call, such as `Begins 0 db+web`: the `Act`, the number of
+    /// earlier deliveries, and the targets.
     fn received(&mut self) -> Vec<String> {
         let short = |message: &Message| {
             let names: Vec<&str> = message.items.iter().map(|i| &*i.subject.name).collect();
@@ -269,7 +269,7 @@ fn fifty_simultaneous_outages_cause_one_alert_and_one_recovery() {
 }
 
 #[test]
-fn an_outage_within_one_interval_of_two_others_joins_their_message() {
+fn an_outage_within_one_check_interval_of_two_others_is_sent_in_the_same_message() {
     let mut harness = Harness::new();
     let set_interval = |subject: &mut Subject| subject.falls_in = Duration::from_secs(10);
     // Two outages arrive together from other nodes; no target is failing on this node.
@@ -400,7 +400,7 @@ fn the_end_of_a_silence_does_not_repeat_earlier_alerts() {
 }
 
 #[test]
-fn a_certificate_warning_is_sent_once_per_level() {
+fn a_certificate_warning_is_sent_once_at_each_threshold_before_the_expiry() {
     let mut harness = Harness::new();
     let ends = Wall(harness.wall().0 + 20 * 24 * 60 * MINUTE);
     for days_left in (0..20).rev() {

@@ -18,7 +18,7 @@ const TOLERANCE: Duration = Duration::from_secs(3);
 const STEP_MIN: Duration = Duration::from_millis(100);
 /// The longest extra wait for a heartbeat that could not be received.
 const EXTENSION_MAX: Duration = Duration::from_hours(1);
-/// A heartbeat may be sent this long before it is due.
+/// How much earlier than it is due a job may send its heartbeat.
 const JITTER: Duration = Duration::from_secs(1);
 
 /// The current time on both clocks, and the calendar.
@@ -47,7 +47,7 @@ pub(crate) struct Job {
     /// A monotonic time, and the heartbeat's age at that time.
     anchor: (Time, Duration),
     basis: Basis,
-    /// By how much a corrected clock has reduced the age.
+    /// By how much the heartbeat's age was reduced after a wrong clock or timestamp was corrected.
     correction: Duration,
     /// The arrival time of the last heartbeat, and the age at which the next one is due. Cached, because
     /// calendar computations are slow.
@@ -81,7 +81,7 @@ impl Job {
     /// Replaces the record. The age is kept unless the record is about another heartbeat.
     pub(crate) fn update(&mut self, record: Record, now: Now, is_live: bool) {
         if record.rank() != self.record.rank() {
-            // A record without a heartbeat wins a merge by being older, so it was not written just now.
+            // Of two records that wait for a first heartbeat, the older wins a merge, so this is not new.
             let is_live = is_live && record.last.is_some();
             *self = Self {
                 down_since: self.down_since,
@@ -111,8 +111,8 @@ impl Job {
         }
     }
 
-    /// Whether `record` was written a while ago, rather than just now. A timestamp that is older than even
-    /// the current heartbeat indicates a wrong clock, not a delay.
+    /// Whether `record` was written a while ago, rather than just now. A timestamp from before the last known
+    /// heartbeat does not count: it indicates a wrong clock, not a delay.
     pub(crate) fn is_delayed(&self, record: &Record, now: Now) -> bool {
         let is_past = |at: &Wall| *at >= self.arrival(now) && between(*at, now.wall) > TOLERANCE;
         record.stamps.iter().all(is_past)
@@ -209,8 +209,8 @@ impl Job {
     /// Extends the deadline to the following run, if a heartbeat may have been sent while no node could
     /// receive it. Returns whether the record changed.
     ///
-    /// A restart renews an extension only if the node was also down for the awaited run. A node that keeps
-    /// restarting therefore still reports a dead job.
+    /// After a restart, a deadline that is already extended is extended again only if the node was also down
+    /// when that following run was due. A node that keeps restarting therefore still reports a dead job.
     pub(crate) fn extend(&mut self, push: &Push, now: Now, is_restart: bool) -> bool {
         let (age, extension) = (self.age(now), self.record.extension);
         let is_due =
@@ -232,7 +232,7 @@ impl Job {
         is_needed
     }
 
-    /// Whether the run that an extension waits for is due, and no owner has noted that yet.
+    /// Whether the deadline was extended to a later run, that run is now due, and no owner has noted it yet.
     pub(crate) fn is_awaited_run_due(&self, push: &Push, now: Now) -> bool {
         let extension = self.record.extension;
         let is_open = !extension.is_zero() && !self.record.is_extension_used;
@@ -240,7 +240,7 @@ impl Job {
         // instead, the run would fall into every downtime of a node that restarts at regular intervals.
         let latest = extension.saturating_sub(push.grace).as_millis();
         let offset = latest.checked_rem(push.every.as_millis()).unwrap_or(0);
-        // For a job with a schedule, the extension is already aligned to a scheduled run.
+        // With a cron schedule, the extended deadline is already aligned to a scheduled run.
         let offset = if push.schedule.is_some() { 0 } else { offset };
         is_open && self.age(now).as_millis() >= latest - offset
     }
@@ -292,7 +292,7 @@ impl Job {
     }
 
     fn reason_to_wait(&self, push: &Push, status: &Status, now: Now) -> Option<&'static str> {
-        // Ignore an extension with more than `EXTENSION_MAX` left: it was computed with a wrong clock.
+        // Ignore an extended deadline that is more than `EXTENSION_MAX` away: it comes from a wrong clock.
         let left = self.record.extension.checked_sub(self.age(now));
         let is_plausible = |left: &Duration| *left <= EXTENSION_MAX + TOLERANCE;
         let corrected = left.and_then(|left| left.checked_sub(self.correction));

@@ -24,7 +24,7 @@ pub(crate) struct Record {
     pub(crate) last: Option<Heartbeat>,
     /// The `order` of a deleted job of the same name, whose record this one replaces.
     pub(super) replaces: Option<i64>,
-    /// The heartbeat's arrival time, once for each node clock that disagrees. Sorted and never empty.
+    /// When the heartbeat arrived, by each node whose clock disagrees with the others. Sorted, never empty.
     pub(crate) stamps: Vec<Wall>,
     /// A hash of the name of the node that received the heartbeat.
     pub(crate) receiver: Option<u64>,
@@ -37,9 +37,9 @@ pub(crate) struct Record {
     /// An extended deadline, as an age of this heartbeat. It is set if the next heartbeat was due while no
     /// node could receive it.
     pub(crate) extension: Duration,
-    /// An owner was running when the run that the extension waits for became due.
+    /// An owner was running when the run for which the deadline was extended became due.
     pub(crate) is_extension_used: bool,
-    /// The latest failed run. Later successful runs carry it over, so that it is not lost before it is shown.
+    /// The latest failed run. It is kept after successful runs, so that it still causes an outage.
     pub(crate) failure: Option<Failure>,
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct Record {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Failure {
     order: i64,
-    /// The failure has been shown as an outage.
+    /// The failed run has been handled, usually by causing an outage, and no longer fails checks.
     is_settled: bool,
     words: Box<str>,
 }
@@ -62,7 +62,8 @@ impl Record {
         }
     }
 
-    /// The record of a new job that reuses this job's name. In a merge, only a later heartbeat beats it.
+    /// The first record of a new job that reuses this deleted job's name. In a merge, only a later heartbeat
+    /// wins over it.
     pub(crate) fn of_namesake(&self, now: Wall) -> Self {
         let mut record = Self {
             order: now.0.max(self.order.saturating_add(1)),
@@ -110,13 +111,13 @@ impl Record {
         self.receipts >= Some(RECEIPTS_MIN)
     }
 
-    /// The output of a failed run that has not been shown as an outage yet.
+    /// The output of a failed run that has not caused an outage yet.
     pub(crate) fn pending_failure(&self) -> Option<&str> {
         let pending = self.failure.as_ref().filter(|failure| !failure.is_settled);
         pending.map(|failure| &*failure.words)
     }
 
-    /// Marks the failure as shown. It stays in the record, so that a concurrent write cannot revive it.
+    /// Marks the failed run as handled. It stays in the record, so that a concurrent write cannot revive it.
     pub(crate) fn settle_failure(&mut self) {
         if let Some(failure) = &mut self.failure {
             failure.is_settled = true;
@@ -290,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_heartbeat_wins_over_the_owners_writes_even_if_its_clock_is_behind() {
+    fn a_new_heartbeat_wins_a_merge_even_if_the_receiving_nodes_clock_is_behind() {
         let mut old = Record::after(None, run(true), Wall(500));
         let new = Record::after(Some(&old), run(true), Wall(20));
         old.is_missed = true;
@@ -301,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_survives_a_concurrent_success_until_it_has_been_shown() {
+    fn a_failed_run_survives_a_merge_with_a_successful_run_until_it_is_marked_as_handled() {
         let mut failed = Record::after(None, run(false), Wall(1));
         let both = merged(&failed, &Record::after(None, run(true), Wall(2)));
         assert_eq!(both.pending_failure(), Some("12 files ü"));

@@ -50,9 +50,9 @@ pub(super) struct Accumulator {
     checked: Option<Wall>,
     /// No result was expected at the last check.
     is_excused: bool,
-    /// The period and its observed time in ms, as last saved and sent to peers while results were valid.
+    /// A period's number and its observed milliseconds, as last saved and replicated before a result expired.
     shared: Option<(u32, u64)>,
-    /// Until when the state inherited from the previous owner will count, once it is known to be recent.
+    /// Until when the previous owner's state may be counted. Set until that state is known to be recent.
     inherited: Option<Wall>,
     /// The durations and flags of this period. `saved` is the part of them that is already stored.
     counted: Cell,
@@ -128,7 +128,7 @@ impl Accumulator {
 
     pub(super) fn seen(&mut self, seen: &Seen) {
         if self.is_owner && self.is_excluded && !self.is_excused && self.state == State::Up {
-            // Mark the period partial if several short gaps add up to more than a result's validity.
+            // Mark the period partial once inconclusive checks have left out 1.5 times `good_for`.
             let span = (seen.at.0 - self.until.0).clamp(0, millis(self.terms.good_for));
             self.omitted_ms = self
                 .omitted_ms
@@ -186,7 +186,7 @@ impl Accumulator {
         self.checked = self.checked.map(|checked| checked.max(now));
     }
 
-    /// Ends the exemption for maintenance or a first heartbeat, so that an expired result causes a gap.
+    /// Expects results again after maintenance or a job's first heartbeat, so an expired one causes a gap.
     pub(super) const fn expect_results(&mut self) {
         self.is_excused = false;
     }

@@ -75,14 +75,15 @@ impl Cell {
         Self::unpack(ring, &self.pack(ring))
     }
 
-    /// Encodes the cell for messages and file format 1, where a tag of the period replaces the flags byte.
+    /// Encodes the cell for messages and file format 1. The first byte identifies the period instead of
+    /// holding flags.
     pub(super) fn encode(&self, ring: Ring, period: u32) -> [u8; BYTES] {
         let mut bytes = self.pack(ring);
         bytes[0] = tag(ring, period);
         bytes
     }
 
-    /// The inverse of [`Self::encode`]; empty if the tag is that of another period.
+    /// The inverse of [`Self::encode`]. Returns an empty cell if the bytes were encoded for another period.
     pub(super) fn decode(ring: Ring, period: u32, bytes: &[u8; BYTES]) -> Self {
         match bytes[0] == tag(ring, period) {
             true => Self::unpack(ring, bytes).with_flags(0),

@@ -16,12 +16,12 @@ use super::message::Slice;
 use super::pager::{Pager, Pages};
 use super::ring::Ring;
 
-/// Periods that each ring keeps beyond [`Ring::count`].
+/// How many periods each [`Ring`] keeps beyond [`Ring::count`], so that a clock jump deletes no history.
 const SPARE: usize = 6;
 /// The maximum number of targets in one file.
 const TARGETS_MAX: usize = 1 << 20;
 
-/// A target's group and its index in that group's blocks.
+/// Where a target's cells are stored: the number of its group of [`GROUP`] targets, and its index in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Location(u32, u8);
 
@@ -31,7 +31,7 @@ pub(super) struct CellStore {
     pub(super) locations: BTreeMap<u64, Location>,
     free: BTreeSet<Location>,
     groups: u32,
-    /// The blocks that need a roll-up because a shorter period in them has changed, as (ring, period, group).
+    /// The blocks to sum again because a shorter period in them has changed, as (ring, period, group).
     stale: BTreeSet<(Ring, u32, u32)>,
     defect: Option<Defect>,
 }
@@ -85,7 +85,7 @@ impl CellStore {
         cell_store
     }
 
-    /// Rebuilds the redundant blocks: both copies of the names, and the roll-ups.
+    /// Rebuilds the redundant blocks: both copies of the target names, and the sums of shorter periods.
     pub(super) fn rebuild(&mut self) {
         let mut names: Vec<(Location, u64)> = self
             .locations
@@ -157,7 +157,8 @@ impl CellStore {
         }
     }
 
-    /// Deletes the targets in `names` that have no data in the last eight days with any recording.
+    /// Deletes the targets in `names` that have no data in the last eight days. Days on which no target was
+    /// recorded do not count.
     pub(super) fn forget_idle(&mut self, names: Vec<u64>) {
         let until_today = (Ring::Days, 0, Ring::Days.period_at(self.pager.now));
         let days: BTreeSet<u32> = (0..self.groups)
@@ -186,7 +187,7 @@ impl CellStore {
         }
     }
 
-    /// The periods in a range for which a group of targets has a stored block.
+    /// The periods in a range for which the [`GROUP`] targets with this group number have a stored block.
     fn stored(&self, group: u32, (ring, from, to): Slice) -> Vec<u32> {
         let keys = self.pager.index.range(Key::Cells(group, ring, from)..);
         let period = |(key, _): (&Key, _)| match *key {
@@ -304,7 +305,7 @@ impl CellStore {
         let Some(finer) = ring.finer() else {
             return in_progress.map_or(stored, |(_, cell)| stored.or(cell));
         };
-        // Recompute the last hour from shorter periods: stored sums are rounded, and all windows must agree.
+        // Sum the last hour from shorter periods: stored sums are rounded, so the resolutions would differ.
         let now = self.pager.now;
         let hour_ago = Wall(now.0.saturating_sub(Ring::Hours.period_ms()));
         let is_recent = (ring.period_at(hour_ago)..=ring.period_at(now)).contains(&period);
@@ -324,7 +325,7 @@ impl CellStore {
         }
     }
 
-    /// The next block to roll up. Periods in progress are skipped, or they would be rewritten every minute.
+    /// The next block for [`Self::roll_up`]. Skips periods in progress, which change every minute.
     pub(super) fn next_roll_up(&self) -> Option<(Ring, u32, u32)> {
         Ring::ALL.into_iter().find_map(|ring| {
             let ended = (ring, 0, 0)..(ring, ring.period_at(self.pager.now), 0);
@@ -332,7 +333,7 @@ impl CellStore {
         })
     }
 
-    /// Rolls up at most `count` blocks, periods in progress included.
+    /// Calls [`Self::roll_up`] for at most `count` blocks, periods in progress included.
     pub(super) fn roll_up_all(&mut self, count: usize) {
         for block in self.stale.iter().copied().take(count).collect::<Vec<_>>() {
             self.roll_up(block);

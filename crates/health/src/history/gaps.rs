@@ -12,11 +12,12 @@ use base::{Duration, Slot, Time, Wall};
 use super::cell_store::Location;
 use super::{Cell, History, LastRun, Record, Ring, Terms};
 
-/// How long a gap stays pending, so that peers can send their history and this node can take its targets.
+/// How long to wait before a gap is stored, so that peers can send their history and this node can take over
+/// its targets.
 const SETTLE: Duration = Duration::from_secs(30);
 /// A node gets an input every second, so this long without an input means that it was not running.
 const ASLEEP: Duration = Duration::from_secs(5);
-/// The longest downtime that is stored for a node whose file has no [`LastRun`].
+/// The longest downtime that `History::keep_first_absence` records for a node whose file has no [`LastRun`].
 const FIRST_ABSENCE: Duration = Duration::from_hours(1);
 /// How many milliseconds of a takeover may be recorded by neither the old nor the new owner.
 const TAKEOVER: i64 = 5_000;
@@ -27,7 +28,7 @@ struct Gap {
     checked: Wall,
     good_for: Duration,
     until: Wall,
-    /// The observed times of the cells that this node sent, to recognize them if a peer sends them back.
+    /// [`Cell::seen_ms`] of each cell that this node sent, to recognize the cell if a peer sends it back.
     sent: Vec<u64>,
 }
 
@@ -35,7 +36,7 @@ struct Gap {
 #[derive(Clone, Copy, Debug)]
 struct Growth {
     period: u32,
-    /// The part of `total` that this node already knew of, which therefore cannot cover a gap.
+    /// The part of `total` that this node already knew of. It does not show that a peer checked during a gap.
     shared: u64,
     total: u64,
 }
@@ -48,7 +49,7 @@ pub(super) struct Gaps {
     /// The start and end of the last time that this node was stopped or asleep. Kept until `settled_at`.
     absence: Option<(Wall, Wall)>,
     settled_at: Time,
-    /// When this node or a peer last came back. Peers can only have covered a gap that began before then.
+    /// When this node or a peer last came back. Peers' history can only fill a gap that began before then.
     returned_at: Wall,
     /// The period in which this node, with a new file, began to record without any peer.
     began_alone: Option<u32>,
@@ -113,7 +114,7 @@ impl Gaps {
         is_covered
     }
 
-    /// Remembers the cells that are sent to a peer, so that they do not cover a gap if they come back.
+    /// Remembers the cells sent to a peer, so that they do not count as the peer's checks if they come back.
     pub(super) fn note_sent(&mut self, records: &[Record]) {
         for record in records.iter().filter(|it| it.ring == Ring::Minutes) {
             if let Some(gap) = self.pending.get_mut(&record.name)
@@ -125,7 +126,7 @@ impl Gaps {
         }
     }
 
-    /// Records a valid result. Only time that peers record from now on can cover a later gap.
+    /// Records a valid result. Only time that peers record from now on can fill a later gap of this target.
     pub(super) fn checked(&mut self, name: u64, period: u32) {
         if std::mem::take(&mut self.is_new) {
             self.began_alone = Some(period);
@@ -188,7 +189,7 @@ impl History {
         }
     }
 
-    /// Whether a read must report a gap that is not stored yet.
+    /// Whether a target has a gap that is not stored yet, which queries must still report.
     pub(super) fn has_pending_gap(&mut self, name: u64) -> bool {
         if let Some(slot) = self.by_name.get(&name) {
             self.find_gap(*slot, Wall(self.wall.0 - super::NOTES_LAG));
@@ -196,7 +197,7 @@ impl History {
         self.gaps.pending.contains_key(&name)
     }
 
-    /// Counts the time in a peer's record towards covering a gap. Call this before storing the record.
+    /// Counts the time that a peer has observed towards filling a gap. Call this before storing `record`.
     pub(super) fn note_recorded_elsewhere(&mut self, location: Location, record: &Record) {
         let (name, period) = (record.name, record.period);
         // This node started alone, unaware of this earlier history, so the gap after it is not marked yet.
@@ -212,7 +213,7 @@ impl History {
         if gap.is_some_and(|gap| gap.sent.contains(&record.cell.seen_ms())) {
             return;
         }
-        // Compare with what peers received, not with the stored cell: a disconnected owner goes on saving.
+        // Subtract what this node had sent to peers, not the stored cell, which grows while disconnected.
         let shared = self.accumulator_of(name).and_then(|it| it.shared(period));
         let shared =
             shared.unwrap_or_else(|| self.cell_store.get(location, record.ring, period).seen_ms());
@@ -226,7 +227,7 @@ impl History {
         self.close_gap_if_covered(name);
     }
 
-    /// Whether this node's last absence may have left a gap that is not stored yet.
+    /// Whether the last time that this node was stopped or asleep may have left a gap that is not stored yet.
     pub(super) fn has_unstored_absence(&self) -> bool {
         let is_long = |(from, until): (Wall, Wall)| until.0 - from.0 > TAKEOVER;
         self.gaps.absence.is_some_and(is_long)
@@ -249,7 +250,7 @@ impl History {
         }
     }
 
-    /// Whether a target has a gap that peers may still turn out to have covered.
+    /// Whether a target has a gap that history from peers may still fill.
     pub(super) fn awaits_cover(&self, name: u64) -> bool {
         self.now < self.gaps.settled_at
             && !self.replication.layout.peers.is_empty()
@@ -261,7 +262,7 @@ impl History {
         self.now >= self.gaps.settled_at && !self.replication.layout.lacks_members
     }
 
-    /// Stores the gaps that no peer can cover any more; before a shutdown (`is_final`), all of them.
+    /// Stores the gaps that peers' history can no longer fill; before a shutdown (`is_final`), all of them.
     pub(super) fn store_gaps(&mut self, is_final: bool) {
         let (layout, is_settled) = (&self.replication.layout, self.is_settled());
         if is_settled {
@@ -276,7 +277,8 @@ impl History {
         let is_due =
             |_: &u64, gap: &mut Gap| is_final || is_alone || is_settled || gap.until < long_ago;
         let due = self.gaps.pending.extract_if(.., is_due);
-        // An isolated node takes over every target, but only a replica learns whether peers covered a gap.
+        // Store gaps only for targets whose history this node keeps. An isolated node takes over all other
+        // targets too, but never learns whether peers checked them meanwhile.
         let due = due.filter(|(name, _)| is_alone || layout.is_mine(*name));
         for (name, gap) in due.collect::<Vec<_>>() {
             let period = Ring::Minutes.period_at(gap.until).min(self.period);

@@ -45,8 +45,8 @@ impl LastRun {
     }
 }
 
-/// The latest time at which the previous process can have stopped. A file from an older release shows only
-/// the five-minute period of the stop, and a new file yields time zero.
+/// The latest time at which the previous process can have stopped. For a file from an older release, that is
+/// the end of the last recorded five-minute period. For a new file, it is the Unix epoch.
 pub(super) fn stopped_at(last_run: Option<LastRun>, cell_store: &CellStore, now: Wall) -> Wall {
     let end = |key: &Key| match *key {
         Key::Cells(_, Ring::Minutes, period) => Some(Ring::Minutes.start(period.saturating_add(1))),

@@ -48,7 +48,7 @@ pub enum Message {
     Cells(Vec<Record>),
     /// Requests all history of these targets from the given hour on. Used only with older releases.
     Pull(Vec<(u64, u32)>),
-    /// A numbered request to read these periods of these targets. With an extension, it offers checksums.
+    /// A numbered request to read these periods of these targets, or to compare checksums sent along with it.
     Request(u64, Vec<Slice>, Vec<u64>),
     /// The response to the request with this number.
     Response(u64, Vec<Record>),
@@ -69,16 +69,16 @@ pub(super) struct Extension {
     pub(super) gap: Option<(Wall, Wall)>,
     /// The sender has a synchronized copy and has lost nothing, so it can replace the receiver's lost data.
     pub(super) can_repair: bool,
-    /// In an offer: each target's name hash, with a checksum of its cells in each ring.
+    /// In a request to compare copies: each target's name hash, with a checksum of its cells in each ring.
     pub(super) digests: Vec<(u64, [u64; 4])>,
-    /// In the response to an offer: the targets and rings whose checksums differ.
+    /// In the response to `digests`: the targets and rings whose checksums differ.
     pub(super) wanted: Vec<(u64, Ring)>,
     /// In the response to a read: the targets for which the sender's copy is incomplete.
     pub(super) incomplete: Vec<u64>,
 }
 
 impl Extension {
-    /// Whether the sender records by a clock that disagrees with `wall`.
+    /// Whether the sender's corrected clock differs from `wall` by more than [`TOLERANCE`].
     pub(super) const fn is_skewed(&self, wall: Wall) -> bool {
         self.wall.0.saturating_add(self.offset).abs_diff(wall.0) > TOLERANCE
     }

@@ -98,7 +98,8 @@ impl History {
             Wall(written.0 - Ring::Hours.period_ms())
         };
         for ring in Ring::ALL {
-            // Try both clocks, as either may be wrong, except for minutes: their tags repeat every 3 weeks.
+            // Look for periods around both the file's time and the current time, as either may be wrong. For
+            // minutes, use only the file's: the byte that identifies their period repeats every 3 weeks.
             let clocks = [Some(written), (ring != Ring::Minutes).then_some(self.wall)];
             for last in clocks.into_iter().flatten().map(|at| ring.period_at(at)) {
                 let mut has_begun = false;

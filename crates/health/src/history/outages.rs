@@ -54,7 +54,7 @@ pub fn reconcile(history: &mut TargetHistory, slice: Slice, transitions: &[Trans
     }
 }
 
-/// Marks the last period of each range as partial, and with it every window that ends there.
+/// Marks the last period of each range as partial, so that any sum that includes it is partial too.
 pub fn mark_partial(history: &mut TargetHistory, slices: &[Slice]) {
     for (ring, _, last) in slices {
         history.entry((*ring, *last)).or_default().is_partial = true;

@@ -113,7 +113,7 @@ impl Pager {
         self.header_on_disk = self.read_header();
         let Some(header) = self.header_on_disk else {
             self.header.blocks = self.end;
-            // The header holds no history, so its loss leaves a gap only if all blocks are gone too.
+            // The header holds no history, so its loss counts as data loss only if all blocks are gone too.
             return self.damage((self.end > 0).then_some(Key::Free));
         };
         self.header = header;
@@ -231,7 +231,7 @@ impl Pager {
 
     fn allocate(&mut self, key: Key) {
         let reused = match key {
-            // Keep the two copies of the names on different disk pages, so one bad page cannot lose both.
+            // Keep both copies of the target names on different disk pages, so one bad page cannot lose both.
             Key::Names(group, copy) if self.index.contains_key(&Key::Names(group, copy ^ 1)) => {
                 (self.end..self.end + 8).for_each(|position| self.release(position));
                 self.end += 8;
@@ -338,7 +338,7 @@ impl Pager {
             if let Key::Names(group, _) | Key::Cells(group, ..) = key {
                 export.groups = export.groups.max(group.saturating_add(1));
             }
-            // Skip the second copy of the names. Opening the export recreates it on another disk page.
+            // Skip the backup copy of the target names. Opening the export recreates it on another page.
             if let Some(entries) = self.get(key).filter(|_| !matches!(key, Key::Names(_, 1))) {
                 bytes.extend(block::encode(key, entries));
                 export.blocks += 1;

@@ -81,7 +81,7 @@ impl History {
         slices.iter().flat_map(of).collect()
     }
 
-    /// Like [`Self::read_local`], but marks the result as partial if the target has a pending gap.
+    /// Like [`Self::read_local`], but marks the result as partial if the target has a gap not yet stored.
     fn read(&mut self, name: u64, slices: &[Slice]) -> Vec<Record> {
         let records = self.read_local(name, slices);
         if !self.has_pending_gap(name) {
@@ -216,7 +216,7 @@ impl History {
     fn finish_query(&mut self, pending: PendingQuery) {
         let (query, mut histories, silent) = (pending.query, pending.histories, pending.silent);
         for (at, (_, replicas)) in query.targets.iter().enumerate() {
-            // A clock offset means that the local clock, by which the caller chose the window, is wrong.
+            // A clock offset means that the local clock, by which the caller chose the periods, is wrong.
             if !pending.complete[at]
                 || self.clock.offset != 0
                 || replicas.iter().any(|peer| silent.contains(peer))

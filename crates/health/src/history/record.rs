@@ -240,8 +240,8 @@ impl History {
         self.save_all(at, |_, _| true);
     }
 
-    /// Like [`Self::checkpoint`], but skips targets with a gap that a peer may have covered. A merge keeps
-    /// the copy with more observed time, so saving now could hide the peer's record.
+    /// Like [`Self::checkpoint`], but skips targets that a peer may have checked during a gap here. A merge
+    /// keeps the copy with more observed time, so saving now could hide the peer's record.
     pub(super) fn checkpoint_unless_waiting(&mut self, at: Wall) {
         self.save_all(at, |this, name| !this.awaits_cover(name));
     }

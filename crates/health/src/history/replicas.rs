@@ -113,7 +113,7 @@ impl<'a> Replicas<'a> {
         if self.may_be_lost || is_unreachable || queried.any(|node| silent.contains(node)) {
             mark_partial(history, slices);
         }
-        // Add outages only if the history could be read. On their own, they would show as 0 % uptime.
+        // Add the status's outages only if the history could be read: alone, they would show as 0 % uptime.
         if let Some(now) = now.filter(|_| !is_unreachable && !silent.contains(me)) {
             let status = row.status();
             for slice in slices {

@@ -46,11 +46,12 @@ pub(super) struct Replication {
 /// The state of replication with one peer.
 #[derive(Debug, Default)]
 struct Link {
-    /// The peer's session ID; `Some(None)` if its release has no sessions, offers or acknowledgements.
+    /// The peer's `Replication::session`, once known; `Some(None)` if its release predates sessions,
+    /// checksums and acknowledgements.
     session: Option<Option<u64>>,
     /// A checksum of the targets of which the peer is a replica.
     share: u64,
-    /// The targets to offer to the peer, in file order so that each block is read only once.
+    /// The targets whose checksums are to be sent to the peer, in file order so that each block is read once.
     offers: BTreeSet<(Location, u64)>,
     wanted: Vec<(u64, Ring)>,
     /// The targets with new cells to send, each with the earliest period that has changed.
@@ -156,7 +157,7 @@ impl History {
             self.gaps.unsettle(self.now);
         }
         if this.layout.peers.len() > old.peers.len() {
-            // Save now: a returning peer needs the period in progress to see whether its gaps were covered.
+            // Save now: a returning peer needs the period in progress to see that its targets were checked.
             self.checkpoint_at = self.now;
             self.gaps.peer_returned(self.wall);
         }
@@ -227,7 +228,7 @@ impl History {
         self.replication.for_replicas(name, |_, link| {
             let first = link.recent.entry((location, name)).or_insert(period);
             *first = period.min(*first);
-            // The oldest unsent cells have left the five-minute ring, so compare all rings instead.
+            // The oldest unsent cells are no longer kept at this resolution, so compare all checksums.
             if period - *first >= Ring::Minutes.count() {
                 link.offers.insert((location, name));
             }
@@ -270,7 +271,7 @@ impl History {
                 if this.links.values().any(|link| link.can_repair) {
                     pager.header.gap = None;
                 } else if !pager.header.is_replica {
-                    // A new replica lacks the data that its peers have lost, so it inherits their gaps.
+                    // A new replica lacks the data that its peers have lost, so it marks that time as lost.
                     for (from, until) in this.links.values().filter_map(|link| link.gap) {
                         pager.widen_gap(from, until);
                     }
@@ -290,7 +291,8 @@ impl History {
     ) -> Request {
         let number = self.next_number();
         let is_poll = link.backlog() == 0;
-        // Offers and new cells alternate. The first request detects which release the peer runs.
+        // Alternate between offering checksums and sending new cells. The first request offers checksums,
+        // because the response shows whether the peer runs an older release.
         let is_offer = link.session.is_none()
             || link.wanted.is_empty()
                 && (link.recent.is_empty() || !link.offers.is_empty() && !link.has_just_offered);
@@ -314,7 +316,7 @@ impl History {
             }
             message = Message::Request(number, windows.to_vec(), Vec::new());
         } else if link.session == Some(None) {
-            // An older release acknowledges no cells, so an empty read request after them sets the pace.
+            // An older release acknowledges no cells, so follow them with an empty query, which it answers.
             let cells = Message::Response(UNNUMBERED, self.next_records(link));
             self.outputs
                 .push_back(Output::Send(Arc::clone(peer), cells.encode()));
@@ -343,7 +345,7 @@ impl History {
         while records.len() < RECORDS_MAX
             && let Some((name, ring)) = link.wanted.pop()
         {
-            // Send the whole ring: if either node's clock is wrong, a window would miss periods.
+            // Send all periods of the ring: if either node's clock is wrong, a time range would miss some.
             records.extend(self.stored(name, (ring, 0, u32::MAX)));
         }
         self.gaps.note_sent(&records);
@@ -358,7 +360,8 @@ impl History {
         Record::all(name, slice.0, cells.unwrap_or_default())
     }
 
-    /// A checksum of a target's flags and durations. It omits response times, as their sums may differ.
+    /// A checksum of the flags and durations in a target's cells. It omits response times, which replicas may
+    /// aggregate differently.
     fn digest(&mut self, name: u64, slice: Slice) -> u64 {
         let mut bytes = Vec::new();
         for record in self.stored(name, slice) {
@@ -464,7 +467,7 @@ impl History {
         }
     }
 
-    /// Responds to an offer with the rings that differ.
+    /// Compares the checksums that a peer has sent with the local ones, and requests the rings that differ.
     fn compare(&mut self, peer: &Arc<str>, windows: &[Slice], offer: &Extension) {
         let mut response = self.extension(peer);
         for (name, digests) in offer.digests.iter().take(NAMES_MAX) {

@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_supported_window_fits_its_ring() {
+    fn every_supported_query_range_gets_a_resolution_that_covers_it() {
         let now = Wall(1_760_000_123_456);
         let day = 86_400;
         for (secs, ring) in [

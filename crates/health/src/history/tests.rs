@@ -380,7 +380,7 @@ fn damage_at_run_time_is_found_and_repaired_from_a_peer() {
 }
 
 #[test]
-fn thousands_of_targets_are_copied_and_equal_copies_exchange_only_digests() {
+fn thousands_of_targets_are_copied_and_nodes_with_equal_copies_exchange_only_checksums() {
     let (mut a, mut b) = (Keeper::new(), Keeper::new().restarted(1_800_000));
     a.check(0..2_000, State::Down, 1_800);
     a.check(0..2_000, State::Paused, 0);
@@ -475,7 +475,7 @@ fn format_1_is_imported_whole_even_with_a_wrong_clock_or_a_damaged_header() {
 }
 
 #[test]
-fn a_full_disk_loses_history_only_on_a_restart_which_marks_it_partial() {
+fn a_full_disk_loses_history_only_if_the_node_restarts_and_the_loss_is_reported() {
     for is_full_from_the_start in [true, false] {
         let mut node = Keeper::new();
         node.file.content().limit = Some(if is_full_from_the_start { 0 } else { 16_384 });

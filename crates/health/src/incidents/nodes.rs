@@ -103,8 +103,9 @@ impl Incidents {
         }
     }
 
-    /// Skips recently suspected members as senders while this node's uplink loses packets. They may seem
-    /// alive while their failure records do not arrive, which would block a sink that only this node reaches.
+    /// While this node's uplink loses packets, does not let recently suspected members send alerts. Such a
+    /// member may seem alive while the news that it cannot reach a sink is lost, and would then block a sink
+    /// that only this node reaches.
     fn pass_over_unsteady(&mut self, cx: &Context<'_>, uplink: &Uplink, presence: &Presence) {
         let missing = cx.cluster.missing().map(|(name, _)| name);
         let missing = BTreeSet::from_iter(missing.chain(&presence.suspects));
@@ -145,7 +146,7 @@ impl Incidents {
             let (text, zone) = (Some(text.into()), zone.cloned());
             absent.insert(Arc::clone(name), Why { text, zone });
         };
-        // A node without live peers is not reported here. Its late checks become gaps of their targets.
+        // Do not report a node's overdue checks if it is the only live node. They alert as gaps instead.
         let is_live_peer =
             |name: &Arc<str>| cluster.living(name).is_some() && cluster.living_in(None) > 1;
         for name in presence.late.iter().filter(|name| is_live_peer(name)) {
@@ -166,7 +167,7 @@ impl Incidents {
         }
         let has_gaps = || verdicts.yields().lack_uplink() || !cx.targets.masked().is_empty();
         if verdicts.uplink().is_disconnected() && has_gaps() {
-            // This node is the disconnected one, as its gaps report, so do not alert about its peers.
+            // This node itself is disconnected, and alerts about the resulting gaps, not about its peers.
             absent.values_mut().for_each(|why| why.text = None);
         }
         absent
@@ -177,7 +178,7 @@ impl Incidents {
         self.core.is_out(&alerts::node_id(name))
     }
 
-    /// Stores the absence of a dead member that membership has dropped, so that its incident stays open.
+    /// Records in the store a dead member that `membership` has forgotten, so that its incident stays open.
     pub(crate) fn keep_absence(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
         let is_open = self.core.outage_began(&alerts::node_id(name)).is_some();
         if is_open && self.absences.contains(name) && !cx.cluster.knows(name) {
@@ -185,7 +186,7 @@ impl Incidents {
         }
     }
 
-    /// Ends the incident of a dead member that membership has dropped, and returns whether there was one.
+    /// Ends the incident of a dead member that `membership` has forgotten. Returns whether there was one.
     pub(crate) fn end_absence(&mut self, cx: &mut Context<'_>, name: &str) -> bool {
         let is_kept = self.dropped.contains(name);
         if is_kept {

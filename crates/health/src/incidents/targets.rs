@@ -35,7 +35,8 @@ impl Incidents {
     pub(crate) fn review(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         self.core.await_targets(cx.cluster.revisions.is_pending());
         self.touched.extend(self.gaps.poll(cx.now));
-        // Only a minority stores absences. In a majority, peers track them while this node restarts.
+        // Store when nodes went absent only if this node is in a minority. In a majority, its peers remember
+        // that while it restarts.
         let is_minority = cx.cluster.living_in(None) * 2 <= cx.cluster.others() + 1;
         let absences = self.absences.starts().take_while(|_| is_minority);
         let servers = verdicts.uplink().responded_servers();
@@ -142,8 +143,10 @@ impl Incidents {
         }
     }
 
-    /// Why a target has a gap, if it has one. If a zone sees a failure that the owner has not reported, that
-    /// delay shortens the gap's wait. It causes a gap by itself if the owner keeps going missing.
+    /// Why a target has a gap, if it has one.
+    ///
+    /// A target with `each` may be down in a zone while its owner has not reported that. This delay counts
+    /// towards the time until a gap alerts. It is a cause in itself if the owner keeps going missing.
     fn cause_of_gap(&mut self, cx: &Context<'_>, verdicts: &Verdicts, slot: Slot) -> Option<Cause> {
         self.reports_due.remove(&slot);
         let cause = verdicts.gap_cause(cx, slot);
@@ -153,8 +156,8 @@ impl Incidents {
             return cause;
         };
         let is_flapping = (self.unsteady.get(&owner.name)).is_some_and(|it| it.is_flapping());
-        // An open gap suffices too, because over a lossy link its cause comes and goes. The failure must then
-        // be current: a zone that returns from an absence may show one that ended long ago.
+        // An overdue report also keeps an open gap open, as over a lossy link its cause comes and goes. The
+        // zone's failure must then be current: a zone that was absent may show one that ended long ago.
         let is_current = verdicts.has_current_failure(cx, slot);
         let is_overdue = delay >= limit && (is_flapping || is_current && self.gaps.is_open(slot));
         if !is_overdue {
@@ -182,14 +185,15 @@ impl Incidents {
         let cause = self.cause_of_gap(cx, verdicts, slot);
         let gap_began = self.gaps.incident(slot);
         let cause = cause.filter(|_| !Defect::GapsAreSilent.is_in(cx.defect));
-        // Use the real status, not the `unknown` shown for a lost zone, or the outage would alert twice.
+        // A target whose zones have no live node shows as `unknown`. Use its stored status instead, or its
+        // outage would alert twice.
         let row = cx.masked(slot).unwrap_or_else(|| cx.row(slot));
         let is_new = row.transition() == 0 && !self.core.knows(row.name());
         let row = (!is_new || cause.is_some()).then(|| row.open());
         let waited = self.pending.remove(&slot).flatten();
         let steady_at = self.steady.remove(&slot);
         let was_recovering = self.recovering.remove(&slot);
-        // An outage may end when a partition heals, so only checks made after it arrived here confirm it.
+        // An outage may end when a partition heals, so only checks since this node learned of it confirm it.
         let is_outage = row.as_ref().is_some_and(|row| row.is_outage());
         let since = is_outage.then(|| waited.map_or(now, |until| until - CONFIRM_MAX));
         let is_confirmed = cause.is_none() && verdicts.has_result(cx, slot, since)
@@ -223,7 +227,7 @@ impl Incidents {
                 cause.as_ref().is_some_and(Cause::is_no_uplink) && !verdicts.uplink().is_lost();
             let rise = row.definition.interval * u32::from(row.definition.rule.rise);
             let until = waited.unwrap_or(now + CONFIRM_MAX + rise * u32::from(is_reconnected));
-            // Use the incident's start, not its confirmation: the votes may date from during a partition.
+            // Measure from when the outage began, not from its confirmation by votes during a partition.
             let outage = subject.incident(alerts::Kind::Outage);
             let began = outage.map_or(row.status.since, |it| it.began);
             let is_late = alerts::after(began, OLD) < wall
@@ -231,7 +235,7 @@ impl Incidents {
                     || !self.core.has_outage(row.name())
                     || self.core.has_gap(row.name())
                     || is_reconnected && cx.owns(slot));
-            // A pass still counts after this node has handed the target over.
+            // A passed check still counts after this node has handed the target over.
             let active = &cx.active[slot.index()];
             let has_passed =
                 active.counters.successes > 0 || was_recovering && active.role == Role::None;

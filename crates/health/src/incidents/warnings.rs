@@ -121,7 +121,8 @@ impl Incidents {
                 probed.result == CheckResult::Passed || seen.is_some_and(|seen| seen < ends)
             }
             Some(Warning::Certificate(_, now)) => now > steps,
-            // Keep the warning unless the threshold changed. Otherwise this node's clock is just behind.
+            // The same certificate seems fine again. Unless `cert_valid_for` has changed, this node's clock
+            // is just behind, so keep the warning.
             _ => self.stored_threshold(cx, probed.slot) != Some(micros(valid_for)),
         };
         if is_replaced { found } else { stored }

@@ -17,8 +17,9 @@ use crate::verdicts::Verdicts;
 
 /// The longest time between two tests of the uplink while a heartbeat is due.
 const TEST_EVERY_MAX: Duration = Duration::from_mins(1);
-/// How long a failed run keeps its target down: `HOLD_MIN` once an alert is recorded, so that all senders see
-/// the outage, and otherwise `HOLD_MAX`, which outlasts the longest batching delay of alerts.
+/// How long a failed run keeps its target down. `HOLD_MIN` applies once an alert is being sent, and lets all
+/// nodes that send alerts see the outage. Until then `HOLD_MAX` applies, which outlasts the longest delay for
+/// batching alerts.
 const HOLD_MIN: Duration = Duration::from_secs(2);
 const HOLD_MAX: Duration = Duration::from_secs(20);
 /// How much later than requested the check of an [`Effect::Retry`] may run.
@@ -58,7 +59,8 @@ impl PushTargets {
         let defined = cx.now - Duration::from_millis(now.wall.0.abs_diff(status.since.0));
         if writes {
             self.ensure_record(cx, &name, push, (status.transition == 0).then_some(defined));
-            // Give up on a failed run if outvoted twice: older releases see only the success that followed.
+            // Stop reporting a failed run once voters have disagreed twice: older releases see only the
+            // successful run that followed it.
             let is_outvoted = verdicts.times_outvoted(slot) > 1;
             self.settle_failure(cx, &name, status.is_outage(), has_sinks, is_outvoted);
         }
@@ -193,7 +195,7 @@ impl PushTargets {
         }
     }
 
-    /// Whether a due heartbeat could get through the uplink. If not, extends the deadline to the next run.
+    /// Whether the uplink works, so that a due heartbeat could arrive. If not, extends the deadline by a run.
     fn prove_reachable(
         &mut self,
         cx: &mut Context<'_>,
@@ -212,7 +214,7 @@ impl PushTargets {
         let previous = job.arrived(now).filter(|at| *at >= cx.cluster.began());
         let since = cx.now - cx.active[slot.index()].interval - Duration::from_secs(1);
         let proof = verdicts.uplink().evaluate_heartbeat(since, previous);
-        // Limit uplink tests: many jobs are due for long, in their grace period or before their first run.
+        // Limit uplink tests: jobs can stay due for a long time, in their grace period or before a first run.
         let is_overdue = !job.overdue(push, now).is_zero();
         let pause = (push.every / 20).min(TEST_EVERY_MAX);
         let has_become_late = job.until_late(push, now) == Some(Duration::ZERO);
@@ -237,7 +239,7 @@ impl PushTargets {
         match outcome.result {
             _ if status.state != State::Up => {}
             CheckResult::Inconclusive(InconclusiveReason::Waiting) if is_settled => {
-                // Give no reason: all releases treat `unknown` with a reason as an outage.
+                // Set no `Reason`, because all releases treat `unknown` with a reason as an outage.
                 self.effects.push_back(Effect::Unknown(slot, detail));
             }
             CheckResult::Passed if is_first(&detail) != is_first(&status.detail) => {
@@ -248,7 +250,7 @@ impl PushTargets {
         }
     }
 
-    /// Clears a failed run once it has been shown and notified, so that later successes count again.
+    /// Clears a failed run once it has caused an outage and an alert, so that later successes count again.
     fn settle_failure(
         &mut self,
         cx: &mut Context<'_>,

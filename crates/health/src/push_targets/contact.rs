@@ -16,7 +16,7 @@ use crate::status::State;
 const STALL: Duration = Duration::from_millis(2_500);
 /// After a stall this long, clients may have given up sending their heartbeats.
 const LONG_STALL: Duration = Duration::from_secs(10);
-/// How long old writes keep arriving after this node was out of contact.
+/// After this node was stalled or disconnected, how long records from peers may be old instead of new.
 const CATCH_UP: Duration = Duration::from_secs(4);
 /// How long a missing member is assumed to be running behind a partition, where it may receive heartbeats.
 const PARTITION_MAX: Duration = Duration::from_mins(10);
@@ -42,7 +42,7 @@ impl PushTargets {
         let missing = &self.missing;
         let job = self.jobs.get(name)?;
         let receiver = job.record.receiver;
-        // If a job always reports to one node, ignore members that went missing before its last heartbeat.
+        // If a job always reports to one node, ignore members that went missing before the job last reported.
         let arrived = job
             .arrived(self.clocks(cx))
             .filter(|_| job.record.has_one_receiver());
@@ -75,7 +75,7 @@ impl PushTargets {
         if cx.is_booting {
             return;
         }
-        // During a reset, the store ignores the heartbeats that peers pass on.
+        // While the store is being resynchronized from a peer, it ignores newly replicated heartbeats.
         if idle > STALL || cx.cluster.store.is_resetting() {
             self.catching_up_until = cx.now + CATCH_UP;
             // A cluster waits longer, to notice whether a peer that may hold the heartbeat is gone.

@@ -160,7 +160,7 @@ impl PushTargets {
             let age = job.age(now);
             job.recompute(now);
             self.unstamped.insert(Arc::clone(name));
-            // The wrong clock may have hidden that a heartbeat was due during the downtime.
+            // The wrong clock may have hidden that a heartbeat was due while this node was down.
             if job.age(now) > age {
                 self.restored.push(Arc::clone(name));
             }

@@ -23,7 +23,8 @@ use evidence::{Evidence, UpdateContext};
 
 /// Up to this many stale targets are re-evaluated in every update.
 const FEW_STALE: usize = 1_000;
-/// Above [`FEW_STALE`], unchanged stale targets are re-evaluated only after this time per stale target.
+/// With more than [`FEW_STALE`] stale targets, unchanged ones are re-evaluated only at intervals of this
+/// duration times their number.
 const STALE_FOR_EACH: Duration = Duration::from_micros(10);
 
 /// The target counts of the view that was last read. Always use it with the same [`Observer`].
@@ -62,7 +63,7 @@ impl Census {
     /// never counted as up without a recent result.
     pub fn update(&mut self, view: &Arc<View>, observer: &dyn Observer, now: Time) -> Overview {
         let context = UpdateContext::new(view, observer, now);
-        // Each row's owners are indexes into the names, so new names invalidate the counts.
+        // Rows refer to their owners by index into the node names, so recount if that list has changed.
         let names = |view: &View| {
             view.cluster_view()
                 .map(|cluster_view| Arc::clone(&cluster_view.names))
@@ -151,7 +152,7 @@ impl Census {
             && evidence.is_recent(zone, self.flags[zone.index()], context)
     }
 
-    /// Decodes `row` to see whether it is stale. If a per-zone check proves it recent, remembers which one.
+    /// Decodes `row` to see whether it is stale. If one zone's check is recent, remembers that zone.
     fn decode_is_stale(&mut self, row: &Row, context: &UpdateContext<'_>) -> bool {
         self.decoded += 1;
         if context.recency().is_stale(row) {

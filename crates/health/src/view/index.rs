@@ -26,7 +26,7 @@ impl PartialEq for Index {
 
 impl Eq for Index {}
 
-/// Hashes a group and labels. The group uses the empty key, which no label has.
+/// The hashes to index for a target's group and labels. The group is hashed as a label with an empty name.
 fn terms<'a>(
     group: Option<&'a str>,
     labels: impl Iterator<Item = (&'a str, &'a str)>,
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_visits_only_its_targets_and_only_a_redefinition_rebuilds_the_index() {
+    fn a_filter_visits_only_matching_targets_and_only_a_changed_definition_rebuilds_the_index() {
         let visited = |view: &View, after, group, (key, value): (&str, &str)| -> Vec<u32> {
             let rows = view.candidates(after, group, &[(key.into(), value.into())]);
             rows.map(|row| row.slot.0).collect()

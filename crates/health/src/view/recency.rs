@@ -85,7 +85,7 @@ impl<'a> Recency<'a> {
         if !row.is_overall() {
             return !self.has_recent_check(row);
         }
-        // On the owner, the overall state is always current: it is updated whenever a zone's state changes.
+        // On the owner, the state that combines the zones is always current: it follows each zone's change.
         let is_evaluated = self.is_checked_here(row) || self.has_recent_check(row);
         let supports = |zone: &Row| row.state() != State::Up || zone.state() == State::Up;
         let mut zones = self.view.zone_rows(row);
@@ -111,8 +111,8 @@ impl<'a> Recency<'a> {
         status
     }
 
-    /// Whether all targets without an outage have recent results, so that a restarted process may trust their
-    /// states. Ignores the previous process's evidence, or a crash loop would keep them forever. O(n).
+    /// Whether all targets without an outage have recent results, so that the next process may trust their
+    /// states. Ignores the previous process's results, or a crash loop would keep them recent forever. O(n).
     #[must_use]
     pub fn is_current(&self) -> bool {
         let own = Self {
@@ -135,7 +135,7 @@ impl<'a> Recency<'a> {
     fn has_recent_check(&self, row: &Row) -> bool {
         let (view, observer) = (self.view, self.observer);
         let is_recent = |age: Option<Duration>| !view.is_stale(row, age);
-        // Use the distance: the writer's clock may be ahead, but a time far in the future is not recent.
+        // Use the absolute difference: the writer's clock may be ahead, but the far future is not recent.
         let age = |at: Wall| Duration::from_millis(observer.wall().0.abs_diff(at.0));
         let last_run = || {
             observer
@@ -149,8 +149,9 @@ impl<'a> Recency<'a> {
             || is_recent(last_run().map(|it| age(it.until)))
     }
 
-    /// The time of this node's last result for `row`. For a target that is up, failed checks count only until
-    /// a verdict is due after the last pass, so a failure after a gap does not show it as up again.
+    /// The time of this node's last result for `row`. For a target that is up, it is capped at the last
+    /// passed check plus the time needed to mark it down, so that a failed check after a gap does not make
+    /// the old `up` look recent.
     fn own_result(&self, row: &Row) -> Option<Time> {
         let checked = self.observer.last_check(row.slot)?;
         if row.state() != State::Up {
@@ -174,7 +175,7 @@ impl View {
         };
         let mut settled = covered(Basis::Settled);
         if self.cluster().is_some_and(|it| it.awaits_takeover(owned)) {
-            // Allow the same extra time as the takeover will, so the target is not stale in between.
+            // Add the grace time that the next owner will get, so the target is not stale meanwhile.
             settled = settled.map(|at| at.plus(row.definition().verdict_time()));
         }
         settled

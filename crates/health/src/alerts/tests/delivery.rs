@@ -49,7 +49,7 @@ impl Harness {
 }
 
 #[test]
-fn an_undeliverable_alert_does_not_block_its_group() {
+fn an_undeliverable_alert_does_not_block_the_alerts_batched_with_it() {
     for error in errors() {
         let mut harness = keyed();
         harness.answer = error.clone();
@@ -144,7 +144,7 @@ fn a_message_that_is_too_large_is_split() {
 }
 
 #[test]
-fn after_a_takeover_pending_recoveries_are_sent_after_new_outages() {
+fn after_a_restart_new_outages_are_sent_before_pending_recoveries() {
     let mut harness = keyed();
     for n in 0..30 {
         harness.set_state(&format!("t{n}"), State::Down);
@@ -203,7 +203,7 @@ fn the_recovery_is_sent_if_any_attempt_of_the_alert_may_have_arrived() {
 }
 
 #[test]
-fn an_outage_sent_by_two_nodes_in_different_groups_gets_a_recovery_for_each() {
+fn an_outage_sent_by_two_nodes_in_different_messages_gets_a_recovery_for_each() {
     let mut harness = keyed();
     let incident = &Subject::example("web", State::Down, "").incidents[0];
     let sibling = |group| {
@@ -225,7 +225,7 @@ fn an_outage_sent_by_two_nodes_in_different_groups_gets_a_recovery_for_each() {
 }
 
 #[test]
-fn warnings_and_outages_have_separate_messages_and_keys() {
+fn warnings_and_outages_are_sent_in_separate_messages_with_different_group_ids() {
     let mut harness = Harness::new();
     let warning = Warning::Certificate(Wall(1_000 * MINUTE), 0).incident();
     harness.set_state_with("a", State::Up, |a| a.incidents = [warning].into());
@@ -239,7 +239,7 @@ fn warnings_and_outages_have_separate_messages_and_keys() {
 }
 
 #[test]
-fn the_failure_state_clears_when_nothing_is_pending() {
+fn a_sink_stops_counting_as_failing_when_nothing_is_left_to_send() {
     let later = Answer::Later(Duration::from_hours(1), "429".into());
     for error in [rejected(), Answer::Refused("refused".into()), later] {
         let mut harness = keyed();
@@ -273,7 +273,7 @@ fn a_partial_delivery_is_retried_only_for_the_remaining_recipients_after_a_resta
 }
 
 #[test]
-fn repeats_cover_more_alerts_than_fit_in_one_message() {
+fn a_sink_with_repeat_gets_all_open_alerts_again_even_if_they_need_several_messages() {
     let mut harness = Harness::with(Sink {
         repeat: Some(Duration::from_mins(1)),
         ..Sink::new("alertmanager")
@@ -284,7 +284,7 @@ fn repeats_cover_more_alerts_than_fit_in_one_message() {
 }
 
 #[test]
-fn an_alert_is_sent_although_no_disk_confirms_its_record() {
+fn an_alert_is_sent_even_if_writing_its_delivery_record_never_completes() {
     let mut harness = Harness::new();
     harness.set_state("web", State::Down);
     for _ in 0..2 {

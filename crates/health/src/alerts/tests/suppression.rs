@@ -77,7 +77,7 @@ fn a_dependency_whose_alert_is_not_due_yet_suppresses_nothing() {
 }
 
 #[test]
-fn a_notified_dependency_suppresses_a_whole_chain_even_when_acknowledged() {
+fn an_alert_for_a_dependency_suppresses_indirect_dependents_even_when_acknowledged() {
     let mut harness = Harness::with(Sink {
         of: [not("target", "host")].into(),
         ..Sink::new("oncall")
@@ -171,7 +171,7 @@ fn a_flapping_alert_does_not_end_while_the_target_is_down() {
 }
 
 #[test]
-fn a_wrong_wall_clock_deletes_no_silence_and_no_record() {
+fn a_wrong_wall_clock_deletes_no_silence_and_no_delivery_record() {
     let mut harness = Harness::new();
     harness.silence("web", 60, Quieting::Silence);
     harness.flap(State::Up);

@@ -12,7 +12,7 @@ use crate::cluster_view::{self, AcceptedWatermark, Basis, Owned};
 use crate::view::overview::Flags;
 use crate::{Observer, Reason, Recency, Row, State, View};
 
-/// How far the wall clock may move against the monotonic clock before all proofs are discarded.
+/// How far the wall clock may move against the monotonic clock before all [`Evidence`] is discarded.
 const DRIFT: Duration = Duration::from_millis(500);
 /// The class index of a row that has no [`Class`], such as a paused target, and so no shared evidence.
 const NO_CLASS: u16 = u16::MAX;
@@ -71,7 +71,7 @@ struct Entry {
 #[derive(Debug)]
 struct Class {
     pace: Pace,
-    /// How long a result is recent. Excludes the extra time between watermarks, because that can shrink.
+    /// How long a result stays recent. Omits the allowance for the time between watermarks, which can shrink.
     recent_for: Duration,
     is_last_run_recent: bool,
     /// Each owner's watermark if it is recent, by the owner's index in the list of node names.
@@ -100,7 +100,7 @@ pub(super) struct Evidence {
 }
 
 impl Evidence {
-    /// Whether the proofs that were derived from the wall clock still hold.
+    /// Whether the wall clock has stayed within [`DRIFT`], so that the times derived from it still hold.
     pub(super) fn is_valid(&self, context: &UpdateContext<'_>) -> bool {
         let drift = |start: Wall| Duration::from_millis(start.0.abs_diff(context.start().0));
         self.start.is_none_or(|start| drift(start) <= DRIFT)
@@ -119,7 +119,7 @@ impl Evidence {
             State::Unknown if is_unchecked() => (0, NO_CLASS),
             State::Unknown | State::Up | State::Down => {
                 let pace = row.pace();
-                // Allow twice `DRIFT` for the clock to move between its limits, and once more for rounding.
+                // Add a margin: the wall clock may move by `DRIFT` either way, plus one `DRIFT` for rounding.
                 let age = context.age(row.since()) + DRIFT * 3;
                 let left = cluster_view::recent_for(pace).saturating_sub(age);
                 (second_of(context.now + left), self.class_of(pace))
@@ -146,7 +146,8 @@ impl Evidence {
         class
     }
 
-    /// Evaluates the evidence that rows share. Must precede [`Self::is_recent`] in each update.
+    /// Updates which watermarks are recent for each [`Class`]. In each census update, this must precede
+    /// [`Self::is_recent`].
     pub(super) fn prepare(&mut self, context: &UpdateContext<'_>) {
         self.start.get_or_insert_with(|| context.start());
         let last_run = context.observer.last_run().filter(|it| it.was_current);

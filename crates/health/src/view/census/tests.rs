@@ -352,7 +352,7 @@ fn in_a_cluster_an_update_decodes_only_changed_and_stale_rows_even_after_a_long_
 }
 
 #[test]
-fn a_standalone_node_decodes_no_row_and_looks_up_results_only_when_they_would_expire() {
+fn a_standalone_node_counts_without_decoding_rows_and_rereads_check_times_only_on_expiry() {
     let (mut node, mut census) = (TestNode::new(), Census::default());
     node.set_rows((0..TARGETS).map(|n| numbered(n, State::Up)));
     (0..TARGETS).for_each(|n| node.check(Slot(n), true));
@@ -388,7 +388,7 @@ fn unchanged_targets_with_several_zones_are_not_decoded_in_later_updates() {
 }
 
 #[test]
-fn many_targets_become_stale_at_once_and_are_reevaluated_only_after_a_delay() {
+fn many_targets_turn_stale_without_delay_but_count_as_fresh_again_only_after_a_delay() {
     let (mut node, mut census) = (TestNode::new(), Census::default());
     node.set_rows((0..TARGETS).map(|n| numbered(n, State::Up)));
     spread_over_three_nodes(&mut node);
