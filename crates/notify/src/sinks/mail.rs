@@ -362,7 +362,7 @@ mod tests {
             let Ok(1..) = sent.and_then(|()| stream.read_line(&mut line)) else {
                 return transcript;
             };
-            let line = line.trim_end();
+            let line = line.strip_suffix("\r\n").expect("lines end with CRLF");
             transcript += &format!("{line}\n");
             is_text = line == "DATA" || is_text && line != ".";
             reply = match line {

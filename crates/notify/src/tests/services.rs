@@ -227,7 +227,8 @@ fn each_sink_derives_its_request_from_its_keys() {
         send(&keys.replace("URL", &format!("http://{}", server.address)));
         let request = &server.requests()[before];
         let (first, rest) = request.split_once("\r\n").unwrap();
-        let has_part = rest.to_lowercase().contains(part);
+        let (head, body) = rest.split_once("\r\n\r\n").unwrap();
+        let has_part = (head.to_lowercase() + "\r\n\r\n" + body).contains(part);
         assert!(first.contains(line) && has_part, "{keys}: {first}");
     }
     assert_eq!(parse("pagerduty: k"), parse("pagerduty: { key: k }"));

@@ -70,6 +70,7 @@ async fn respond(
         tokio::spawn(async move {
             let mut body = request.into_body();
             let received = body.data().await.and_then(Result::ok).unwrap_or_default();
+            assert!(!is_check || received.len() >= 5, "no request message");
             let (code, serving) = handler(received.get(7..).unwrap_or_default());
             let mut status = HeaderMap::new();
             status.insert("grpc-status", code.into());

@@ -553,7 +553,7 @@ fn a_redirected_post_becomes_a_get_and_credentials_stay_with_their_host() {
     assert!(same.starts_with("GET /same ") && same.contains("s3cret"));
     assert!(!same.contains("Content-Length"), "{same}");
     assert!(other.starts_with("GET /other ") && !other.contains("s3cret"));
-    assert_eq!(header(&other, "Host"), format!("localhost:{port}"));
+    assert!(other.contains(&format!("\r\nHost: localhost:{port}\r\n")));
 }
 
 #[test]

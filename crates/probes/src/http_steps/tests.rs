@@ -78,7 +78,7 @@ fn a_value_is_encoded_for_its_place() {
     );
     assert_passed(&outcome);
     assert!(requests[1].starts_with(&format!("GET /{percent}?q={percent} HTTP")));
-    assert_eq!(header(&requests[1], "X-V"), AWKWARD);
+    assert!(requests[1].contains(&format!("\r\nX-V: {AWKWARD}\r\n")));
     assert!(requests[1].ends_with(&format!("\r\nf={percent}")));
 
     let body = |value: Value, keys: &str| {
