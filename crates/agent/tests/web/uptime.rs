@@ -157,7 +157,10 @@ async fn badges_show_state_uptime_and_latency_and_are_not_kept_by_caches() {
 fn half_public() -> Arc<NodeHandle> {
     let handle = fake::populated(2);
     fake::label(&handle, "shop-eu-0000", "status_page", "Web <shop>");
-    configure(&handle, private);
+    configure(&handle, |settings| {
+        private(settings);
+        settings.readers.as_mut().unwrap().basic = None;
+    });
     record_history(&handle, 50);
     handle
 }

@@ -241,7 +241,6 @@ impl Scenario {
     /// Starts a node that is not running, and requires all nodes to agree once it is ready.
     pub(crate) fn rejoin(&mut self, what: &str, nth: usize, flags: &[&str]) {
         self.fleet.start_one(nth, flags);
-        self.watch_processes();
         self.fleet.nodes[nth].wait_ready();
         self.expect_agreement(what, Instant::now());
     }

@@ -219,7 +219,10 @@ impl Upgrade {
             let outage = self.scenario.outage(Some(nth));
             self.scenario.fleet.nodes[nth].stop();
             self.scenario.expect_down(&what, outage, &others, DETECTION);
-            self.scenario.rejoin(&what, nth, &[]);
+            self.scenario.fleet.start_one(nth, &[]);
+            self.scenario.watch_processes();
+            self.scenario.fleet.nodes[nth].wait_ready();
+            self.scenario.expect_agreement(&what, Instant::now());
             self.recover(outage);
             self.scenario.expect_gaps(&what, from, GAP_MAX);
         }

@@ -82,4 +82,5 @@ fn two_hundred_outages_are_notified_within_seconds() {
     );
     writeln!(std::io::stderr(), "{summary}").expect("a line fits");
     assert!(doubled.len() <= 4, "{summary}");
+    assert!(took[took.len() - 1] < Duration::from_secs(60), "{summary}");
 }

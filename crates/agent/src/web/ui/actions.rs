@@ -115,63 +115,61 @@ fn duration(form: &mut Form, field: Field) -> Option<Duration> {
 }
 
 /// `POST /targets/{name}/silence`.
-pub(super) async fn silence(viewer: Viewer, Name(name): Name, mut form: Form) -> Response {
+pub(super) async fn silence(viewer: Viewer, Name(name): Name, form: Form) -> Response {
     let handle = &*viewer.app.handle;
     if handle.view.load().get(&name).is_none() {
         return viewer.error(&Problem::no_target(&name));
     }
-    if let Some(duration) = duration(&mut form, SILENCE_FOR) {
+    let write = async |form: &mut Form| {
+        let Some(duration) = duration(form, SILENCE_FOR) else {
+            return Ok(None);
+        };
         let until = Wall(handle.clock.wall().0 + duration.as_millis() as i64);
         let (by, why) = (viewer.author(), form.get(SILENCE_COMMENT.name));
-        match silences::silence_target(handle, &name, until, by, why).await {
-            Ok(()) => return viewer.redirect(&path(&name)),
-            Err(problem) => form.reject("", &problem),
-        }
-    }
-    let content = silence_form(&viewer, &name, &form);
-    viewer.page(form.status(), &format!("Silence {name}"), &content)
+        silences::silence_target(handle, &name, until, by, why).await?;
+        Ok(Some(path(&name)))
+    };
+    let title = format!("Silence {name}");
+    let page =
+        |form: &Form| viewer.page(form.status(), &title, &silence_form(&viewer, &name, form));
+    viewer.submit(form, write, page).await
 }
 
 /// `POST /targets/{name}/acknowledge`.
 pub(super) async fn acknowledge(viewer: Viewer, Name(name): Name) -> Response {
     let result = alerts::acknowledge_outage(&viewer.app.handle, &name, viewer.author(), "").await;
-    back(&viewer, &name, result.map(drop))
+    viewer.finish(result, &path(&name))
 }
 
 /// `POST /targets/{name}/end-silence`.
 pub(super) async fn end_silence(viewer: Viewer, Name(name): Name, form: Form) -> Response {
     let result = silences::expire(&viewer.app.handle, form.get("id"), viewer.author()).await;
-    back(&viewer, &name, result)
+    viewer.finish(result, &path(&name))
 }
 
 /// `POST /targets/{name}/pause`.
-pub(super) async fn pause(viewer: Viewer, Name(name): Name, mut form: Form) -> Response {
-    let duration = match form.get(PAUSE_FOR.name) {
-        "" => None,
-        _ => duration(&mut form, PAUSE_FOR),
-    };
-    if form.is_valid() {
+pub(super) async fn pause(viewer: Viewer, Name(name): Name, form: Form) -> Response {
+    let write = async |form: &mut Form| {
+        let duration = match form.get(PAUSE_FOR.name) {
+            "" => None,
+            _ => duration(form, PAUSE_FOR),
+        };
+        if !form.is_valid() {
+            return Ok(None);
+        }
         let target = vec![Selector::Name(name.as_str().into())];
         let (by, comment) = (viewer.author(), form.get(PAUSE_COMMENT.name));
-        match pauses::pause(&viewer.app.handle, target, duration, by, comment).await {
-            Ok(_) => return viewer.redirect(&path(&name)),
-            Err(problem) => form.reject("", &problem),
-        }
-    }
-    let content = pause_form(&viewer, &name, &form);
-    viewer.page(form.status(), &format!("Pause {name}"), &content)
+        pauses::pause(&viewer.app.handle, target, duration, by, comment).await?;
+        Ok(Some(path(&name)))
+    };
+    let title = format!("Pause {name}");
+    let page = |form: &Form| viewer.page(form.status(), &title, &pause_form(&viewer, &name, form));
+    viewer.submit(form, write, page).await
 }
 
 /// `POST /targets/{name}/resume`.
 pub(super) async fn resume(viewer: Viewer, Name(name): Name) -> Response {
     let target = vec![Selector::Name(name.as_str().into())];
     let result = pauses::resume(&viewer.app.handle, target).await;
-    back(&viewer, &name, result.map(drop))
-}
-
-fn back(viewer: &Viewer, name: &str, result: Result<(), Problem>) -> Response {
-    match result {
-        Ok(()) => viewer.redirect(&path(name)),
-        Err(problem) => viewer.error(&problem),
-    }
+    viewer.finish(result, &path(&name))
 }

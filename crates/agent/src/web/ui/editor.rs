@@ -178,8 +178,6 @@ pub(super) async fn delete(viewer: Viewer, Name(name): Name, form: Form) -> Resp
     if let Err(problem) = unchanged(&viewer, &name, &form) {
         return viewer.error(&problem);
     }
-    match writes::remove(&viewer.app.handle, &name, viewer.author()).await {
-        Ok(_) => viewer.redirect("/"),
-        Err(problem) => viewer.error(&problem),
-    }
+    let result = writes::remove(&viewer.app.handle, &name, viewer.author()).await;
+    viewer.finish(result, "/")
 }

@@ -9,9 +9,8 @@ use maud::{Markup, html};
 use super::form::Field;
 use super::public::notice::{article, label};
 use super::{Form, Viewer};
-use crate::web::api::Name;
-use crate::web::api::notices;
 use crate::web::api::published::public_name;
+use crate::web::api::{Name, Problem, notices};
 
 const PATH: &str = "/notices";
 /// The prefix of each service's checkbox.
@@ -132,8 +131,12 @@ fn editor(viewer: &Viewer, notice: Option<&Notice>, form: &Form) -> Markup {
     viewer.form(&path, &fields)
 }
 
-/// Returns the redirect to the notice, or records the errors in `form`.
-async fn publish(viewer: &Viewer, notice: Option<&Notice>, form: &mut Form) -> Option<Response> {
+/// Returns the path of the notice, or records the errors in `form`.
+async fn publish(
+    viewer: &Viewer,
+    notice: Option<&Notice>,
+    form: &mut Form,
+) -> Result<Option<String>, Problem> {
     let state = match form.get("resolve") {
         "" => form.get(STATE.name),
         _ => Progress::Resolved.name(),
@@ -146,31 +149,35 @@ async fn publish(viewer: &Viewer, notice: Option<&Notice>, form: &mut Form) -> O
     };
     let handle = &*viewer.app.handle;
     match notices::validate(&draft, handle, notice, viewer.author()) {
-        Ok(update) => match notices::post(handle, notice, update).await {
-            Ok(id) => return Some(viewer.redirect(&format!("{PATH}/{id}"))),
-            Err(problem) => form.reject("", &problem),
-        },
+        Ok(update) => {
+            let id = notices::post(handle, notice, update).await?;
+            Ok(Some(format!("{PATH}/{id}")))
+        }
         Err(errors) => {
             for (field, error) in errors {
                 form.fail(field, error.replace(&format!("'{field}'"), "this field"));
             }
+            Ok(None)
         }
     }
-    None
 }
 
 /// `POST /notices`.
-pub(super) async fn create(viewer: Viewer, mut form: Form) -> Response {
-    let redirect = publish(&viewer, None, &mut form).await;
-    redirect.unwrap_or_else(|| index_page(&viewer, &form))
+pub(super) async fn create(viewer: Viewer, form: Form) -> Response {
+    let write = async |form: &mut Form| publish(&viewer, None, form).await;
+    viewer
+        .submit(form, write, |form| index_page(&viewer, form))
+        .await
 }
 
 /// `POST /notices/{id}`.
 pub(super) async fn update(viewer: Viewer, Name(id): Name, mut form: Form) -> Response {
     match notices::find(&viewer.app.handle, &id) {
         Ok(notice) => {
-            let redirect = publish(&viewer, Some(&notice), &mut form).await;
-            redirect.unwrap_or_else(|| notice_page(&viewer, &notice, &form))
+            let write = async |form: &mut Form| publish(&viewer, Some(&notice), form).await;
+            viewer
+                .submit(form, write, |form| notice_page(&viewer, &notice, form))
+                .await
         }
         // The notice was deleted meanwhile. The text is kept, so that it can become a new notice.
         Err(problem) => {
@@ -182,8 +189,6 @@ pub(super) async fn update(viewer: Viewer, Name(id): Name, mut form: Form) -> Re
 
 /// `POST /notices/{id}/delete`.
 pub(super) async fn delete(viewer: Viewer, Name(id): Name) -> Response {
-    match notices::remove(&viewer.app.handle, &id, viewer.author()).await {
-        Ok(()) => viewer.redirect(PATH),
-        Err(problem) => viewer.error(&problem),
-    }
+    let result = notices::remove(&viewer.app.handle, &id, viewer.author()).await;
+    viewer.finish(result, PATH)
 }

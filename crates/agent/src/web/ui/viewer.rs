@@ -91,4 +91,25 @@ impl Viewer {
     pub(super) fn redirect(&self, path: &str) -> Response {
         Redirect::to(&format!("{}{path}", self.app.handle.prefix())).into_response()
     }
+
+    /// Responds to a button: goes on to the path `next`, or shows the error.
+    pub(super) fn finish<T>(&self, result: Result<T, Problem>, next: &str) -> Response {
+        result.map_or_else(|problem| self.error(&problem), |_| self.redirect(next))
+    }
+
+    /// Responds to a form: goes on to the path that `write` returns, or shows `page` with the input and its
+    /// errors. `write` returns `None` if it has recorded errors in the form.
+    pub(super) async fn submit(
+        &self,
+        mut form: Form,
+        write: impl AsyncFnOnce(&mut Form) -> Result<Option<String>, Problem>,
+        page: impl FnOnce(&Form) -> Response,
+    ) -> Response {
+        match write(&mut form).await {
+            Ok(Some(next)) => return self.redirect(&next),
+            Ok(None) => {}
+            Err(problem) => form.reject("", &problem),
+        }
+        page(&form)
+    }
 }
