@@ -20,7 +20,7 @@ use net::guard::{Guard, Trust};
 use net::tls::options::Tls;
 use socket2::SockRef;
 use testkit::fixtures::{
-    Recorder, TempFile, closed_port, header, ok, read_request, respond_with, response, route, serve,
+    Recorder, TempFile, closed_port, ok, read_request, respond_with, response, route, serve,
 };
 
 use super::auth::Auth;
